@@ -113,7 +113,7 @@ def let_reload_wait() -> None:
 def leave_first_place() -> None:
     """Go on as a child of this process, before it has grown, if it is the first of a container."""
     if posix.getpid() == 1:
-        from leader.cli.first_process import go_on_as_child
+        from leader.cli.pid1 import go_on_as_child
 
         go_on_as_child()
 

@@ -16,21 +16,21 @@ from pathlib import Path
 from random import SystemRandom
 
 from leader import clock
-from leader.agent.answers import Answers, Parts
-from leader.agent.conductor import Conductor
+from leader.agent.api_backend import Answers, Parts
+from leader.agent.control import Steered, Steering
+from leader.agent.election_driver import Conductor
 from leader.agent.fitness import Contention, Fitness
 from leader.agent.history import History, HistoryFile, HistoryWriter
 from leader.agent.hooks import Hooks, Messages
-from leader.agent.lane import Lane, ReadingTurns, SharedByLanes, answering
-from leader.agent.later import Beats
-from leader.agent.leases import Leases
-from leader.agent.leaving import Departure, Guards, Leaving, leave
+from leader.agent.instance_worker import Lane, ReadingTurns, SharedByLanes, answering
+from leader.agent.lease_files import Leases
 from leader.agent.logs import Changes, log
-from leader.agent.nodes import OtherClusters, OwnEntry, Registry, Succession
+from leader.agent.membership import OtherClusters, OwnEntry, Registry, Succession
 from leader.agent.notices import TOGETHER_S, HandOverNotices, Received, RecordNotices
 from leader.agent.runs import JobLane, Jobs, Quorum, Sight
+from leader.agent.scheduling import Beats
+from leader.agent.shutdown import Departure, Guards, Leaving, leave
 from leader.agent.stalls import Stall, Stalls
-from leader.agent.steering import Steered, Steering
 from leader.agent.store import HolderStore, PauseStore, TermStore, boot_id, directory_id, machine_id
 from leader.agent.watchdog import Guarded, Watchdog, device_of
 from leader.config.model import Config

@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from leader.api.limits import REMOTE, Limits
+from leader.server.limits import REMOTE, Limits
 
 AT_FIRST = resource.getrlimit(resource.RLIMIT_NOFILE)
 """The limit that this process was started with: what may be had now, and at most."""

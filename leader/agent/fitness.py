@@ -23,9 +23,9 @@ from pathlib import Path
 
 import psutil
 
-from leader.agent import children
-from leader.agent.later import on_a_thread
+from leader.agent import subprocesses
 from leader.agent.logs import Changes
+from leader.agent.scheduling import on_a_thread
 from leader.clock import now_ns
 from leader.config.model import FitnessConfig
 from leader.protocol.events import Cause, ContentionChanged
@@ -333,7 +333,7 @@ class Fitness:
         self._timeout_s = limits.timeout_ms / MS_PER_S
         self._load = Load()
         self._reading: asyncio.Future[list[str]] | None = None
-        self._asking: asyncio.Task[children.Ended] | None = None
+        self._asking: asyncio.Task[subprocesses.Ended] | None = None
 
     def begin(self) -> None:
         """Let this node not contend before the first check, if there is anything to check."""
@@ -351,7 +351,7 @@ class Fitness:
         finally:
             if self._asking is not None:
                 self._asking.cancel()
-                await asyncio.wait([self._asking], timeout=children.PATIENCE_S)
+                await asyncio.wait([self._asking], timeout=subprocesses.PATIENCE_S)
 
     def _judge(self, complaint: str) -> None:
         was_fit = self._judgement.fit
@@ -377,9 +377,9 @@ class Fitness:
             return []
         if self._asking is None:
             self._asking = asyncio.create_task(
-                children.run(command, self._timeout_s, self._environment, leaves_nothing=True)
+                subprocesses.run(command, self._timeout_s, self._environment, leaves_nothing=True)
             )
-        await asyncio.wait([self._asking], timeout=self._timeout_s + children.PATIENCE_S)
+        await asyncio.wait([self._asking], timeout=self._timeout_s + subprocesses.PATIENCE_S)
         if not self._asking.done():
             return [f"the fitness command {command[0]} took longer than timeout, and cannot be killed"]
         asking, self._asking = self._asking, None

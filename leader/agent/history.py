@@ -20,16 +20,11 @@ from functools import partial
 from pathlib import Path
 
 from leader import clock
-from leader.agent.later import Soon, on_a_thread
 from leader.agent.logs import Change, Changes, log
-from leader.agent.nodes import (
-    LARGEST_NUMBER,
-    EndTold,
-    Entry,
-    Registry,
-    as_many_as_are_read,
-)
+from leader.agent.membership import Registry
+from leader.agent.scheduling import Soon, on_a_thread
 from leader.files import MOST_KEPT_BYTES, open_own, read_limited, replace
+from leader.instances.node_entry import LARGEST_NUMBER, EndTold, Entry, as_many_as_are_read
 from leader.protocol.calls import Holder, Record, State
 from leader.protocol.elector import Elector
 from leader.protocol.events import NS_PER_MS, Cause, Instant

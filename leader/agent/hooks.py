@@ -2,20 +2,21 @@
 
 Each within its time: what hangs is killed with all of its group. Which hooks of an election are run when, and
 what waits for them, says `leader/protocol/member.py`. Those of `[jobs] on_trouble` are one message in the
-whole cluster: `leader/protocol/trouble.py` says who is told what, and when, and this file puts it into words.
+whole cluster: `leader/protocol/notification_policy.py` says who is told what, and when, and this file puts it
+into words.
 """
 
 import asyncio
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from leader import clock
-from leader.agent import children
+from leader.agent import subprocesses
 from leader.agent.logs import log
 from leader.config.model import ElectionConfig
-from leader.protocol import trouble
+from leader.protocol import notification_policy
 from leader.protocol.member import RunHooks
+from leader.protocol.notification_policy import News, Teller
 from leader.protocol.runs import Job, KnownRun, RunState
-from leader.protocol.trouble import News, Teller
 
 MS_PER_S = 1000
 
@@ -81,7 +82,7 @@ async def carry_out(
     """
     about = {"fields": fields}
     try:
-        ended = await children.run(
+        ended = await subprocesses.run(
             ("/bin/sh", "-c", command), timeout_s, environment, leaves_nothing=leaves_nothing
         )
     except OSError as error:
@@ -121,7 +122,7 @@ class Messages:
         led: Callable[[], Iterable[tuple[Job, Sequence[KnownRun]]]],
     ) -> None:
         """`led` says the last runs of all jobs whose election this node leads."""
-        self._tellers = [(command, Teller(trouble.MINUTE_NS)) for command in commands]
+        self._tellers = [(command, Teller(notification_policy.MINUTE_NS)) for command in commands]
         self._environment = environment
         self._led = led
 
@@ -134,7 +135,7 @@ class Messages:
     async def run(self) -> None:
         """Tell what is due, until cancelled."""
         while self._tellers:
-            await asyncio.sleep(trouble.MINUTE_NS / LOOKS / 1e9)
+            await asyncio.sleep(notification_policy.MINUTE_NS / LOOKS / 1e9)
             for command, teller in self._tellers:
                 news = teller.due(self._led(), clock.now_ns())
                 if news:

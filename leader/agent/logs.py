@@ -22,8 +22,8 @@ from io import TextIOWrapper
 from typing import TextIO
 
 from leader import clock
-from leader.deaf import start_deaf
-from leader.foreign import printable
+from leader.sanitize import printable
+from leader.threads import start_deaf
 
 MOST_WAITING = 1000
 PATIENCE_S = 2.0

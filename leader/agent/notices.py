@@ -13,8 +13,8 @@ import contextlib
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from leader import clock
-from leader.agent.lane import Lane
-from leader.agent.later import Soon
+from leader.agent.instance_worker import Lane
+from leader.agent.scheduling import Soon
 from leader.instances.problems import Ineligible, NoAnswer
 from leader.protocol.calls import Announcement, Holder, Notice, Record, State
 from leader.protocol.elector import Elector

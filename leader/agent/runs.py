@@ -1,9 +1,9 @@
 """The agent's part in `leader once`: it claims ticks while it leads, waits while it does not, keeps the runs.
 
-When a tick is won is decided in `leader/protocol/ticks.py`; this file asks the instances, keeps the memory,
-and notices when a `once` dies. Calls of one job claim one after the other. What must still be written about
-runs is sent until a majority has it, however long that takes, and to the others for a while longer: who alone
-remembers a run must not remember it as running.
+When a tick is won is decided in `leader/protocol/tick_claim.py`; this file asks the instances, keeps the
+memory, and notices when a `once` dies. Calls of one job claim one after the other. What must still be written
+about runs is sent until a majority has it, however long that takes, and to the others for a while longer: who
+alone remembers a run must not remember it as running.
 """
 
 import asyncio
@@ -13,9 +13,9 @@ from dataclasses import dataclass, field, replace
 from itertools import islice
 
 from leader import clock
-from leader.agent.later import Beats, happens
-from leader.agent.leaving import Guards
 from leader.agent.logs import Changes
+from leader.agent.scheduling import Beats, happens
+from leader.agent.shutdown import Guards
 from leader.agent.view import job_view
 from leader.instances.instance import Instance
 from leader.instances.problems import Ineligible, NoAnswer
@@ -37,7 +37,7 @@ from leader.protocol.runs import (
     TickCall,
 )
 from leader.protocol.snapshot import JobView
-from leader.protocol.ticks import Ask, Decision, Situation, Tick, Wish
+from leader.protocol.tick_claim import Ask, Decision, Situation, Tick, Wish
 
 MOST_AT_ONCE = 100
 """Calls in one script call: an instance serves nobody else meanwhile."""

@@ -18,20 +18,20 @@ from pathlib import Path
 from typing import NoReturn
 
 from leader import __version__, clock
-from leader.agent import places
+from leader.agent import runtime_files
 from leader.agent.agent import Agent
 from leader.agent.descriptors import open_files, raise_limit, restore_limit, shared_out
-from leader.agent.leaving import Leaving
 from leader.agent.logs import log
-from leader.agent.places import Held, Places, Upkeep
+from leader.agent.runtime_files import Held, Places, Upkeep
+from leader.agent.shutdown import Leaving
 from leader.agent.store import directory_id
-from leader.api.binding import Door, bind_socket, remove_socket
-from leader.api.server import Server
 from leader.config.model import Config
 from leader.errors import ConfigurationError, LeaderError, Refused
 from leader.files import Lock
 from leader.instances.instance import Instance
 from leader.protocol.events import NS_PER_MS
+from leader.server.binding import Door, bind_socket, remove_socket
+from leader.server.server import Server
 
 WATCHDOG_PARTS = 3
 
@@ -137,7 +137,7 @@ class Service:
             os.set_inheritable(listening, False)
             pairs = zip(self._places.locked, descriptors, strict=True)
             locks = tuple(Lock.inherited(*pair) for pair in pairs)
-            places.renew(self._places.socket, self._config.api)
+            runtime_files.renew(self._places.socket, self._config.api)
             return Held(socket.socket(fileno=listening), self._inherited_door(), locks, is_inherited=True)
         self._places.make()
         if directories.runtime.samefile(directories.state):
@@ -178,7 +178,7 @@ class Service:
         server = Server(agent.answers, limits)
         self._on_signals(agent, held)
         make_prompt()
-        places.warn_of_closed(self._places.socket, self._config.api)
+        runtime_files.warn_of_closed(self._places.socket, self._config.api)
         log.info(
             "agent starts",
             extra={

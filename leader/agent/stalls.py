@@ -10,7 +10,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from leader import clock
-from leader.agent.later import Beats
+from leader.agent.scheduling import Beats
 from leader.protocol.events import NS_PER_MS, Cause, Instant
 
 LONGEST_PAUSE_NS = 5_000_000_000

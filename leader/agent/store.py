@@ -25,12 +25,12 @@ from pathlib import Path
 from queue import SimpleQueue
 
 from leader import clock
-from leader.deaf import start_deaf
 from leader.errors import ConfigurationError, UnsavedTerm
 from leader.files import MOST_KEPT_BYTES, check_place, open_own, read_limited, remove_durably, replace
 from leader.protocol import resume
 from leader.protocol.calls import LARGEST_TERM, Holder
 from leader.protocol.snapshot import PauseView
+from leader.threads import start_deaf
 
 BLOCK = 4096
 """What file systems write at once; each slot is one or more of them."""

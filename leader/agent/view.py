@@ -5,12 +5,15 @@ from dataclasses import replace
 from typing import assert_never
 
 from leader import clock
-from leader.agent.lane import Lane
+from leader.agent.instance_worker import Lane
 from leader.protocol.elector import Elector
 from leader.protocol.electorate import Electorate
 from leader.protocol.events import NS_PER_MS, Bar, Barred, Instant
+from leader.protocol.instance_tracker import Witness
+from leader.protocol.notification_policy import is_in_trouble
 from leader.protocol.runs import Job, KnownRun, RunState
 from leader.protocol.snapshot import (
+    NOT_YET,
     UNSEEN,
     ElectionView,
     InstanceView,
@@ -21,10 +24,7 @@ from leader.protocol.snapshot import (
     RunView,
     VoteView,
 )
-from leader.protocol.trouble import is_in_trouble
-from leader.protocol.witness import Witness
 
-NOT_YET = "nobody leads yet: "
 ROUND_TRIPS = 10
 """So many of the last ones are told one by one."""
 

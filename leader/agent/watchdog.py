@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from fcntl import ioctl
 
 from leader import clock
-from leader.agent.conductor import Conductor
+from leader.agent.election_driver import Conductor
 from leader.agent.fitness import Contention
 from leader.agent.logs import log
 from leader.clock import SECOND_NS

@@ -6,7 +6,7 @@ An agent whose instances are away is sound: to replace its container would mend 
 import os
 import sys
 
-from leader.claims import IS_THERE, OK, exchange, read_head
+from leader.api.claims import IS_THERE, OK, exchange, read_head
 from leader.clock import now_ns
 from leader.errors import AgentUnreachable
 from leader.paths import client_socket

@@ -10,11 +10,9 @@ from contextlib import asynccontextmanager
 from types import TracebackType
 from typing import Any, Self
 
-from leader.api.async_reach import AsyncGuard, exchange, fetch, stay
+from leader.api.async_transport import AsyncGuard, exchange, fetch, stay
 from leader.api.async_watch import AsyncLeading, AsyncWatch
-from leader.api.once import DEFAULT_GAP_S, ClaimedTick, Overlap, Terms, claimed, ending
-from leader.api.steps import DEFAULT_PATIENCE_S, Patience, Steps
-from leader.claims import (
+from leader.api.claims import (
     END_NS,
     HANGS_NS,
     IS_THERE,
@@ -26,6 +24,8 @@ from leader.claims import (
     OnceRun,
     is_recorded,
 )
+from leader.api.once import DEFAULT_GAP_S, ClaimedTick, Overlap, Terms, claimed, ending
+from leader.api.operations import DEFAULT_PATIENCE_S, Patience, Steps
 from leader.clock import SECOND_NS, now_ns
 from leader.errors import AgentUnreachable, Unanswered
 from leader.fastpath import quote, why_not

@@ -4,12 +4,12 @@ import asyncio
 from types import TracebackType
 from typing import Self
 
-from leader.api.answers import SureAnswer
-from leader.api.async_reach import AsyncGuard
+from leader.api.async_transport import AsyncGuard
+from leader.api.lease_policy import HANDS_OVER, Judge, Step
+from leader.api.transport import SureAnswer
 from leader.api.watch import FAILED, Ask, KnownLeadership, Questioner, lost_error
 from leader.clock import SECOND_NS, now_ns
 from leader.errors import AgentUnreachable
-from leader.judge import HANDS_OVER, Judge, Step
 
 
 class AsyncLeading(KnownLeadership):

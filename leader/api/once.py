@@ -1,6 +1,6 @@
 """A block that runs once per tick in the whole cluster: its values, and the thread that stands for it.
 
-The claim itself, and what `leader once` shares of it, is in `leader/claims.py`.
+The claim itself, and what `leader once` shares of it, is in `leader/api/claims.py`.
 """
 
 import select
@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from types import TracebackType
 from typing import Literal, Self
 
-from leader.claims import (
+from leader.api.claims import (
     Asking,
     Headers,
     OnceCall,

@@ -1,6 +1,6 @@
 """Watches one leadership from a thread, while the program works under it; standard library alone.
 
-It does what `leader/judge.py` says, as its twin on asyncio does; nobody can be killed here.
+It does what `leader/api/lease_policy.py` says, as its twin on asyncio does; nobody can be killed here.
 """
 
 import select
@@ -9,12 +9,12 @@ from collections.abc import Awaitable, Callable
 from types import TracebackType
 from typing import Self
 
-from leader.api.answers import SureAnswer
-from leader.api.steps import through
+from leader.api.guard import Guard
+from leader.api.lease_policy import HANDS_OVER, NS_PER_MS, Judge, Step
+from leader.api.operations import through
+from leader.api.transport import SureAnswer
 from leader.clock import SECOND_NS, now_ns
 from leader.errors import AgentUnreachable, LeadershipLost, UnknownElection
-from leader.guard import Guard
-from leader.judge import HANDS_OVER, NS_PER_MS, Judge, Step
 
 FAILED = "watching it failed"
 

@@ -18,16 +18,15 @@ from typing import Any
 
 import typer
 
-from leader.api.peers import group_id
-from leader.claims import checked_name
-from leader.cli.asking import duration
+from leader.api.claims import checked_name
+from leader.cli.app import build, sentence
+from leader.cli.control import duration
 from leader.cli.host_facts import peer_of
-from leader.cli.whole import build, sentence
 from leader.config.model import Config
+from leader.cron.dialects import installed
+from leader.cron.guarded_lines import Said
+from leader.cron.parser import CronHost
 from leader.doctor import Finding
-from leader.doctor.cron_calls import Said
-from leader.doctor.cron_kinds import installed
-from leader.doctor.cron_sheet import CronHost
 from leader.doctor.crontab import LARGEST, examine_file
 from leader.errors import LeaderError, UsageError
 from leader.fastpath import Usage, milliseconds
@@ -38,6 +37,7 @@ from leader.jobs.line_name import guards_itself
 from leader.jobs.options import Words, read
 from leader.jobs.start import cannot_be_run, check_line, needs_shell, only_shell_knows
 from leader.paths import choose_client_socket
+from leader.server.peers import group_id
 
 FILES = ("etc/crontab", "etc/anacrontab")
 FOLDERS = ("etc/cron.d", "var/spool/cron/crontabs", "var/spool/cron", "etc/crontabs")

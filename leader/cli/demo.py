@@ -20,8 +20,8 @@ from leader.demo.live import Director, Events, Outcome, play_one, result_lines
 from leader.demo.stage import DemoCluster, elapsed_ms
 from leader.errors import UsageError
 from leader.tui.demo import closing_table, live
+from leader.tui.formatting import cell
 from leader.tui.table import Cell
-from leader.tui.words import cell
 
 FRAME_S = 0.125
 MS_PER_SECOND = 1000

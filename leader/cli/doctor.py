@@ -15,10 +15,8 @@ from typing import Annotated
 import typer
 
 from leader import __version__
-from leader.agent.instances import make_examiners
-from leader.agent.nodes import decode
-from leader.cli.asking import SocketOption, client, duration
 from leader.cli.config import seen_by_service
+from leader.cli.control import SocketOption, client, duration
 from leader.cli.crontabs import examine as examine_crontabs
 from leader.cli.crontabs import own_crontabs
 from leader.cli.host_facts import ask, gather, peer_of
@@ -30,12 +28,14 @@ from leader.config.model import Config, WatchdogMode
 from leader.config.rules import reader
 from leader.doctor import Finding, Severity, instances, needs_somebody, nodes, this_node
 from leader.errors import ConfigurationError, UsageError
-from leader.instances.answers import Kind
-from leader.instances.examination import WATCHED_LEASES, Examined
+from leader.instances.error_replies import Kind
+from leader.instances.factory import make_examiners
+from leader.instances.node_entry import decode
+from leader.instances.probe import WATCHED_LEASES, Examined
 from leader.paths import choose_client_socket, is_there
 from leader.protocol.calls import Registration
+from leader.tui.formatting import cell
 from leader.tui.table import Cell, Part
-from leader.tui.words import cell
 
 GROUPS = {
     "configuration": "Configuration",

@@ -8,13 +8,13 @@ import socket
 from pathlib import Path
 
 from leader.api.client import Client
-from leader.api.peers import peer
-from leader.cli.look import once_led
+from leader.cli.status import once_led
 from leader.clock import MILLISECOND_NS, monotonic_ns, now_ns
 from leader.doctor.this_node import AgentFacts, HostFacts
 from leader.errors import AgentUnreachable
 from leader.paths import is_there
-from leader.tui.read import read_agent, read_history
+from leader.server.peers import peer
+from leader.tui.decode import read_agent, read_history
 
 
 def ask(agent: Client) -> AgentFacts:

@@ -13,8 +13,8 @@ from collections.abc import Sequence
 
 from leader import __version__
 from leader.errors import ConfigurationError, LeaderError, Refused
-from leader.foreign import printable
 from leader.jobs.start import open_standard_streams
+from leader.sanitize import printable
 
 COMMANDS = {
     "setup": ("leader.cli.setup", "Make this machine a node, and one of the Redis servers."),
@@ -26,23 +26,23 @@ COMMANDS = {
     "jobs": ("leader.cli.quick_help", "Show what `once` ran, and what was missed."),
     "history": ("leader.cli.quick_help", "Show past leaderships and why each ended."),
     "fence": ("leader.cli.quick_help", "Run a command only if FILE has not seen a higher term."),
-    "wait": ("leader.cli.asking", "Wait until this node leads."),
+    "wait": ("leader.cli.control", "Wait until this node leads."),
     "status": ("leader.cli.quick_help", "Show leaders, instances and nodes."),
     "health": ("leader.cli.quick_help", "Check the cluster, for monitoring systems."),
     "top": ("leader.cli.top", "The same as status, live and interactive."),
-    "step-down": ("leader.cli.asking", "Hand leadership over."),
-    "pause": ("leader.cli.asking", "Keep this node from leading; survives a restart."),
-    "resume": ("leader.cli.asking", "Let this node lead again."),
+    "step-down": ("leader.cli.control", "Hand leadership over."),
+    "pause": ("leader.cli.control", "Keep this node from leading; survives a restart."),
+    "resume": ("leader.cli.control", "Let this node lead again."),
     "doctor": ("leader.cli.doctor", "Show what is wrong, and how to fix it."),
     "quorum": ("leader.cli.quorum", "Show how a change of the quorum stands."),
-    "forget": ("leader.cli.asking", "Drop a vanished node from the registry."),
+    "forget": ("leader.cli.control", "Drop a vanished node from the registry."),
     "config": ("leader.cli.config", "Check, show or write the configuration."),
     "demo": ("leader.cli.demo", "Show elections, crashes and take-overs on this machine."),
 }
 """Each command's module, where a function has its name, and a line on it."""
 
-QUICK = {"agent": "leader.cli.serve"} | dict.fromkeys(
-    ("status", "jobs", "history", "health"), "leader.cli.look"
+QUICK = {"agent": "leader.cli.agent"} | dict.fromkeys(
+    ("status", "jobs", "history", "health"), "leader.cli.status"
 )
 """Commands that read their own words: the whole command line takes longer than an answer, and much memory."""
 
@@ -117,7 +117,7 @@ def run(arguments: list[str]) -> int:
     code = importlib.import_module(QUICK[asked]).main(arguments) if asked in QUICK else None
     if code is None:
         needed = [asked] if asked in COMMANDS else COMMANDS
-        code = importlib.import_module("leader.cli.whole").run(arguments, needed)
+        code = importlib.import_module("leader.cli.app").run(arguments, needed)
     flush()
     return code if isinstance(code, int) else 0
 

@@ -8,8 +8,8 @@ from typing import Annotated
 
 import typer
 
-from leader.cli.asking import SocketOption, Timeout
-from leader.cli.look import DEFAULT_LIMIT, LONG_TIMEOUT, TIMEOUT
+from leader.cli.control import SocketOption, Timeout
+from leader.cli.status import DEFAULT_LIMIT, LONG_TIMEOUT, TIMEOUT
 
 AsJson = Annotated[bool, typer.Option("--json", help="Print what the agent's API says, for programs.")]
 COMMAND = typer.Argument(help="The command, after --.", metavar="-- CMD…")

@@ -11,14 +11,15 @@ from typing import TypeVar
 
 import typer
 
-from leader.agent.instances import make_instances
-from leader.agent.nodes import Entry, Registry
+from leader.agent.membership import Registry
 from leader.clock import SECOND_NS, now_ns, wall_ms
 from leader.config.load import load
 from leader.config.model import Config
 from leader.durations import format_duration
 from leader.errors import Refused
+from leader.instances.factory import make_instances
 from leader.instances.instance import Instance
+from leader.instances.node_entry import Entry
 from leader.instances.problems import NoVote, Problem
 from leader.protocol.calls import Configuration, Reply
 from leader.protocol.gap import DEFAULT_GAP_MS

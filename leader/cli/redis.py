@@ -14,7 +14,7 @@ import typer
 from leader.config.load import load
 from leader.config.model import Config, InstanceConfig
 from leader.errors import ConfigurationError, InstanceError
-from leader.instances.answers import MINIMAL_ACL
+from leader.instances.error_replies import MINIMAL_ACL
 
 SETTINGS = """\
 port 0

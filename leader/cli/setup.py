@@ -15,15 +15,15 @@ from typing import Annotated
 
 import typer
 
-from leader.cli import setup_files as files
 from leader.cli.redis import own_server, runs_servers
-from leader.cli.setup_servers import SILENT, ask, check_cluster, check_own, check_unused, check_voters
 from leader.clock import now_ns
 from leader.config.address import parse_address
 from leader.config.load import from_document, load
 from leader.config.model import Config, InstanceConfig
 from leader.errors import ConfigurationError, Refused, UsageError
 from leader.instances.problems import Problem
+from leader.setup import files
+from leader.setup.servers import SILENT, ask, check_cluster, check_own, check_unused, check_voters
 
 COUNTS = (1, 3, 5)
 PORT = 7380

@@ -10,9 +10,9 @@ from typing import Any
 
 import typer
 
-from leader.api.answers import document, path_of, request, unreachable
-from leader.api.async_reach import fetch
-from leader.cli.asking import SocketOption, Timeout, client
+from leader.api.async_transport import fetch
+from leader.api.transport import document, path_of, request, unreachable
+from leader.cli.control import SocketOption, Timeout, client
 from leader.clock import SECOND_NS, now_ns
 from leader.errors import AgentUnreachable, UsageError
 from leader.tui.top.following import Away, Declined

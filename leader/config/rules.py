@@ -10,7 +10,7 @@ from collections.abc import Callable
 from typing import TypeGuard
 
 from leader.durations import format_duration, parse_duration_ms
-from leader.foreign import NAME_RULE, is_name
+from leader.sanitize import NAME_RULE, is_name
 
 LARGEST_GENERATION = 2**31 - 1
 

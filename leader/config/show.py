@@ -20,7 +20,7 @@ from leader.config.model import (
     WatchdogConfig,
 )
 from leader.durations import format_duration
-from leader.foreign import NAME_CHARACTERS
+from leader.sanitize import NAME_CHARACTERS
 
 HEAD = f"""\
 # The configuration of this node's leader agent. To set a key, remove the # in front of it.

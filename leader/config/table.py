@@ -11,7 +11,7 @@ from typing import TypeVar
 
 from leader.config.address import hide_password
 from leader.config.keys import SECTIONS
-from leader.foreign import printable
+from leader.sanitize import printable
 
 T = TypeVar("T")
 

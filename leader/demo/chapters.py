@@ -23,7 +23,7 @@ from leader.demo.stage import (
     Lead,
     elapsed_ms,
 )
-from leader.tui.words import brief
+from leader.tui.formatting import brief
 
 MS_PER_SECOND = 1000
 BEAT_MS = LEASE_MS // 3

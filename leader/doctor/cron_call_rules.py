@@ -4,8 +4,8 @@ import re
 from collections.abc import Iterator
 from difflib import get_close_matches
 
-from leader.doctor import Severity
-from leader.doctor.cron_calls import (
+from leader.cron.dialects import shortest_period_ms
+from leader.cron.guarded_lines import (
     COMMANDS,
     GUARDS,
     OTHER_COMMANDS,
@@ -15,9 +15,9 @@ from leader.doctor.cron_calls import (
     Loose,
     Script,
 )
-from leader.doctor.cron_kinds import shortest_period_ms
-from leader.doctor.cron_sheet import ONCE_SHELL, Fault, Line, Sheet
-from leader.doctor.cron_shell import Edit, Text, Word
+from leader.cron.parser import ONCE_SHELL, Fault, Line, Sheet
+from leader.cron.shell_parser import Edit, Text, Word
+from leader.doctor import Severity
 from leader.durations import format_duration
 from leader.paths import choose_client_socket
 

@@ -6,12 +6,12 @@ from collections.abc import Iterator
 from itertools import pairwise
 from pathlib import PurePath
 
+from leader.cron.dialects import BLANKS, FIELDS
+from leader.cron.guarded_lines import ASSIGNMENT, Script, simples
+from leader.cron.parser import ODD, ODD_ONE, ONCE_SHELL, Fault, Sheet
+from leader.cron.shell_parser import Edit, Word
 from leader.doctor import Severity
-from leader.doctor.cron_calls import ASSIGNMENT, Script, simples
-from leader.doctor.cron_kinds import BLANKS, FIELDS
-from leader.doctor.cron_sheet import ODD, ODD_ONE, ONCE_SHELL, Fault, Sheet
-from leader.doctor.cron_shell import Edit, Word
-from leader.foreign import NAME_CHARACTERS
+from leader.sanitize import NAME_CHARACTERS
 
 CRITICAL, WARNING = Severity.CRITICAL, Severity.WARNING
 USUAL_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"

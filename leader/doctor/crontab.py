@@ -12,11 +12,11 @@ from collections.abc import Collection, Iterator
 from dataclasses import replace
 from pathlib import Path
 
+from leader.cron.dialects import ANACRON, Cron, meet
+from leader.cron.guarded_lines import GUARDS, Script, name_of
+from leader.cron.parser import CronHost, Fault, Jobs, Line, Sheet, corrected, read
+from leader.cron.shell_parser import Edit, Sequel, Simple
 from leader.doctor import Finding, Severity, cron_call_rules, cron_file_rules
-from leader.doctor.cron_calls import GUARDS, Script, name_of
-from leader.doctor.cron_kinds import ANACRON, Cron, meet
-from leader.doctor.cron_sheet import CronHost, Fault, Jobs, Line, Sheet, corrected, read
-from leader.doctor.cron_shell import Edit, Sequel, Simple
 from leader.errors import UsageError
 
 STDIN = "-"

@@ -1,6 +1,6 @@
 """What is wrong with the instances, each for itself and all together, and with the clocks?
 
-Rules over what was found at them (`leader/instances/examination.py`), the lease and the majority. No lease
+Rules over what was found at them (`leader/instances/probe.py`), the lease and the majority. No lease
 hangs on wall clocks.
 """
 
@@ -14,8 +14,8 @@ from statistics import median
 from leader.config.quorum import SHORTEST_LEASE_MS
 from leader.doctor import Finding, Severity
 from leader.durations import format_duration
-from leader.instances.answers import Kind
-from leader.instances.examination import Examined
+from leader.instances.error_replies import Kind
+from leader.instances.probe import Examined
 from leader.protocol.calls import Configuration
 from leader.protocol.events import NS_PER_MS
 from leader.protocol.quorum import Voters

@@ -7,9 +7,9 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import groupby
 
-from leader.agent.nodes import Entry
 from leader.doctor import Finding, Severity
 from leader.durations import format_duration
+from leader.instances.node_entry import Entry
 from leader.protocol.snapshot import clocks_apart
 
 YOUNG_LEASES = 3

@@ -7,12 +7,11 @@ Does the agent run, and as the configuration file and this program say? Rules ov
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from leader.agent.view import NOT_YET
 from leader.config.model import Config
 from leader.doctor import Finding, Severity
 from leader.durations import format_duration
 from leader.protocol.runs import MOST_JOBS
-from leader.protocol.snapshot import AgentView, HistoryView, NodeView
+from leader.protocol.snapshot import NOT_YET, AgentView, HistoryView, NodeView
 
 LATELY_MS = 60 * 60 * 1000
 _START = "start it: systemctl start leader, or `leader agent`"

@@ -12,7 +12,6 @@ from functools import lru_cache
 from typing import assert_never, cast
 
 from leader.clock import LATEST_MS
-from leader.foreign import is_name
 from leader.protocol.calls import (
     FORMAT,
     LARGEST_TERM,
@@ -33,6 +32,7 @@ from leader.protocol.calls import (
     Verdict,
     Version,
 )
+from leader.sanitize import is_name
 
 REMOVE_REGISTRATION = "-"
 """As a registration: remove this node's own. An empty one leaves what is there."""

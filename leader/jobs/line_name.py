@@ -7,8 +7,8 @@ is in the name, for it may be a secret. A line is taken as bytes, so that the lo
 
 from collections.abc import Iterator
 
-from leader.foreign import LONGEST_NAME
 from leader.jobs.start import DIGITS, LETTERS, is_assignment
+from leader.sanitize import LONGEST_NAME
 
 ALPHABET = "abcdefghijklmnopqrstuvwxyz234567"
 """Source: base 32, RFC 4648."""

@@ -7,7 +7,7 @@ command ends: it refuses a second start until the gap is over. Why that holds: `
 
 import os
 
-from leader.claims import (
+from leader.api.claims import (
     Asking,
     Headers,
     OnceCall,
@@ -18,6 +18,7 @@ from leader.claims import (
     is_ours,
     tell_end,
 )
+from leader.api.lease_policy import NEVER_NS, NS_PER_MS, Judge
 from leader.clock import now_ns
 from leader.durations import format_duration
 from leader.errors import AgentUnreachable, LeaderError, Refused, UsageError
@@ -34,8 +35,7 @@ from leader.jobs.start import (
     only_shell_knows,
     open_standard_streams,
 )
-from leader.jobs.watch import Front, JobEnd
-from leader.judge import NEVER_NS, NS_PER_MS, Judge
+from leader.jobs.supervisor import Front, JobEnd
 from leader.paths import client_socket
 from leader.protocol.gap import DEFAULT_GAP_MS, LONGEST_GAP_MS, longest_wait_ms
 

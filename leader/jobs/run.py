@@ -7,16 +7,16 @@ before it was asked for (rule R6), so no pause of either side stretches it.
 import os
 import time
 
+from leader.api.guard import Guard
+from leader.api.lease_policy import NEVER_NS, NS_PER_MS, Judge
 from leader.clock import now_ns
 from leader.durations import format_duration
 from leader.errors import AgentUnreachable, LeaderError, UnknownElection, UsageError
 from leader.fastpath import LEADS, Unknown, Usage, ask, judge
-from leader.guard import Guard
 from leader.jobs.options import Words, read
 from leader.jobs.processes import ignored_signals
 from leader.jobs.start import complain, environment_of, open_standard_streams
-from leader.jobs.watch import Front
-from leader.judge import NEVER_NS, NS_PER_MS, Judge
+from leader.jobs.supervisor import Front
 from leader.paths import client_socket
 
 PROGRAM = "leader run"

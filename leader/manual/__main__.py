@@ -6,8 +6,8 @@ from contextlib import redirect_stdout
 from io import StringIO
 from pathlib import Path
 
+from leader.cli.app import run
 from leader.cli.main import COMMANDS
-from leader.cli.whole import run
 from leader.manual import bash, fish, zsh
 from leader.manual.pages import pages
 from leader.manual.reference import reference

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from leader import __version__
-from leader.cli.whole import DURATIONS
+from leader.cli.app import DURATIONS
 from leader.config.keys import SECTIONS, Key
 from leader.manual.tree import Argument, Command, Option
 from leader.manual.troff import bold, escaped, heading, inline, italic, item, markdown

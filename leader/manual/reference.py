@@ -6,7 +6,7 @@ It is made of the same declarations as the man pages, and kept in the guide: a t
 import re
 from collections.abc import Iterable, Iterator
 
-from leader.cli.whole import DURATIONS
+from leader.cli.app import DURATIONS
 from leader.config.keys import SECTIONS, Key, Section
 from leader.manual.pages import CHAPTERS
 from leader.manual.tree import Command

@@ -7,8 +7,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
 
+from leader.cli.app import build
 from leader.cli.main import COMMANDS
-from leader.cli.whole import build
 
 NAMES = ("ELECTION", "NODE", "JOB")
 """What `leader status` lists under these headings, asked when it is completed."""

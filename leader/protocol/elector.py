@@ -53,12 +53,12 @@ from leader.protocol.events import (
     Ticked,
     Unbarred,
 )
+from leader.protocol.instance_tracker import Pending, Witness
 from leader.protocol.quorum import Voters, sure_ns
 from leader.protocol.resume import TermDisk
 from leader.protocol.snapshot import UNSEEN, Role
 from leader.protocol.successors import Heir, Others, Preference
 from leader.protocol.tenure import Stage, Tenure
-from leader.protocol.witness import Pending, Witness
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,7 +104,7 @@ class Elector:
     | striking      | `HolderSaved` without it: it is released      | none          |
     | striking      | `HolderNotSaved`: it runs out instead         | none          |
 
-    The shell, `leader/agent/conductor.py`, owes it this, by way of the node's `member.Member`:
+    The shell, `leader/agent/election_driver.py`, owes it this, by way of the node's `member.Member`:
 
     1. One event at a time, each with the time of now; `Ticked` at `wake_at` at the latest.
     2. The effects of an event are carried out in their order, before the next event.

@@ -10,9 +10,9 @@ from itertools import islice
 
 from leader.protocol.calls import LARGEST_TERM, Configuration, Holder, Record, State, server_of
 from leader.protocol.events import NS_PER_MS, Bar, Barred, Candidate, Instant, Replied
+from leader.protocol.instance_tracker import KeptConfiguration, Witness
 from leader.protocol.quorum import Voters, lower_median, majority
 from leader.protocol.successors import is_live, last_place, rank_wait_ns, ranked_before
-from leader.protocol.witness import KeptConfiguration, Witness
 
 TEN_YEARS_MS = 10 * 366 * 24 * 3600 * 1000
 

@@ -8,6 +8,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import StrEnum
 
+NOT_YET = "nobody leads yet: "
+"""Prefix of the reason while a first election is under way."""
 UNSEEN = "this node sees no majority"
 """Why it is unknown who leads."""
 

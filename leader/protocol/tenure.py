@@ -21,8 +21,8 @@ from leader.protocol.calls import (
     server_of,
 )
 from leader.protocol.events import Instant
+from leader.protocol.instance_tracker import KeptConfiguration, Witness
 from leader.protocol.quorum import Grant, Voters, sure_ns
-from leader.protocol.witness import KeptConfiguration, Witness
 
 
 class Stage(Enum):

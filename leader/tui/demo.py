@@ -10,10 +10,10 @@ from rich.console import Group
 from rich.table import Table as Drawing
 from rich.text import Text
 
-from leader.foreign import printable
-from leader.tui import words
+from leader.sanitize import printable
+from leader.tui import formatting
+from leader.tui.formatting import brief
 from leader.tui.table import NOTHING, Column, Table
-from leader.tui.words import brief
 
 COLOURS = ("cyan", "magenta", "yellow")
 GOOD, BAD = "bold green", "bold red"
@@ -70,10 +70,10 @@ def closing_table(lines: Iterable[ResultLine]) -> Table:
     table = Table(Column("MEASURED", least=20), Column("TOOK"), Column("ALLOWED"), Column("RESULT"))
     for line in lines:
         table.add_row(
-            words.cell(line.what),
-            words.cell(line.measured),
-            words.cell(line.allowed),
-            words.cell("ok" if line.good else "failed", GOOD if line.good else BAD),
+            formatting.cell(line.what),
+            formatting.cell(line.measured),
+            formatting.cell(line.allowed),
+            formatting.cell("ok" if line.good else "failed", GOOD if line.good else BAD),
         )
     return table
 

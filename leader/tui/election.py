@@ -7,9 +7,9 @@ from collections.abc import Iterable
 
 from leader.protocol.snapshot import AgentView, ElectionView, LeadershipView, NodeView, Role, VoteView
 from leader.protocol.successors import rank_key
+from leader.tui.formatting import ago, brief, cell
 from leader.tui.status import NodeState, section, standing, state_of
 from leader.tui.table import Cell, Column, Part, Table
-from leader.tui.words import ago, brief, cell
 
 SHOWN_TRANSITIONS = 5
 

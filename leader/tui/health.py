@@ -10,9 +10,9 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from enum import IntEnum
 
-from leader.foreign import printable
 from leader.protocol.snapshot import AgentView, ElectionView, IncidentView, JobView
-from leader.tui.words import NAMED, brief, who_leads
+from leader.sanitize import printable
+from leader.tui.formatting import NAMED, brief, who_leads
 
 LATELY_MS = 3_600_000
 """How long a tick that was lost, a freeze or a jump of a clock is told."""

@@ -3,8 +3,8 @@
 from collections.abc import Iterable
 
 from leader.protocol.snapshot import HistoryView, IncidentView, LeadershipView
+from leader.tui.formatting import ago, brief, cell
 from leader.tui.table import NOTHING, Cell, Column, Part, Table
-from leader.tui.words import ago, brief, cell
 
 CAUSE_STYLES = {
     "expired": "red",

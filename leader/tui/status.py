@@ -18,8 +18,8 @@ from leader.protocol.snapshot import (
     VitalsView,
     clocks_apart,
 )
+from leader.tui.formatting import ago, brief, cell, leader_cell, role_cell, who_leads
 from leader.tui.table import NOTHING, Cell, Column, Part, Table
-from leader.tui.words import ago, brief, cell, leader_cell, role_cell, who_leads
 
 STATE_STYLES = {
     "running": "bold green",

@@ -17,11 +17,11 @@ from pathlib import Path
 
 from leader.agent.agent import Agent, Directories
 from leader.agent.descriptors import raise_limit
-from leader.agent.instances import make_instances
-from leader.agent.leaving import Leaving
+from leader.agent.shutdown import Leaving
 from leader.clock import now_ns
 from leader.config.load import from_document
 from leader.config.model import Config
+from leader.instances.factory import make_instances
 from leader.instances.instance import Instance
 from leader.protocol.calls import Call, Reply, Take
 

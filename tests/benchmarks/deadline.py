@@ -20,8 +20,8 @@ from leader.errors import AgentUnreachable
 from leader.instances.embedded import EmbeddedQuorum
 from tests.benchmarks.goals import exit_code, judge
 from tests.benchmarks.nodes import Cluster, Node
-from tests.support.deeds import StubbornJob
 from tests.support.polling import until
+from tests.support.stubborn_job import StubbornJob
 
 INSTANCES = 3
 NS_PER_MS = 1_000_000

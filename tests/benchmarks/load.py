@@ -20,7 +20,7 @@ from pathlib import Path
 
 from leader.clock import now_ns
 from leader.instances.embedded import EmbeddedQuorum
-from leader.tui.read import read_history
+from leader.tui.decode import read_history
 from tests.benchmarks.burdens import burdened, lose_packets, losing, slowed
 from tests.benchmarks.nodes import Cluster
 from tests.benchmarks.rows import OWN, Figure, exit_code, say, tell

@@ -16,7 +16,7 @@ from pathlib import Path
 from leader.api.client import Client
 from leader.clock import now_ns
 from leader.instances.embedded import EmbeddedQuorum
-from leader.tui.read import read_agent
+from leader.tui.decode import read_agent
 from tests.benchmarks.nodes import Cluster, Node
 from tests.benchmarks.precedence import precedence
 from tests.support.polling import until

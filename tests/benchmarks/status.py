@@ -26,16 +26,17 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from leader.agent.nodes import Entry, Registry, encode
-from leader.api.binding import bind_socket
-from leader.api.http import line
-from leader.api.server import Server
+from leader.agent.membership import Registry
 from leader.clock import now_ns
+from leader.instances.node_entry import Entry, encode
 from leader.protocol.calls import Registration
 from leader.protocol.snapshot import AgentView, HistoryView
+from leader.server.binding import bind_socket
+from leader.server.http import line
+from leader.server.server import Server
 from leader.tui.page import write_page
 from tests.benchmarks.goals import exit_code, judge
-from tests.unit.api.handmade import HandmadeSource
+from tests.unit.api.fakes import HandmadeSource
 from tests.unit.tui.examples import large
 
 SIZES = ((2, 5, 150), (50, 200, 400))

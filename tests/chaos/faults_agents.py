@@ -8,7 +8,7 @@ import subprocess
 import sys
 from collections.abc import Iterator, Sequence
 
-from leader.api.answers import ask
+from leader.api.transport import ask
 from leader.clock import now_ns
 from tests.chaos.history import NS_PER_S, SET_CLOCK
 from tests.chaos.kinds import Aim, On, kind

@@ -5,7 +5,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-from leader.agent.leases import own_sign
+from leader.agent.lease_files import own_sign
 from leader.clock import now_ns
 
 TICKS_PER_S = 100

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from tests.e2e.asking import Asker, one_sentence
-from tests.unit.api.handmade import process
+from tests.unit.api.fakes import process
 
 
 def test_it_is_0_for_the_leader_and_silent(path: Path, ask: Asker) -> None:

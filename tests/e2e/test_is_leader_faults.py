@@ -11,7 +11,7 @@ import pytest
 
 from leader.clock import SECOND_NS, now_ns
 from tests.e2e.asking import Asker, one_sentence, saying, wait_until_it_waits
-from tests.unit.api.handmade import LateAtFirst, process, thread
+from tests.unit.api.fakes import LateAtFirst, process, thread
 
 
 def test_no_agent_is_3_with_the_remedy(tmp_path: Path, ask: Asker) -> None:

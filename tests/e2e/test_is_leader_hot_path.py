@@ -12,7 +12,7 @@ from tests.e2e.asking import Asker
 from tests.support.agents import Settings, quorum_of
 from tests.support.lone import lone
 from tests.support.polling import until
-from tests.unit.api.handmade import process
+from tests.unit.api.fakes import process
 
 NEEDED = {
     "_socket",

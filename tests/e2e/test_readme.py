@@ -9,7 +9,7 @@ import pytest
 
 from leader import __version__
 from leader.cli.main import COMMANDS
-from leader.instances.answers import MINIMAL_ACL
+from leader.instances.error_replies import MINIMAL_ACL
 from tests.support.certificates import Authority
 from tests.support.node import PROJECT
 from tests.support.pages import blocks, whole

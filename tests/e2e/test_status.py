@@ -240,7 +240,7 @@ def test_little_is_loaded_for_the_answer() -> None:
     program = "import sys; from leader.cli.main import main; main(['status', '--nope']); print(*sys.modules)"
     done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True)
     loaded = set(done.stdout.split())
-    assert "leader.cli.look" in loaded
+    assert "leader.cli.status" in loaded
     assert not loaded & HEAVY
 
 

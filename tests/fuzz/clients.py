@@ -12,13 +12,13 @@ from typing import Any
 
 import h11
 
-from leader.api.connection import Connection
-from leader.api.http import Request, Response
-from leader.api.limits import Limits, Turns
-from leader.api.peers import Peer
-from leader.api.routes import respond
-from leader.api.source import EventListener, Leave
-from tests.unit.api.handmade import HandmadeSource
+from leader.server.connection import Connection
+from leader.server.http import Request, Response
+from leader.server.limits import Limits, Turns
+from leader.server.peers import Peer
+from leader.server.routes import respond
+from leader.server.source import EventListener, Leave
+from tests.unit.api.fakes import HandmadeSource
 
 MOST_BUFFERED = 200_000
 """Bytes that one connection may keep of what was sent to it, whatever that was."""

@@ -4,12 +4,12 @@ import json
 from random import Random
 from typing import Any
 
-from leader.foreign import is_name
 from leader.instances import jobs_wire, wire
 from leader.instances.registry import DAY_MS, read_index
 from leader.instances.wire import texts
 from leader.protocol.calls import LARGEST_TERM, Call, Observe, Reply
 from leader.protocol.runs import Look, TickCall
+from leader.sanitize import is_name
 
 CALLS = [Call("default", "x1", 6, Observe())]
 TICKS = [TickCall("report", Look())]

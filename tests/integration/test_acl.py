@@ -14,12 +14,12 @@ import redis
 
 from leader.cli.main import main
 from leader.errors import Refused
-from leader.instances import notices
-from leader.instances.answers import MINIMAL_ACL
+from leader.instances import pubsub
+from leader.instances.connection import Link, Resolver
 from leader.instances.embedded import EmbeddedQuorum
 from leader.instances.endpoint import Credentials, Endpoint
-from leader.instances.examination import Missing, missing_rights
-from leader.instances.link import Link, Resolver
+from leader.instances.error_replies import MINIMAL_ACL
+from leader.instances.probe import Missing, missing_rights
 from leader.instances.problems import Ineligible, NoAnswer
 from leader.instances.wire import Caller
 from leader.protocol.calls import Observe, Take
@@ -120,7 +120,7 @@ def command(capsys: pytest.CaptureFixture[str], node: Node, *words: str) -> str:
 @each_server
 async def test_each_right_of_the_line_is_used(program: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """With all of them nothing is denied; without any single one, something is."""
-    monkeypatch.setattr(notices, "_QUIET_S", 0.02)
+    monkeypatch.setattr(pubsub, "_QUIET_S", 0.02)
     with servers(program) as quorum:
         allow(quorum, *RULES)
         await do_everything(quorum)

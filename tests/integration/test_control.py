@@ -20,7 +20,7 @@ pytestmark = pytest.mark.xdist_group("control")
 NOBODY = 65_534
 ASK = """
 import os, sys
-from leader.api.answers import ask
+from leader.api.transport import ask
 from leader.clock import now_ns
 os.setgroups([])
 os.setgid(int(sys.argv[1]))

@@ -11,11 +11,11 @@ from pathlib import Path
 import pytest
 
 from leader import __version__
-from leader.agent.nodes import Entry, encode
 from leader.cli.doctor import configuration
 from leader.clock import wall_ms
-from leader.instances.answers import MINIMAL_ACL
 from leader.instances.embedded import EmbeddedQuorum
+from leader.instances.error_replies import MINIMAL_ACL
+from leader.instances.node_entry import Entry, encode
 from leader.instances.wire import stamp_of
 from tests.e2e.terminal import on_terminal
 from tests.support.agents import BEAT_S, CLUSTER, Cluster, Node, Settings, quorum_of, short_directory

@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 
 from leader.cli.crontabs import own_crontabs, this_host
-from leader.doctor.cron_kinds import BUSYBOX as BUSYBOXS
-from leader.doctor.cron_kinds import DEBIAN, LSB_DEBIAN, Cron, Unreadable, read_schedule, takes_lsb_names
-from leader.doctor.cron_sheet import CronHost
+from leader.cron.dialects import BUSYBOX as BUSYBOXS
+from leader.cron.dialects import DEBIAN, LSB_DEBIAN, Cron, Unreadable, read_schedule, takes_lsb_names
+from leader.cron.parser import CronHost
 from leader.doctor.crontab import examine, examine_file
 from tests.support.agents import Cluster, Settings, quorum_of, short_directory
 from tests.support.cron import minutes_of_busybox, refused_by_debian

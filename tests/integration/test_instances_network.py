@@ -10,10 +10,10 @@ from collections.abc import AsyncIterator, Iterator
 import pytest
 
 from leader import clock
-from leader.instances import notices
-from leader.instances.answers import Kind
+from leader.instances import pubsub
 from leader.instances.embedded import EmbeddedQuorum
 from leader.instances.endpoint import Credentials
+from leader.instances.error_replies import Kind
 from leader.instances.problems import Ineligible, NoAnswer, Problem
 from leader.protocol.calls import LARGEST_TERM, Announcement, Notice, Observe, Renew, State, Take, Verdict
 from tests.faults.proxy import Proxy
@@ -301,7 +301,7 @@ async def test_a_quiet_connection_is_probed_and_kept(
     hand: Hand, server: EmbeddedQuorum, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Where nobody publishes for hours, the same connection goes on listening."""
-    monkeypatch.setattr(notices, "_QUIET_S", 0.05)
+    monkeypatch.setattr(pubsub, "_QUIET_S", 0.05)
     async with listening(hand, server, []):
         before = subscribers(server)
         await eventually(lambda: pings(server) >= 4)
@@ -312,7 +312,7 @@ async def test_a_connection_whose_other_end_is_silent_is_given_up(
     server: EmbeddedQuorum, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A half-open connection never says that it is dead: a probe finds it out, and another is opened."""
-    monkeypatch.setattr(notices, "_QUIET_S", 0.05)
+    monkeypatch.setattr(pubsub, "_QUIET_S", 0.05)
     async with (
         Proxy(server.urls[0]) as proxy,
         hand_on(proxy.own_url) as hand,

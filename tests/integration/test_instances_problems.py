@@ -9,8 +9,8 @@ from random import Random
 import pytest
 import redis
 
-from leader.instances.answers import MINIMAL_ACL, Kind
 from leader.instances.endpoint import Credentials
+from leader.instances.error_replies import MINIMAL_ACL, Kind
 from leader.instances.problems import Ineligible, NoAnswer, Problem
 from leader.protocol.calls import Observe, Take, Verdict
 from leader.protocol.runs import ClaimTick, Look, Report, Run, RunState, TickCall

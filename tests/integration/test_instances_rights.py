@@ -2,10 +2,10 @@
 
 import pytest
 
-from leader.instances.answers import MINIMAL_ACL, Kind
+from leader.instances.connection import Link, Resolver
 from leader.instances.endpoint import Credentials, Endpoint
-from leader.instances.examination import Examiner, Missing, missing_rights
-from leader.instances.link import Link, Resolver
+from leader.instances.error_replies import MINIMAL_ACL, Kind
+from leader.instances.probe import Examiner, Missing, missing_rights
 from leader.instances.problems import Ineligible
 from leader.instances.wire import Caller
 from leader.protocol.calls import Observe, Verdict

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from leader.instances.answers import Kind
 from leader.instances.endpoint import Credentials
+from leader.instances.error_replies import Kind
 from leader.instances.problems import NoAnswer, Problem
 from leader.protocol.calls import Observe, Verdict
 from tests.integration.instances_on_servers import NS_PER_MS, hand_on, servers, short_directory

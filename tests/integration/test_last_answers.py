@@ -7,13 +7,13 @@ import pytest
 
 from leader import clock
 from leader.agent.agent import Agent, Directories
-from leader.agent.instances import make_instances
-from leader.agent.leaving import Leaving
-from leader.api.peers import Peer
-from leader.api.source import StepDown
+from leader.agent.shutdown import Leaving
 from leader.config.load import from_document
 from leader.instances.embedded import EmbeddedQuorum
+from leader.instances.factory import make_instances
 from leader.protocol.events import StepDownAsked
+from leader.server.peers import Peer
+from leader.server.source import StepDown
 from tests.support.polling import eventually
 
 pytestmark = pytest.mark.xdist_group("last-answers")

@@ -9,11 +9,11 @@ import pytest
 
 from leader.agent.history import HistoryFile
 from leader.agent.store import Pause, PauseStore, TermStore, make_directory
-from leader.api.binding import bind_socket
 from leader.errors import ConfigurationError, LeaderError, Refused
 from leader.files import Lock, check_place, open_own, replace
 from leader.instances.dev import locked
 from leader.jobs.fence import TermFile
+from leader.server.binding import bind_socket
 from tests.support.lone import lone
 from tests.support.node import Settings
 

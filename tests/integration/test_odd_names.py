@@ -9,18 +9,18 @@ from urllib.parse import quote
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from leader.api.http import Plain, Request, headers_of, write
-from leader.api.metrics import render
-from leader.api.peers import Peer
-from leader.api.routes import respond
-from leader.api.source import Figures
 from leader.config.load import from_document
 from leader.errors import ConfigurationError
-from leader.foreign import is_name
 from leader.protocol.snapshot import Leadership
+from leader.sanitize import is_name
+from leader.server.http import Plain, Request, headers_of, write
+from leader.server.metrics import render
+from leader.server.peers import Peer
+from leader.server.routes import respond
+from leader.server.source import Figures
 from tests.support.agents import Node, Settings
 from tests.support.lone import lone
-from tests.unit.api.handmade import HandmadeSource
+from tests.unit.api.fakes import HandmadeSource
 
 ODD = [
     "\x1b[2J\x1b]0;owned\x07",

@@ -25,10 +25,10 @@ from tests.support.agents import (
     short_directory,
     term_of,
 )
-from tests.support.deeds import StubbornJob
 from tests.support.lone import lone
 from tests.support.node import Process
 from tests.support.polling import NS_PER_S, always, until
+from tests.support.stubborn_job import StubbornJob
 
 pytestmark = [pytest.mark.xdist_group("run-deadline"), pytest.mark.needs("setsid")]
 STOPPED = 75

@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.impostor import answering
+from tests.support.fake_server import answering
 from tests.support.processes import run
-from tests.unit.api import handmade
+from tests.unit.api import fakes
 
 USAGE, UNREACHABLE, REFUSED, BAD_CONFIGURATION, UNDECIDED = 2, 3, 1, 78, 75
 NO_DURATION = "'' is not a duration such as 500ms, 10s, 2m or 1h30m"
@@ -191,7 +191,7 @@ def test_whatever_else_answers_at_the_socket_is_no_agent(
 
 def test_what_an_agent_does_not_know_is_told(tmp_path: Path) -> None:
     """A job that never ran; an agent whose status has another form."""
-    with handmade.process(tmp_path / "leader.sock"):
+    with fakes.process(tmp_path / "leader.sock"):
         assert leader(tmp_path, "jobs", "nope") == (
             REFUSED,
             "leader: no tick of job 'nope' is known: `leader jobs` lists the known ones\n",

@@ -12,7 +12,7 @@ from random import Random
 from types import coroutine
 from typing import Any, assert_never
 
-from leader.agent.leaving import Leaving, leave
+from leader.agent.shutdown import Leaving, leave
 from leader.protocol import resume
 from leader.protocol.calls import Call, Holder, Notice
 from leader.protocol.elector import Elector, Identity

@@ -14,7 +14,6 @@ from tests.simulation.clock import BootClock
 from tests.simulation.network import Network
 from tests.simulation.promises import Agent, Promises
 from tests.simulation.redlock import RedlockClient
-from tests.simulation.redlock_account import Account
 from tests.simulation.redlock_faults import (
     INSTANCES,
     LEASES,
@@ -29,6 +28,7 @@ from tests.simulation.redlock_faults import (
     unleash,
 )
 from tests.simulation.redlock_instance import LockServer
+from tests.simulation.redlock_summary import Account
 from tests.simulation.server import Server
 from tests.simulation.timeline import Timeline
 from tests.simulation.world import World

@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Callable
 from typing import Protocol
 
-from leader.agent.leaving import Leaving
+from leader.agent.shutdown import Leaving
 from leader.protocol.member import Member
 
 

@@ -1,6 +1,6 @@
 """One seed of a world with everything on, from the first event to the verdict."""
 
-from tests.simulation.everything_storm import EverythingStorm
+from tests.simulation.everything_fault_schedule import EverythingStorm
 from tests.simulation.seeds import Outcome, run_storm
 
 

@@ -5,12 +5,12 @@ from collections.abc import Callable, Sequence
 from leader.protocol.calls import Observe, Renew
 from leader.protocol.events import Cause, Effect, Gained, Lost, SaveHolder, SaveTerm, Send
 from tests.simulation.changes import Changes
-from tests.simulation.climate import CHANGE, DRAIN, JOB, LATE, POWER_CUT, RELOAD, STRAY, Climate
 from tests.simulation.instance import NOTHING
+from tests.simulation.instance_faults import Mischief
 from tests.simulation.late_node import LateNode
-from tests.simulation.mischief import Mischief
 from tests.simulation.network import DIRECTIONS, Destination, Sent
 from tests.simulation.node import Node
+from tests.simulation.parameters import CHANGE, DRAIN, JOB, LATE, POWER_CUT, RELOAD, STRAY, Climate
 from tests.simulation.plays import Plays
 from tests.simulation.server import Server
 from tests.simulation.timeline import LEASE_NS

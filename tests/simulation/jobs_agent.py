@@ -10,7 +10,7 @@ from functools import partial
 from leader.protocol.calls import Holder, Notice, State, Version
 from leader.protocol.events import NS_PER_MS
 from leader.protocol.runs import Look, Memory, Report, Run, RunState, TickAnswer, TickCall, TickVerdict
-from leader.protocol.ticks import Ask, Decision, Situation, Tick, Wish
+from leader.protocol.tick_claim import Ask, Decision, Situation, Tick, Wish
 from tests.simulation.agent import BEAT_NS, PATIENCE_NS, Agent
 from tests.simulation.instance import Executed, Request
 from tests.simulation.jobs_calls import WRITTEN_BEFORE, Answered, Opened, Telling, TickSent

@@ -4,7 +4,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from leader.protocol.runs import Report, Run, TickAnswer
-from leader.protocol.ticks import Decision, Tick
+from leader.protocol.tick_claim import Decision, Tick
 from tests.simulation.network import Sent
 
 WRITTEN_BEFORE = -1

@@ -4,7 +4,7 @@ from functools import partial
 
 from tests.simulation.mutants import Mutant
 
-TICKS = "leader/protocol/ticks.py"
+TICKS = "leader/protocol/tick_claim.py"
 LEDGER = "tests/simulation/jobs_instance.py"
 MEMORY = "leader/protocol/runs.py"
 AGENT = "tests/simulation/jobs_agent.py"

@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 
 from leader.protocol.events import NS_PER_MS
 from leader.protocol.runs import Report, Run, RunState
-from leader.protocol.ticks import Decision, Wish
+from leader.protocol.tick_claim import Decision, Wish
 from tests.simulation.jobs_agent import JobAgent
 from tests.simulation.jobs_calls import Answered
 from tests.simulation.node import Node

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from leader.protocol.calls import Holder
 from leader.protocol.events import NS_PER_MS
 from leader.protocol.runs import ClaimTick, Run, RunState, TickVerdict
-from leader.protocol.ticks import Decision
+from leader.protocol.tick_claim import Decision
 from tests.simulation.instance import Executed
 from tests.simulation.jobs_agent import JobAgent
 from tests.simulation.jobs_calls import WRITTEN_BEFORE

@@ -1,6 +1,6 @@
 """One seed of the ticks, from the first event to the verdict."""
 
-from tests.simulation.jobs_storm import JobsStorm
+from tests.simulation.jobs_fault_schedule import JobsStorm
 from tests.simulation.promises import BrokenPromise
 from tests.simulation.seeds import Outcome
 from tests.simulation.timeline import LEASE_NS

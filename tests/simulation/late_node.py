@@ -8,8 +8,8 @@ from collections.abc import Callable
 
 from leader.protocol.quorum import majority
 from tests.simulation.changes import Changes, Step
-from tests.simulation.climate import STRAY
 from tests.simulation.node import Node
+from tests.simulation.parameters import STRAY
 from tests.simulation.timeline import LEASE_NS
 from tests.simulation.world import World
 

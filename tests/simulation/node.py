@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from leader.agent.leaving import Leaving
+from leader.agent.shutdown import Leaving
 from leader.protocol.calls import Configuration
 from leader.protocol.events import Announced, Cause, ContentionChanged, StepDownAsked
 from leader.protocol.quorum import Voters

@@ -3,9 +3,9 @@
 from collections.abc import Callable
 
 from leader.protocol.calls import State
-from tests.simulation.climate import SPARE
 from tests.simulation.instance import NOTHING
 from tests.simulation.node import Node
+from tests.simulation.parameters import SPARE
 from tests.simulation.timeline import LEASE_NS
 from tests.simulation.world import World
 

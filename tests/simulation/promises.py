@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from leader.agent.leaving import Leaving
+from leader.agent.shutdown import Leaving
 from leader.protocol.calls import Call, Holder, Release, Renew, Resume, Take, Verdict
 from leader.protocol.elector import Elector
 from leader.protocol.events import (

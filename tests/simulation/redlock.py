@@ -17,8 +17,8 @@ from leader.protocol.runs import Run
 from tests.simulation.clock import BootClock
 from tests.simulation.instance import Executed
 from tests.simulation.network import Network, Sent
-from tests.simulation.redlock_account import Account
 from tests.simulation.redlock_instance import NO_CONFIGURATION, Asked, Command, Told
+from tests.simulation.redlock_summary import Account
 from tests.simulation.timeline import LEASE_NS
 
 TTL_NS = LEASE_NS

@@ -8,10 +8,10 @@ from dataclasses import dataclass
 from random import Random
 from typing import Protocol
 
-from tests.simulation.climate import EDGES
 from tests.simulation.clock import BootClock
 from tests.simulation.instance import NOTHING
 from tests.simulation.network import DIRECTIONS, Network, Weather
+from tests.simulation.parameters import EDGES
 from tests.simulation.server import Server
 from tests.simulation.timeline import LEASE_NS, TIMERS, Timeline
 

@@ -3,9 +3,9 @@
 from collections import Counter
 from dataclasses import dataclass, field
 
+from tests.simulation.fault_schedule import HAND_OVER_LEASES, Storm
 from tests.simulation.instance import NOTHING
 from tests.simulation.promises import BrokenPromise
-from tests.simulation.storm import HAND_OVER_LEASES, Storm
 from tests.simulation.timeline import LEASE_NS
 
 STORMS = 4

@@ -10,8 +10,8 @@ from typing import assert_never
 
 from leader.protocol.calls import Holder, Observe, Operation, Record, Release, Renew, Resume, Take, Version
 from leader.protocol.events import NS_PER_MS
+from leader.protocol.instance_tracker import Witness
 from leader.protocol.tenure import Stage, Tenure
-from leader.protocol.witness import Witness
 from tests.simulation.small_state import BEAT_NS, NAMES, WALL_MS, Agent, Message, World
 
 LEASE_BEATS = 3

@@ -14,8 +14,8 @@ from leader.protocol.calls import Call, Configuration, Holder, Reply
 from leader.protocol.elector import Elector
 from leader.protocol.electorate import Electorate
 from leader.protocol.events import NS_PER_MS, Instant
+from leader.protocol.instance_tracker import Witness
 from leader.protocol.tenure import Tenure
-from leader.protocol.witness import Witness
 from tests.simulation.instance import Data, ModelInstance
 
 LEASE_MS = 60

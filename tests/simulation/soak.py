@@ -16,19 +16,19 @@ from itertools import count
 
 from leader import clock
 from tests.simulation import changes_seeds, everything_seeds, jobs_seeds, operators_seeds, seeds
-from tests.simulation.account import (
+from tests.simulation.everything_summary import ENOUGH_OF_EVERYTHING, EVERYTHING_MUST_HAPPEN
+from tests.simulation.jobs_mutants import JOB_MUTANTS
+from tests.simulation.jobs_summary import ENOUGH_TICK_SEEDS, TICKS_MUST_HAPPEN
+from tests.simulation.loader import load
+from tests.simulation.mutants import MUTANTS, Mutant
+from tests.simulation.seeds import Outcome
+from tests.simulation.summary import (
     CHANGES_MUST_HAPPEN,
     ENOUGH_SEEDS,
     MUST_HAPPEN,
     OPERATORS_MUST_HAPPEN,
     Account,
 )
-from tests.simulation.everything_account import ENOUGH_OF_EVERYTHING, EVERYTHING_MUST_HAPPEN
-from tests.simulation.jobs_account import ENOUGH_TICK_SEEDS, TICKS_MUST_HAPPEN
-from tests.simulation.jobs_mutants import JOB_MUTANTS
-from tests.simulation.loader import load
-from tests.simulation.mutants import MUTANTS, Mutant
-from tests.simulation.seeds import Outcome
 
 MINUTE_NS = 60 * 10**9
 MOST_BROKEN = 20

@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 import pytest
 
-from tests.simulation.climate import DRAIN, RELOAD
+from tests.simulation.parameters import DRAIN, RELOAD
 from tests.simulation.soak import EVERYTHING
 from tests.simulation.trials import ENOUGH_SEEDS, hold, repeat
 

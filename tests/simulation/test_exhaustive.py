@@ -7,7 +7,7 @@ import pytest
 from leader.protocol import quorum
 from leader.protocol.calls import State
 from leader.protocol.events import NS_PER_MS, Instant
-from leader.protocol.witness import Witness
+from leader.protocol.instance_tracker import Witness
 from tests.simulation.exhaustive import Search
 from tests.simulation.small_state import Budget
 from tests.simulation.small_world import begin_led

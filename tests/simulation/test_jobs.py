@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 import pytest
 
-from tests.simulation.jobs_climate import STRIKES
+from tests.simulation.jobs_parameters import STRIKES
 from tests.simulation.soak import TICKS
 from tests.simulation.trials import ENOUGH_SEEDS, hold, repeat
 

@@ -4,9 +4,9 @@ from collections.abc import Callable
 
 import pytest
 
-from tests.simulation.climate import DRAIN, JOB, OPERATORS, RELOAD
+from tests.simulation.fault_schedule import WAYS
+from tests.simulation.parameters import DRAIN, JOB, OPERATORS, RELOAD
 from tests.simulation.soak import OPERATORS as PROGRAM
-from tests.simulation.storm import WAYS
 from tests.simulation.trials import ENOUGH_SEEDS, hold
 
 SHARE = 5

@@ -15,9 +15,9 @@ from tests.simulation.compare import (
 )
 from tests.simulation.instance import NOTHING
 from tests.simulation.redlock import DRIFT_NS, TTL_NS, RedlockClient
-from tests.simulation.redlock_account import Account
 from tests.simulation.redlock_faults import NODES, ROWS, Row, draw, unleash
 from tests.simulation.redlock_instance import NO_CONFIGURATION, Asked, Command, LockInstance, Told
+from tests.simulation.redlock_summary import Account
 from tests.simulation.timeline import LEASE_MS, LEASE_NS, Timeline
 from tests.support.pages import GUIDE
 

@@ -2,9 +2,9 @@
 
 from collections.abc import Callable
 
-from tests.simulation.account import Account
 from tests.simulation.seeds import Outcome
 from tests.simulation.soak import Program, say
+from tests.simulation.summary import Account
 
 SHOWN_BROKEN, SHOWN_LINES = 3, 200
 

@@ -8,7 +8,7 @@ from collections.abc import Callable, Coroutine
 from functools import partial
 from typing import Any, Protocol
 
-from leader.agent.leaving import Leaving, drain
+from leader.agent.shutdown import Leaving, drain
 from leader.protocol.elector import Elector
 from leader.protocol.events import Instant
 from leader.protocol.member import Member

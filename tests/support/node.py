@@ -13,8 +13,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from leader.api.answers import ask
 from leader.api.client import Client
+from leader.api.transport import ask
 from leader.clock import now_ns
 from leader.errors import AgentUnreachable, UnknownElection
 from leader.instances.embedded import OwnedGroup

@@ -31,7 +31,7 @@ EARLY = re.compile("PYTHON|LC_|LANG")
 get_context("forkserver").set_forkserver_preload(
     [
         __name__,
-        "leader.cli.whole",
+        "leader.cli.app",
         "typer._adapters",
         *QUICK.values(),
         *(module for module, _ in COMMANDS.values()),

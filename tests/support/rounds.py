@@ -16,7 +16,7 @@ from leader.errors import AgentUnreachable
 from leader.instances.embedded import EmbeddedQuorum
 from leader.protocol.events import Instant
 from tests.support.agents import Cluster
-from tests.support.misfortunes import Misfortunes
+from tests.support.cluster_faults import Misfortunes
 from tests.support.polling import until
 from tests.support.ticker import NS_PER_S, Agenda, Tick, Ticker
 

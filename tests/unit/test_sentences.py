@@ -20,13 +20,14 @@ import pytest
 from leader.agent.agent import Agent
 from leader.agent.history import HistoryFile
 from leader.agent.hooks import Hooks
-from leader.agent.service import Held, Places, Service, _told
+from leader.agent.runtime_files import Held, Places
+from leader.agent.service import Service, _told
 from leader.agent.store import TermStore, make_directory
-from leader.api.binding import Door
+from leader.api.claims import is_ours
 from leader.api.client import Client
+from leader.api.guard import Guard
 from leader.api.once import milliseconds
 from leader.api.token import token
-from leader.claims import is_ours
 from leader.clock import now_ns
 from leader.config.model import Config, ElectionConfig
 from leader.demo import chapters
@@ -42,14 +43,14 @@ from leader.errors import (
     UsageError,
 )
 from leader.files import Lock
-from leader.guard import Guard
 from leader.instances import dev, embedded
 from leader.instances.dev import join_dev_quorum
 from leader.instances.embedded import PROGRAM_VARIABLE, EmbeddedQuorum
 from leader.jobs.fence import TermFile
 from leader.protocol.member import RunHooks
-from tests.support.impostor import answering
-from tests.unit.api import handmade
+from leader.server.binding import Door
+from tests.support.fake_server import answering
+from tests.unit.api import fakes
 
 
 @contextmanager
@@ -183,8 +184,8 @@ def test_a_tcp_address_that_cannot_be_had_is_told() -> None:
 
 def test_an_answer_that_is_too_old_is_none(tmp_path: Path) -> None:
     """The lease that it tells of is over when it comes."""
-    source = handmade.HandmadeSource(remaining_ms=0)
-    with handmade.thread(tmp_path / "s", source):
+    source = fakes.HandmadeSource(remaining_ms=0)
+    with fakes.thread(tmp_path / "s", source):
         with saying(AgentUnreachable, "the answer is too old: the lease may have ended since; ask again"):
             Client(tmp_path / "s").leadership()
 

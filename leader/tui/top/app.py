@@ -17,8 +17,8 @@ from textual.geometry import Size
 from textual.widgets import Input, Static
 
 from leader.clock import SECOND_NS, wall_ms
-from leader.foreign import printable
 from leader.protocol.snapshot import AgentView, ElectionView
+from leader.sanitize import printable
 from leader.tui.election import explanation
 from leader.tui.status import headline, verdict_line
 from leader.tui.table import Line

@@ -18,7 +18,7 @@ from leader.protocol.snapshot import (
     NodeView,
     RunView,
 )
-from leader.tui.read import read_agent, read_history, read_job
+from leader.tui.decode import read_agent, read_history, read_job
 from leader.tui.top.past import Event, past_events
 
 KEPT_EVENTS = 500

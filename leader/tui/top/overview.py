@@ -10,8 +10,8 @@ from itertools import zip_longest
 from typing import TypeVar
 
 from leader.clock import utc_iso
-from leader.foreign import printable
 from leader.protocol.snapshot import AgentView, HistoryView
+from leader.sanitize import printable
 from leader.tui.health import JudgedHealth, NagiosState, troubles
 from leader.tui.table import Cell, Column, Line, Row, Table, cut, fold, padded, width_of, width_of_line
 from leader.tui.top import rows

@@ -4,10 +4,10 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 
 from leader.protocol.snapshot import AgentView, ElectionView, InstanceView, JobView, NodeView, Role
+from leader.tui.formatting import brief, cell, leader_cell, role_cell
 from leader.tui.status import STATE_STYLES
 from leader.tui.table import NOTHING, Cell
 from leader.tui.top.past import Event
-from leader.tui.words import brief, cell, leader_cell, role_cell
 
 PLAIN_FIELDS = ("event", "node", "at", "election", "reason", "cause")
 

@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from typing import Any
 
 from leader.protocol.snapshot import HistoryView, JobView, LeadershipView
+from leader.tui.formatting import brief
 from leader.tui.history import CAUSE_STYLES
-from leader.tui.words import brief
 
 Event = Mapping[str, Any]
 RECENT = 100

@@ -8,7 +8,6 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 
-from leader.foreign import printable
 from leader.protocol.snapshot import (
     AgentView,
     ElectionView,
@@ -19,10 +18,11 @@ from leader.protocol.snapshot import (
     Role,
     RunView,
 )
+from leader.sanitize import printable
+from leader.tui.formatting import brief, cell, leader_cell
 from leader.tui.status import STATE_STYLES, NodeState, state_of
 from leader.tui.table import Cell, Column, Row
 from leader.tui.top.past import Happening, clock_time
-from leader.tui.words import brief, cell, leader_cell
 
 LOOK = "bold black on yellow"
 """A colour behind the word: it can be read on a dark and on a light background."""

@@ -3,8 +3,8 @@
 from pathlib import Path
 
 from leader.agent.agent import Agent, Directories
-from leader.agent.instances import make_instances
 from leader.config.load import from_document
+from leader.instances.factory import make_instances
 from leader.protocol.events import Cause
 from leader.protocol.member import Withdrawn
 

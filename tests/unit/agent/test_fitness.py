@@ -9,7 +9,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from leader.agent import children, fitness
+from leader.agent import fitness, subprocesses
 from leader.agent.fitness import Contention, Fitness, Judgement, Load
 from leader.agent.logs import Changes
 from leader.config.model import FitnessConfig
@@ -113,8 +113,8 @@ async def test_a_command_that_nothing_ends_is_told_and_holds_up_neither_the_chec
         finally:
             await asyncio.Event().wait()
 
-    monkeypatch.setattr(children, "run", hang)
-    monkeypatch.setattr(children, "PATIENCE_S", 0.01)
+    monkeypatch.setattr(subprocesses, "run", hang)
+    monkeypatch.setattr(subprocesses, "PATIENCE_S", 0.01)
     checked = Checked(FitnessConfig(command=("/fit",), interval_ms=1, timeout_ms=1, fall=5), leads=True)
     async with asyncio.timeout(PATIENCE_S), checked.running():
         await eventually(lambda: "/fit took longer than timeout, and cannot be killed" in checked.reason)

@@ -8,12 +8,12 @@ import pytest
 from leader import clock
 from leader.agent import history
 from leader.agent.history import FILE, Evidence, History, HistoryFile
-from leader.agent.nodes import EndTold, encode, read_ends
+from leader.instances.node_entry import EndTold, encode, read_ends
 from leader.instances.registry import LONGEST_REGISTRATION
 from leader.protocol.calls import Holder
 from leader.protocol.events import NS_PER_MS
 from leader.protocol.snapshot import LeadershipView
-from tests.unit.agent.test_nodes_registry import ENTRY
+from tests.unit.agent.test_membership_registry import ENTRY
 
 SECOND = 1000 * NS_PER_MS
 BLIND = Evidence(blind=True)

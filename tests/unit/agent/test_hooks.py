@@ -6,9 +6,9 @@ from dataclasses import replace
 import pytest
 
 from leader.agent.hooks import line, summary, text
-from leader.foreign import LONGEST_NAME
+from leader.protocol.notification_policy import News
 from leader.protocol.runs import MOST_JOBS, Run, RunState
-from leader.protocol.trouble import News
+from leader.sanitize import LONGEST_NAME
 
 FAILED = Run("report", "n", RunState.FAILED, "web-1", "default", 7, 0, 0, 5, 3)
 AT = "called at 1970-01-01T00:00:00Z"

@@ -7,7 +7,7 @@ import pytest
 
 from leader import clock
 from leader.agent import notices
-from leader.agent.lane import Lane, ReadingTurns, SharedByLanes
+from leader.agent.instance_worker import Lane, ReadingTurns, SharedByLanes
 from leader.agent.logs import Changes
 from leader.agent.notices import HEADS_UP_S, NEAR_NS, HandOverNotices
 from leader.instances.instance import Instance

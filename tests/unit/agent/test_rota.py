@@ -5,7 +5,7 @@ from dataclasses import dataclass
 import pytest
 
 from leader import clock
-from leader.agent.lane import ReadingTurns
+from leader.agent.instance_worker import ReadingTurns
 from leader.instances.problems import Problem, Subject, explain_timeout
 
 BEAT_NS = 1000

@@ -6,14 +6,14 @@ from dataclasses import replace
 import pytest
 
 from leader.agent import runs as desk
-from leader.agent.later import Beats
-from leader.agent.leaving import Guards
 from leader.agent.logs import Changes
 from leader.agent.runs import Heard, JobLane, Jobs, Quorum, Sight
+from leader.agent.scheduling import Beats
+from leader.agent.shutdown import Guards
 from leader.protocol.calls import Holder
 from leader.protocol.quorum import Voters
 from leader.protocol.runs import ClaimTick, Report, Run, RunState, TickAnswer, TickCall, TickVerdict
-from leader.protocol.ticks import Wish
+from leader.protocol.tick_claim import Wish
 from tests.support.polling import PATIENCE_S, eventually
 
 NAMES = ("1", "2", "3")

@@ -4,7 +4,8 @@ from typing import cast
 
 import pytest
 
-from leader.agent.service import Places, Service
+from leader.agent.runtime_files import Places
+from leader.agent.service import Service
 from leader.config.load import from_document
 
 

@@ -9,9 +9,9 @@ from typing import cast
 import pytest
 
 from leader import clock
-from leader.agent.conductor import Conductor
+from leader.agent.election_driver import Conductor
 from leader.agent.fitness import Contention
-from leader.agent.leaving import Guards
+from leader.agent.shutdown import Guards
 from leader.agent.watchdog import (
     INHERITED,
     TOO_LATE,

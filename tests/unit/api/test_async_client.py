@@ -11,13 +11,13 @@ import pytest
 import leader
 from leader import fastpath
 from leader.api import async_watch
-from leader.api.answers import SureAnswer
 from leader.api.async_client import AsyncClient
+from leader.api.transport import SureAnswer
 from leader.clock import now_ns
 from leader.errors import AgentUnreachable, LeadershipLost, UnknownElection, UsageError
 from leader.protocol.snapshot import Leadership
 from tests.support.polling import NS_PER_S, eventually, throughout
-from tests.unit.api.handmade import HandmadeSource, LateAtFirst, no, process, serving
+from tests.unit.api.fakes import HandmadeSource, LateAtFirst, no, process, serving
 from tests.unit.api.talking import PATIENCE_S
 from tests.unit.api.test_client import saying
 

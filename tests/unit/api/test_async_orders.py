@@ -7,10 +7,10 @@ import pytest
 
 from leader.api.async_client import AsyncClient
 from leader.api.client import Client
-from leader.api.source import StepDown
 from leader.errors import AgentUnreachable, Refused, UnknownElection, UsageError
 from leader.protocol.snapshot import HistoryView, LeadershipView
-from tests.unit.api.handmade import HandmadeControl, HandmadeSource, serving, thread
+from leader.server.source import StepDown
+from tests.unit.api.fakes import HandmadeControl, HandmadeSource, serving, thread
 
 
 async def test_an_operators_program_steers_an_agent(tmp_path: Path) -> None:

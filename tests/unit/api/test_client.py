@@ -16,7 +16,7 @@ from leader.api.client import Client
 from leader.errors import AgentUnreachable, ConfigurationError, UnknownElection
 from leader.protocol.snapshot import Leadership
 from tests.support.processes import running
-from tests.unit.api.handmade import LateAtFirst, process, thread
+from tests.unit.api.fakes import LateAtFirst, process, thread
 from tests.unit.api.talking import PATIENCE_S
 
 

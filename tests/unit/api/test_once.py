@@ -9,18 +9,17 @@ from pathlib import Path
 import pytest
 
 import leader
-from leader import claims
-from leader.api import async_client
+from leader.api import async_client, claims
 from leader.api.async_client import AsyncClient
 from leader.api.client import Client
 from leader.api.once import ClaimedTick, Terms, ending
 from leader.clock import now_ns, utc_iso
 from leader.errors import AgentUnreachable, LeadershipLost, Refused, Undecided, UnknownElection, UsageError
 from leader.protocol.runs import RunState
-from leader.protocol.ticks import Decision
+from leader.protocol.tick_claim import Decision
 from tests.support.blocks import BLOCKS, Block
 from tests.support.polling import NS_PER_S, PATIENCE_S, always, eventually, until
-from tests.unit.api.handmade import HandmadeSource, serving, thread
+from tests.unit.api.fakes import HandmadeSource, serving, thread
 from tests.unit.api.test_client import saying
 
 

@@ -10,7 +10,7 @@ from leader.api.client import Client
 from leader.api.token import Token, token
 from leader.errors import AgentUnreachable, LeadershipLost, UnknownElection, UsageError
 from leader.protocol.snapshot import Leadership
-from tests.unit.api.handmade import HandmadeSource, process, thread
+from tests.unit.api.fakes import HandmadeSource, process, thread
 
 Started = Callable[..., None]
 

@@ -8,12 +8,12 @@ import pytest
 
 from leader import fastpath
 from leader.api import watch
-from leader.api.answers import SureAnswer
 from leader.api.client import Client
+from leader.api.transport import SureAnswer
 from leader.clock import now_ns
 from leader.errors import AgentUnreachable, LeadershipLost, UnknownElection, UsageError
 from tests.support.polling import NS_PER_S, always, until
-from tests.unit.api.handmade import HandmadeSource, no, thread
+from tests.unit.api.fakes import HandmadeSource, no, thread
 
 LEASE_MS = 1000
 MUST_END = {"event": "ends", "election": "default", "term": 4610}

@@ -5,7 +5,7 @@ from dataclasses import replace
 from leader.cli.quorum import obstacles
 from leader.protocol.calls import Configuration
 from leader.protocol.quorum import Voters
-from tests.unit.agent.test_nodes_registry import ENTRY
+from tests.unit.agent.test_membership_registry import ENTRY
 
 WALL_MS = 1_790_000_100_000
 BEFORE, LIST = ("x", "y", "z"), ("x", "v", "w")

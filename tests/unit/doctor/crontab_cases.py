@@ -3,8 +3,8 @@
 from dataclasses import dataclass, replace
 
 from leader.cli.crontabs import objection, understand, understand_line
-from leader.doctor.cron_kinds import BUSYBOX, CRONIE, DEBIAN, SYSTEMD
-from leader.doctor.cron_sheet import CronHost
+from leader.cron.dialects import BUSYBOX, CRONIE, DEBIAN, SYSTEMD
+from leader.cron.parser import CronHost
 
 PROGRAM = "/opt/leader/bin/leader"
 FOLDERS = {"/usr/bin", "/usr/local/bin"}

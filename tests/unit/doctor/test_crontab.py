@@ -10,9 +10,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from leader.cli.main import COMMANDS as ALL
+from leader.cron.dialects import CRONIE, DEBIAN, Cron
+from leader.cron.guarded_lines import COMMANDS, OTHER_COMMANDS
 from leader.doctor import Finding, Severity
-from leader.doctor.cron_calls import COMMANDS, OTHER_COMMANDS
-from leader.doctor.cron_kinds import CRONIE, DEBIAN, Cron
 from leader.doctor.crontab import examine, examine_file
 from leader.errors import UsageError
 from tests.unit.doctor.crontab_cases import BARE, CASES, EVERY, HOST, PROGRAM, Case

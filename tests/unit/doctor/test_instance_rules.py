@@ -4,8 +4,8 @@ import pytest
 
 from leader.doctor import Finding
 from leader.doctor.instances import DAY_MS, ExaminedQuorum, examine, shortest_lease_ms, speed
-from leader.instances.answers import Kind
-from leader.instances.examination import ClockSample, Examined
+from leader.instances.error_replies import Kind
+from leader.instances.probe import ClockSample, Examined
 from leader.instances.problems import Problem
 from leader.protocol.calls import Configuration
 from leader.protocol.events import NS_PER_MS

@@ -3,10 +3,10 @@
 from dataclasses import replace
 
 from leader import __version__
-from leader.agent.nodes import Entry
 from leader.doctor import Severity
 from leader.doctor.instances import examine as examine_instances
 from leader.doctor.nodes import ClusterFacts, NodeSight, examine, misspelt
+from leader.instances.node_entry import Entry
 from leader.protocol.calls import Configuration
 from tests.unit.doctor.test_instance_rules import NOW_MS, quorum_of, sound
 

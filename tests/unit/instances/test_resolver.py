@@ -8,7 +8,7 @@ from collections.abc import Iterator
 import pytest
 
 from leader import clock
-from leader.instances.link import Resolver
+from leader.instances.connection import Resolver
 
 NS_PER_S = 1_000_000_000
 

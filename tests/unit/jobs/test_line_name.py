@@ -7,8 +7,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from leader.foreign import is_name
 from leader.jobs.line_name import guards_itself, name_of_line, settings_of
+from leader.sanitize import is_name
 
 SAMPLES = {
     "/usr/local/bin/daily": "daily-ki34wm5tm5",

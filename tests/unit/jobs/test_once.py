@@ -5,12 +5,12 @@ from pathlib import Path
 
 import pytest
 
-from leader.claims import OnceCall, OnceRun, tell_end
+from leader.api.claims import OnceCall, OnceRun, tell_end
 from leader.jobs import once
 from leader.jobs.options import Words
 from leader.protocol.snapshot import Leadership
 from tests.support.polling import NS_PER_S, PATIENCE_S, eventually
-from tests.unit.api.handmade import HandmadeSource, serving
+from tests.unit.api.fakes import HandmadeSource, serving
 
 
 async def test_an_end_that_no_majority_has_yet_is_told_again(tmp_path: Path) -> None:

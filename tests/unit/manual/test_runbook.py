@@ -5,7 +5,7 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
-from leader.instances.answers import Kind
+from leader.instances.error_replies import Kind
 from leader.manual.pages import CHAPTERS
 
 PROJECT = Path(__file__).parents[3]

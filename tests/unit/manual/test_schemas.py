@@ -13,7 +13,7 @@ from leader.cli.main import main
 from leader.manual.tree import read_tree
 from leader.protocol.snapshot import AgentView, HistoryView, IncidentView, JobView, RunView
 from tests.support.schemas import SCHEMAS, check
-from tests.unit.api.handmade import HandmadeSource, thread
+from tests.unit.api.fakes import HandmadeSource, thread
 from tests.unit.tui.examples import CLUSTER, PAST, PAUSED
 
 MOMENT = "2026-11-25T07:30:00Z"

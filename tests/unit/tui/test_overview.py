@@ -22,7 +22,7 @@ from tests.unit.tui.examples import (
     large,
     vote,
 )
-from tests.unit.tui.topping import WALL_MS, FakeAgent, screen, shows, top
+from tests.unit.tui.fakes import WALL_MS, FakeAgent, screen, shows, top
 
 WELL = replace(HEALTHY, jobs=HEALTHY.jobs[:1])
 

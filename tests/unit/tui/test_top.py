@@ -12,7 +12,7 @@ from leader.protocol.snapshot import HistoryView
 from leader.tui.top.app import AWAY
 from tests.support.polling import eventually
 from tests.unit.tui.examples import CLUSTER, DEFAULT, HEALTHY, NO_MAJORITY, PAST
-from tests.unit.tui.topping import LARGE, LEADING, FakeAgent, screen, shows, top
+from tests.unit.tui.fakes import LARGE, LEADING, FakeAgent, screen, shows, top
 
 SNAPSHOTS = Path(__file__).with_name("screens")
 GAINED = {"event": "gained", "election": "default", "node": "web-2", "at": "2026-01-02T03:04:05Z", "term": 7}
@@ -239,7 +239,7 @@ async def test_help_names_the_keys_and_q_quits() -> None:
 
 def test_no_command_loads_what_draws_top_before_top_is_shown() -> None:
     """Not even that of all commands that `--help` lists."""
-    load = "leader.cli.whole.build(leader.cli.main.COMMANDS)"
-    program = f"import sys, leader.cli.main, leader.cli.whole; {load}; print('textual' in sys.modules)"
+    load = "leader.cli.app.build(leader.cli.main.COMMANDS)"
+    program = f"import sys, leader.cli.main, leader.cli.app; {load}; print('textual' in sys.modules)"
     done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True)
     assert done.stdout == "False\n"

@@ -1,0 +1,384 @@
+"""What an operator asks of this agent: to step down, to pause, to resume, to forget a node.
+
+It is the `leader.server.source.Control` of the agent. Whom a step-down would name is the protocol's to say;
+what runs under a leadership, and when it has ended, that of guards and jobs. Each use is logged with uid and
+pid.
+"""
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import Awaitable, Callable, Coroutine, Mapping
+from dataclasses import dataclass, replace
+from typing import Any, TypeVar
+
+from leader import clock
+from leader.agent.election_driver import Conductor
+from leader.agent.fitness import Contention
+from leader.agent.logs import Changes, log
+from leader.agent.membership import Registry
+from leader.agent.runs import Jobs
+from leader.agent.scheduling import happens, on_a_thread
+from leader.agent.shutdown import Departure, drain
+from leader.agent.store import Pause, PauseStore
+from leader.durations import format_duration
+from leader.errors import Refused
+from leader.protocol import successors
+from leader.protocol.calls import Holder
+from leader.protocol.events import Cause, Instant, StepDownAsked
+from leader.server.peers import Peer
+from leader.server.source import HandedOver, Paused, StepDown, Work
+
+LOOK_S = 0.05
+"""How often a drain looks whether the jobs have ended."""
+
+LONGEST_SLEEP_S = 60.0
+"""So often at least a pause looks at the wall clock, which may have been set."""
+
+MS_PER_S = 1000
+
+Done = TypeVar("Done")
+
+Forget = Callable[[str], Awaitable[dict[str, str]]]
+"""Drops a node from the registry of each instance; why not, by the names of those that did not."""
+
+Announce = Callable[[Mapping[str, str]], Awaitable[None]]
+"""Lets those who are to follow prepare for it, by election."""
+
+
+@dataclass(frozen=True, slots=True)
+class Steered:
+    """The parts of the agent that are steered; nodes that were seen within `lease_ns` are alive."""
+
+    node: str
+    conductor: Conductor
+    contention: Contention
+    jobs: Jobs
+    registry: Registry
+    changes: Changes
+    forget: Forget
+    lease_ns: int
+    announce: Announce
+    departure: Departure
+
+
+class Steering:
+    """Carries out what operators ask of one agent."""
+
+    def __init__(self, steered: Steered, store: PauseStore) -> None:
+        """Takes up the pause that is kept.
+
+        Raises:
+            ConfigurationError: it cannot be read.
+        """
+        self._steered = steered
+        self._store = store
+        self._changed = asyncio.Event()
+        self._turn = asyncio.Lock()
+        """One change of the pause after the other: file and memory say the same."""
+        self._working: set[asyncio.Task[Any]] = set()
+        self.pause_now = store.load()
+
+    # Its life.
+
+    def begin(self) -> None:
+        """Let this node not contend, if it was paused before the agent started."""
+        if self.pause_now is not None and not self.pause_now.is_over:
+            self._steered.contention.forbid(Cause.PAUSED, self.pause_now.sentence)
+
+    async def run(self) -> None:
+        """End each pause when its time has come, until cancelled."""
+        while True:
+            self._changed.clear()
+            pause = self.pause_now
+            if pause is not None and pause.is_over:
+                await self._time_is_over(pause)
+                continue
+            left_ms = pause.left_ms if pause is not None else None
+            sleep_s = None if left_ms is None else min(left_ms / MS_PER_S, LONGEST_SLEEP_S)
+            await happens(self._changed, sleep_s)
+
+    async def _time_is_over(self, pause: Pause) -> None:
+        """End this pause, if no other has come since; a file that cannot be removed does no harm any more."""
+        async with self._turn:
+            if self.pause_now is not pause:
+                return
+            try:
+                await on_a_thread(self._store.remove)
+            except OSError as error:
+                log.warning("%s, which is over: it has no effect", _not_kept("ended", error))
+            self._contend("its time was over")
+
+    # Stepping down.
+
+    async def step_down(self, order: StepDown, peer: Peer) -> HandedOver:
+        """Hand over, after what runs here has ended if it is to be waited for; cancelled before, it stays.
+
+        Raises:
+            Refused: everything stays as it is.
+        """
+        await self._look_round(order.election)
+        try:
+            heir = self._heir(order)
+            if order.drains:
+                holder, successor = await self._drain(order, peer)
+            else:
+                if heir:
+                    await self._steered.announce({order.election: heir})
+                holder, successor = self._hand_over(order, peer)
+        except Refused as error:
+            self.deny(f"to step down from {order.election}", str(error), peer)
+            raise
+        await self._steered.conductor.over(order.election, holder)
+        return HandedOver(order.election, self._steered.node, holder.term, successor)
+
+    def _hand_over(self, order: StepDown, peer: Peer) -> tuple[Holder, str]:
+        """Begin to; return what is given up, and who was named.
+
+        Raises:
+            Refused: this node does not lead, or nobody could follow.
+        """
+        successor = self._heir(order)
+        tenure = self._steered.conductor.electors[order.election].tenure
+        assert tenure is not None
+        self._steered.changes.tell(
+            "step-down",
+            "this node was asked to step down",
+            election=order.election,
+            to=successor,
+            uid=peer.uid,
+            pid=peer.pid,
+        )
+        self._steered.conductor.feed(
+            order.election, StepDownAsked(f"{_who(peer)} asked this node to step down", successor or None)
+        )
+        return tenure.holder, successor
+
+    async def _look_round(self, election: str) -> None:
+        """Return when an agent that was just restarted knows what it leads, and who else there is."""
+        await self._steered.conductor.resumed(election)
+        with contextlib.suppress(TimeoutError):  # no instance may show who there is
+            async with asyncio.timeout(self._steered.lease_ns / 1e9):
+                await self._steered.conductor.until(lambda: bool(self._steered.registry.nodes()))
+
+    def _heir(self, order: StepDown) -> str:
+        """Whom to name; nobody, if that is forced.
+
+        Raises:
+            Refused: this node does not lead, or nobody could follow.
+        """
+        elector = self._steered.conductor.electors[order.election]
+        now = clock.now_ns()
+        heir = elector.heir(order.to, now)
+        if heir.node:
+            return heir.node
+        if not elector.leads(now):
+            holder = elector.electorate.standing_holder(now)
+            where = f"; run this on {holder.node}" if holder and holder.node != self._steered.node else ""
+            raise Refused(f"{heir.refusal}{where}")
+        others = {candidate.node for candidate in elector.electorate.candidates}
+        if order.to is not None and order.to not in others:
+            raise Refused(heir.refusal)
+        if not order.is_forced:
+            raise Refused(f"{heir.refusal}; --force steps down all the same")
+        return order.to or ""
+
+    async def _drain(self, order: StepDown, peer: Peer) -> tuple[Holder, str]:
+        """Hand over once nothing runs here under this leadership; meanwhile nothing new begins.
+
+        Raises:
+            Refused: it took too long, the agent goes, or nobody could follow any more.
+        """
+        election, departure = order.election, self._steered.departure
+        fields = {"fields": {"election": election, "uid": peer.uid, "pid": peer.pid}}
+        try:
+            handed_over = await drain(
+                election,
+                self._steered.conductor.member,
+                runs=lambda: bool(self._other_work(order)),
+                leaves=lambda: departure.leaving is not None,
+                until=lambda holds: self._wait(order, holds, fields),
+                hand_over=lambda: self._hand_over(order, peer),
+            )
+        except asyncio.CancelledError:
+            log.warning("the drain is cancelled: the command that asked for it has ended", extra=fields)
+            raise
+        finally:
+            self._steered.jobs.look_again()
+        if handed_over is None:
+            assert departure.leaving is not None
+            raise Refused(
+                f"{departure.leaving.why}, and no longer waits for jobs of {election}: "
+                "see `leader status` who leads, and ask again if need be"
+            )
+        return handed_over
+
+    async def _wait(self, order: StepDown, holds: Callable[[], bool], fields: Mapping[str, object]) -> None:
+        """Return when this holds; guards, runs and claims end in many places, so look again and again.
+
+        Raises:
+            Refused: it took too long.
+        """
+        await self._steered.jobs.look()  # runs that the process before this one knew
+        log.info("drains: nothing new begins here, until what runs has ended", extra=fields)
+        try:
+            async with asyncio.timeout(order.timeout_ms / MS_PER_S):
+                while not holds():
+                    with contextlib.suppress(TimeoutError):
+                        async with asyncio.timeout(LOOK_S):
+                            await self._steered.departure.wait()
+        except TimeoutError:
+            raise Refused(
+                f"after {format_duration(order.timeout_ms)} there still runs {self._other_work(order)}; "
+                f"{self._steered.node} goes on leading {order.election}; end it, or use a longer --timeout"
+            ) from None
+
+    def _other_work(self, order: StepDown) -> Work:
+        """What a drain waits for: not for the command that asks for it."""
+        work, tenure = self.work(order.election), self._steered.conductor.electors[order.election].tenure
+        if tenure is None or tenure.holder.term != order.within_term:
+            return work
+        if order.within_job:
+            return replace(work, jobs=tuple(job for job in work.jobs if job != order.within_job))
+        return replace(work, guarded=max(0, work.guarded - 1))
+
+    def work(self, election: str) -> Work:
+        """What runs on this node under its leadership of an election."""
+        guards = self._steered.conductor.guards
+        count = guards.count(election)
+        is_returning = count == 0 and not guards.are_gone(election)
+        return Work(election, count, self._steered.jobs.running(election), is_returning)
+
+    def drains(self, election: str) -> bool:
+        """Whether nothing new may begin here."""
+        return self._steered.conductor.member.drains(election)
+
+    # Pausing.
+
+    async def pause(self, reason: str, for_ms: int | None, peer: Peer) -> Paused:
+        """Let this node lead nothing from now on; a pause that there is is replaced.
+
+        Raises:
+            Refused: it cannot be kept over a restart.
+        """
+        return await self._carried_through(self._pause(reason, for_ms, peer))
+
+    async def _pause(self, reason: str, for_ms: int | None, peer: Peer) -> Paused:
+        now_ms = clock.wall_ms()
+        pause = Pause(reason, _who(peer), now_ms, None if for_ms is None else now_ms + for_ms)
+        async with self._turn:
+            try:
+                await on_a_thread(lambda: self._store.save(pause))
+            except OSError as error:
+                raise Refused(_not_kept("kept", error)) from error
+            self.pause_now = pause
+            self._changed.set()
+            self._steered.changes.tell(
+                "paused",
+                "this node is paused" + (f" for {format_duration(for_ms)}" if for_ms else ""),
+                level=logging.WARNING,
+                reason=reason,
+                uid=peer.uid,
+                pid=peer.pid,
+            )
+            warning = self._nobody_else()
+            self._steered.contention.forbid(Cause.PAUSED, pause.sentence)
+        return Paused(pause.view(), warning)
+
+    async def resume(self, peer: Peer) -> bool:
+        """End the pause; False if there was none.
+
+        Raises:
+            Refused: it cannot be removed, and goes on.
+        """
+        return await self._carried_through(self._resume(peer))
+
+    async def _resume(self, peer: Peer) -> bool:
+        async with self._turn:
+            if self.pause_now is None:
+                return False
+            try:
+                await on_a_thread(self._store.remove)
+            except OSError as error:
+                raise Refused(_not_kept("ended", error)) from error
+            self._contend("resumed", uid=peer.uid, pid=peer.pid)
+            return True
+
+    async def _carried_through(self, work: Coroutine[Any, Any, Done]) -> Done:
+        """What this work comes to; whoever asked for it may go away, and it is done all the same."""
+        task = asyncio.create_task(work)
+        self._working.add(task)
+        task.add_done_callback(self._working.discard)
+        return await asyncio.shield(task)
+
+    def _contend(self, why: str, **by: int) -> None:
+        """Let this node contend again."""
+        self.pause_now = None
+        self._changed.set()
+        self._steered.contention.allow(Cause.PAUSED)
+        self._steered.changes.tell("resumed", "this node is no longer paused", reason=why, **by)
+
+    def _nobody_else(self) -> str:
+        """A warning, if without this node some election has no candidate, and it is known who there is."""
+        if not self._steered.registry.nodes():
+            return ""
+        now = clock.now_ns()
+        left = [
+            election
+            for election, elector in self._steered.conductor.electors.items()
+            if elector.identity.priority > 0
+            and not successors.live(elector.electorate.candidates, now, self._steered.lease_ns)
+        ]
+        return f"no other node is able to lead {', '.join(left)}: nobody will" if left else ""
+
+    # Forgetting.
+
+    async def forget(self, node: str, peer: Peer) -> None:
+        """Drop a node that is gone from the registry.
+
+        Raises:
+            Refused: it is alive or unknown, or not every instance has dropped it.
+        """
+        nodes = self._steered.registry.nodes()
+        try:
+            self._check_gone(node, nodes, clock.now_ns())
+            self._check_dropped(node, await self._steered.forget(node))
+        except Refused as error:
+            self.deny(f"to forget {node}", str(error), peer)
+            raise
+        self._steered.registry.drop(node)
+        self._steered.changes.tell(
+            "forgotten", f"{node} is dropped from the registry", dropped=node, uid=peer.uid, pid=peer.pid
+        )
+
+    def _check_gone(self, node: str, nodes: Mapping[str, tuple[Instant, object]], now: Instant) -> None:
+        if node not in nodes:
+            raise Refused(f"no node is called {node}: there is {', '.join(sorted(nodes)) or 'none'}")
+        unseen_ns = now - nodes[node][0]
+        if unseen_ns < self._steered.lease_ns or node == self._steered.node:
+            raise Refused(f"{node} is alive, and would reappear at once: stop its agent first")
+
+    @staticmethod
+    def _check_dropped(node: str, failures: Mapping[str, str]) -> None:
+        if failures:
+            why = "; ".join(failures.values())
+            raise Refused(f"{node} could not be removed from every Redis server, so try again later: {why}")
+
+    def deny(self, what: str, why: str, peer: Peer | None) -> None:
+        """Tell the log that somebody asked in vain."""
+        log.warning(
+            "refused %s: %s",
+            what,
+            why,
+            extra={
+                "fields": {"uid": peer.uid if peer else "unknown", "pid": peer.pid if peer else "unknown"}
+            },
+        )
+
+
+def _not_kept(what: str, error: OSError) -> str:
+    return f"the pause cannot be {what} ({error.strerror}): make the state directory writable, and try again"
+
+
+def _who(peer: Peer) -> str:
+    return f"uid {peer.uid}, pid {peer.pid}"

@@ -1,0 +1,245 @@
+"""What a client does step by step, the same for threads and for asyncio: ask, wait, join the guards, steer.
+
+Asyncio awaits the steps; `through` takes a thread through them, whose ways to ask and to pause just block.
+"""
+
+import json
+import os
+from abc import ABC, abstractmethod
+from collections.abc import Coroutine, Mapping
+from typing import Any, Generic, Protocol, TypeVar
+
+from leader.api.lease_policy import NS_PER_MS, Judge
+from leader.api.queries import Asker
+from leader.api.token import own_work, token
+from leader.api.transport import SureAnswer, carried_out, checked, document, path_of, sure, unreachable
+from leader.clock import SECOND_NS, now_ns
+from leader.durations import format_duration
+from leader.errors import AgentUnreachable, LeadershipLost, UsageError
+from leader.protocol.snapshot import Leadership
+
+POLL_S = 0.1
+RESUMES_S = 0.05
+"""How soon an agent that has not resumed yet is asked again."""
+NEVER_NS = 2**63
+DEFAULT_PATIENCE_S = 300.0
+"""How long a hand-over may take, with the jobs that it waits for."""
+
+MARGIN_S = 5.0
+"""So much longer than the agent waits the answer to an order is waited for, or than that to a question."""
+
+Result = TypeVar("Result")
+
+
+class StandingGuard(Protocol):
+    """A connection by which the agent knows of the work."""
+
+    lease_ms: int
+
+    def close(self) -> None:
+        """Let go of it."""
+
+
+GuardKind = TypeVar("GuardKind", bound=StandingGuard)
+
+
+def through(steps: Coroutine[Any, Any, Result]) -> Result:
+    """What comes of steps that never wait for an event loop."""
+    try:
+        steps.send(None)
+    except StopIteration as end:
+        result: Result = end.value
+        return result
+    raise AssertionError("a step of a thread waits for an event loop")
+
+
+class Patience:
+    """One wait: until when, and what was heard meanwhile."""
+
+    def __init__(self, timeout: float | None) -> None:
+        """`timeout` is seconds; None goes on for ever, and with 0 there is one question."""
+        self._timeout = timeout
+        self._asks_once = timeout is not None and timeout <= 0
+        self._until_ns = NEVER_NS if timeout is None else now_ns() + int(timeout * SECOND_NS)
+        self._last: Leadership | None = None
+        self._silence: AgentUnreachable | None = None
+
+    def question_ns(self, question_s: float) -> int:
+        """Until when a question may take that is asked now."""
+        until_ns = now_ns() + int(question_s * SECOND_NS)
+        return until_ns if self._asks_once else min(until_ns, self._until_ns)
+
+    def hear(self, leadership: Leadership) -> None:
+        """There was an answer."""
+        self._last = leadership
+
+    def miss(self, error: AgentUnreachable) -> None:
+        """There was none; the one that is cut off by the end only ever says "in time"."""
+        if self._silence is None or now_ns() < self._until_ns:
+            self._silence = error
+
+    def pause_s(self) -> float | None:
+        """How long to do nothing before the next question, in seconds; None when the time is over.
+
+        Raises:
+            AgentUnreachable: it is over, and no answer ever came.
+        """
+        left_s = (self._until_ns - now_ns()) / SECOND_NS
+        if left_s > 0:
+            return min(POLL_S, left_s)
+        if self._last is None and self._silence is not None:
+            raise self._silence
+        return None
+
+    def over(self, election: str) -> TimeoutError:
+        """The error that says who led instead, or why this node could not be relied on."""
+        if self._last is None or self._last.leader:
+            reason = str(self._silence or "its leadership ended meanwhile")
+        else:
+            reason = self._last.who("leads it")
+        return TimeoutError(f"this node did not lead {election} within {self._timeout:g} s: {reason}")
+
+
+class Steps(Asker, ABC, Generic[GuardKind]):
+    """The steps of a client; those that raise say so where the client's own methods do."""
+
+    @abstractmethod
+    async def _fetch(self, path: str, deadline_ns: int, body: bytes | None = None) -> tuple[int, bytes]:
+        """Status and body of an answer; with a body, the agent is asked to change something."""
+
+    @abstractmethod
+    async def _guard(self, election: str, deadline_ns: int) -> GuardKind:
+        """Join the agent's guards."""
+
+    @abstractmethod
+    async def _rest(self, pause_s: float) -> None:
+        """Do nothing for so many seconds."""
+
+    # Questions.
+
+    async def _content(
+        self, path: str, deadline_ns: int, body: bytes | None = None
+    ) -> tuple[int, dict[str, Any]]:
+        try:
+            status, answer = await self._fetch(path, deadline_ns, body)
+            return status, document(answer)
+        except (OSError, ValueError) as error:
+            raise unreachable(self.socket_path, error) from error
+
+    async def _shown(self, path: str, deadline_ns: int) -> dict[str, Any]:
+        return checked(*await self._content(path, deadline_ns), self.socket_path)
+
+    async def _sure(self, election: str, deadline_ns: int) -> SureAnswer:
+        """The answer to the main question, sure for so long from the moment before it was asked."""
+        asked_ns = now_ns()
+        return sure(await self._shown(path_of(election, "/leader"), deadline_ns), asked_ns, self.socket_path)
+
+    async def _leadership(self, election: str) -> Leadership:
+        deadline_ns = self._deadline_ns()
+        answer = await self._sure(election, deadline_ns)
+        if answer.is_outdated and now_ns() < deadline_ns:
+            answer = await self._sure(election, deadline_ns)
+        return answer.counted_down()
+
+    async def _check(self, election: str | None, term: int | None, for_s: float) -> Leadership:
+        own, deadline_ns = token(os.environ, election, term), self._deadline_ns()
+        while True:
+            leadership = (await self._sure(own.election, deadline_ns)).counted_down()
+            doubt = own.doubt(leadership, for_s)
+            if not doubt:
+                return leadership
+            if not own.may_come_back(leadership) or now_ns() + int(RESUMES_S * SECOND_NS) >= deadline_ns:
+                raise LeadershipLost(doubt)
+            await self._rest(RESUMES_S)
+
+    async def _wait(self, election: str, timeout: float | None, *, any_node: bool) -> Leadership | None:  # noqa: ASYNC109 - its end is an answer and no error
+        patience = Patience(timeout)
+        while True:
+            try:
+                leadership = (await self._sure(election, patience.question_ns(self.timeout))).counted_down()
+            except AgentUnreachable as error:
+                patience.miss(error)
+            else:
+                patience.hear(leadership)
+                if leadership.leader or (any_node and leadership.holder):
+                    return leadership
+            pause_s = patience.pause_s()
+            if pause_s is None:
+                return None
+            await self._rest(pause_s)
+
+    # Work under a leadership.
+
+    async def _lead(
+        self, election: str, patience: Patience, grace_s: float | None
+    ) -> tuple[GuardKind, SureAnswer, Judge]:
+        """Wait until this node leads and the agent knows of the work, which a judge watches from now on."""
+        while True:
+            try:
+                leadership = (await self._sure(election, patience.question_ns(self.timeout))).counted_down()
+                patience.hear(leadership)
+                joined = await self._join(election, patience, grace_s) if leadership.leader else None
+            except AgentUnreachable as error:
+                patience.miss(error)
+                joined = None
+            if joined:
+                return joined
+            pause_s = patience.pause_s()
+            if pause_s is None:
+                raise patience.over(election)
+            await self._rest(pause_s)
+
+    async def _join(
+        self, election: str, patience: Patience, grace_s: float | None
+    ) -> tuple[GuardKind, SureAnswer, Judge] | None:
+        """The guard, and the answer once it stood: a hand-over in between is then seen."""
+        guard = await self._guard(election, patience.question_ns(self.timeout))
+        try:
+            won = await self._sure(election, patience.question_ns(self.timeout))
+            if won.leadership.leader:
+                return guard, won, judge_of(won, guard.lease_ms, grace_s)
+        except BaseException:
+            guard.close()
+            raise
+        guard.close()
+        return None
+
+    # Orders.
+
+    async def _order(
+        self, path: str, body: Mapping[str, object], patience_s: float | None = None
+    ) -> dict[str, Any]:
+        """What came of an order; without a patience, it is waited for a little longer than for an answer."""
+        patience_s = self.timeout + MARGIN_S if patience_s is None else patience_s
+        deadline_ns = now_ns() + int(patience_s * SECOND_NS)
+        status, content = await self._content(path, deadline_ns, json.dumps(body).encode())
+        return carried_out(status, content, self.socket_path)
+
+    async def _step_down(
+        self,
+        election: str,
+        to: str | None,
+        patience_s: float,
+        *,
+        drain: bool,
+        force: bool,
+    ) -> dict[str, Any]:
+        body = {"to": to, "drain": drain, "force": force, "timeout_ms": int(patience_s * 1000)}
+        body |= own_work(os.environ, election)
+        return await self._order(path_of(election, "/step-down"), body, patience_s + MARGIN_S)
+
+
+def judge_of(won: SureAnswer, lease_ms: int, grace_s: float | None) -> Judge:
+    """Who says how long work may go on that starts now; it has the grace to end before the deadline.
+
+    Raises:
+        UsageError: the grace leaves no room for a renewal that is late.
+    """
+    if grace_s is not None and not 0 <= grace_s <= lease_ms / 2000:
+        raise UsageError(
+            f"a grace of {grace_s:g} s is not between nothing and half of the lease, "
+            f"{format_duration(lease_ms)}: "
+            "use a shorter one, or raise quorum.lease"
+        )
+    grace_ns = None if grace_s is None else int(grace_s * SECOND_NS)
+    return Judge(now_ns(), lease_ms * NS_PER_MS, won.leadership.term, won.until_ns, grace_ns)

@@ -1,0 +1,115 @@
+"""`leader agent` without the whole command line: this node's agent in the foreground, or one to try things.
+
+An agent runs for months, so it does not keep in its memory what the whole command line loads.
+"""
+
+import os
+import tempfile
+from pathlib import Path
+
+from leader.agent.agent import Directories
+from leader.agent.logs import log, set_up
+from leader.agent.runtime_files import Places
+from leader.agent.service import Service
+from leader.config.load import from_document, load
+from leader.errors import AlreadyRunning, UsageError
+from leader.instances.factory import make_instances
+from leader.jobs.options import scan
+from leader.paths import agent_runtime_directory, agent_socket, agent_state_directory, client_socket
+
+LOG_STYLES = ("text", "json")
+DEV_LEASE = "2s"
+FIRST_NODE = "a"
+
+
+def main(arguments: list[str]) -> int | None:
+    """Run the agent that these words ask for, `agent` first, to its end; None if help is asked for.
+
+    Raises:
+        UsageError: they are not what the command takes.
+        ConfigurationError: the configuration cannot be used.
+    """
+    with_value = ("--config", "-c", "--node", "--socket", "--log")
+    words = scan(arguments[1:], with_value, ("--dev",), "`leader agent --help`")
+    if words is None:
+        return None
+    for word in [*words.names, *words.command]:
+        raise UsageError(f"agent takes no {word!r}: see `leader agent --help`")
+    said = words.values
+    config = said.get("--config", said.get("-c", ""))
+    style = said.get("--log", LOG_STYLES[0])
+    return serve(config, said.get("--node", ""), said.get("--socket", ""), style, dev="--dev" in said)
+
+
+def serve(config: str, node: str, socket: str, log_style: str, *, dev: bool) -> int:
+    """Run this node's agent to its end; its exit code."""
+    if log_style not in LOG_STYLES:
+        raise UsageError(f"--log {log_style} is not a style of the log: use text or json")
+    set_up(log_style)
+    if dev:
+        if config:
+            raise UsageError("--dev needs no configuration: leave out --config, or leave out --dev")
+        return run_dev(node, socket)
+    loaded = load(config or None, node=node or None)
+    for note in (*loaded.warnings, *loaded.notes):
+        log.warning("%s", note)
+    service = Service(loaded, places(socket), make_instances, lambda: load(config or None, node=node or None))
+    return service.run()
+
+
+def places(socket: str) -> Places:
+    """Where an ordinary agent listens and keeps its files."""
+    root = os.geteuid() == 0
+    runtime = agent_runtime_directory(os.environ, root=root)
+    state = agent_state_directory(os.environ, root=root)
+    path = agent_socket(os.environ, root=root, option=socket or None)
+    return Places(Path(path), Directories(Path(runtime), Path(state)))
+
+
+def run_dev(node: str, socket: str) -> int:
+    """Run a development agent: the first one where clients look, others beside it."""
+    from leader.instances.dev import join_dev_quorum  # noqa: PLC0415 - servers of one's own, to try things
+
+    directory = Path(os.environ.get("XDG_RUNTIME_DIR") or tempfile.gettempdir(), f"leader-dev-{os.geteuid()}")
+    quorum = join_dev_quorum(directory)
+    try:
+        where = dev_places(directory / f"node-{node or FIRST_NODE}", socket, first=not node)
+        log.info("%s", dev_hint(where.socket))
+        document = {
+            "cluster": "dev",
+            "node": {"name": node or FIRST_NODE},
+            "quorum": {"instances": quorum.urls, "lease": DEV_LEASE},
+        }
+        return Service(from_document(document, "--dev"), where, make_instances, reload=None).run()
+    except AlreadyRunning as error:
+        raise AlreadyRunning(f"{error}; each --node has one of its own") from None
+    finally:
+        quorum.close()
+
+
+def dev_places(own: Path, socket: str, *, first: bool) -> Places:
+    """Where a development agent listens; without a name of its own, where clients look by themselves."""
+    found = Path(unnamed_socket())
+    if socket or os.environ.get("LEADER_SOCKET"):
+        found = Path(agent_socket(os.environ, root=False, option=socket or None))
+    elif not (first and may_write_below(found.parent)):
+        found = own / "leader.sock"
+    return Places(found, Directories(own, own / "state"))
+
+
+def may_write_below(directory: Path) -> bool:
+    """Whether this user may make files in a directory, or make the directory."""
+    while not directory.exists():
+        directory = directory.parent
+    return os.access(directory, os.W_OK)
+
+
+def dev_hint(socket: Path) -> str:
+    """What to type in another terminal to ask this agent."""
+    prefix = "" if unnamed_socket() == str(socket) else f"LEADER_SOCKET={socket} "
+    return f"ask this node in another terminal: {prefix}leader is-leader && echo I lead"
+
+
+def unnamed_socket() -> str:
+    """Where clients look that are not told of a socket."""
+    return client_socket({**os.environ, "LEADER_SOCKET": ""})

@@ -1,0 +1,142 @@
+"""How people wait for this node's agent and steer it, and what all commands share that ask it."""
+
+import os
+import sys
+from time import sleep
+from typing import Annotated
+
+import typer
+
+from leader.api.claims import checked_name
+from leader.api.client import Client
+from leader.api.operations import Patience
+from leader.api.token import own_work
+from leader.durations import parse_duration_ms
+from leader.errors import AgentUnreachable, UsageError
+
+MS_PER_SECOND = 1000
+ORDER = "10s"
+"""The patience with an order, which the agent writes down or has to ask every instance about."""
+QUESTION = "1s"
+SEEN_WITHIN_S = 1.0
+
+SocketOption = Annotated[str, typer.Option("--socket", help="The agent's socket.", metavar="PATH")]
+Timeout = Annotated[str, typer.Option("--timeout", help="How long to wait for the agent.", metavar="D")]
+
+
+def client(socket: str, timeout: str) -> Client:
+    """A client of the agent at that socket, or where it is by default, with so much patience per question.
+
+    Raises:
+        UsageError: the time-out is no duration.
+    """
+    return Client(socket or None, timeout=(duration("--timeout", timeout) or 0) / MS_PER_SECOND)
+
+
+def duration(option: str, text: str | None) -> int | None:
+    """The milliseconds that an option's value says, None if there is none.
+
+    Raises:
+        UsageError: it is no duration.
+    """
+    try:
+        return None if text is None else parse_duration_ms(text)
+    except ValueError as error:
+        raise UsageError(f"{option}: {error}") from None
+
+
+def wait(
+    election: str = typer.Argument("default", help="The election to wait for.", metavar="ELECTION"),
+    some_node: bool = typer.Option(False, "--any", help="Wait until any node leads."),
+    timeout: str | None = typer.Option(
+        None, "--timeout", help="Give up after this time; by default, never.", metavar="D"
+    ),
+    socket: SocketOption = "",
+) -> None:
+    """Wait until this node leads, then exit 0; exit 1 after the time-out, 3 if the agent never answered."""
+    patience_ms = duration("--timeout", timeout)
+    seconds = None if patience_ms is None else patience_ms / MS_PER_SECOND
+    reached = Client(socket or None).wait(election, any_node=some_node, timeout=seconds)
+    raise typer.Exit(0 if reached else 1)
+
+
+def step_down(
+    election: str = typer.Argument("default", help="The election to hand over.", metavar="ELECTION"),
+    to: str | None = typer.Option(None, "--to", help="The node that is to lead next.", metavar="NODE"),
+    drain: bool = typer.Option(False, "--drain", help="Wait until no job of this election runs here."),
+    force: bool = typer.Option(False, "--force", help="Even if no other node seems able to lead."),
+    socket: SocketOption = "",
+    timeout: Timeout = "5m",
+) -> None:
+    """Hand leadership over to the best candidate, or to the node named; then rest for one lease.
+
+    Jobs under `leader run` are ended first. --drain waits for them instead, and for those of `leader once`,
+    while no new one starts here. It is refused if this node does not lead, or if no other node is able to.
+    """
+    successor = None if to is None else checked_name(to, "--to")
+    agent = client(socket, QUESTION)
+    agent.leadership(election)
+    patience_s = (duration("--timeout", timeout) or 0) / MS_PER_SECOND
+    if drain:
+        tell_work(agent, election)
+    done = agent.step_down(election, to=successor, drain=drain, force=force, timeout=patience_s)
+    named = done["successor"] or "nobody"
+    print(f"{done['node']} has stepped down from {election} (term {done['term']}), and named {named}")
+    tell_leader(agent, election, done["node"])
+
+
+def tell_work(agent: Client, election: str) -> None:
+    """Say what is waited for."""
+    running = "all other jobs" if own_work(os.environ, election) else agent.work(election)
+    if running:
+        print(f"waits for {running} to end; Ctrl-C ends the waiting, and changes nothing", file=sys.stderr)
+
+
+def tell_leader(agent: Client, election: str, before: str) -> None:
+    """Say who leads now, if somebody does within a moment."""
+    patience = Patience(SEEN_WITHIN_S)
+    while (pause_s := patience.pause_s()) is not None:
+        try:
+            leadership = agent.leadership(election)
+        except AgentUnreachable:
+            return
+        if leadership.holder and leadership.holder != before:
+            print(f"{leadership.holder} leads {election} now (term {leadership.term})")
+            return
+        sleep(pause_s)
+
+
+def pause(
+    for_: str | None = typer.Option(None, "--for", help="End the pause after this time.", metavar="D"),
+    reason: str = typer.Option("", "--reason", help="The reason, which `leader status` shows.", metavar="R"),
+    socket: SocketOption = "",
+    timeout: Timeout = ORDER,
+) -> None:
+    """Hand over what this node leads, and keep it from leading until `leader resume`."""
+    for_ms = duration("--for", for_)
+    if for_ms == 0:
+        raise UsageError("--for is empty or zero: leave it out for a pause that lasts until `leader resume`")
+    agent = client(socket, timeout)
+    done = agent.pause(reason, for_ms, timeout=agent.timeout)
+    left = "until `leader resume`" if for_ms is None else f"for {for_}"
+    print(f"this node is paused {left}, also over restarts")
+    if done["warning"]:
+        print(f"leader: {done['warning']}", file=sys.stderr)
+
+
+def resume(socket: SocketOption = "", timeout: Timeout = ORDER) -> None:
+    """Let this node lead again."""
+    agent = client(socket, timeout)
+    was_paused = agent.resume(timeout=agent.timeout)
+    print("this node contends again" if was_paused else "this node was not paused")
+
+
+def forget(
+    node: str = typer.Argument(help="The node that is gone.", metavar="NODE"),
+    socket: SocketOption = "",
+    timeout: Timeout = ORDER,
+) -> None:
+    """Drop a node that will not come back from all lists (automatic after 24 hours)."""
+    agent = client(socket, timeout)
+    agent.forget(node, timeout=agent.timeout)
+    print(f"{node} is forgotten")

@@ -1,0 +1,1 @@
+"""Discovery and parsing of crontabs, as the installed cron daemon reads them."""

@@ -1,0 +1,420 @@
+"""Which commands of a shell line call `leader`, what does each start, and what does not depend on it?
+
+What stands behind `--`, or in quotes behind a `-c`, is read as the program there reads it. Then the line is
+followed twice, as a node that leads runs it and as one that does not: what stands behind a guard in the same
+list and runs on both does not depend on it.
+"""
+
+import re
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from functools import cached_property
+from itertools import pairwise
+
+from leader.cron.shell_parser import Compound, NotRead, Pipeline, Sequel, Simple, Text, Word, parse, unquote
+from leader.durations import parse_duration_ms
+
+COMMANDS = ("is-leader", "run", "once", "wait", "fence", "status", "health", "jobs", "history")
+OTHER_COMMANDS = (
+    *("setup", "redis", "agent", "top", "step-down", "pause", "resume", "doctor"),
+    *("quorum", "forget", "config", "demo", "help"),
+)
+STARTING = ("run", "once", "fence")
+SHELLS = {"sh", "bash", "dash", "ash", "ksh", "zsh"}
+LINE_TAKERS = {"su", "runuser", "sg", "flock", "script"}
+"""Programs with a -c too, which need not stand in front of all else."""
+
+USER_CHANGERS = {"su", "sudo", "doas", "runuser", "setpriv"}
+WRAPPERS = USER_CHANGERS | {
+    *("env", "nice", "ionice", "nohup", "setsid", "timeout", "flock", "time", "command", "exec", "chronic"),
+    *("cronic", "systemd-cat", "systemd-inhibit", "chrt", "taskset", "stdbuf", "busybox"),
+}
+"""What starts the command that follows it."""
+
+ASSIGNMENT = re.compile(r"[A-Za-z_]\w*=")
+DEEPEST = 8
+
+
+@dataclass(frozen=True)
+class Said:
+    """What a call says by the command's own parser, up to what it starts."""
+
+    names: tuple[str, ...] = ()
+    """A job, or an election; the default one, too, where that is meant."""
+    values: Mapping[str, str] = field(default_factory=dict)
+    """By option; flags have an empty one."""
+    refusal: str = ""
+    """Why it starts nothing, on any node; nothing if it may."""
+
+    wants_shell: bool = False
+    """Whether that is so because what it is to start begins with a word of the shell's."""
+
+    shell: str = ""
+    """The full path of the shell that `leader-once` gives the line to."""
+
+
+Understands = Callable[[str, Sequence[str]], Said]
+
+
+@dataclass(frozen=True)
+class LeaderCall:
+    """A command that calls `leader`: with which command of it, and the words behind that."""
+
+    before: tuple[Word, ...]
+    program: Word
+    command: Word
+    arguments: tuple[Word, ...]
+    end: int
+    """Where the list ends that it stands in."""
+
+    said: Said = Said()
+
+    @property
+    def name(self) -> str:
+        """The command of `leader`, such as `once`."""
+        return self.command.text
+
+    @property
+    def is_known(self) -> bool:
+        """Whether `leader` has such a command."""
+        return self.name in COMMANDS
+
+    @cached_property
+    def is_started(self) -> bool:
+        """Whether `leader` is surely what runs here, and not a word for another program."""
+        programs = [name_of(word) for word in self.before if "=" not in word.text]
+        return not programs or programs[0] in WRAPPERS
+
+    @property
+    def election(self) -> str:
+        """The one that it asks about."""
+        if self.name == "once":
+            return self.said.values.get("--election", "default")
+        return (*self.said.names, "default")[0]
+
+    @property
+    def gap_ms(self) -> int:
+        """What --gap says; 0 if nothing, or what only the shell knows."""
+        try:
+            return parse_duration_ms(self.said.values.get("--gap", ""))
+        except ValueError:
+            return 0
+
+    @property
+    def own(self) -> tuple[Word, ...]:
+        """The words for `leader` itself."""
+        return self.arguments[: self._dashes]
+
+    @property
+    def dashes(self) -> Word | None:
+        """The -- in front of what it starts."""
+        return next(iter(self.arguments[self._dashes :]), None)
+
+    @property
+    def started(self) -> tuple[Word, ...]:
+        """What it starts, if that stands behind --."""
+        return self.arguments[self._dashes + 1 :]
+
+    def words_of(self, option: str) -> tuple[Word, ...]:
+        """The words that say an option: one, or two."""
+        at = next(at for at, word in enumerate(self.own) if word.text.partition("=")[0] == option)
+        return self.own[at : at + 1] if "=" in self.own[at].text else self.own[at : at + 2]
+
+    @cached_property
+    def _dashes(self) -> int:
+        return next((at for at, word in enumerate(self.arguments) if word.text == "--"), len(self.arguments))
+
+
+@dataclass
+class Script:
+    """A shell line: its text, its commands, and what each of them starts."""
+
+    text: Text
+    tree: Sequel
+    quote: str = ""
+    """In which quotes it stands within another line."""
+    stops_on_error: bool = False
+    unread: list[tuple[str, str]] = field(default_factory=list)
+    """Lines in quotes that cannot be read, each behind the name of its shell, if that is said."""
+    calls: dict[int, LeaderCall] = field(default_factory=dict)
+    inside: dict[int, "Script"] = field(default_factory=dict)
+    """Both by the id of the command."""
+
+    def all_calls(self) -> Iterator[tuple["Script", LeaderCall]]:
+        """Every call of `leader`, also within others, with the line that its words stand in."""
+        for simple, _ in simples(self.tree):
+            if id(simple) in self.calls:
+                yield self, self.calls[id(simple)]
+            if id(simple) in self.inside:
+                yield from self.inside[id(simple)].all_calls()
+
+    def all_unread(self) -> Iterator[tuple[str, str]]:
+        """Every line in quotes that cannot be read, also those within others."""
+        yield from self.unread
+        for inner in self.inside.values():
+            yield from inner.all_unread()
+
+
+def read_script(text: Text, understands: Understands, *, is_dash: bool) -> Script:
+    """A line with all that can be read in it.
+
+    Raises:
+        NotRead: it cannot.
+    """
+    script = Script(text, parse(text.text, is_dash=is_dash))
+    _look_inside(script, understands, is_dash=is_dash, depth=0)
+    return script
+
+
+def simples(tree: Sequel) -> Iterator[tuple[Simple, int]]:
+    """All simple commands of a list, also those in compound ones, each with where its own list ends."""
+    for step in tree.steps:
+        for part in step.parts:
+            if isinstance(part, Simple):
+                yield part, tree.end
+            else:
+                for each in part.lists:
+                    yield from simples(each)
+
+
+def name_of(word: Word) -> str:
+    """The program's name without its folder."""
+    return word.text.rpartition("/")[2]
+
+
+def _look_inside(script: Script, understands: Understands, *, is_dash: bool, depth: int) -> None:
+    for simple, end in simples(script.tree):
+        call = _call(simple.words, end, understands)
+        if call:
+            script.calls[id(simple)] = call
+        inner = None
+        if call and call.started:
+            alone = Pipeline([Simple(list(call.started))], is_negated=False, pipes=[])
+            inner = Script(script.text, Sequel([alone], call.started[-1].end), script.quote)
+        elif line := _line_in(simple.words, call):
+            inner = _quoted(script.text, line, simple.words, is_dash=is_dash)
+            if inner is None and not line.is_expanded:
+                shells = [name_of(word) for word in simple.words if name_of(word) in SHELLS]
+                script.unread.append(((*shells, "")[0], line.text))
+        if inner and depth < DEEPEST:
+            script.inside[id(simple)] = inner
+            _look_inside(inner, understands, is_dash=is_dash, depth=depth + 1)
+
+
+def _call(words: list[Word], end: int, understands: Understands) -> LeaderCall | None:
+    """The call of `leader` among these words; with a command that it does not have, if it is surely one."""
+    named = [at for at, word in enumerate(words[:-1]) if name_of(word) == "leader"]
+    program = next((at for at, word in enumerate(words) if "=" not in word.text), 0)
+    at = next((at for at in named if words[at + 1].text in COMMANDS), program if program in named else None)
+    if at is None or not words[at + 1].text[:1].isalpha() or words[at + 1].text in OTHER_COMMANDS:
+        return None
+    call = LeaderCall(tuple(words[:at]), words[at], words[at + 1], tuple(words[at + 2 :]), end)
+    if not call.is_known:
+        return call
+    said = understands(call.name, [word.text for word in call.arguments])
+    first = [word for word in call.started[:1] if not ASSIGNMENT.match(word.raw)]
+    is_plain = not any(word.is_expanded for word in (*call.own, *first))
+    return replace(
+        call, said=said if is_plain and call.is_started else replace(said, refusal="", wants_shell=False)
+    )
+
+
+def _line_in(words: list[Word], call: LeaderCall | None) -> Word | None:
+    """The word behind a -c that is a line for a shell."""
+    if call:
+        words = list(call.own) if call.name == "once" else []
+        return next((line for word, line in pairwise(words) if word.text == "-c"), None)
+    at = next((at for at, word in enumerate(words) if name_of(word) in SHELLS | LINE_TAKERS), len(words))
+    for before, word, line in zip(words[at:], words[at + 1 :], words[at + 2 :], strict=False):
+        if word.text[:1] == "-" and word.text[:2] != "--":
+            if "c" in word.text:
+                return line
+        elif name_of(words[at]) in SHELLS and before.text[-1:] != "o":
+            return None  # a script's name; behind -o stands the name of an option
+    return None
+
+
+def _quoted(text: Text, line: Word, words: list[Word], *, is_dash: bool) -> Script | None:
+    """That word as a line; None if it cannot be read."""
+    within = unquote(text, line.start, line.end)
+    stops = any(word.text[:1] == "-" and "e" in word.text for word in words if word.end <= line.start)
+    try:
+        return Script(within, parse(within.text, is_dash=is_dash), line.raw[:1], stops)
+    except NotRead:
+        return None
+
+
+GUARDS = ("is-leader", "run", "once", "wait")
+OK, FAILED = frozenset({0}), frozenset({1})
+EITHER = OK | FAILED
+NEVER = frozenset[int]()
+"""It does not come back: nothing behind it runs."""
+
+ENDINGS = {"true": OK, ":": OK, "false": FAILED, "exit": NEVER, "exec": NEVER, "return": NEVER}
+HARMLESS = {
+    *ENDINGS,
+    *("cd", "set", "export", "umask", "sleep", "test", "[", "[[", ".", "source", "wait", "shift"),
+}
+FILTERS = {"logger", "systemd-cat", "tee", "cat", "ts", "grep", "egrep", "sed", "awk", "sort", "head", "tail"}
+"""Behind a | they do nothing with an empty input."""
+
+
+@dataclass(frozen=True)
+class Loose:
+    """A guard, and what ends its reach although more follows."""
+
+    script: Script
+    call: LeaderCall
+    step: Pipeline
+    later: tuple[Pipeline, ...]
+    """What stands behind its own step in the same list."""
+
+    sign: str
+    """The operator that ends it."""
+
+    is_next: bool
+    """Whether that stands right behind the guard."""
+
+
+def loose_ends(script: Script) -> Iterator[Loose]:
+    """For each guard of the line, what does not depend on it though it stands behind it."""
+    on_leader, on_others = _Run(leads=True), _Run(leads=False)
+    on_leader.script(script)
+    on_others.script(script)
+    yield from _in_script(script, on_leader.ran & on_others.ran)
+
+
+def _in_script(script: Script, ran: set[int]) -> Iterator[Loose]:
+    if not script.stops_on_error:
+        yield from _in_sequel(script, script.tree, ran)
+    for inner in script.inside.values():
+        yield from _in_script(inner, ran)
+
+
+def _in_sequel(script: Script, sequel: Sequel, ran: set[int]) -> Iterator[Loose]:
+    """The first guard of each list behind which something runs without it."""
+    steps = sequel.steps
+    for compound in (part for step in steps for part in step.parts if isinstance(part, Compound)):
+        for each in compound.lists:
+            yield from _in_sequel(script, each, ran)
+    are_loose = [any(_matters(script, simple, ran) for simple in _simples(step.parts)) for step in steps]
+    last = max((at for at, is_loose in enumerate(are_loose) if is_loose), default=-1)
+    for at, step in enumerate(steps):
+        for call, piped in _guards(script, step):
+            if any(_matters(script, simple, ran, is_piped=call.name != "is-leader") for simple in piped):
+                first, sign = at + 1, "|"
+            elif last > at:
+                first = are_loose.index(True, at + 1)
+                sign = steps[first - 1].operator
+            else:
+                continue
+            later = tuple(steps[at + 1 :])
+            if not any(
+                "$?" in word.raw for other in later for one in _simples(other.parts) for word in one.words
+            ):
+                yield Loose(script, call, step, later, sign, is_next=first == at + 1)
+            return  # where $? stands, it is asked for by hand
+
+
+def _guards(script: Script, step: Pipeline) -> Iterator[tuple[LeaderCall, list[Simple]]]:
+    """The guards in a pipeline, each with the commands that read from it.
+
+    Who asks whether the node leads and writes || behind it has something else in mind.
+    """
+    for at, part in enumerate(step.parts):
+        call = script.calls.get(id(part))
+        is_turned = step.operator == "||" and call and call.name not in ("run", "once")
+        if call and call.name in GUARDS and call.is_started and not is_turned:
+            yield call, _simples(step.parts[at + 1 :])
+
+
+def _matters(script: Script, simple: Simple, ran: set[int], *, is_piped: bool = False) -> bool:
+    """Whether that command runs on all nodes, and does something there."""
+    programs = [word for word in simple.words if "=" not in word.text]
+    if id(simple) not in ran or id(simple) in script.calls or not programs:
+        return False
+    says_nothing = name_of(programs[0]) in FILTERS or any(word.text == "-E" for word in programs)
+    return programs[0].text not in HARMLESS and not (is_piped and says_nothing)
+
+
+def _simples(parts: Sequence[Simple | Compound]) -> list[Simple]:
+    return [simple for simple, _ in simples(Sequel([Pipeline(list(parts), is_negated=False, pipes=[])]))]
+
+
+class _Run:
+    """Follows a line on a node that leads, or on one that does not; `ran` has what may have run there.
+
+    Each method returns the exit codes that are possible, 0 and 1 standing for all.
+    """
+
+    def __init__(self, *, leads: bool) -> None:
+        self._leads = leads
+        self.ran: set[int] = set()
+
+    def script(self, script: Script) -> frozenset[int]:
+        """A line of its own, whose `exit` ends nothing else."""
+        return self._sequel(script, script.tree) or EITHER
+
+    def _sequel(self, script: Script, sequel: Sequel) -> frozenset[int]:
+        codes, operator = OK, ";"
+        for step in sequel.steps:
+            if operator not in ("&&", "||"):
+                codes = self._step(script, step)
+            elif (wanted := OK if operator == "&&" else FAILED) <= codes:
+                codes = (codes - wanted) | self._step(script, step)
+            operator = step.operator
+            if operator == "&":
+                codes = OK
+            if not codes and operator not in ("&&", "||"):
+                return NEVER
+        return codes
+
+    def _step(self, script: Script, step: Pipeline) -> frozenset[int]:
+        codes = NEVER
+        for part in step.parts:
+            codes = self._part(script, part)
+        if len(step.parts) > 1:
+            codes = codes or EITHER  # each runs in a shell of its own
+        return frozenset(1 - code for code in codes) if step.is_negated else codes
+
+    def _part(self, script: Script, part: Simple | Compound) -> frozenset[int]:
+        if isinstance(part, Simple):
+            return self._simple(script, part)
+        if part.kind == "if":
+            return self._if(script, part.lists)
+        codes = [self._sequel(script, each) for each in part.lists]
+        if part.kind == "{":
+            return codes[0]
+        return codes[0] or EITHER if part.kind == "(" else EITHER
+
+    def _if(self, script: Script, lists: list[Sequel]) -> frozenset[int]:
+        """Conditions and what they are for, in turn; the last one may be what `else` has."""
+        if not lists:
+            return OK
+        if len(lists) == 1:
+            return self._sequel(script, lists[0])
+        asked = self._sequel(script, lists[0])
+        yes = self._sequel(script, lists[1]) if asked >= OK else NEVER
+        return yes | (self._if(script, lists[2:]) if asked >= FAILED else NEVER)
+
+    def _simple(self, script: Script, simple: Simple) -> frozenset[int]:
+        self.ran.add(id(simple))
+        call, inside = script.calls.get(id(simple)), script.inside.get(id(simple))
+        if call:
+            return self._call(call, inside)
+        if inside:
+            return self.script(inside)
+        programs = [word for word in simple.words if "=" not in word.text]
+        return ENDINGS.get(name_of(programs[0]), EITHER) if programs else OK
+
+    def _call(self, call: LeaderCall, inside: Script | None) -> frozenset[int]:
+        if call.said.refusal or not call.is_known:
+            return FAILED
+        values = call.said.values
+        if call.name not in GUARDS or self._leads or "--any" in values:
+            if inside:
+                self.script(inside)
+            return OK if call.name in ("is-leader", "wait") and "--any" not in values else EITHER
+        if call.name == "once":
+            return OK if values.get("--skipped-exit", "0") == "0" else FAILED
+        return FAILED if call.name == "is-leader" or "--timeout" in values else NEVER

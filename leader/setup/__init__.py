@@ -1,0 +1,1 @@
+"""Cluster setup: configuration files, join tokens and the local Redis server."""

@@ -1,0 +1,20 @@
+"""When an agent does what it does now and then: at the same moments, so that it wakes up once for all."""
+
+import pytest
+
+from leader import clock
+from leader.agent.scheduling import Beats
+
+MS = 1_000_000
+
+
+@pytest.mark.parametrize(
+    ("most_ms", "apart_ms"), [(90, 90), (80, 60), (30, 30), (29, 15), (15, 15), (14, 10), (1, 1)]
+)
+async def test_moments_are_a_number_of_beats_apart_or_a_part_of_one(most_ms: int, apart_ms: int) -> None:
+    """With a beat of 30 ms: as far apart as may be, and the end of each beat is always among them."""
+    beats = Beats(clock.now_ns() - 7 * MS, 30 * MS)
+    before = (clock.now_ns() - beats.began) // (apart_ms * MS)
+    pause_ns = await beats.next(most_ms * MS)
+    assert 0 < pause_ns <= apart_ms * MS
+    assert (clock.now_ns() - beats.began) // (apart_ms * MS) > before

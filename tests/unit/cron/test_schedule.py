@@ -1,0 +1,86 @@
+"""When schedules tick: the shortest time between two ticks, and whether two schedules tick at once."""
+
+import pytest
+
+from leader.cron.dialects import (
+    BUSYBOX,
+    CRONIE,
+    DEBIAN,
+    MINUTE_MS,
+    Unreadable,
+    meet,
+    read_schedule,
+    shortest_period_ms,
+)
+
+DAY = 24 * 60
+GAP_MS = 45_000
+
+
+@pytest.mark.parametrize(
+    ("schedule", "minutes"),
+    [
+        ("* * * * *", 1),
+        ("*/7 * * * *", 4),
+        ("0-30/10 * * * *", 10),
+        ("5 * * * *", 60),
+        ("0 6 * * *", DAY),
+        ("50 23,0 * * *", 60),
+        ("0 6 * * mon", 7 * DAY),
+        ("0 6 * * 1-5", DAY),
+        ("0 6 * * 0,7", 7 * DAY),
+        ("0 6 * * 1,4", 3 * DAY),
+        ("0,30 6 1 * *", 30),
+        ("0 6 1 * *", 28 * DAY),
+        ("0 6 1,31 * *", DAY),
+        ("0 6 1 * mon", DAY),
+        ("0 6 */2 * mon", 7 * DAY),
+        ("@weekly", 7 * DAY),
+        ("@reboot", None),
+        ("0 6 * * fri-mon", None),
+    ],
+)
+def test_the_shortest_period_of_a_schedule(schedule: str, minutes: int | None) -> None:
+    """The least time between two ticks, over hours, nights and months; nothing where there are no two."""
+    found = shortest_period_ms(read_schedule(schedule, DEBIAN))
+    assert found == (None if minutes is None else minutes * MINUTE_MS)
+
+
+@pytest.mark.parametrize(
+    ("one", "other", "gap_ms", "expected"),
+    [
+        ("30 6 * * *", "0 18 * * *", GAP_MS, False),
+        ("30 6 * * *", "*/15 * * * *", GAP_MS, True),
+        ("30 6 * * 1", "30 6 * * 2", GAP_MS, False),
+        ("30 6 1 * *", "30 6 * * 2", GAP_MS, True),
+        ("30 6 * 1 *", "30 6 * 2 *", GAP_MS, False),
+        ("30 6 * * *", "31 6 * * *", GAP_MS, False),
+        ("30 6 * * *", "31 6 * * *", 2 * MINUTE_MS, True),
+        ("30 6 * * *", "@reboot", GAP_MS, False),
+    ],
+)
+def test_two_schedules_that_tick_at_once(one: str, other: str, gap_ms: int, *, expected: bool) -> None:
+    """Within the gap, on a day and in a month that both have."""
+    schedules = read_schedule(one, DEBIAN), read_schedule(other, DEBIAN)
+    assert meet(*schedules, gap_ms) == meet(*reversed(schedules), gap_ms) == expected
+
+
+@pytest.mark.parametrize(
+    ("text", "readers"),
+    [
+        ("5#3 * * * *", {DEBIAN}),
+        ("5/10 * * * *", {BUSYBOX}),
+        ("0 6 * * fri-mon", {DEBIAN, BUSYBOX}),
+        ("0~59 6 * * *", {DEBIAN, CRONIE}),
+        ("0 6 * * 7", {DEBIAN, CRONIE}),
+        ("60 6 * * *", set()),
+    ],
+)
+def test_each_cron_has_forms_that_others_cannot_read(text: str, readers: set[object]) -> None:
+    """What one takes costs others the line, or the whole file."""
+    for cron in (DEBIAN, CRONIE, BUSYBOX):
+        if cron in readers:
+            assert read_schedule(text, cron)
+        else:
+            with pytest.raises(Unreadable):
+                read_schedule(text, cron)
