@@ -1,44 +1,37 @@
-"""How commands print: coloured for people on a terminal, plain and unwrapped for everything else."""
+"""Command output: drawn by rich on a terminal, plain and unwrapped everywhere else."""
 
 import io
 import json
 import os
 import sys
 
-from leader.tui.table import Part, lines_of, painted, unpainted
+from leader.tui.table import Part
+from leader.tui.table import plain as plain  # noqa: PLC0414
 
 
 def show(*parts: Part) -> None:
-    """Print for people; piped, it is plain text, a line for each line, without blanks at its end."""
+    """Print tables and paragraphs in the format that suits standard output."""
     if not sys.stdout.isatty():
         print(plain(*parts), end="")
         return
-    if isinstance(sys.stdout, io.TextIOWrapper):  # a terminal that lacks a character shows a question mark
+    from leader.tui.terminal import print_page  # noqa: PLC0415 - piped output does not load rich
+
+    if isinstance(sys.stdout, io.TextIOWrapper):  # print "?" for characters that the encoding lacks
         sys.stdout.reconfigure(errors="replace")
-    draw = painted if is_coloured() else unpainted
-    for line in lines_of(parts, width()):
-        print(draw(line))
+    print_page(parts, terminal_width(), colour=is_coloured())
 
 
-def width() -> int:
-    """The terminal's columns: those that the user wants, else its own; 80 where it does not know them.
-
-    `shutil` does the same, and takes longer to load than all of this file to print.
-    """
-    wanted = os.environ.get("COLUMNS", "")
-    return int(wanted if wanted.isdecimal() else 0) or os.get_terminal_size(sys.stdout.fileno()).columns or 80
-
-
-def plain(*parts: Part, width: int | None = None) -> str:
-    """The same as uncoloured text, without a width never wrapped."""
-    return "".join(f"{unpainted(line)}\n" for line in lines_of(parts, width))
+def terminal_width() -> int:
+    """Return `COLUMNS` if set, else the terminal's width, else 80, without the slow import of `shutil`."""
+    value = os.environ.get("COLUMNS", "")
+    return int(value if value.isdecimal() else 0) or os.get_terminal_size(sys.stdout.fileno()).columns or 80
 
 
 def is_coloured() -> bool:
-    """Whether the terminal shows colours, and the user wants them."""
+    """Return whether the terminal supports colour and `NO_COLOR` is not set."""
     return not os.environ.get("NO_COLOR") and os.environ.get("TERM") not in {"dumb", "unknown", None}
 
 
 def show_json(document: object) -> None:
-    """Print for programs."""
+    """Print a document as indented JSON."""
     print(json.dumps(document, indent=2))

@@ -67,7 +67,7 @@ class LiveView:
 
 def closing_table(lines: Iterable[ResultLine]) -> Table:
     """What was promised and what was measured."""
-    table = Table(Column("MEASURED", least=20), Column("TOOK"), Column("ALLOWED"), Column("RESULT"))
+    table = Table(Column("MEASURED", min_width=20), Column("TOOK"), Column("ALLOWED"), Column("RESULT"))
     for line in lines:
         table.add_row(
             formatting.cell(line.what),

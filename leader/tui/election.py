@@ -31,13 +31,13 @@ def vote_table(view: AgentView, election: ElectionView) -> Table:
     """One line for each instance: what its record of this election says, and for whom that counts."""
     problems = {instance.name: instance.problem for instance in view.instances}
     table = Table(
-        Column("INSTANCE", least=8),
+        Column("INSTANCE", min_width=8),
         Column("RECORD"),
-        Column("HOLDER", rank=2, least=8),
+        Column("HOLDER", rank=2, min_width=8),
         Column("HIGHEST TERM", rank=3),
         Column("STANDS FOR", rank=1),
-        Column("VOTE", least=10),
-        Column("PROBLEM", folds=True),
+        Column("VOTE", min_width=10),
+        Column("PROBLEM", is_note=True),
     )
     for vote in election.votes:
         table.add_row(
@@ -59,11 +59,11 @@ def candidate_table(view: AgentView, election: ElectionView) -> Table:
     known.sort(key=lambda node: rank_key(name, node.name, node.priority[name]))
     table = Table(
         Column("RANK"),
-        Column("CANDIDATE", least=9),
+        Column("CANDIDATE", min_width=9),
         Column("PRIORITY"),
         Column("LAST SEEN", rank=1),
         Column("COULD LEAD"),
-        Column("WHY NOT", folds=True),
+        Column("WHY NOT", is_note=True),
     )
     for place, node in enumerate(known, 1):
         leads, why = node.name == election.leader, _why_not(view, election, node)
@@ -81,13 +81,13 @@ def candidate_table(view: AgentView, election: ElectionView) -> Table:
 def transition_table(election: str, past: Iterable[LeadershipView]) -> Table:
     """The last leaderships, the newest first: who, for how long, and why each ended."""
     table = Table(
-        Column("LEADER", least=8),
+        Column("LEADER", min_width=8),
         Column("BEGAN", rank=2),
         Column("LASTED"),
         Column("ENDED"),
         Column("THEN NOBODY", rank=1),
         Column("TERM", rank=3),
-        Column("BECAUSE", folds=True),
+        Column("BECAUSE", is_note=True),
     )
     for one in [one for one in past if one.election == election][:SHOWN_TRANSITIONS]:
         lasts = not one.ended

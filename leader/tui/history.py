@@ -25,14 +25,14 @@ def page(history: HistoryView) -> list[Part]:
 def leadership_table(leaderships: Iterable[LeadershipView]) -> Table:
     """One line for each leadership."""
     table = Table(
-        Column("ELECTION", least=8),
-        Column("NODE", least=8),
+        Column("ELECTION", min_width=8),
+        Column("NODE", min_width=8),
         Column("BEGAN", rank=2),
         Column("LASTED"),
         Column("ENDED BY"),
         Column("GAP", rank=1),
         Column("TERM", rank=3),
-        Column("REASON", folds=True),
+        Column("REASON", is_note=True),
     )
     for one in leaderships:
         ended = cell(one.cause, CAUSE_STYLES.get(one.cause, ""))
@@ -51,7 +51,7 @@ def leadership_table(leaderships: Iterable[LeadershipView]) -> Table:
 
 def incident_table(incidents: Iterable[IncidentView]) -> Table:
     """One line for each incident of this node."""
-    table = Table(Column("INCIDENT"), Column("AT", rank=1), Column("AGO"), Column("WHAT", folds=True))
+    table = Table(Column("INCIDENT"), Column("AT", rank=1), Column("AGO"), Column("WHAT", is_note=True))
     for one in incidents:
         table.add_row(cell(one.kind, "red"), cell(one.at), cell(ago(one.ms_ago)), cell(one.sentence))
     return table

@@ -30,7 +30,7 @@ STATE_STYLES = {
 }
 LAST = (
     Column("STATE"),
-    Column("NODE", least=8),
+    Column("NODE", min_width=8),
     Column("AGO"),
     Column("TOOK", rank=2),
     Column("CODE", rank=3),
@@ -107,13 +107,13 @@ def pause_sentence(node: str, pause: PauseView) -> str:
 def election_table(view: AgentView) -> Table:
     """One line for each election."""
     table = Table(
-        Column("ELECTION", least=10),
-        Column("LEADER", least=10),
+        Column("ELECTION", min_width=10),
+        Column("LEADER", min_width=10),
         Column("TERM", rank=4),
         Column("THIS NODE IS", rank=1),
         Column("FOR", rank=3),
         Column("LEASE LEFT", rank=2),
-        Column("REMARK", folds=True),
+        Column("REMARK", is_note=True),
     )
     for election in view.elections:
         table.add_row(
@@ -136,13 +136,13 @@ def remark(election: ElectionView) -> str:
 def instance_table(view: AgentView) -> Table:
     """One line for each instance: whether it votes, how it answers, what is wrong with it."""
     table = Table(
-        Column("INSTANCE", least=8),
+        Column("INSTANCE", min_width=8),
         Column("VOTES"),
         Column("MEDIAN", rank=1),
         Column("P99", rank=3),
         Column("ANSWERED", rank=2),
         Column("SERVER", rank=4),
-        Column("PROBLEM", folds=True),
+        Column("PROBLEM", is_note=True),
     )
     for instance in view.instances:
         table.add_row(
@@ -179,16 +179,16 @@ def node_table(view: AgentView) -> Table:
     several = len(view.elections) > 1
     only = view.elections[0].election if view.elections else ""
     table = Table(
-        Column("NODE", least=8),
-        Column("LEADS" if several else "ROLE", least=16),
+        Column("NODE", min_width=8),
+        Column("LEADS" if several else "ROLE", min_width=16),
         Column("STATE"),
         Column("PRIORITY", rank=2),
         Column("LAST SEEN", rank=1),
         Column("VERSION", rank=3),
         Column("LOAD", rank=4),
         Column("MEMORY", rank=5),
-        Column("DISK FREE", rank=6, least=9),
-        Column("REASON", folds=True),
+        Column("DISK FREE", rank=6, min_width=9),
+        Column("REASON", is_note=True),
     )
     for node in view.nodes:
         table.add_row(
@@ -255,7 +255,7 @@ def _vitals(vitals: VitalsView | None) -> tuple[Cell, Cell, Cell]:
 
 def job_table(jobs: Iterable[JobView]) -> Table:
     """Each job with its last tick, and how many of those that are kept were missed or interrupted."""
-    table = Table(Column("JOB", least=12), *LAST, Column("MISSED", rank=1), Column("INTERRUPTED", rank=1))
+    table = Table(Column("JOB", min_width=12), *LAST, Column("MISSED", rank=1), Column("INTERRUPTED", rank=1))
     for job in jobs:
         if job.runs:
             counts = (cell(str(count or NOTHING)) for count in (job.missed, job.interrupted))

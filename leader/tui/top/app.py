@@ -21,14 +21,15 @@ from leader.protocol.snapshot import AgentView, ElectionView
 from leader.sanitize import printable
 from leader.tui.election import explanation
 from leader.tui.status import headline, verdict_line
-from leader.tui.table import Line
+from leader.tui.terminal import TerminalPage, to_text
 from leader.tui.top import dialogs
 from leader.tui.top.dialogs import HELP, Question, TextDialog
 from leader.tui.top.following import COST_SHARE, AgentOfTop, Away, Declined, Following
+from leader.tui.top.lines import Line
 from leader.tui.top.model import LastHeard
 from leader.tui.top.overview import Known, overview
 from leader.tui.top.panes import PANES, shown
-from leader.tui.top.widgets import Ascii, Board, LiveTable, Page, drawn, put
+from leader.tui.top.widgets import Ascii, Board, LiveTable, put
 
 TICK_S = 0.5
 NEWS_S = 10
@@ -138,7 +139,7 @@ ModalScreen { align: center middle; background: ansi_default; }
         view, answers = self.state.aged(self._now()), self.state.answers
         verdict = Text(AWAY, style="bold red")
         if view is not None:
-            put(screen.query_one("#head", Static), drawn(headline(view)))
+            put(screen.query_one("#head", Static), to_text(headline(view)))
             verdict = verdict_of(view) if answers else verdict
         is_overview = self._pane == OVERVIEW
         if is_overview and view is not None:
@@ -289,7 +290,7 @@ ModalScreen { align: center middle; background: ansi_default; }
         view, election = self.state.aged(self._now()), self._named(name)
         if view is None or election is None:
             return f"election {name} no longer exists"
-        return Page(explanation(view, election))
+        return TerminalPage(explanation(view, election))
 
     def _election(self) -> ElectionView | None:
         """The one under the cursor; in the overview the only one that there is."""
@@ -358,7 +359,7 @@ ModalScreen { align: center middle; background: ansi_default; }
 
 def verdict_of(view: AgentView) -> Text:
     """Whether there is a majority, and whether this node is kept from leading."""
-    line = drawn(verdict_line(view))
+    line = to_text(verdict_line(view))
     if view.pause is not None:
         line.append(f"; {view.node} is paused: {printable(view.pause.reason) or 'no reason given'}", "yellow")
     if view.unfit:

@@ -9,12 +9,15 @@ from functools import partial
 from itertools import zip_longest
 from typing import TypeVar
 
+from rich.cells import cell_len, set_cell_size
+
 from leader.clock import utc_iso
 from leader.protocol.snapshot import AgentView, HistoryView
 from leader.sanitize import printable
 from leader.tui.health import JudgedHealth, NagiosState, troubles
-from leader.tui.table import Cell, Column, Line, Row, Table, cut, fold, padded, width_of, width_of_line
+from leader.tui.table import Cell, Column, Row, Table
 from leader.tui.top import rows
+from leader.tui.top.lines import Line, line_width, table_lines, truncate, wrap
 from leader.tui.top.past import happenings
 
 BADGES = {
@@ -66,8 +69,8 @@ class Block:
         rows, shown = self._rows(height - 1, width)
         name = f"{self.key} {self.title}"
         counted = f"{self.count - shown} more" if shown < self.count else "" if self.count else "none yet"
-        note = cut("  ".join(filter(None, (counted, self.note))), max(1, width - len(name) - 2))
-        rule = RULE * (width - len(name) - width_of(note) - 2 - bool(note))
+        note = truncate("  ".join(filter(None, (counted, self.note))), max(1, width - len(name) - 2))
+        rule = RULE * (width - len(name) - cell_len(note) - 2 - bool(note))
         title = (
             Cell(name, "bold reverse" if self.key == chosen else "bold"),
             Cell(f"  {note} " if note else "  "),
@@ -77,12 +80,12 @@ class Block:
 
     def _rows(self, height: int, width: int) -> tuple[list[Line], int]:
         """The first rows, and how many; side by side if there are more than lines, and they are short."""
-        lines = self.first(min(self.count, height)).lines(width)[1:]
-        beside = (width + GAP) // (max(map(width_of_line, lines), default=width) + GAP)
+        lines = table_lines(self.first(min(self.count, height)), width)
+        beside = (width + GAP) // (max(map(line_width, lines), default=width) + GAP)
         if self.count <= height or beside < 2:  # noqa: PLR2004 - there is nothing to put beside
             return lines, len(lines)
         each = (width + GAP) // beside - GAP
-        lines = self.first(min(self.count, height * beside)).lines(each)[1:]
+        lines = table_lines(self.first(min(self.count, height * beside)), each)
         columns = [lines[start : start + height] for start in range(0, len(lines), height)]
         return [_joined(row, each) for row in zip_longest(*columns, fillvalue=())], len(lines)
 
@@ -153,22 +156,22 @@ def _heading(known: Known, width: int, most: int) -> list[Line]:
     agent = known.agent
     health = JudgedHealth(agent, agent.elections, agent.jobs, known.history.incidents)
     found = [(NagiosState.CRITICAL, known.away)] if known.away else troubles(health)
-    who = cut(printable(f"{agent.cluster}  {agent.node}" if width >= ROOMY else agent.node), width // 4)
+    who = truncate(printable(f"{agent.cluster}  {agent.node}" if width >= ROOMY else agent.node), width // 4)
     where = f"  {who}  {utc_iso(known.wall_ms)[11:19]}"
     lines: list[Line] = []
     for place, (severity, sentence) in enumerate(found or [(NagiosState.OK, agent.verdict)]):
         badge, style = BADGES[severity]
-        room = max(1, width - len(badge) - 1 - (0 if lines else width_of(where)))
+        room = max(1, width - len(badge) - 1 - (0 if lines else cell_len(where)))
         more = f"; {len(found) - place - 1} more" if place + 1 < len(found) else ""
-        parts = fold(printable(sentence), room)
+        parts = wrap(printable(sentence), room)
         if len(lines) + len(parts) + bool(more) > most:
             left = most - len(lines)
             last = " ".join(parts[left - 1 :])
-            parts = [*parts[: left - 1], cut(last, max(1, room - len(more))) + more]
+            parts = [*parts[: left - 1], truncate(last, max(1, room - len(more))) + more]
         for number, part in enumerate(parts):
             end = where if not lines else ""
             mark = Cell(badge, style) if number == 0 else Cell(" " * len(badge))
-            lines.append((mark, Cell(" " + padded(part, room) + end)))
+            lines.append((mark, Cell(" " + set_cell_size(part, room) + end)))
         if len(lines) >= most:
             break
     return lines
@@ -217,5 +220,5 @@ def _joined(lines: Sequence[Line], width: int) -> Line:
     """Lines side by side, each of this width."""
     joined: list[Cell] = []
     for line in lines:
-        joined += [*line, Cell(" " * (width - width_of_line(line) + GAP))]
+        joined += [*line, Cell(" " * (width - line_width(line) + GAP))]
     return tuple(joined[:-1])

@@ -27,13 +27,13 @@ from leader.tui.top.past import Happening, clock_time
 LOOK = "bold black on yellow"
 """A colour behind the word: it can be read on a dark and on a light background."""
 MS_PER_S = 1000
-REMARK = Column("", rank=1, least=12)
-NAME = Column("", least=10)
+REMARK = Column("", rank=1, min_width=12)
+NAME = Column("", min_width=10)
 ELECTION = (NAME, NAME, Column(""), Column(""), REMARK)
 NODE = (NAME, Column(""), Column("", rank=2), REMARK)
 SERVER = (NAME, Column(""), Column(""), Column("", rank=2), REMARK)
 JOB = (NAME, Column(""), Column(""), REMARK)
-PAST = (Column(""), Column("", least=8), Column("", least=12))
+PAST = (Column(""), Column("", min_width=8), Column("", min_width=12))
 BAR = 10
 CURVE = "▁▂▃▄▅▆▇█"
 LOWEST_MS = 0.5

@@ -3,12 +3,12 @@
 Knows nothing of what the lines tell.
 """
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from itertools import zip_longest
 from typing import ClassVar
 
-from rich.console import Console, ConsoleOptions, RenderResult
+from rich.cells import cell_len
 from rich.segment import Segment
 from rich.style import Style
 from rich.text import Text
@@ -20,7 +20,8 @@ from textual.strip import Strip
 from textual.widget import Widget
 from textual.widgets import Static
 
-from leader.tui.table import GAP, Cell, Line, Part, cut, lines_of, padded, width_of, width_of_line
+from leader.tui.table import Cell
+from leader.tui.top.lines import Line, align, line_width, truncate
 from leader.tui.top.panes import PaneRow
 
 WIDEST = 32
@@ -52,8 +53,8 @@ class Lines(Widget, can_focus=True):
         for y, (old, new) in enumerate(zip_longest(before, self._lines, fillvalue=())):
             if old != new:
                 left = _same(old, new)
-                is_as_wide = width_of_line(old) == width_of_line(new)
-                right = width_of_line(new) - _same(old[::-1], new[::-1]) if is_as_wide else self.size.width
+                is_as_wide = line_width(old) == line_width(new)
+                right = line_width(new) - _same(old[::-1], new[::-1]) if is_as_wide else self.size.width
                 self.refresh(Region(left, y, max(1, right - left), 1))
 
     def on_resize(self) -> None:
@@ -75,7 +76,7 @@ def _same(old: Line, new: Line) -> int:
     for one, other in zip(old, new, strict=False):
         if one != other:
             break
-        columns += width_of(one.text)
+        columns += cell_len(one.text)
     return columns
 
 
@@ -155,21 +156,19 @@ class LiveTable(Lines):
         height = max(1, self.size.height - 1)
         self._top = max(self._cursor - height + 1, min(self._top, self._cursor, len(self._rows) - height), 0)
         widths = [
-            min(WIDEST, max([len(title), *(width_of(row.cells[place].text) for row in self._rows)]))
+            min(WIDEST, max([len(title), *(cell_len(row.cells[place].text) for row in self._rows)]))
             for place, title in enumerate(self._titles)
         ]
         titles = self._line([Cell(title) for title in self._titles], widths)
         lines = [self._line(row.cells, widths) for row in self._rows[self._top : self._top + height]]
         if self._has_cursor and lines:
             place = self._cursor - self._top
-            rest = Cell(" " * (self.size.width - width_of_line(lines[place])))
+            rest = Cell(" " * (self.size.width - line_width(lines[place])))
             lines[place] = _styled((*lines[place], rest), "reverse")
         return [_styled(titles, "bold underline not dim"), *lines]  # also while the rows are dimmed
 
     def _line(self, cells: Sequence[Cell], widths: Sequence[int]) -> Line:
-        line: list[Cell] = []
-        for cell, width in zip(cells[:-1], widths, strict=False):
-            line += (replace(cell, text=padded(cut(cell.text, width), width)), Cell(GAP))
+        line = align(cells[:-1], widths[:-1])
         return _clipped((*line, cells[-1]), max(1, self.size.width))
 
 
@@ -179,41 +178,24 @@ def _styled(line: Line, style: str) -> Line:
 
 def _clipped(line: Line, room: int) -> Line:
     """The line, or as much of it as fits, with a mark that there is more."""
-    if width_of_line(line) <= room:
+    if line_width(line) <= room:
         return line
     kept: list[Cell] = []
     for cell in line:
-        if width_of(cell.text) >= room:
-            return (*kept, replace(cell, text=cut(f"{cell.text} ", room)))
+        if cell_len(cell.text) >= room:
+            return (*kept, replace(cell, text=truncate(f"{cell.text} ", room)))
         kept.append(cell)
-        room -= width_of(cell.text)
+        room -= cell_len(cell.text)
     return line
 
 
 # Text for Textual's own widgets.
 
 
-def drawn(line: Cell) -> Text:
-    """The same text in the same style."""
-    return Text(line.text, style=line.style)
-
-
 def put(widget: Static, text: Text) -> None:
     """Draw a line, if it is another one than what stands there."""
     if widget.content != text:
         widget.update(text)
-
-
-class Page:
-    """Parts one below the other, laid out anew for whatever width there is."""
-
-    def __init__(self, parts: Iterable[Part]) -> None:
-        self._parts = tuple(parts)
-
-    def __rich_console__(self, _console: Console, options: ConsoleOptions) -> RenderResult:
-        """Each line."""
-        for line in lines_of(self._parts, options.max_width):
-            yield Text.assemble(*((cell.text, cell.style) for cell in line), no_wrap=True)
 
 
 # Terminals without UTF-8.
@@ -237,4 +219,4 @@ class Ascii(LineFilter):
 def _plain(text: str) -> str:
     if text.isascii():
         return text
-    return "".join(c if c.isascii() else PLAIN.get(c, "?" * width_of(c)) for c in text)
+    return "".join(c if c.isascii() else PLAIN.get(c, "?" * cell_len(c)) for c in text)

@@ -3,9 +3,9 @@
 from dataclasses import replace
 
 import pytest
+from rich.cells import cell_len
 
 from leader.protocol.snapshot import HistoryView, IncidentView, JobView, RunView
-from leader.tui.table import unpainted, width_of
 from leader.tui.top.overview import Known, overview, shares
 from leader.tui.top.past import happenings
 from leader.tui.top.rows import bar, curve, run_marks
@@ -30,7 +30,7 @@ WELL = replace(HEALTHY, jobs=HEALTHY.jobs[:1])
 def drawn(view, size=(150, 41), past=PAST, away=""):
     """The lines of the overview."""
     known = Known(view, HistoryView(past, ()), WALL_MS, away)
-    return [unpainted(line) for line in overview(known, size, 1)]
+    return ["".join(cell.text for cell in line).rstrip() for line in overview(known, size, 1)]
 
 
 def row(lines, name):
@@ -108,7 +108,7 @@ def test_it_fits(view, size) -> None:
     known = Known(view, HistoryView(PAST, ()), WALL_MS)
     lines = overview(known, size, 1)
     assert len(lines) <= size[1]
-    assert all(width_of(unpainted(line)) <= size[0] for line in lines)
+    assert all(cell_len("".join(cell.text for cell in line).rstrip()) <= size[0] for line in lines)
 
 
 def test_a_block_says_how_many_more_there_are() -> None:

@@ -10,12 +10,12 @@ from pathlib import Path
 
 import pytest
 
-from leader.cli.output import plain
 from leader.tui.election import explanation
 from leader.tui.status import overview
 from leader.tui.table import Part
 from tests.unit.tui import examples
 from tests.unit.tui.examples import CLUSTER, DEFAULT, PAST
+from tests.unit.tui.rendering import render
 
 SNAPSHOTS = Path(__file__).parent / "snapshots"
 WIDTHS = (60, 80, 160, None)
@@ -41,7 +41,7 @@ def test_a_page_looks_as_it_was_recorded(name: str) -> None:
     path, parts = SNAPSHOTS / f"{name}.txt", PAGES[name]()
     text = ""
     for width in WIDTHS:
-        page = plain(*parts, width=width)
+        page = render(*parts, width=width)
         assert width is None or all(len(line) <= width for line in page.splitlines())
         text += f"=== {f'{width} columns' if width else 'piped'}\n\n{page}\n"
     if os.environ.get("LEADER_TEST_REWRITE"):

@@ -1,16 +1,21 @@
 """How a table gives way where there is little room."""
 
+import subprocess
+import sys
+
 import pytest
 
-from leader.cli.output import plain
-from leader.tui.table import Cell, Column, Table, cut, fold, painted, width_of
+from leader.tui.formatting import cell
+from leader.tui.table import Cell, Column, Table
+from leader.tui.terminal import print_page
+from tests.unit.tui.rendering import render
 
 
 def table(*notes: str) -> Table:
     """Names that may be cut, numbers that may be left out, notes that may go below."""
     shown = Table(
-        Column("NAME", least=6), Column("KEPT"), Column("FIRST", rank=2), Column("LAST", rank=1),
-        Column("NOTE", folds=True),
+        Column("NAME", min_width=6), Column("KEPT"), Column("FIRST", rank=2), Column("LAST", rank=1),
+        Column("NOTE", is_note=True),
     )  # fmt: skip
     for note in notes:
         shown.add_row(Cell("a-long-name"), Cell("k"), Cell("f"), Cell("l"), Cell(note))
@@ -19,7 +24,7 @@ def table(*notes: str) -> Table:
 
 def drawn(shown: Table, width: int | None) -> list[str]:
     """Its lines."""
-    return plain(shown, width=width).splitlines()
+    return render(shown, width=width).splitlines()
 
 
 def test_where_there_is_room_all_stands_in_one_row() -> None:
@@ -75,16 +80,45 @@ def test_a_column_that_tells_nothing_takes_no_room_on_a_terminal() -> None:
 
 def test_wide_and_combined_characters_are_counted_as_they_stand() -> None:
     """Two columns for one, and none for an accent of its own."""
-    assert width_of("日本") == 4
-    assert width_of("e\u0301") == 1
-    assert cut("日本語", 5) == "日本…"
+    wide = Table(Column("A", min_width=3), Column("B"))
+    for name in ("日本語", "e\u0301"):
+        wide.add_row(Cell(name), Cell("x"))
+    assert drawn(wide, None) == drawn(wide, 80) == ["A       B", "日本語  x", "e\u0301       x"]
+    assert drawn(wide, 8)[1] == "日本…  x"
 
 
 def test_a_word_longer_than_the_line_is_broken() -> None:
-    """A path has no blanks."""
-    assert fold("see /a/very/long/path", 8) == ["see", "/a/very/", "long/pat", "h"]
+    """A path has no spaces."""
+    assert render(Cell("see /a/very/long/path"), width=8).splitlines() == ["see", "/a/very/", "long/pat", "h"]
 
 
-def test_a_style_ends_where_its_cell_ends() -> None:
-    """What follows has its own."""
-    assert painted((Cell("a", "bold red"), Cell(" b"))) == "\x1b[1;31ma\x1b[0m b"
+@pytest.mark.parametrize("width", [32, 200])
+def test_text_is_never_markup(width: int, capsys: pytest.CaptureFixture[str]) -> None:
+    """Tags, emoji codes and numbers stay literal in paragraphs, headers, cells and notes."""
+    text = "[red]a[/b] :smile: 42 \\[x]"
+    literal = Table(Column(text), Column("NOTE", is_note=True))
+    literal.add_row(Cell(text), Cell(text))
+    print_page([Cell(text), literal], width, colour=True)
+    assert capsys.readouterr().out.count(text) == 4
+
+
+@pytest.mark.parametrize("name", ["a\nb", "a\u2028b", "a\x85b", "a\tb", " ", "\u0301"])
+@pytest.mark.parametrize("width", [1, 5, 80])
+def test_a_row_is_one_line_whatever_its_text(name: str, width: int) -> None:
+    """Notes are matched to their rows by line."""
+    odd = Table(Column("NAME"), Column("NOTE", is_note=True))
+    odd.add_row(cell(name), cell(""))
+    assert render(odd, width=width).count("\n") == 2
+
+
+def test_piped_tables_health_and_the_status_page_do_not_load_rich() -> None:
+    """Scripts and monitoring systems call them often."""
+    program = (
+        "import sys, leader.cli.status, leader.tui.health, leader.tui.page, leader.tui.election\n"
+        "from leader.cli.output import show\n"
+        "from leader.tui.status import job_table\n"
+        "show(job_table([])); print(*sys.modules)"
+    )
+    result = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True)
+    assert result.stdout.startswith("JOB")
+    assert "rich" not in result.stdout.split()

@@ -1,0 +1,43 @@
+"""Screen lines as tuples of cells, which the widgets compare in order to repaint only the changed cells."""
+
+from collections.abc import Iterable
+
+from rich.cells import cell_len, set_cell_size
+from rich.console import Console
+from rich.text import Text
+
+from leader.tui.table import GAP, Cell, Table
+from leader.tui.terminal import fit_columns
+
+Line = tuple[Cell, ...]
+"""Adjacent cells without separators."""
+
+
+def line_width(line: Line) -> int:
+    """Return the width of a line in terminal columns."""
+    return sum(cell_len(cell.text) for cell in line)
+
+
+def truncate(text: str, width: int) -> str:
+    """Shorten text that is wider than `width`, ending it with an ellipsis."""
+    return text if cell_len(text) <= width else set_cell_size(text, width - 1) + "…"
+
+
+def wrap(text: str, width: int) -> list[str]:
+    """Break text into lines of at most `width` columns."""
+    return [line.plain.rstrip() for line in Text(text).wrap(Console(), width)]
+
+
+def align(cells: Iterable[Cell], widths: Iterable[int]) -> Line:
+    """Fit each cell to its width and follow it with padding and a gap."""
+    line: list[Cell] = []
+    for cell, width in zip(cells, widths, strict=True):
+        text = truncate(cell.text, width)
+        line += (Cell(text, cell.style), Cell(" " * (width - cell_len(text)) + GAP))
+    return tuple(line)
+
+
+def table_lines(table: Table, width: int) -> list[Line]:
+    """Return one line per row, with the columns that fit and no header."""
+    widths = fit_columns(table, width)
+    return [align((row[index] for index in widths), widths.values())[:-1] for row in table.rows]

@@ -1,0 +1,17 @@
+"""Command output as text, as a terminal or a pipe receives it."""
+
+import io
+
+from rich.console import Console
+
+from leader.tui.table import Part, plain
+from leader.tui.terminal import TerminalPage
+
+
+def render(*parts: Part, width: int | None) -> str:
+    """Draw without colour at this terminal width, or for a pipe if it is None."""
+    if width is None:
+        return plain(*parts)
+    output = io.StringIO()
+    Console(file=output, width=width, height=1, color_system=None).print(TerminalPage(parts), crop=False)
+    return output.getvalue()
