@@ -1,4 +1,4 @@
-"""`leader demo`: the main job on this machine, as a story with checks, or live until Ctrl-C."""
+"""`leader demo`: a local cluster with injected faults, as a checked story or a live display."""
 
 import contextlib
 import signal
@@ -15,6 +15,7 @@ from rich.live import Live
 
 from leader import clock
 from leader.cli.output import show
+from leader.clock import SECOND_MS
 from leader.demo.chapters import STORY, Chapter
 from leader.demo.live import Director, Events, Outcome, play_one, result_lines
 from leader.demo.stage import DemoCluster, elapsed_ms
@@ -24,12 +25,11 @@ from leader.tui.formatting import cell
 from leader.tui.table import Cell
 
 FRAME_S = 0.125
-MS_PER_SECOND = 1000
 SIGNALLED = 128
 PREFIX = "leader-demo-"
 
 StoryOption = Annotated[
-    bool, typer.Option("--story", help="Tell a story of crashes and fail-overs, check it, and end.")
+    bool, typer.Option("--story", help="Run and check each crash and fail-over once, then exit.")
 ]
 Seconds = Annotated[str, typer.Option("--seconds", help="End the live display after N seconds.", metavar="N")]
 
@@ -37,8 +37,8 @@ Seconds = Annotated[str, typer.Option("--seconds", help="End the live display af
 def demo(story: StoryOption = False, seconds: Seconds = "0") -> None:
     """Start five Redis servers and three agents here, run jobs, and let servers and agents fail.
 
-    On a terminal it is live until Ctrl-C; in a pipe, or with --story, it tells a story in under 40 s.
-    It exits 0, or 1 if a promise was broken.
+    On a terminal it runs live until Ctrl-C; in a pipe, or with --story, it runs once in under 40 s. It exits
+    0, or 1 if a check failed.
     """
     telling, lasts_s = story or not sys.stdout.isatty(), number_of(seconds)
     if telling and lasts_s:
@@ -49,10 +49,10 @@ def demo(story: StoryOption = False, seconds: Seconds = "0") -> None:
 
 
 def number_of(seconds: str) -> float:
-    """So many seconds.
+    """Parse the value of `--seconds`.
 
     Raises:
-        UsageError: this is no number, or less than 0.
+        UsageError: The value is negative or not a number.
     """
     with contextlib.suppress(ValueError):
         if float(seconds) >= 0:
@@ -62,9 +62,9 @@ def number_of(seconds: str) -> float:
 
 @contextlib.contextmanager
 def ends_by_signal() -> Iterator[None]:
-    """SIGTERM and SIGHUP end the demo as Ctrl-C does, with everything taken down.
+    """Make SIGTERM and SIGHUP exit with full cleanup, as Ctrl-C does.
 
-    One that was ignored from the start stays so, as nohup wants it.
+    A signal that was already ignored stays ignored, as nohup requires.
     """
 
     def end(number: int, _frame: FrameType | None) -> None:
@@ -81,10 +81,10 @@ def ends_by_signal() -> Iterator[None]:
 
 @contextlib.contextmanager
 def staged(tell: Callable[[str], None]) -> Iterator[DemoCluster]:
-    """The stage, taken down at the end whatever else is signalled meanwhile.
+    """Run a cluster in a temporary directory, ignoring signals during its teardown.
 
     Raises:
-        InstanceError: no server program is found.
+        InstanceError: No Redis server executable was found.
     """
     with tempfile.TemporaryDirectory(prefix=PREFIX) as directory:
         stage = DemoCluster(Path(directory), tell)
@@ -95,7 +95,7 @@ def staged(tell: Callable[[str], None]) -> Iterator[DemoCluster]:
 
 
 def ignore_signals() -> None:
-    """From here on the end is on its way, and nothing may keep it from being whole."""
+    """Ignore termination signals so that they cannot interrupt the cleanup."""
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.SIG_IGN)
 
@@ -104,11 +104,11 @@ def ignore_signals() -> None:
 
 
 def tell_story() -> bool:
-    """Play the story, line by line; whether all of it came true."""
+    """Run each chapter once, printing its progress, and return whether all checks passed."""
     started = clock.now_ns()
 
     def tell(text: str) -> None:
-        show(cell(f"{elapsed_ms(started) / MS_PER_SECOND:6.1f} s  {text}"))
+        show(cell(f"{elapsed_ms(started) / SECOND_MS:6.1f} s  {text}"))
         sys.stdout.flush()
 
     with staged(tell) as stage:
@@ -125,12 +125,12 @@ def tell_story() -> bool:
 
 
 def show_title(number: int, chapter: Chapter) -> None:
-    """A chapter begins."""
+    """Print a chapter's heading."""
     show(Cell(""), cell(f"{number}. {chapter.title}", "bold"))
 
 
 def close(stage: DemoCluster, outcome: Outcome) -> bool:
-    """Show what was measured; whether all of it is as promised."""
+    """Print the measurements and failures, and return whether all checks passed."""
     lines = result_lines(outcome, stage.crontab.count())
     show(Cell(""), closing_table(lines))
     for title, reason in outcome.failures:
@@ -142,7 +142,7 @@ def close(stage: DemoCluster, outcome: Outcome) -> bool:
 
 
 def show_live(seconds: float) -> bool:
-    """Show the demo until Ctrl-C, or for so long; whether nothing failed meanwhile."""
+    """Run the live display until Ctrl-C or for `seconds`, and return whether all checks passed."""
     events = Events()
     with staged(events.tell) as stage:
         with Director(stage, events) as director:
@@ -155,9 +155,9 @@ def show_live(seconds: float) -> bool:
 
 
 def watch(director: Director, seconds: float) -> None:
-    """Draw frame after frame."""
+    """Redraw the display until the runner stops or `seconds` have passed; 0 means no limit."""
     started = clock.now_ns()
     with Live(live(director.view()), console=Console(), auto_refresh=False, screen=True) as display:
-        while director.goes_on and not (seconds and elapsed_ms(started) > seconds * MS_PER_SECOND):
+        while director.goes_on and not (seconds and elapsed_ms(started) > seconds * SECOND_MS):
             director.wait(FRAME_S)
             display.update(live(director.view()), refresh=True)

@@ -1,4 +1,4 @@
-"""`leader status`, `jobs`, `history` and `health` without the whole command line: what the agent knows."""
+"""`leader status`, `jobs`, `history` and `health`, which parse their own arguments to avoid loading typer."""
 
 from collections.abc import Callable, Mapping
 from dataclasses import asdict
@@ -7,27 +7,26 @@ from typing import Any, TypeVar
 
 from leader.api.queries import Questions
 from leader.cli.output import show, show_json
-from leader.clock import SECOND_NS, now_ns
+from leader.clock import SECOND_MS, SECOND_NS, now_ns
 from leader.errors import AgentUnreachable, Refused, UnknownElection, UsageError
 from leader.jobs.options import scan
 from leader.protocol.snapshot import AgentView, ElectionView, HistoryView, JobView
 from leader.tui.decode import read_agent, read_history, read_job
-from leader.tui.status import overview
+from leader.tui.status import job_table, overview, run_table
 
 TIMEOUT = "1s"
 LONG_TIMEOUT = "5s"
-"""For what the agent asks the instances about."""
+"""The default timeout of commands for which the agent queries the Redis servers."""
 DEFAULT_LIMIT = "20"
 LOOK_AGAIN_S = 0.05
-MS_PER_SECOND = 1000
 View = TypeVar("View")
 
 
 def main(arguments: list[str]) -> int | None:
-    """Show what these words ask for; None if help is asked for, which the whole command line gives.
+    """Run the command and return its exit code, or None if typer must print its help.
 
     Raises:
-        UsageError: they are not what the command takes.
+        UsageError: The arguments are invalid.
     """
     command = arguments[0]
     options = ("--socket", "--timeout", *(["--limit"] if command == "history" else []))
@@ -40,7 +39,7 @@ def main(arguments: list[str]) -> int | None:
         one = "job" if command == "jobs" else "election"
         raise UsageError(f"{command} takes one {one}, not {more[0]!r} as well: see `leader {command} --help`")
     words.values.setdefault("--timeout", LONG_TIMEOUT if command in ("jobs", "health") else TIMEOUT)
-    patience_s = (words.milliseconds("--timeout") or 0) / MS_PER_SECOND
+    patience_s = (words.milliseconds("--timeout") or 0) / SECOND_MS
     agent = Questions(words.values.get("--socket") or None, patience_s)
     as_json = "--json" in words.values
     match command:
@@ -62,7 +61,7 @@ def show_status(agent: Questions, election: str, *, as_json: bool) -> None:
         return
     view = ask(agent)
     if election:
-        from leader.tui.election import explanation  # noqa: PLC0415 - loads what the overview can do without
+        from leader.tui.election import explanation  # noqa: PLC0415 - not needed for the overview
 
         show(*explanation(view, find(view, election), remembered(agent).leaderships))
     else:
@@ -71,11 +70,9 @@ def show_status(agent: Questions, election: str, *, as_json: bool) -> None:
 
 def show_jobs(agent: Questions, job: str, *, as_json: bool) -> None:
     """Show the last runs of one job, or the last run of each."""
-    from leader.tui.status import job_table, run_table  # noqa: PLC0415 - what status can do without
-
     found = agent.jobs(job)
     if job and not found:
-        raise Refused(f"no tick of job {job!r} is known: `leader jobs` lists the known ones")
+        raise Refused(f"no run of job {job!r} is known: `leader jobs` lists the known ones")
     if as_json:
         show_json(found[0] if job else {"jobs": found})
         return
@@ -84,14 +81,14 @@ def show_jobs(agent: Questions, job: str, *, as_json: bool) -> None:
 
 
 def show_history(agent: Questions, election: str, limit: str, *, as_json: bool) -> None:
-    """Show so many of the last leaderships, and of what befell this node."""
-    from leader.tui.history import page  # noqa: PLC0415 - what status can do without
+    """Show up to `limit` recent leaderships and incidents on this node."""
+    from leader.tui.history import page  # noqa: PLC0415 - only needed here
 
     if not limit.isdecimal():
         raise UsageError(f"--limit is {limit!r}: use a number of lines, or 0 for all")
     found = understood(agent, agent.history(), read_history)
     if election:
-        agent.election(election)  # whose error names those that there are
+        agent.election(election)  # raises an error that lists the known elections
     wanted = found.only(election, int(limit) or None)
     if as_json:
         show_json(asdict(wanted))
@@ -100,8 +97,8 @@ def show_history(agent: Questions, election: str, limit: str, *, as_json: bool) 
 
 
 def judge(agent: Questions, election: str) -> int:
-    """Print how well one election is, or all are; the exit code that goes with it."""
-    from leader.tui.health import JudgedHealth, verdict  # noqa: PLC0415 - what the others can do without
+    """Print the health of one election, or of all, and return the exit code."""
+    from leader.tui.health import JudgedHealth, verdict  # noqa: PLC0415 - only needed here
 
     view = once_led(agent, ask(agent), election)
     jobs = tuple(job for job in jobs_of(agent, view) if election in ("", job.election))
@@ -111,10 +108,10 @@ def judge(agent: Questions, election: str) -> int:
 
 
 def ask(agent: Questions) -> AgentView:
-    """All that the agent knows.
+    """Request and decode the agent's status.
 
     Raises:
-        AgentUnreachable: it does not answer, or says what this version does not understand.
+        AgentUnreachable: The agent does not respond, or its response is incompatible.
     """
     return understood(agent, agent.status(), read_agent)
 
@@ -122,23 +119,26 @@ def ask(agent: Questions) -> AgentView:
 def understood(
     agent: Questions, document: Mapping[str, Any], read: Callable[[Mapping[str, Any]], View]
 ) -> View:
-    """The agent's answer as a value of the read model.
+    """Decode a response of the agent into the read model.
 
     Raises:
-        AgentUnreachable: it says what this version does not understand.
+        AgentUnreachable: The response is incompatible with this version.
     """
     try:
         return read(document)
     except ValueError as error:
         raise AgentUnreachable(
-            f"the agent at {agent.socket_path} is of another version ({error}): "
-            "restart it, or ask it with the command that belongs to it"
+            f"the agent at {agent.socket_path} runs a different version ({error}): "
+            "restart it, or use the leader command of the same version"
         ) from None
 
 
 def once_led(agent: Questions, view: AgentView, election: str = "") -> AgentView:
-    """What the agent knows once all that is meant is led: a hand-over takes a moment, or the patience."""
-    patience_s = min(agent.timeout, view.lease_ms / MS_PER_SECOND) if view.tolerates >= 0 else 0
+    """Poll the status until the selected elections have leaders, so that a hand-over raises no alert.
+
+    Return the latest status after at most the timeout or one lease, or at once without a majority.
+    """
+    patience_s = min(agent.timeout, view.lease_ms / SECOND_MS) if view.tolerates >= 0 else 0
     deadline = now_ns() + int(patience_s * SECOND_NS)
     while not all(one.leader for one in chosen(view, election)) and now_ns() < deadline:
         sleep(LOOK_AGAIN_S)
@@ -147,7 +147,7 @@ def once_led(agent: Questions, view: AgentView, election: str = "") -> AgentView
 
 
 def jobs_of(agent: Questions, view: AgentView) -> tuple[JobView, ...]:
-    """The jobs with their last ticks; with the last one alone where the instances cannot be asked in time."""
+    """Request the jobs with their recent runs; on failure, fall back to the latest runs in `view`."""
     try:
         return tuple(read_job(entry) for entry in agent.jobs())
     except (AgentUnreachable, ValueError):
@@ -155,7 +155,7 @@ def jobs_of(agent: Questions, view: AgentView) -> tuple[JobView, ...]:
 
 
 def remembered(agent: Questions) -> HistoryView:
-    """Past leaderships and incidents; none where the agent keeps no history, or is of another version."""
+    """Request past leaderships and incidents; return none if the history is unavailable or incompatible."""
     try:
         return read_history(agent.history())
     except (AgentUnreachable, ValueError):
@@ -163,19 +163,19 @@ def remembered(agent: Questions) -> HistoryView:
 
 
 def chosen(view: AgentView, election: str) -> tuple[ElectionView, ...]:
-    """One election, or all.
+    """Return the named election, or all elections if the name is empty.
 
     Raises:
-        UnknownElection: there is none of that name.
+        UnknownElection: No election has that name.
     """
     return (find(view, election),) if election else view.elections
 
 
 def find(view: AgentView, election: str) -> ElectionView:
-    """One election of those there are.
+    """Return the election with the given name.
 
     Raises:
-        UnknownElection: there is none of that name.
+        UnknownElection: No election has that name.
     """
     for there in view.elections:
         if there.election == election:

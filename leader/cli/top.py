@@ -21,18 +21,18 @@ NO_SCREENS = ("", "dumb", "unknown")
 NO_COLOURS = ("vt100", "vt102", "vt220", "linux-m", "xterm-mono")
 LONGEST_LINE = 64 * 1024 * 1024
 ACT_S = 60.0
-"""A hand-over waits for jobs to end, at most until the deadline."""
+"""The timeout of control requests. A hand-over waits this long at most for jobs to exit."""
 
 
 def top(socket: SocketOption = "", timeout: Timeout = "1s") -> None:
-    """Follow elections, nodes, instances, events and jobs; keys hand over, pause and resume. ? is help."""
+    """Watch elections, nodes, Redis servers, events and jobs; step down, pause or resume. ? shows help."""
     asked = client(socket, timeout)
     terminal = os.environ.get("TERM", "")
     if not (sys.stdin.isatty() and sys.stdout.isatty()) or terminal in NO_SCREENS:
         raise UsageError("leader top needs a terminal that can show a full screen: use `leader status`")
     if terminal in NO_COLOURS:
         os.environ["NO_COLOR"] = "1"
-    from leader.tui.top.app import Top  # noqa: PLC0415 - not before there is a screen to draw on
+    from leader.tui.top.app import Top  # noqa: PLC0415 - load textual only after the checks
     from leader.tui.top.widgets import is_utf8  # noqa: PLC0415
 
     app = Top(TopAgent(asked.socket_path, asked.timeout), now_ns, in_ascii=not is_utf8(os.environ))
@@ -41,26 +41,26 @@ def top(socket: SocketOption = "", timeout: Timeout = "1s") -> None:
 
 
 class TopAgent:
-    """The agent at one socket, with so many seconds of patience for an answer; none blocks the screen."""
+    """An asynchronous client for the agent's Unix socket, so that requests never block the screen."""
 
     def __init__(self, socket_path: str, timeout_s: float) -> None:
         self._path = socket_path
         self._timeout_s = timeout_s
 
     async def status(self) -> Mapping[str, Any]:
-        """All that it knows."""
+        """Request the agent's status."""
         return await self._ask("/v1/status")
 
     async def history(self) -> Mapping[str, Any]:
-        """What it remembers."""
+        """Request past leaderships and incidents."""
         return await self._ask("/v1/history")
 
     async def jobs(self) -> Mapping[str, Any]:
-        """The jobs with their last runs."""
+        """Request the jobs with their recent runs."""
         return await self._ask("/v1/jobs")
 
     async def events(self) -> AsyncIterator[Mapping[str, Any]]:
-        """A snapshot, then each change."""
+        """Stream a status snapshot followed by change events."""
         try:
             async with asyncio.timeout(self._timeout_s):
                 reader, writer = await asyncio.open_unix_connection(self._path, limit=LONGEST_LINE)
@@ -76,7 +76,7 @@ class TopAgent:
             raise Away(str(unreachable(self._path, error))) from error
 
     async def step_down(self, election: str) -> Mapping[str, Any]:
-        """Hand one election over."""
+        """Hand over the leadership of one election."""
         body = {"to": None, "drain": False, "force": False, "timeout_ms": int(ACT_S * 1000)}
         return await self._ask(path_of(election, "/step-down"), body)
 
@@ -85,11 +85,11 @@ class TopAgent:
         return await self._ask("/v1/pause", {"reason": "leader top", "for_ms": None})
 
     async def resume(self) -> Mapping[str, Any]:
-        """Let it lead again."""
+        """Allow this node to lead again."""
         return await self._ask("/v1/resume", {})
 
     async def _ask(self, target: str, order: Mapping[str, object] | None = None) -> Mapping[str, Any]:
-        """The answer to a question, or to an order, which takes longer."""
+        """Send a query or, with a payload, a control request, which has a longer timeout."""
         deadline_ns = now_ns() + int((self._timeout_s if order is None else ACT_S) * SECOND_NS)
         body = None if order is None else json.dumps(order).encode()
         try:

@@ -1,6 +1,5 @@
-"""The main job on this machine: three agents, real servers, jobs behind `is-leader`, and what may go wrong.
+"""A local demo cluster: three agents, real Redis servers, jobs guarded by `is-leader`, and injected faults.
 
-`stage.py` sets it up and takes it down, `chapters.py` says what happens and what must come of it,
-`live.py` plays the chapters. Nothing is simulated: agents, servers and jobs are processes, and what goes
-wrong is done to them by their process id.
+`stage.py` starts and stops the cluster, `chapters.py` defines the faults and expected outcomes, and `live.py`
+runs the chapters. Nothing is simulated: agents, servers and jobs are processes, signalled by process id.
 """

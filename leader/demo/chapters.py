@@ -1,7 +1,7 @@
-"""The story, a function for each chapter: what happens, what must come of it, and how long it took.
+"""The demo's chapters, each of which causes an event, checks the outcome and measures the time taken.
 
-A chapter raises `Failed` when its promise does not come true. It leaves the stage as it found it:
-all agents and servers up, and somebody leading (the majority's two chapters together).
+A chapter raises `DemoCheckError` if a check fails. It leaves all agents and servers running, with a leader.
+The two chapters on losing the majority do so only as a pair.
 """
 
 from collections.abc import Callable, Sequence
@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from functools import partial
 
 from leader import clock
+from leader.clock import SECOND_MS
 from leader.demo.stage import (
     EMPTIED,
     FINE_POLL_S,
@@ -25,24 +26,23 @@ from leader.demo.stage import (
 )
 from leader.tui.formatting import brief
 
-MS_PER_SECOND = 1000
 BEAT_MS = LEASE_MS // 3
 CRASH_LIMIT_MS = LEASE_MS + BEAT_MS + 1000
-"""One lease, a beat and a round trip, and a second for a busy machine."""
+"""One lease, a heartbeat and a round trip, plus a second for a busy machine."""
 FIRST_LIMIT_MS = 2 * LEASE_MS + 1000
 HAND_OVER_LIMIT_MS = 1000
 NOTICE_LIMIT_MS = 2 * LEASE_MS
 VOTE_LIMIT_MS = 2 * LEASE_MS + 1000
-"""An instance that lost its data votes again after one lease, at the next beat."""
+"""An instance that lost its data votes again after one lease, at the next heartbeat."""
 UNSURE_LIMIT_MS = LEASE_MS
 FAULT_LASTS_MS = LEASE_MS * 11 // 10
-"""Longer than a lease: who is not renewed meanwhile has lost it."""
+"""Longer than a lease, so a leader that cannot renew during the fault loses its lease."""
 ORDINARY_TICKS = 8
 
 
 @dataclass(frozen=True, slots=True)
 class Measure:
-    """How long something took, and how long it may."""
+    """A measured duration and the maximum allowed for it."""
 
     what: str
     took_ms: int
@@ -51,16 +51,16 @@ class Measure:
 
 @dataclass(frozen=True, slots=True)
 class Chapter:
-    """A title, and what is played under it."""
+    """A titled step of the demo and the function that runs it."""
 
     title: str
     play: Callable[[DemoCluster], Sequence[Measure]]
 
 
 def election(stage: DemoCluster) -> Sequence[Measure]:
-    """Three agents start; after one lease, one of them leads."""
+    """Start three agents and check that one becomes leader after one lease."""
     stage.start_agents()
-    stage.until("the agents' answers", stage.agents_answer, START_WITHIN_MS)
+    stage.until("a response from every agent", stage.agents_answer, START_WITHIN_MS)
     started = clock.now_ns()
     stage.start_crontab()
     stage.tell(f"three agents run; servers without a record are watched for one lease, {brief(LEASE_MS)}")
@@ -71,7 +71,7 @@ def election(stage: DemoCluster) -> Sequence[Measure]:
 
 
 def ordinary(stage: DemoCluster) -> Sequence[Measure]:
-    """Nothing is wrong: each tick runs once, on the leader, and so does a whole line."""
+    """Check that each tick, and a compound crontab line, runs exactly once when there are no faults."""
     lead = stage.wait_for_leader()
     runs = ran_through(stage, lead, first=stage.crontab.started, ticks=ORDINARY_TICKS)
     stage.tell(f"{runs} ticks of `leader is-leader && job` on every node: each ran once, on {lead.node}")
@@ -87,7 +87,7 @@ def ordinary(stage: DemoCluster) -> Sequence[Measure]:
 
 
 def crash(stage: DemoCluster) -> Sequence[Measure]:
-    """The leading agent is killed; another node leads within a lease, a beat and a round trip."""
+    """Kill the leader's agent and check for fail-over within a lease, a heartbeat and a round trip."""
     lead = stage.wait_for_leader()
     stage.nodes[lead.node].kill()
     killed = clock.now_ns()
@@ -101,9 +101,10 @@ def crash(stage: DemoCluster) -> Sequence[Measure]:
 
 
 def hand_over(stage: DemoCluster) -> Sequence[Measure]:
-    """The leading agent is told to end; it hands over at once.
+    """Send SIGTERM to the leader's agent and check that it hands over immediately.
 
-    Between two ticks: a yes of `is-leader` may be older than a planned hand-over that followed it.
+    The signal is sent between two ticks, because a planned hand-over can outdate a positive result of
+    `is-leader`.
     """
     lead = stage.wait_for_leader()
     node = stage.nodes[lead.node]
@@ -123,42 +124,47 @@ def hand_over(stage: DemoCluster) -> Sequence[Measure]:
     return [Measure("SIGTERM to the leading agent to the next leader", took, HAND_OVER_LIMIT_MS)]
 
 
-def one_instance(stage: DemoCluster, name: str, what: str) -> Sequence[Measure]:
-    """Harm one instance, heal it, and see that it votes again; leader and term stay, no tick is lost."""
+def one_instance(stage: DemoCluster, name: str, fault: str) -> Sequence[Measure]:
+    """Inject a fault into one server and check that it recovers with no leader change or missed tick."""
     lead = stage.wait_for_leader()
     first = stage.crontab.started
     stays = stage.stays(lead)
     harmed = clock.now_ns()
-    stage.harm_instance(name, what)
-    stage.tell(f"instance {name} is {what}")
-    stage.until("the leader's notice", lambda: stage.is_missed(name, lead), NOTICE_LIMIT_MS, meanwhile=stays)
-    if what != EMPTIED:
+    stage.harm_instance(name, fault)
+    stage.tell(f"server {name} is {fault}")
+    stage.until(
+        "the leader detecting the fault",
+        lambda: stage.is_missed(name, lead),
+        NOTICE_LIMIT_MS,
+        meanwhile=stays,
+    )
+    if fault != EMPTIED:
         stage.pass_time(FAULT_LASTS_MS, meanwhile=stays)
-    healed = harmed if what == EMPTIED else clock.now_ns()
+    healed = harmed if fault == EMPTIED else clock.now_ns()
     stage.heal_instance(name)
-    if what == KILLED:
+    if fault == KILLED:
         stage.until(
             "a new record", lambda: stage.has_lost_record(name, lead), NOTICE_LIMIT_MS, meanwhile=stays
         )
     stage.until("its vote", lambda: stage.votes_for(name, lead), VOTE_LIMIT_MS, meanwhile=stays)
     took = elapsed_ms(healed)
     runs = ran_through(stage, lead, first, ticks=0)
-    when = "after that" if what == EMPTIED else "after it was back"
+    when = "after that" if fault == EMPTIED else "after it was back"
     stage.tell(
         f"nothing happened: {lead.node} leads with the same term, {runs} ticks ran; "
-        f"instance {name} votes again, {seconds(took)} {when}"
+        f"server {name} votes again, {seconds(took)} {when}"
     )
-    return [Measure(f"one instance {what}: back to its vote", took, VOTE_LIMIT_MS)]
+    return [Measure(f"one server {fault} to its next vote", took, VOTE_LIMIT_MS)]
 
 
 def majority_gone(stage: DemoCluster) -> Sequence[Measure]:
-    """Three of five servers are killed: before the lease is over, nobody leads, and no job runs."""
+    """Kill three of five servers and check that leadership and jobs stop before the lease expires."""
     lead = stage.wait_for_leader()
     gone = INSTANCES[: len(INSTANCES) // 2 + 1]
     killed = clock.now_ns()
     for name in gone:
         stage.harm_instance(name, KILLED)
-    stage.tell(f"instances {', '.join(gone)} are killed: no majority")
+    stage.tell(f"servers {', '.join(gone)} are killed: no majority")
     stage.until(
         "nobody leading", lambda: stage.leader() is None, UNSURE_LIMIT_MS + BEAT_MS, poll_s=FINE_POLL_S
     )
@@ -174,7 +180,7 @@ def majority_gone(stage: DemoCluster) -> Sequence[Measure]:
 
 
 def back_again(stage: DemoCluster) -> Sequence[Measure]:
-    """The servers come back with nothing: after one lease somebody leads."""
+    """Restart the killed servers without data and check that there is a leader after one lease."""
     started = clock.now_ns()
     stage.heal()
     stage.tell("the three are back, with no data: they vote after one lease")
@@ -190,24 +196,24 @@ STORY = (
     Chapter("jobs run on one node only", ordinary),
     Chapter("the leader's agent is killed", crash),
     Chapter("a planned hand-over", hand_over),
-    Chapter("one instance killed", partial(one_instance, name=INSTANCES[0], what=KILLED)),
-    Chapter("one instance hung", partial(one_instance, name=INSTANCES[1], what=HUNG)),
-    Chapter("one instance emptied", partial(one_instance, name=INSTANCES[2], what=EMPTIED)),
+    Chapter("one Redis server killed", partial(one_instance, name=INSTANCES[0], fault=KILLED)),
+    Chapter("one Redis server hung", partial(one_instance, name=INSTANCES[1], fault=HUNG)),
+    Chapter("one Redis server emptied", partial(one_instance, name=INSTANCES[2], fault=EMPTIED)),
     Chapter("a majority killed", majority_gone),
     Chapter("the majority back again", back_again),
 )
 
 
 def seconds(milliseconds: int) -> str:
-    """A measured time, to the hundredth of a second; below one, to the millisecond."""
-    return f"{milliseconds} ms" if milliseconds < MS_PER_SECOND else f"{milliseconds / MS_PER_SECOND:.2f} s"
+    """Format a duration in seconds with two decimals, or in milliseconds below one second."""
+    return f"{milliseconds} ms" if milliseconds < SECOND_MS else f"{milliseconds / SECOND_MS:.2f} s"
 
 
 def next_leader(stage: DemoCluster, old: Lead, within_ms: int) -> Lead:
-    """Who leads after this one, asked of all the others.
+    """Wait until a node other than `old` is the leader.
 
     Raises:
-        Failed: nobody, or with a term that is not greater.
+        DemoCheckError: The wait timed out, or the term did not increase.
     """
     others = [name for name in NODES if name != old.node]
     new = stage.until("a next leader", lambda: stage.leader(others), within_ms, poll_s=FINE_POLL_S)
@@ -217,10 +223,10 @@ def next_leader(stage: DemoCluster, old: Lead, within_ms: int) -> Lead:
 
 
 def nobody_leads(stage: DemoCluster) -> None:
-    """Check that nobody does.
+    """Check that there is no leader.
 
     Raises:
-        Failed: somebody does.
+        DemoCheckError: A node reports that it leads.
     """
     lead = stage.leader()
     if lead is not None:
@@ -228,10 +234,10 @@ def nobody_leads(stage: DemoCluster) -> None:
 
 
 def ran_through(stage: DemoCluster, lead: Lead, first: int, ticks: int) -> int:
-    """How many ticks there were from this one on, at least so many, when each ran once, on the leader.
+    """Wait for at least `ticks` ticks starting at `first`, check them, and return how many finished.
 
     Raises:
-        Failed: one did not.
+        DemoCheckError: A tick did not run exactly once, on the leader.
     """
     stage.until(
         "ticks",

@@ -1,6 +1,6 @@
-"""Plays the demo's chapters, once or in turn until it is stopped, and counts which tick ran where.
+"""Execution of the demo's chapters, once or in a loop, and collection of the results.
 
-The count is of what the jobs themselves wrote down.
+Run counts come from the lines that the jobs themselves write.
 """
 
 import itertools
@@ -13,21 +13,22 @@ from typing import Any, Self
 
 from leader import clock
 from leader.demo.chapters import STORY, Chapter, Measure, seconds
-from leader.demo.nodes import RECENT_TICKS, Count, Node
+from leader.demo.crontab import RECENT_TICKS, Count
+from leader.demo.nodes import Node
 from leader.demo.stage import INSTANCES, LEASE_MS, UP, DemoCluster, Failed, Stopped, elapsed_ms
 from leader.tui.demo import InstanceLine, LiveView, NodeLine, ResultLine
 
 
 @dataclass(slots=True)
 class Outcome:
-    """What was measured, and what failed: chapter and reason."""
+    """The demo's measurements, and its failures as pairs of chapter title and reason."""
 
     measures: list[Measure] = field(default_factory=list)
     failures: list[tuple[str, str]] = field(default_factory=list)
 
 
 def play_one(stage: DemoCluster, chapter: Chapter, outcome: Outcome) -> bool:
-    """Play one chapter; whether its promise came true."""
+    """Run one chapter, record its results and return whether its checks passed."""
     try:
         outcome.measures += chapter.play(stage)
     except Failed as failure:
@@ -40,7 +41,7 @@ def play_one(stage: DemoCluster, chapter: Chapter, outcome: Outcome) -> bool:
 
 
 def result_lines(outcome: Outcome, count: Count) -> list[ResultLine]:
-    """The closing table: each time that was measured, each failure, and the ticks."""
+    """Build the rows of the result table: measurements, failures and tick counts."""
     lines = [_measured(what, measures) for what, measures in _by_what(outcome.measures).items()]
     lines += [ResultLine(title, "", "", good=False) for title, _ in outcome.failures]
     return [
@@ -59,7 +60,7 @@ def _by_what(measures: Iterable[Measure]) -> dict[str, list[Measure]]:
 
 
 def _measured(what: str, measures: list[Measure]) -> ResultLine:
-    """The longest of the times that the same thing took."""
+    """Build the row for the slowest of several repeated measurements."""
     worst = max(measures, key=lambda measure: measure.took_ms)
     times = f"{what} (longest of {len(measures)})" if len(measures) > 1 else what
     return ResultLine(
@@ -73,23 +74,23 @@ OPENING, CYCLE = STORY[:2], STORY[2:]
 
 
 class Events:
-    """What was told last, with the time since the beginning."""
+    """The demo's latest progress messages, stamped with the time since the start."""
 
     def __init__(self) -> None:
         self._started = clock.now_ns()
         self._last: deque[str] = deque(maxlen=REMEMBERED_EVENTS)
 
     def tell(self, text: str) -> None:
-        """Take note of one sentence."""
+        """Record a message with the elapsed time."""
         self._last.append(f"{elapsed_ms(self._started) / 1000:6.1f} s  {text}")
 
     def last(self) -> list[str]:
-        """The latest at the end."""
+        """Return the retained messages, oldest first."""
         return list(self._last)
 
 
 class Director:
-    """Plays the story's chapters again and again until the end; `failed` once one of them did."""
+    """Run the chapters in a loop on a background thread until the context exits."""
 
     def __init__(self, stage: DemoCluster, events: Events) -> None:
         self.outcome = Outcome()
@@ -101,7 +102,7 @@ class Director:
 
     @property
     def goes_on(self) -> bool:
-        """Whether there is more to come."""
+        """Whether the background thread is still running."""
         return self._thread.is_alive()
 
     def __enter__(self) -> Self:
@@ -115,7 +116,7 @@ class Director:
         self._thread.join()
 
     def wait(self, seconds: float) -> None:
-        """Return after so long, or when nothing more is to come."""
+        """Wait until the thread exits, for at most `seconds`."""
         self._thread.join(seconds)
 
     def _direct(self) -> None:
@@ -136,7 +137,7 @@ class Director:
             self._stage.pass_time(PAUSE_MS)
 
     def view(self) -> LiveView:
-        """This moment."""
+        """Collect the current state of the cluster for one frame of the display."""
         stage = self._stage
         statuses = {name: node.status() for name, node in stage.nodes.items()}
         tally = stage.crontab.tally()
@@ -179,7 +180,7 @@ def _node_line(node: Node, status: dict[str, Any] | None, runs: int) -> NodeLine
 
 
 def _instance_line(name: str, state: str, statuses: Statuses) -> InstanceLine:
-    """As the leader's agent sees it, else any other that answers."""
+    """Describe a server as the leader sees it or, without a leader, as any responding agent does."""
     answering = [status for status in statuses.values() if status]
     answering.sort(key=lambda status: status["elections"][0]["remaining_ms"], reverse=True)
     if not answering or state != UP:

@@ -1,7 +1,7 @@
-"""Where the demo plays: servers, agents and crontab as processes, set up, watched, healed and taken down.
+"""The demo cluster: start-up, observation, fault injection and teardown of servers, agents and jobs.
 
-Every wait here is for a condition, with a deadline; every process is known by its id and belongs to a
-group that ends with the demo, even when that is killed.
+Every wait polls a condition and has a timeout. Every process is tracked by id and belongs to a process group
+that ends with the demo, even if the demo is killed.
 """
 
 import threading
@@ -14,7 +14,8 @@ from typing import Any, Self, TypeVar
 
 from leader import clock
 from leader.clock import MILLISECOND_NS
-from leader.demo.nodes import Crontab, Node, configuration
+from leader.demo.crontab import Crontab
+from leader.demo.nodes import Node, configuration
 from leader.instances.embedded import EmbeddedQuorum, OwnedGroup
 
 LEASE_MS = 2000
@@ -31,38 +32,38 @@ T = TypeVar("T")
 
 
 class Failed(Exception):
-    """What a chapter promises did not come true; the text says what happened instead."""
+    """Raised when a chapter's check fails; the message describes the actual outcome."""
 
 
 class Stopped(Exception):
-    """The demo is to end, so nobody waits any longer."""
+    """Raised to abort a wait when the demo shuts down."""
 
 
 @dataclass(frozen=True, slots=True)
 class Lead:
-    """Who leads, with which term."""
+    """The name and term of a node that reported being the leader."""
 
     node: str
     term: int
 
 
 def nothing() -> None:
-    """What there is to check while waiting, by default."""
+    """Check nothing; this is the default invariant of a wait."""
 
 
 def elapsed_ms(since_ns: int) -> int:
-    """The time since an instant."""
+    """Return the milliseconds elapsed since a reading of `clock.now_ns()`."""
     return (clock.now_ns() - since_ns) // MILLISECOND_NS
 
 
 class DemoCluster:
-    """Servers run from `__enter__` to `__exit__`; agents and crontab are started by the first chapter."""
+    """The demo's processes. The context manager runs the servers; the first chapter starts the rest."""
 
     def __init__(self, directory: Path, tell: Callable[[str], None]) -> None:
-        """`tell` is called with one sentence for each thing that happens.
+        """Prepare the cluster in `directory`; `log` receives the progress messages.
 
         Raises:
-            InstanceError: no server program is found.
+            InstanceError: No Redis server executable was found.
         """
         self.tell = tell
         self.quorum = EmbeddedQuorum(directory / "servers", len(INSTANCES))
@@ -92,7 +93,7 @@ class DemoCluster:
         self._stack.close()
 
     def end(self) -> None:
-        """Let whoever waits here wait no longer."""
+        """Abort current and future waits."""
         self._ends.set()
 
     # Waiting.
@@ -106,11 +107,11 @@ class DemoCluster:
         meanwhile: Callable[[], None] = nothing,
         poll_s: float = POLL_S,
     ) -> T:
-        """The first answer of `condition` that is neither None nor False.
+        """Poll `condition` and return its first result that is neither None nor False.
 
         Raises:
-            Failed: there was none in time, or `meanwhile` says so.
-            Stopped: the demo ends.
+            DemoCheckError: The wait timed out, or `invariant` failed.
+            DemoStoppedError: The demo is shutting down.
         """
         started = clock.now_ns()
         while True:
@@ -124,20 +125,20 @@ class DemoCluster:
                 raise Stopped
 
     def pass_time(self, milliseconds: int, meanwhile: Callable[[], None] = nothing) -> None:
-        """Return after so long; `meanwhile` is checked all the time."""
+        """Wait for the given time while repeatedly checking `invariant`."""
         started = clock.now_ns()
         self.until("time", lambda: elapsed_ms(started) >= milliseconds, milliseconds * 2, meanwhile=meanwhile)
 
-    # Who leads.
+    # Leadership.
 
     def leader(self, among: Iterable[str] = NODES) -> Lead | None:
-        """Who answers that it leads, of these nodes.
+        """Return the leader among these nodes, or None.
 
-        They are asked one after the other, so leadership may change hands in between: two at once are two
-        that both say so again.
+        Nodes are queried in sequence, so leadership may move between requests. Two leaders count as
+        simultaneous only if both confirm a second time.
 
         Raises:
-            Failed: two do.
+            DemoCheckError: Two nodes lead at once.
         """
         leads = self._leads(among)
         if len(leads) > 1:
@@ -151,15 +152,15 @@ class DemoCluster:
         return [Lead(answer.node, answer.term) for answer in answers if answer and answer.leader]
 
     def wait_for_leader(self) -> Lead:
-        """Who leads, now or soon.
+        """Wait until there is a leader and return it.
 
         Raises:
-            Failed: nobody does.
+            DemoCheckError: The wait timed out.
         """
         return self.until("a leader", self.leader, START_WITHIN_MS)
 
     def stays(self, lead: Lead) -> Callable[[], None]:
-        """A check that this leader still leads, with the same term."""
+        """Return a function that checks that leader and term are unchanged."""
 
         def check() -> None:
             now = self.leader()
@@ -178,18 +179,18 @@ class DemoCluster:
                 node.start(self._group.id)
 
     def agents_answer(self) -> bool:
-        """Whether every agent does."""
+        """Return whether every agent responds."""
         return all(node.leadership() is not None for node in self.nodes.values())
 
     def start_crontab(self) -> None:
-        """Let the jobs begin."""
+        """Start scheduling the jobs."""
         self.crontab.start(self._group.id)
 
     def rejoin(self, name: str, lead: Lead) -> None:
-        """Start an agent again; return when the leader knows it as a candidate.
+        """Restart an agent and wait until the leader sees it as a candidate.
 
         Raises:
-            Failed: that takes too long.
+            DemoCheckError: The wait timed out.
         """
         self.nodes[name].start(self._group.id)
         self.until(
@@ -213,13 +214,13 @@ class DemoCluster:
     # Instances, by name.
 
     def harm_instance(self, name: str, how: str) -> None:
-        """End a server as `kill -9` does, stop it (SIGSTOP), or take all data from it (FLUSHALL)."""
+        """Kill a server (SIGKILL), suspend it (SIGSTOP) or erase its data (FLUSHALL)."""
         harm = {KILLED: self.quorum.kill, HUNG: self.quorum.hang, EMPTIED: self.quorum.flush}[how]
         harm(INSTANCES.index(name))
         self.states[name] = how
 
     def heal_instance(self, name: str) -> None:
-        """Start a killed server, with no data; let a stopped one go on."""
+        """Restart a killed server without data, or resume a suspended one."""
         if self.states[name] == KILLED:
             self.quorum.restart(INSTANCES.index(name), keep_data=False)
         elif self.states[name] == HUNG:
@@ -227,16 +228,16 @@ class DemoCluster:
         self.states[name] = UP
 
     def heal(self) -> None:
-        """Bring back whatever is down."""
+        """Restore every server and agent that is down."""
         for name in INSTANCES:
             self.heal_instance(name)
         self.start_agents()
 
     def view(self, lead: Lead) -> dict[str, Any]:
-        """All that the leader's agent knows.
+        """Return the status of the leader's agent.
 
         Raises:
-            Failed: it does not answer.
+            DemoCheckError: The agent does not respond.
         """
         status = self.nodes[lead.node].status()
         if status is None:
@@ -244,16 +245,16 @@ class DemoCluster:
         return status
 
     def is_missed(self, name: str, lead: Lead) -> bool:
-        """Whether the leader noticed that this instance does not answer, or lost its record."""
+        """Return whether the leader has noticed that a server is unresponsive or has lost its record."""
         vote, instance = self._sight(name, lead)
         return bool(instance["problem"]) or vote["state"] == "fresh"
 
     def has_lost_record(self, name: str, lead: Lead) -> bool:
-        """Whether the leader saw a new record there, which nobody may take for one lease."""
+        """Return whether the leader saw a fresh record on a server, which is unclaimable for one lease."""
         return bool(self._sight(name, lead)[0]["state"] == "fresh")
 
     def votes_for(self, name: str, lead: Lead) -> bool:
-        """Whether this instance answers, and granted the leader's last request."""
+        """Return whether a server responds and granted the leader's latest request."""
         vote, instance = self._sight(name, lead)
         return bool(vote["granted"] and vote["state"] == "held" and not instance["problem"])
 

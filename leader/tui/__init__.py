@@ -1,1 +1,1 @@
-"""What status, history, health and demo show: pure functions of the read model; and the screen of top."""
+"""The output of status, history, health and demo as pure functions of the read model, and the top screen."""

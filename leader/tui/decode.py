@@ -1,7 +1,7 @@
-"""What the agent's JSON says, as the read model's own values.
+"""Decoding of the agent's JSON responses into the dataclasses of the read model.
 
-The agent may be newer or older than the command that asks it: a field that this version does not know is
-left out, a missing one has its default, or is an error if it has none.
+The agent may be newer or older than the client. Unknown fields are ignored. A missing field takes its
+default, or is an error if it has none.
 """
 
 from collections.abc import Callable, Mapping
@@ -51,25 +51,25 @@ READERS: dict[type, dict[str, Reader]] = {
     JobView: {"runs": _each(RunView)},
     NodeView: {"vitals": _perhaps(VitalsView)},
 }
-"""What is made of those fields that do not stay what JSON says."""
+"""Converters for the fields whose JSON value cannot be used directly."""
 
 
 def read_agent(document: Mapping[str, Any]) -> AgentView:
-    """The answer of `/v1/status`.
+    """Decode the response of `/v1/status`.
 
     Raises:
-        ValueError: something is missing, or is not what it should be.
+        ValueError: A field is missing or invalid.
     """
     return _whole(AgentView, document, "the status")
 
 
 def read_job(document: Mapping[str, Any]) -> JobView:
-    """One entry of `/v1/jobs`; raises as `read_agent`."""
+    """Decode one entry of `/v1/jobs`; raise ValueError if it is invalid."""
     return _whole(JobView, document, "a job")
 
 
 def read_history(document: Mapping[str, Any]) -> HistoryView:
-    """The answer of `/v1/history`; raises as `read_agent`."""
+    """Decode the response of `/v1/history`; raise ValueError if it is invalid."""
     return _whole(HistoryView, document, "the history")
 
 

@@ -1,13 +1,10 @@
-"""What `leader demo` draws: the closing table and the live display, from plain values.
-
-Knows no process, no clock and no terminal.
-"""
+"""The result table and live display of `leader demo`, built from plain values without I/O."""
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 from rich.console import Group
-from rich.table import Table as Drawing
+from rich.table import Table as RichTable
 from rich.text import Text
 
 from leader.sanitize import printable
@@ -23,7 +20,7 @@ SHOWN_EVENTS = 8
 
 @dataclass(frozen=True, slots=True)
 class ResultLine:
-    """One promise: what was measured, if it was, how much was allowed, and what came of it."""
+    """One row of the demo's result table: a measurement, its limit and whether the check passed."""
 
     what: str
     measured: str
@@ -33,7 +30,7 @@ class ResultLine:
 
 @dataclass(frozen=True, slots=True)
 class NodeLine:
-    """One node: `role` is empty while its agent is down, `remaining_ms` 0 unless it leads."""
+    """A node in the live display; `role` is empty while it is down, `remaining_ms` is 0 unless it leads."""
 
     name: str
     role: str
@@ -44,7 +41,7 @@ class NodeLine:
 
 @dataclass(frozen=True, slots=True)
 class InstanceLine:
-    """One instance: what was done to it, and what its record says to the node that is asked."""
+    """A Redis server in the live display: its injected fault and its lease record as an agent sees it."""
 
     name: str
     state: str
@@ -53,7 +50,7 @@ class InstanceLine:
 
 @dataclass(frozen=True, slots=True)
 class LiveView:
-    """One moment of the live display; `recent` has the nodes on which each of the last ticks ran."""
+    """One frame of the live display; `recent` lists the nodes that ran each recent tick."""
 
     headline: str
     lease_ms: int
@@ -66,7 +63,7 @@ class LiveView:
 
 
 def closing_table(lines: Iterable[ResultLine]) -> Table:
-    """What was promised and what was measured."""
+    """Build the final table of measurements and their limits."""
     table = Table(Column("MEASURED", min_width=20), Column("TOOK"), Column("ALLOWED"), Column("RESULT"))
     for line in lines:
         table.add_row(
@@ -79,7 +76,7 @@ def closing_table(lines: Iterable[ResultLine]) -> Table:
 
 
 def live(view: LiveView) -> Group:
-    """The whole live display."""
+    """Render one frame of the live display."""
     return Group(
         cell(view.headline, "bold"),
         Text(""),
@@ -96,7 +93,7 @@ def live(view: LiveView) -> Group:
     )
 
 
-def _node_table(view: LiveView) -> Drawing:
+def _node_table(view: LiveView) -> RichTable:
     table = columns("NODE", "ROLE", "TERM", "LEASE LEFT", "", "JOBS RUN")
     for number, node in enumerate(view.nodes):
         leads = node.remaining_ms > 0
@@ -118,13 +115,13 @@ def _role(node: NodeLine) -> tuple[str, str]:
 
 
 def _bar(remaining_ms: int, lease_ms: int) -> Text:
-    """The part of the lease that is left."""
+    """Draw the remaining fraction of the lease."""
     full = min(BAR_WIDTH, remaining_ms * BAR_WIDTH // lease_ms)
     return Text("#" * full + " " * (BAR_WIDTH - full), style="green")
 
 
-def _instance_table(view: LiveView) -> Drawing:
-    """A column for each instance."""
+def _instance_table(view: LiveView) -> RichTable:
+    """Build a table with one column per Redis server."""
     table = columns("INSTANCE", *(instance.name for instance in view.instances))
     states = (cell(instance.state, "green" if instance.state == "up" else BAD) for instance in view.instances)
     table.add_row(cell("STATE", "bold"), *states)
@@ -133,7 +130,7 @@ def _instance_table(view: LiveView) -> Drawing:
 
 
 def _strip(view: LiveView) -> Text:
-    """One character for each tick: the number of the node that ran it, `.` for none, `!` for several."""
+    """Draw one character per tick: the number of the node that ran it, `.` for none, `!` for several."""
     numbers = {node.name: number for number, node in enumerate(view.nodes)}
     strip = Text("         ")
     for ran_on in view.recent:
@@ -148,18 +145,18 @@ def _strip(view: LiveView) -> Text:
 
 
 def _event(text: str) -> Text:
-    """One line, cut where the terminal ends."""
+    """Render an event on one line, truncated to the terminal's width."""
     return Text(printable(text), style="dim", no_wrap=True, overflow="ellipsis")
 
 
 def cell(text: str, style: str = "") -> Text:
-    """One value, taken literally; an empty one is shown as `-`."""
+    """Create literal rich text; empty text becomes `-`."""
     return Text(printable(text) or NOTHING, style=style)
 
 
-def columns(*titles: str) -> Drawing:
-    """An empty table without lines, whose last column takes what room is left."""
-    table = Drawing(box=None, pad_edge=False, padding=(0, 2, 0, 0), header_style="bold")
+def columns(*titles: str) -> RichTable:
+    """Create an empty borderless table in which only the last column wraps."""
+    table = RichTable(box=None, pad_edge=False, padding=(0, 2, 0, 0), header_style="bold")
     for title in titles[:-1]:
         table.add_column(title, no_wrap=True)
     table.add_column(titles[-1], overflow="fold")

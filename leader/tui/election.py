@@ -1,7 +1,4 @@
-"""What `leader status ELECTION` explains: who voted, why this node does not lead, who else could, what was.
-
-Pure functions from the read model to what is printed.
-"""
+"""The output of `leader status ELECTION`, as pure functions of the read model."""
 
 from collections.abc import Iterable
 
@@ -15,7 +12,7 @@ SHOWN_TRANSITIONS = 5
 
 
 def explanation(view: AgentView, election: ElectionView, past: Iterable[LeadershipView] = ()) -> list[Part]:
-    """One election: who leads, why this node does not and when it could, and how that came about."""
+    """Build the report on one election: leader, this node's role, votes, candidates and history."""
     return [
         _who_leads(election),
         cell(_this_node(view.node, election)),
@@ -28,7 +25,7 @@ def explanation(view: AgentView, election: ElectionView, past: Iterable[Leadersh
 
 
 def vote_table(view: AgentView, election: ElectionView) -> Table:
-    """One line for each instance: what its record of this election says, and for whom that counts."""
+    """Build a table with each Redis server's lease record and vote in this election."""
     problems = {instance.name: instance.problem for instance in view.instances}
     table = Table(
         Column("INSTANCE", min_width=8),
@@ -53,7 +50,7 @@ def vote_table(view: AgentView, election: ElectionView) -> Table:
 
 
 def candidate_table(view: AgentView, election: ElectionView) -> Table:
-    """Who could lead, in the order in which they would, and what keeps the others from it."""
+    """Build a table of the nodes in order of succession, with the reason for each that cannot lead."""
     name = election.election
     known = [node for node in view.nodes if name in node.priority]
     known.sort(key=lambda node: rank_key(name, node.name, node.priority[name]))
@@ -79,7 +76,7 @@ def candidate_table(view: AgentView, election: ElectionView) -> Table:
 
 
 def transition_table(election: str, past: Iterable[LeadershipView]) -> Table:
-    """The last leaderships, the newest first: who, for how long, and why each ended."""
+    """Build a table of the election's recent leaderships and why each ended, newest first."""
     table = Table(
         Column("LEADER", min_width=8),
         Column("BEGAN", rank=2),
@@ -103,7 +100,7 @@ def transition_table(election: str, past: Iterable[LeadershipView]) -> Table:
     return table
 
 
-# One line each.
+# Summary lines.
 
 
 def _who_leads(election: ElectionView) -> Cell:
@@ -125,13 +122,13 @@ def _this_node(node: str, election: ElectionView) -> str:
 
 
 def _prospect(view: AgentView, election: ElectionView) -> list[str]:
-    """When this node could take over, or until when it leads; nothing of one that may not."""
+    """Describe when this node's lease expires or when it could take over; nothing if it is ineligible."""
     if election.role is Role.HOLDER:
         return [f"its lease lasts {brief(election.remaining_ms)} more unless it is renewed"]
     if election.role is Role.OBSERVER or view.pause or view.unfit:
         return []
     if election.takeover_in_ms is None:
-        return ["when it could take over is unknown: too few instances answer"]
+        return ["when it could take over is unknown: too few servers respond"]
     if election.leader:
         return [f"it could take over in {brief(election.takeover_in_ms)}, unless the lease is renewed"]
     return [f"it could take over in {brief(election.takeover_in_ms)} at the earliest"]
@@ -147,7 +144,7 @@ def _vote(vote: VoteView, this_node: str) -> str:
 
 
 def _why_not(view: AgentView, election: ElectionView, node: NodeView) -> str:
-    """What keeps a node from leading whatever the others do, or nothing."""
+    """Return why a node cannot lead regardless of the other nodes, or "" if it can."""
     if node.priority[election.election] == 0:
         return "it only observes: its priority is 0"
     because = f": {node.reason}" if node.reason else ""
@@ -157,7 +154,7 @@ def _why_not(view: AgentView, election: ElectionView, node: NodeView) -> str:
         case NodeState.UNFIT:
             return f"unfit{because}"
         case NodeState.CUT_OFF:
-            return "it sees no majority of the instances"
+            return "it cannot reach a majority of the Redis servers"
         case NodeState.SILENT:
             return f"not seen for {brief(node.seen_ms_ago)}, longer than a lease"
         case NodeState.READY:

@@ -1,15 +1,15 @@
-"""How single values are shown: durations for people, roles, text that other machines wrote."""
+"""Formatting of single values: durations, roles and untrusted text from other machines."""
 
 from collections.abc import Iterable, Iterator
 
+from leader.clock import SECOND_MS
 from leader.durations import format_duration
 from leader.protocol.snapshot import ElectionView
 from leader.sanitize import printable
 from leader.tui.table import NOTHING, Cell
 
 NAMED = 3
-"""How many elections a sentence names, at most."""
-SECOND_MS = 1000
+"""The maximum number of elections or jobs listed by name in one message."""
 FINE_BELOW_MS = 10 * SECOND_MS
 MINUTES_FROM_MS = 600 * SECOND_MS
 HOURS_FROM_MS = 48 * 3600 * SECOND_MS
@@ -18,7 +18,7 @@ ROLE_STYLES = {"holder": "bold green", "observer": "dim"}
 
 
 def brief(milliseconds: int | None) -> str:
-    """A duration as short as it may be and never longer than it is: `42ms`, `8.1s`, `3m12s`, `5h2m`."""
+    """Format a duration compactly, rounding down: `42ms`, `8.1s`, `3m12s`, `5h2m`."""
     if milliseconds is None:
         return NOTHING
     if milliseconds < SECOND_MS:
@@ -34,12 +34,12 @@ def brief(milliseconds: int | None) -> str:
 
 
 def ago(milliseconds: int | None) -> str:
-    """How long ago something was; None is never."""
+    """Format an age as `3m ago`, or as `never` for None."""
     return "never" if milliseconds is None else f"{brief(milliseconds)} ago"
 
 
 def who_leads(elections: Iterable[ElectionView]) -> Iterator[str]:
-    """The elections without a leader: those that nobody leads, and those where that is unknown here."""
+    """Yield one message for the elections without a leader and one for those whose leader is unknown."""
     without = [election for election in elections if not election.leader]
     if vacant := [election.election for election in without if not election.unknown]:
         yield f"nobody leads {_some(vacant)}"
@@ -53,17 +53,17 @@ def _some(names: list[str]) -> str:
 
 
 def cell(text: str, style: str = "") -> Cell:
-    """One value, taken literally; an empty one is shown as `-`."""
+    """Create a cell from untrusted text, made printable; empty text becomes `-`."""
     return Cell(printable(text) or NOTHING, style)
 
 
 def leader_cell(election: ElectionView) -> Cell:
-    """Who leads, as far as that is known."""
+    """Return a cell with the leader's name, `nobody` or `unknown`."""
     if election.leader:
         return cell(election.leader, "bold green")
     return cell("unknown", "bold yellow") if election.unknown else cell("nobody", "bold red")
 
 
 def role_cell(role: str) -> Cell:
-    """A role in its colour."""
+    """Return a cell with the role in its colour."""
     return cell(role, ROLE_STYLES.get(role, ""))

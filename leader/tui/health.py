@@ -1,7 +1,7 @@
-"""How well is it, for a monitoring system? One line with performance data: a pure function of the read model.
+"""The one-line output of `leader health` for monitoring systems, as a pure function of the read model.
 
-The convention is that of the Monitoring Plugins: OK, WARNING, CRITICAL and UNKNOWN are 0 to 3, and what
-follows `|` is `label=value[unit];warn;crit;least;most`. A node that leads nothing is well: it stands by.
+It follows the Monitoring Plugins convention: OK, WARNING, CRITICAL and UNKNOWN are 0 to 3, and `|` is
+followed by `label=value[unit];warn;crit;min;max`. A standby node that leads nothing is healthy.
 
 Source: Monitoring Plugins Development Guidelines, "Plugin Output" and "Performance data".
 """
@@ -15,13 +15,13 @@ from leader.sanitize import printable
 from leader.tui.formatting import NAMED, brief, who_leads
 
 LATELY_MS = 3_600_000
-"""How long a tick that was lost, a freeze or a jump of a clock is told."""
+"""How long a missed or interrupted run, a freeze or a clock jump stays a warning."""
 
 LOST = ("missed", "interrupted")
 
 
 class NagiosState(IntEnum):
-    """How bad it is; the value is the exit code."""
+    """The severity of a check result; the value is the exit code."""
 
     OK = 0
     WARNING = 1
@@ -31,7 +31,7 @@ class NagiosState(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class JudgedHealth:
-    """What is judged: all that the agent knows, which of its elections are meant, jobs, incidents."""
+    """The agent status and the selected elections, jobs and incidents that `leader health` evaluates."""
 
     agent: AgentView
     elections: tuple[ElectionView, ...]
@@ -40,12 +40,12 @@ class JudgedHealth:
 
 
 def leaderless(known: JudgedHealth) -> list[str]:
-    """The elections that nobody leads."""
+    """Return the names of the elections without a known leader."""
     return [election.election for election in known.elections if not election.leader]
 
 
 def verdict(known: JudgedHealth) -> tuple[NagiosState, str]:
-    """How bad it is, and the line that says so."""
+    """Return the overall severity and the line to print for the monitoring system."""
     found = troubles(known)
     severity = max((severity for severity, _ in found), default=NagiosState.OK)
     said = "; ".join([sentence for _, sentence in found]) or _well(known)
@@ -53,13 +53,13 @@ def verdict(known: JudgedHealth) -> tuple[NagiosState, str]:
 
 
 def troubles(known: JudgedHealth) -> list[tuple[NagiosState, str]]:
-    """All that is wrong, the worst first, a sentence each; nothing if all is well."""
+    """Return the severity and message of every problem, critical ones first."""
     critical = [(NagiosState.CRITICAL, sentence) for sentence in _critical(known)]
     return critical + [(NagiosState.WARNING, sentence) for sentence in _warning(known)]
 
 
 def line(severity: NagiosState, said: str, performance: Iterable[str] = ()) -> str:
-    """One line as a monitoring system reads it; a bar would begin the performance data."""
+    """Format a plugin output line, replacing any `|` in the message, as it would start performance data."""
     text = f"LEADER {severity.name} - {printable(said).replace('|', '/')}"
     return " ".join([text, "|", *performance]) if performance else text
 
@@ -74,13 +74,13 @@ def _warning(known: JudgedHealth) -> Iterable[str]:
     agent = known.agent
     for instance in agent.instances:
         if not instance.votes:
-            yield instance.problem or f"instance {instance.name} has not answered within the last lease"
+            yield instance.problem or f"Redis server {instance.name} has not responded within the last lease"
     if agent.pause is not None:
         yield f"this node is paused: {agent.pause.reason or 'no reason was given'}"
     if agent.unfit:
-        yield f"this node is unfit: {agent.unfit}"
+        yield f"this node fails its health check: {agent.unfit}"
     for barred in dict.fromkeys(e.barred for e in known.elections if e.barred):
-        yield f"this node may claim nothing: {barred}"
+        yield f"this node cannot become leader: {barred}"
     yield from _jobs(known)
     for incident in known.incidents:
         if incident.ms_ago < LATELY_MS:
@@ -88,22 +88,22 @@ def _warning(known: JudgedHealth) -> Iterable[str]:
 
 
 def _jobs(known: JudgedHealth) -> Iterable[str]:
-    """Which jobs are in trouble, and which ones have lost a tick lately."""
+    """Yield warnings about undelivered alerts, failing jobs and recently missed or interrupted runs."""
     if known.agent.untold:
         yield known.agent.untold
     troubled = [job for job in known.jobs if job.in_trouble]
     yield from map(_trouble, troubled[:NAMED])
     if len(troubled) > NAMED:
-        yield f"{len(troubled) - NAMED} more jobs are in trouble"
+        yield f"{len(troubled) - NAMED} more jobs are failing"
     for job in known.jobs:
         if not job.in_trouble:
             yield from _lost_ticks(job)
 
 
 def _trouble(job: JobView) -> str:
-    """How its newest run went that is over; the agent may have said of the job that it runs, and no more."""
+    """Describe a failing job by its latest finished run, if the agent reported one."""
     over = [run for run in job.runs if run.state != "running"]
-    last = f" {over[0].state} {brief(over[0].ms_ago)} ago on {over[0].node}" if over else " is in trouble"
+    last = f" {over[0].state} {brief(over[0].ms_ago)} ago on {over[0].node}" if over else " is failing"
     return f"job {job.job}{last}"
 
 
@@ -111,12 +111,12 @@ def _lost_ticks(job: JobView) -> Iterable[str]:
     for state in LOST:
         lately = [run for run in job.runs if run.state == state and run.ms_ago < LATELY_MS]
         if lately:
-            times = "a tick" if len(lately) == 1 else f"{len(lately)} ticks"
+            times = "a scheduled run" if len(lately) == 1 else f"{len(lately)} scheduled runs"
             yield f"{times} of job {job.job} {state} in the last hour, the last {brief(lately[0].ms_ago)} ago"
 
 
 def _well(known: JudgedHealth) -> str:
-    """Who leads what, and how the quorum is."""
+    """Summarize the leaders and the quorum of a healthy cluster."""
     node = known.agent.node
     led = [f"{e.election}: {'this node' if e.leader == node else e.leader} leads" for e in known.elections]
     more = [f"{len(led) - NAMED} more elections"] if len(led) > NAMED else []

@@ -1,4 +1,4 @@
-"""What `leader history` shows: pure functions from the read model to what is printed."""
+"""The output of `leader history`, as pure functions of the read model."""
 
 from collections.abc import Iterable
 
@@ -17,13 +17,13 @@ CAUSE_STYLES = {
 
 
 def page(history: HistoryView) -> list[Part]:
-    """The leaderships, and below them the incidents, if there are any."""
+    """Build the table of leaderships, followed by the table of incidents if there are any."""
     incidents = (Cell(""), incident_table(history.incidents)) if history.incidents else ()
     return [leadership_table(history.leaderships), *incidents]
 
 
 def leadership_table(leaderships: Iterable[LeadershipView]) -> Table:
-    """One line for each leadership."""
+    """Build a table with one row per leadership."""
     table = Table(
         Column("ELECTION", min_width=8),
         Column("NODE", min_width=8),
@@ -50,7 +50,7 @@ def leadership_table(leaderships: Iterable[LeadershipView]) -> Table:
 
 
 def incident_table(incidents: Iterable[IncidentView]) -> Table:
-    """One line for each incident of this node."""
+    """Build a table with one row per incident on this node."""
     table = Table(Column("INCIDENT"), Column("AT", rank=1), Column("AGO"), Column("WHAT", is_note=True))
     for one in incidents:
         table.add_row(cell(one.kind, "red"), cell(one.at), cell(ago(one.ms_ago)), cell(one.sentence))

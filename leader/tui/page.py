@@ -1,7 +1,7 @@
-"""The page for people at `GET /`: the tables of `leader status`, `leader jobs` and `leader history` as HTML.
+"""The HTML status page at `GET /`, with the tables of `leader status`, `jobs` and `history`.
 
-It needs nothing but itself: no script, and one style, which its policy allows by its hash. `_marked` writes
-every text, so that whatever others wrote stays text.
+The page is self-contained: no scripts, and one stylesheet that the Content Security Policy allows by hash.
+All external text passes through `_element`, which escapes it.
 """
 
 from base64 import b64encode
@@ -14,7 +14,7 @@ from leader.tui.status import election_table, headline, instance_table, job_tabl
 from leader.tui.table import Cell, Table
 
 SHOWN = 20
-"""How many leaderships and incidents, as `leader history` does."""
+"""The limit on leaderships and on incidents, equal to the default of `leader history`."""
 STYLE = """
 :root { color-scheme: light dark; font: 15px/1.5 system-ui, sans-serif }
 body { margin: 0 auto; max-width: 75rem; padding: 1rem; overflow-wrap: anywhere }
@@ -39,7 +39,7 @@ POLICY = (
 
 
 def write_page(view: AgentView, history: HistoryView, at: str) -> str:
-    """All of it, as of that moment."""
+    """Render the complete HTML page, labelled with the timestamp `at`."""
     shown = history.only("", SHOWN)
     tables = {
         "Elections": election_table(view),
@@ -65,7 +65,7 @@ def write_page(view: AgentView, history: HistoryView, at: str) -> str:
 
 
 def _section(title: str, table: Table) -> Iterator[str]:
-    """A table under its title; it scrolls by itself where it is too wide, also by the keyboard."""
+    """Render a titled table that scrolls sideways when too wide, also by keyboard."""
     yield f'<h2>{title}</h2><div role="region" aria-label="{title}" tabindex="0"><table><tr>'
     yield "".join([_marked("th", Cell(column.title.capitalize())) for column in table.columns])
     for row in table.rows:
@@ -74,6 +74,6 @@ def _section(title: str, table: Table) -> Iterator[str]:
 
 
 def _marked(tag: str, cell: Cell) -> str:
-    """A cell as an element, in which nothing but its text stands."""
+    """Render a cell as an HTML element with its text escaped."""
     text = cell.text.replace("&", "&amp;").replace("<", "&lt;").replace(">", "&gt;")
     return f'<{tag} class="{cell.style}">{text}</{tag}>' if cell.style else f"<{tag}>{text}</{tag}>"

@@ -1,6 +1,6 @@
-"""What `leader status` and `leader jobs` show: pure functions from the read model to what is printed.
+"""The output of `leader status` and `leader jobs`, as pure functions of the read model.
 
-They know neither the agent nor the terminal: the same values look the same wherever they are printed.
+They depend on neither the agent nor the terminal, so values look the same wherever they are shown.
 """
 
 from collections.abc import Iterable, Mapping
@@ -38,7 +38,7 @@ LAST = (
 
 
 def overview(view: AgentView) -> list[Part]:
-    """The whole cluster as one node sees it."""
+    """Build the report on the whole cluster as one node sees it."""
     return [
         headline(view),
         *standing(view),
@@ -50,12 +50,12 @@ def overview(view: AgentView) -> list[Part]:
 
 
 def standing(view: AgentView) -> list[Part]:
-    """How the cluster stands, what keeps this node from leading anything, and whether it has strayed."""
+    """Return the quorum summary and any warnings on pause, health check, alerts, clocks and cluster name."""
     lines: list[Part] = [verdict_line(view)]
     if view.pause:
         lines.append(cell(pause_sentence(view.node, view.pause), "bold yellow"))
     if view.unfit:
-        lines.append(cell(f"this node, {view.node}, is unfit to lead: {view.unfit}", "bold yellow"))
+        lines.append(cell(f"this node, {view.node}, fails its health check: {view.unfit}", "bold yellow"))
     if view.untold:
         lines.append(cell(view.untold, "bold yellow"))
     if apart := clocks_apart({n.name: n.ahead_s for n in view.nodes if n.seen_ms_ago < view.lease_ms}):
@@ -67,7 +67,7 @@ def standing(view: AgentView) -> list[Part]:
         lines.append(
             cell(
                 f"this node is alone in cluster {view.cluster}, and its Redis servers also serve {others}: "
-                "if they belong together, write the same cluster on every node",
+                "if they belong together, set the same cluster name on every node",
                 "bold yellow",
             )
         )
@@ -75,12 +75,12 @@ def standing(view: AgentView) -> list[Part]:
 
 
 def section(table: Table) -> Iterable[Part]:
-    """A table that has rows, below an empty line."""
+    """Return a blank line and the table, or nothing if the table has no rows."""
     return (Cell(""), table) if table.rows else ()
 
 
 def headline(view: AgentView) -> Cell:
-    """Which cluster, which node, with which lease, and how the quorum is being changed."""
+    """Return the line with cluster, node, lease, quorum generation, pending changes and version."""
     changes = f" ({view.changes})" if view.changes else ""
     return cell(
         f"cluster {view.cluster}, node {view.node}: lease {format_duration(view.lease_ms)}, "
@@ -89,14 +89,14 @@ def headline(view: AgentView) -> Cell:
 
 
 def verdict_line(view: AgentView) -> Cell:
-    """Whether there is a majority, how many more instances may fail, and which elections nobody leads."""
+    """Summarize whether there is a majority, how many servers may fail, and which elections lack a leader."""
     if without := list(who_leads(view.elections)):
         return cell("; ".join([view.verdict, *without]), "bold red")
     return cell(view.verdict, "bold red" if view.tolerates < 0 else "green" if view.tolerates else "yellow")
 
 
 def pause_sentence(node: str, pause: PauseView) -> str:
-    """That this node is paused: by whom, for how long, and why."""
+    """Describe who paused this node, for how long, and why."""
     left = "until `leader resume`"
     if pause.remaining_ms is not None:
         left = f"for {brief(pause.remaining_ms)} more, or {left}"
@@ -105,7 +105,7 @@ def pause_sentence(node: str, pause: PauseView) -> str:
 
 
 def election_table(view: AgentView) -> Table:
-    """One line for each election."""
+    """Build a table with one row per election."""
     table = Table(
         Column("ELECTION", min_width=10),
         Column("LEADER", min_width=10),
@@ -129,12 +129,12 @@ def election_table(view: AgentView) -> Table:
 
 
 def remark(election: ElectionView) -> str:
-    """Why this node does not lead, unless another's leading is all that keeps it."""
+    """Return why this node is not the leader, or "" if the only reason is that another node is."""
     return "" if election.reason == f"{election.leader} leads" else election.reason
 
 
 def instance_table(view: AgentView) -> Table:
-    """One line for each instance: whether it votes, how it answers, what is wrong with it."""
+    """Build a table with each Redis server's voting state, latency and current problem."""
     table = Table(
         Column("INSTANCE", min_width=8),
         Column("VOTES"),
@@ -161,11 +161,11 @@ def _round_trip(milliseconds: float | None) -> str:
     return "" if milliseconds is None else f"{milliseconds:.2f}ms"
 
 
-# Nodes: what each leads, what keeps it from leading, how its machine does.
+# Nodes.
 
 
 class NodeState(StrEnum):
-    """What keeps a node from leading, the weightiest first; ready is nothing."""
+    """The reason why a node cannot lead, most significant first, or READY if it can."""
 
     PAUSED = "paused"
     UNFIT = "unfit"
@@ -175,7 +175,7 @@ class NodeState(StrEnum):
 
 
 def node_table(view: AgentView) -> Table:
-    """One line for each node of the registry; with several elections, those that it leads."""
+    """Build a table of the registered nodes with their role or, given several elections, those they lead."""
     several = len(view.elections) > 1
     only = view.elections[0].election if view.elections else ""
     table = Table(
@@ -205,7 +205,7 @@ def node_table(view: AgentView) -> Table:
 
 
 def state_of(node: NodeView, lease_ms: int) -> NodeState:
-    """The weightiest thing that keeps a node from leading."""
+    """Return the most significant reason why a node cannot lead, or READY."""
     if node.paused:
         return NodeState.PAUSED
     if not node.fit:
@@ -216,13 +216,13 @@ def state_of(node: NodeView, lease_ms: int) -> NodeState:
 
 
 def state_cell(node: NodeView, lease_ms: int) -> Cell:
-    """It, in a colour if it is a reason to look."""
+    """Return a cell with the node's state, highlighted unless it is ready."""
     state = state_of(node, lease_ms)
     return cell(state, "" if state is NodeState.READY else "yellow")
 
 
 def _leads(roles: Mapping[str, str]) -> Cell:
-    """The elections that the node leads, else that it may lead none."""
+    """List the elections that a node leads, or show `observer` if it is a candidate in none."""
     led = [election for election, role in roles.items() if role == Role.HOLDER]
     if not led and roles and set(roles.values()) == {Role.OBSERVER}:
         return cell("observer", "dim")
@@ -231,7 +231,7 @@ def _leads(roles: Mapping[str, str]) -> Cell:
 
 
 def _range(priority: Mapping[str, int]) -> str:
-    """The priority in all elections, or from the least to the most."""
+    """Format a node's priority, as a range if it differs between elections."""
     if not priority:
         return ""
     least, most = min(priority.values()), max(priority.values())
@@ -239,7 +239,7 @@ def _range(priority: Mapping[str, int]) -> str:
 
 
 def _vitals(vitals: VitalsView | None) -> tuple[Cell, Cell, Cell]:
-    """Load per processor, memory in use, and the fullest disk."""
+    """Return cells for load per CPU, memory in use and free space on the fullest disk."""
     if vitals is None:
         return cell(""), cell(""), cell("")
     path, free = min(vitals.free_disk_percent.items(), key=lambda disk: disk[1], default=("", 0.0))
@@ -254,7 +254,7 @@ def _vitals(vitals: VitalsView | None) -> tuple[Cell, Cell, Cell]:
 
 
 def job_table(jobs: Iterable[JobView]) -> Table:
-    """Each job with its last tick, and how many of those that are kept were missed or interrupted."""
+    """Build a table with each job's latest run and its counts of retained missed and interrupted runs."""
     table = Table(Column("JOB", min_width=12), *LAST, Column("MISSED", rank=1), Column("INTERRUPTED", rank=1))
     for job in jobs:
         if job.runs:
@@ -264,7 +264,7 @@ def job_table(jobs: Iterable[JobView]) -> Table:
 
 
 def run_table(job: JobView) -> Table:
-    """The last ticks of one job, the newest first."""
+    """Build a table of one job's recent runs, newest first."""
     table = Table(Column("TICK"), *LAST, Column("TERM", rank=4))
     for run in job.runs:
         table.add_row(cell(run.tick), *_last(run), cell(str(run.term) if run.term else ""))

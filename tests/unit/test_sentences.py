@@ -31,7 +31,7 @@ from leader.api.token import token
 from leader.clock import now_ns
 from leader.config.model import Config, ElectionConfig
 from leader.demo import chapters
-from leader.demo.nodes import RunCount
+from leader.demo.crontab import RunCount
 from leader.demo.stage import DemoCluster, Failed, Lead
 from leader.errors import (
     AgentUnreachable,

@@ -1,1 +1,1 @@
-"""`leader top`: a live, interactive picture of the cluster, from what the agent of this node says."""
+"""`leader top`: a live, interactive view of the cluster as this node's agent sees it."""

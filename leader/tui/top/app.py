@@ -1,6 +1,6 @@
-"""The screen of `leader top`: shows the overview or one pane, and carries out keys.
+"""The screen of `leader top`, which shows the overview or one pane and handles keys.
 
-Everything that is shown comes from `model.LastHeard`; the agent is what the caller hands in.
+All displayed data comes from `model.AgentStateCache`. The caller supplies the agent client.
 """
 
 from collections.abc import Callable, Coroutine, Sequence
@@ -36,14 +36,14 @@ NEWS_S = 10
 ROOM_FOR_EVENTS = 30
 LATEST_EVENTS = 7
 OVERVIEW, ELECTIONS, EVENTS = 0, 1, 4
-"""Their keys, and places among the panes."""
+"""The number keys of these panes, which are also their indexes in `PANES`."""
 ORDER = (1, 5, 2, 3, 4)
-"""The blocks of the overview as they are read."""
+"""The keys of the overview's blocks in reading order."""
 AWAY = "the agent does not answer, trying again"
 
 
 class Top(App[None]):
-    """The application."""
+    """The Textual application behind `leader top`."""
 
     ENABLE_COMMAND_PALETTE = False
     CSS = """
@@ -52,6 +52,7 @@ Static, Input { height: 1; background: ansi_default; color: ansi_default; }
 #verdict { height: auto; max-height: 3; }
 Input, Input:focus { border: none; padding: 0; display: none; }
 #news { height: 8; display: none; margin: 1 0 0 0; }
+#overview, #pane { height: 1fr; }
 #overview { display: none; }
 .overview #overview { display: block; }
 .overview #head, .overview #tabs, .overview #pane { display: none; }
@@ -96,11 +97,11 @@ ModalScreen { align: center middle; background: ansi_default; }
         self._drawn_ns = self._draw_ns = 0
 
     def get_line_filters(self) -> Sequence[LineFilter]:
-        """What is done to each line at last."""
+        """Return the filters applied to each line before output."""
         return [*super().get_line_filters(), *self._more_filters]
 
     def compose(self) -> ComposeResult:
-        """Two lines of state, the panes' names, a pane, and what can be done."""
+        """Create the status lines, tabs, panes, key hints and filter input."""
         for name in ("head", "verdict", "tabs"):
             yield Static(id=name, markup=False)
         yield Board(id="overview")
@@ -110,21 +111,21 @@ ModalScreen { align: center middle; background: ansi_default; }
         yield Input(placeholder="filter: enter keeps it, escape drops it", id="filter")
 
     def on_mount(self) -> None:
-        """Begin to follow the agent."""
+        """Show the overview and start polling the agent."""
         self.query_one("#news").can_focus = False
         self.action_pane(OVERVIEW)
         self.set_interval(TICK_S, self._tick)
         self.run_worker(self._following.run())
 
-    # What is shown.
+    # Drawing.
 
     def _tick(self) -> None:
-        """Count down, unless drawing costs too much to be done so often."""
+        """Redraw the countdowns, less often if drawing is expensive."""
         if self._now() - self._drawn_ns >= COST_SHARE * self._draw_ns:
             self.draw()
 
     def draw(self) -> None:
-        """Show the state as of now; while top ends, its timer still calls but its lines are gone."""
+        """Redraw the screen, except during shutdown, when the timer still fires but the widgets are gone."""
         if not self.is_running:
             return
         before = self._now()
@@ -168,7 +169,7 @@ ModalScreen { align: center middle; background: ansi_default; }
             news.show(PANES[EVENTS].titles, PANES[EVENTS].rows(view, latest), dims=not answers)
 
     def _overview(self, view: AgentView) -> Callable[[Size], list[Line]]:
-        """What draws the overview in whatever room there is."""
+        """Return a function that lays out the overview for a given size."""
         now = self._now()
         agent = replace(view, jobs=self.state.runs(view.jobs, now))
         known = Known(agent, self.state.past(now), self._wall_ms(), "" if self.state.answers else AWAY)
@@ -184,7 +185,7 @@ ModalScreen { align: center middle; background: ansi_default; }
         return line if view is not None or not self.state.answers else Text("")
 
     def _line(self, verdict: Text) -> Text:
-        """What came of a key, for a while; that the agent is away matters more."""
+        """Return the latest notification while it is recent and the agent responds, else the verdict."""
         is_new = self._news and self._now() - self._news_ns < NEWS_S * SECOND_NS
         return Text(self._news, style="bold") if is_new and self.state.answers else verdict
 
@@ -193,17 +194,17 @@ ModalScreen { align: center middle; background: ansi_default; }
         self.draw()
 
     def on_resize(self) -> None:
-        """Fit the new size."""
+        """Redraw for the new terminal size."""
         self.call_after_refresh(self.draw)
 
-    # Keys that look.
+    # Navigation keys.
 
     def action_turn(self, by: int) -> None:
-        """Show the next pane."""
+        """Switch to the next pane, or to the previous one if `by` is -1."""
         self.action_pane((self._pane + by) % len(PANES))
 
     def action_pane(self, number: int) -> None:
-        """Show that pane."""
+        """Switch to the pane with this number."""
         self._pane, self._news = number, ""
         self.screen.set_class(number == OVERVIEW, "overview")
         self.query_one("#keys", Static).update(
@@ -217,17 +218,17 @@ ModalScreen { align: center middle; background: ansi_default; }
         self.query_one("#overview" if self._pane == OVERVIEW else "#pane").focus()
 
     def action_choose(self, by: int) -> None:
-        """Mark the next block of the overview."""
+        """Move the selection among the blocks of the overview."""
         self._chosen = ORDER[(ORDER.index(self._chosen) + by) % len(ORDER)]
         self.draw()
 
     def _open(self) -> None:
-        """Show the pane of the marked block, if this is the overview."""
+        """Open the pane of the selected block if the overview is showing."""
         if self._pane == OVERVIEW:
             self.action_pane(self._chosen)
 
     def action_filter(self) -> None:
-        """Ask for what rows must contain."""
+        """Open the input for filtering rows."""
         self._open()
         field = self.query_one("#filter", Input)
         field.value, field.display = self._wanted[self._pane], True
@@ -235,17 +236,17 @@ ModalScreen { align: center middle; background: ansi_default; }
         field.focus()
 
     def on_input_changed(self, changed: Input.Changed) -> None:
-        """Filter while it is typed."""
+        """Apply the filter as the user types."""
         if changed.input.display:
             self._wanted[self._pane] = changed.value
             self.draw()
 
     def on_input_submitted(self) -> None:
-        """Keep the filter."""
+        """Close the input and keep the filter."""
         self._close_filter()
 
     def action_unfilter(self) -> None:
-        """Show all rows again; if all are shown, the overview."""
+        """Clear the filter and notification, or return to the overview if there is nothing to clear."""
         is_done = not (self._wanted[self._pane] or self._news or self.query_one("#filter").display)
         self._wanted[self._pane], self._news = "", ""
         self._close_filter()
@@ -259,7 +260,7 @@ ModalScreen { align: center middle; background: ansi_default; }
         self.draw()
 
     def action_sort(self) -> None:
-        """Sort by the next column; after the last one, as the agent does."""
+        """Sort by the next column; after the last one, restore the agent's order."""
         self._open()
         column, _ = self._sorts[self._pane]
         following = 0 if column is None else column + 1
@@ -267,18 +268,18 @@ ModalScreen { align: center middle; background: ansi_default; }
         self.draw()
 
     def action_reverse(self) -> None:
-        """Sort the other way round."""
+        """Reverse the sort order."""
         self._open()
         column, backwards = self._sorts[self._pane]
         self._sorts[self._pane] = (column or 0, not backwards)
         self.draw()
 
     def action_help(self) -> None:
-        """Show the keys."""
+        """Show the key bindings."""
         self.push_screen(TextDialog(lambda: HELP))
 
     def action_explain(self) -> None:
-        """Say why the election stands as it does; from the overview, open the marked block."""
+        """Show details of the selected election or, in the overview, open the selected block."""
         election = self._election()
         if self._pane == OVERVIEW:
             self._open()
@@ -293,7 +294,7 @@ ModalScreen { align: center middle; background: ansi_default; }
         return TerminalPage(explanation(view, election))
 
     def _election(self) -> ElectionView | None:
-        """The one under the cursor; in the overview the only one that there is."""
+        """Return the election under the cursor or, in the overview, the cluster's only election."""
         view = self.state.aged(self._now())
         if self._pane == OVERVIEW and view is not None and len(view.elections) == 1:
             return view.elections[0]
@@ -304,10 +305,10 @@ ModalScreen { align: center middle; background: ansi_default; }
         elections = () if view is None else view.elections
         return next((election for election in elections if election.election == name), None)
 
-    # Keys that change something.
+    # Control keys.
 
     def action_step_down(self) -> None:
-        """Hand the election under the cursor over, after a yes."""
+        """Step down from the selected election after confirmation."""
         election, view = self._election(), self.state.view
         if election is None or view is None:
             self._tell("choose an election in pane 1 first")
@@ -322,14 +323,14 @@ ModalScreen { align: center middle; background: ansi_default; }
             )
 
     def action_pause(self) -> None:
-        """Keep this node from leading, after a yes."""
+        """Pause this node after confirmation."""
         view = self.state.view
         if view is not None:
             told = f"{view.node} is paused; u resumes it"
             self._ask(dialogs.pause(view), self._agent.pause, lambda _: told)
 
     def action_resume(self) -> None:
-        """Let this node lead again, after a yes."""
+        """Resume this node after confirmation."""
         view = self.state.view
         if view is not None:
             told = {True: f"{view.node} may lead again", False: f"{view.node} is not paused"}
@@ -358,10 +359,10 @@ ModalScreen { align: center middle; background: ansi_default; }
 
 
 def verdict_of(view: AgentView) -> Text:
-    """Whether there is a majority, and whether this node is kept from leading."""
+    """Return the quorum summary, with a warning if this node is paused or fails its health check."""
     line = to_text(verdict_line(view))
     if view.pause is not None:
         line.append(f"; {view.node} is paused: {printable(view.pause.reason) or 'no reason given'}", "yellow")
     if view.unfit:
-        line.append(f"; {view.node} is unfit: {printable(view.unfit)}", "yellow")
+        line.append(f"; {view.node} fails its health check: {printable(view.unfit)}", "yellow")
     return line

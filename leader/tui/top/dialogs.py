@@ -1,4 +1,4 @@
-"""What stands before the panes for a while: a question, a text, a word to type; and what a key will do."""
+"""The modal dialogs of `leader top`, with their confirmation prompts and help text."""
 
 from collections.abc import Callable
 from typing import ClassVar
@@ -15,7 +15,7 @@ from leader.protocol.snapshot import AgentView, ElectionView, Role
 
 
 def elsewhere(view: AgentView, election: ElectionView) -> str:
-    """Why this node cannot hand an election over, and where to do it; empty if it can."""
+    """Explain why this node cannot step down and which node can; return "" if it is the leader."""
     if election.role is Role.HOLDER:
         return ""
     name, leader = election.election, election.leader
@@ -25,7 +25,7 @@ def elsewhere(view: AgentView, election: ElectionView) -> str:
 
 
 def step_down(view: AgentView, election: ElectionView) -> str:
-    """What a step-down does."""
+    """Return the confirmation prompt for stepping down."""
     return (
         f"{view.node} hands {election.election} over (term {election.term}) to the best-ranked "
         "other candidate. Jobs that run only while it leads are stopped first, "
@@ -34,14 +34,14 @@ def step_down(view: AgentView, election: ElectionView) -> str:
 
 
 def pause(view: AgentView) -> str:
-    """What a pause does."""
+    """Return the confirmation prompt for pausing this node."""
     led = [election.election for election in view.elections if election.role is Role.HOLDER]
     over = f"hands over {', '.join(led)}, and " if led else ""
     return f"{view.node} {over}leads nothing until it is resumed, also after a restart."
 
 
 def resume(view: AgentView) -> str:
-    """What the end of a pause does."""
+    """Return the confirmation prompt for resuming this node."""
     return f"{view.node} may lead again, and contends by its priority."
 
 
@@ -53,21 +53,21 @@ tab, shift+tab, 1-5   next, previous or that pane
 arrows, page keys     move;  home, end: first, last
 enter                 explain the election
 /                     filter this pane; empty shows all
-s, r                  sort by the next column; turn round
+s, r                  sort by the next column; reverse
 d                     step down from the election (asks)
 p, u                  pause, resume this node (asks)
-?                     this;  q, ctrl+c: quit
+?                     help;  q, ctrl+c: quit
 runs of jobs          ✔ done  ✘ failed  ○ missed  ▸ running"""
 
 
 def keys(line: str) -> Text:
-    """Keys in bold, each with what it does, from a line of both."""
+    """Style a line of alternating keys and actions, with the keys in bold."""
     words = enumerate(line.split())
     return Text(" ").join(Text(word, style="" if place % 2 else "bold") for place, word in words)
 
 
 class Question(ModalScreen[bool]):
-    """Says what will happen, and does nothing without a y."""
+    """A dialog that describes an action and returns True only if the user presses y."""
 
     BINDINGS: ClassVar[list[BindingType]] = [
         ("y", "answer(True)"),
@@ -79,16 +79,16 @@ class Question(ModalScreen[bool]):
         self._sentence = sentence
 
     def compose(self) -> ComposeResult:
-        """The sentence and the two answers."""
-        yield Static(f"{self._sentence}\n\ny: do it    n: leave it", classes="dialog", markup=False)
+        """Create the prompt with its two choices."""
+        yield Static(f"{self._sentence}\n\ny: confirm    n: cancel", classes="dialog", markup=False)
 
-    def action_answer(self, answer: bool) -> None:  # noqa: FBT001 - a key's
-        """Close with that answer."""
+    def action_answer(self, answer: bool) -> None:  # noqa: FBT001 - key bindings pass it by position
+        """Close the dialog with the user's choice."""
         self.dismiss(answer)
 
 
 class TextDialog(ModalScreen[None]):
-    """Something to read; it scrolls, and says at each `draw` what is so then."""
+    """A scrollable text dialog whose content is regenerated at each `draw`."""
 
     BINDINGS: ClassVar[list[BindingType]] = [("escape,q,enter,question_mark", "leave")]
 
@@ -98,15 +98,15 @@ class TextDialog(ModalScreen[None]):
         self._text = Static(content(), markup=False)
 
     def compose(self) -> ComposeResult:
-        """All of it."""
+        """Create the scrolling text and the key hint."""
         with VerticalScroll(classes="page"):
             yield self._text
         yield Static("escape: back", classes="hint")
 
     def draw(self) -> None:
-        """Show the content as of now."""
+        """Refresh the content."""
         self._text.update(self._content())
 
     def action_leave(self) -> None:
-        """Close."""
+        """Close the dialog."""
         self.dismiss(None)

@@ -1,6 +1,6 @@
-"""What does top ask the agent, and when? It follows the events, and asks anew at a change, or now and then.
+"""The refresh policy of `leader top`: follow the event stream, and poll after changes and periodically.
 
-Knows neither socket nor HTTP, and nothing of the screen but that it is to be drawn.
+This module is independent of the transport and reaches the screen only through callbacks.
 """
 
 import asyncio
@@ -13,47 +13,50 @@ from leader.tui.top.model import LastHeard
 
 REFRESH_S = 1.0
 RECALL_S = 5.0
-"""So often what happened and what ran is asked for, if nothing changes: other nodes tell of it by and by."""
+"""The polling interval for history and jobs, which other nodes update without a local event."""
 COST_SHARE = 100
-"""How many times what a refresh costs lies between two: a large cluster is not asked each second."""
+"""The minimum ratio of refresh interval to refresh cost, so that large clusters are polled less often."""
 RETRY_S = 0.25
 
 
 class Away(Exception):
-    """The agent does not answer."""
+    """Raised when the agent does not respond."""
 
 
 class Declined(Exception):
-    """The agent answers, and will not do it; the text is its sentence."""
+    """Raised with the agent's error message when it rejects a request."""
 
 
 class AgentOfTop(Protocol):
-    """The agent of this node. All of them raise `Away`, and all but `events` `Declined`."""
+    """The requests that `leader top` sends to the local agent.
+
+    All methods may raise `AgentOfflineError`, and all but `events` may raise `RequestDeclinedError`.
+    """
 
     async def status(self) -> Mapping[str, Any]:
-        """All that it knows."""
+        """Request the agent's status."""
 
     async def history(self) -> Mapping[str, Any]:
-        """What it remembers."""
+        """Request past leaderships and incidents."""
 
     async def jobs(self) -> Mapping[str, Any]:
-        """The jobs with their last runs."""
+        """Request the jobs with their recent runs."""
 
     def events(self) -> AsyncIterator[Mapping[str, Any]]:
-        """A snapshot, then each change, until it ends the stream."""
+        """Stream a status snapshot followed by change events, until the agent closes the stream."""
 
     async def step_down(self, election: str) -> Mapping[str, Any]:
-        """Hand one election over."""
+        """Hand over the leadership of one election."""
 
     async def pause(self) -> Mapping[str, Any]:
         """Keep this node from leading."""
 
     async def resume(self) -> Mapping[str, Any]:
-        """Let it lead again."""
+        """Allow this node to lead again."""
 
 
 class Following:
-    """Keeps `state` as new as is worth its cost; `draw` shows it, `tell` a sentence."""
+    """Keep the cached agent state current, calling `draw` after updates and `notify` with errors."""
 
     def __init__(
         self,
@@ -68,7 +71,7 @@ class Following:
         self._changes = [asyncio.Event(), asyncio.Event()]
 
     def ask_anew(self) -> None:
-        """Ask at once, since something has changed."""
+        """Trigger an immediate refresh of status, history and jobs."""
         for change in self._changes:
             change.set()
 
@@ -90,7 +93,7 @@ class Following:
             await asyncio.sleep(RETRY_S)
 
     async def _status(self) -> Mapping[str, Any]:
-        """What the agent knows; one that stands still keeps its stream open, and does not answer."""
+        """Request the status. This also detects a frozen agent, whose event stream stays open."""
         try:
             return await self._agent.status()
         except Away:
@@ -115,7 +118,7 @@ class Following:
         every_s: float,
         wanted: Sequence[tuple[Callable[[], Awaitable[Any]], Callable[[Any, int], None]]],
     ) -> None:
-        """Ask for all that is wanted at each change, and every so many seconds, unless it costs too much."""
+        """Send the requests after each change and periodically, less often if processing is expensive."""
         cost_s = 0.0
         while True:
             with contextlib.suppress(TimeoutError):
@@ -134,5 +137,5 @@ class Following:
         try:
             take(document, self._now())
         except ValueError as error:
-            self._tell(f"the agent is of another version ({error}): restart it")
+            self._tell(f"the agent runs a different version ({error}): restart it")
         self._draw()

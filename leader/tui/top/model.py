@@ -1,6 +1,6 @@
-"""What does top know now? The last status and the past, aged, the latest events, whether the agent answers.
+"""The data behind `leader top`: cached status, history, jobs and events, with durations kept current.
 
-Pure: time is passed in, in nanoseconds. Knows neither the terminal nor how the agent is asked.
+This module does no I/O. Callers pass in the time in nanoseconds.
 """
 
 from collections import deque
@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from leader.protocol.events import NS_PER_MS
+from leader.clock import MILLISECOND_NS
 from leader.protocol.snapshot import (
     AgentView,
     ElectionView,
@@ -28,7 +28,7 @@ NO_HISTORY = HistoryView((), ())
 
 @dataclass
 class LastHeard:
-    """The last of what was heard; `view` is None until the agent has answered once."""
+    """The agent's latest responses and when they arrived; `view` is None until the first one."""
 
     view: AgentView | None = None
     heard_ns: int = 0
@@ -37,24 +37,24 @@ class LastHeard:
     history: HistoryView = NO_HISTORY
     history_ns: int = 0
     recalls: bool = False
-    """Whether the events before those that were followed are among them."""
+    """Whether `events` has been backfilled from the history."""
     ledger: tuple[JobView, ...] = ()
-    """All jobs with their last runs; a status has the very last ones alone."""
+    """All jobs with their recent runs; the status contains only the latest runs."""
     ledger_ns: int = 0
 
     def hear(self, document: Mapping[str, Any], now: int) -> None:
-        """Take a status.
+        """Store a status response.
 
         Raises:
-            ValueError: it is that of another version.
+            ValueError: The response is incompatible with this version.
         """
         self.view, self.heard_ns, self.answers = read_agent(document), now, True
 
     def recall(self, document: Mapping[str, Any], now: int) -> None:
-        """Take a history.
+        """Store a history response; the first one also backfills the event list.
 
         Raises:
-            ValueError: it is that of another version.
+            ValueError: The response is incompatible with this version.
         """
         self.history, self.history_ns = read_history(document), now
         if not self.recalls:
@@ -64,23 +64,23 @@ class LastHeard:
             self.events.extend(earlier[: KEPT_EVENTS - len(self.events)])
 
     def count(self, document: Mapping[str, Any], now: int) -> None:
-        """Take the jobs with their last runs.
+        """Store a jobs response.
 
         Raises:
-            ValueError: they are those of another version.
+            ValueError: The response is incompatible with this version.
         """
         self.ledger, self.ledger_ns = tuple(map(read_job, document.get("jobs", ()))), now
 
     def note(self, event: Event) -> None:
-        """Take one change; the newest stands first."""
+        """Add an event to the front of the list."""
         self.events.appendleft(event)
 
     def aged(self, now: int) -> AgentView | None:
-        """The status with all durations counted on to this moment."""
+        """Return the status with all durations advanced to `now`."""
         return None if self.view is None else _aged(self.view, _passed_ms(self.heard_ns, now))
 
     def past(self, now: int) -> HistoryView:
-        """The history, with the leaderships that last counted on to this moment."""
+        """Return the history with ongoing leaderships and incident ages advanced to `now`."""
         passed_ms = _passed_ms(self.history_ns, now)
         lasting = (
             one if one.ended else replace(one, lasted_ms=one.lasted_ms + passed_ms)
@@ -90,18 +90,18 @@ class LastHeard:
         return HistoryView(tuple(lasting), tuple(incidents))
 
     def runs(self, jobs: Iterable[JobView], now: int) -> tuple[JobView, ...]:
-        """These jobs, whose last runs are known, each with those before."""
+        """Return these jobs with their cached earlier runs appended."""
         passed_ms = _passed_ms(self.ledger_ns, now)
         known = {(job.job, job.election): _job(job, passed_ms).runs for job in self.ledger}
         return tuple(_with_earlier(job, known.get((job.job, job.election), ())) for job in jobs)
 
 
 def _passed_ms(since: int, now: int) -> int:
-    return max(0, (now - since) // NS_PER_MS)
+    return max(0, (now - since) // MILLISECOND_NS)
 
 
 def _with_earlier(job: JobView, known: Sequence[RunView]) -> JobView:
-    """The job with its newest runs, then the known ones that are other runs."""
+    """Append the cached runs that the job does not already contain."""
     newest = {(run.tick, run.node) for run in job.runs}
     return replace(job, runs=(*job.runs, *(run for run in known if (run.tick, run.node) not in newest)))
 

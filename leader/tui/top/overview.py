@@ -1,6 +1,6 @@
-"""What the first screen of `leader top` says without a key: whether all is well, and if not, where.
+"""The first screen of `leader top`, which shows whether the cluster is healthy and where it is not.
 
-Pure functions from the read model to lines. In each block the worst stands first.
+These are pure functions from the read model to lines. Each block lists its worst rows first.
 """
 
 from collections.abc import Callable, Sequence
@@ -21,27 +21,27 @@ from leader.tui.top.lines import Line, line_width, table_lines, truncate, wrap
 from leader.tui.top.past import happenings
 
 BADGES = {
-    NagiosState.OK: (" all well ", "bold black on green"),
+    NagiosState.OK: (" healthy  ", "bold black on green"),
     NagiosState.WARNING: (" WARNING  ", rows.LOOK),
     NagiosState.CRITICAL: (" CRITICAL ", "bold white on red"),
 }
 LINES_FOR_TROUBLE = 7
-"""One of so many lines of the screen may say what is wrong."""
+"""The heading may use one in this many screen lines to list problems."""
 ROOMY = 80
-"""In fewer columns the name of the cluster gives way."""
+"""On narrower screens the heading omits the cluster name."""
 ROOMY_LINES = 30
 SIDE_BY_SIDE = 120
-"""From so many columns on, there are two blocks beside each other."""
+"""The minimum screen width for two columns of blocks."""
 GAP = 3
 RULE = "─"
 FEWEST = 2
-"""A block without room for its title and a row is left out."""
-Thing = TypeVar("Thing")
+"""A block is omitted unless its title and one row fit."""
+Item = TypeVar("Item")
 
 
 @dataclass(frozen=True, slots=True)
 class Known:
-    """All that is shown: what the agent knows and remembers, and the time of day, or why it says nothing."""
+    """The input of the overview: status, history, wall-clock time, and an error if the agent is offline."""
 
     agent: AgentView
     history: HistoryView
@@ -51,7 +51,7 @@ class Known:
 
 @dataclass(frozen=True, slots=True)
 class Block:
-    """A title with its key, and rows, of which `first` gives as many as there is room for."""
+    """A titled section of the overview; `head(n)` builds a table of the first n of its `count` rows."""
 
     key: int
     title: str
@@ -61,11 +61,11 @@ class Block:
 
     @property
     def height(self) -> int:
-        """The lines of all of it."""
+        """The number of lines needed for the title and all rows."""
         return 1 + self.count
 
     def lines(self, height: int, width: int, chosen: int) -> list[Line]:
-        """The title and the first rows; the title says if there are more."""
+        """Return the title and the rows that fit; the title counts the omitted rows."""
         rows, shown = self._rows(height - 1, width)
         name = f"{self.key} {self.title}"
         counted = f"{self.count - shown} more" if shown < self.count else "" if self.count else "none yet"
@@ -79,7 +79,7 @@ class Block:
         return [title, *rows]
 
     def _rows(self, height: int, width: int) -> tuple[list[Line], int]:
-        """The first rows, and how many; side by side if there are more than lines, and they are short."""
+        """Return the lines and the number of rows shown, placing short rows side by side if necessary."""
         lines = table_lines(self.first(min(self.count, height)), width)
         beside = (width + GAP) // (max(map(line_width, lines), default=width) + GAP)
         if self.count <= height or beside < 2:  # noqa: PLR2004 - there is nothing to put beside
@@ -91,7 +91,7 @@ class Block:
 
 
 def overview(known: Known, size: tuple[int, int], chosen: int) -> list[Line]:
-    """All lines of a screen of so many columns and lines; the title of the chosen block is marked."""
+    """Lay out the overview for a (width, height), highlighting the selected block's title."""
     width, height = size
     heading = _heading(known, width, max(1, height // LINES_FOR_TROUBLE))
     if height >= ROOMY_LINES:
@@ -101,7 +101,7 @@ def overview(known: Known, size: tuple[int, int], chosen: int) -> list[Line]:
 
 
 def _blocks(known: Known) -> tuple[list[list[Block]], Block]:
-    """Those that may stand side by side, and the one below them."""
+    """Return the two columns of upper blocks and the timeline block below them."""
     agent, history = known.agent, known.history
     reigns = rows.Reigns.of(agent, history, known.wall_ms)
     today = utc_iso(known.wall_ms)
@@ -123,23 +123,23 @@ def _blocks(known: Known) -> tuple[list[list[Block]], Block]:
         partial(rows.node, agent, reigns),
     )
     servers = _block(3, "SERVERS", rows.SERVER, agent.instances, rows.votes_well, rows.server, agent.verdict)
-    past = _block(4, "WHAT HAPPENED", rows.PAST, happenings(history, jobs), None, partial(rows.past, today))
+    past = _block(4, "RECENT EVENTS", rows.PAST, happenings(history, jobs), None, partial(rows.past, today))
     return [
         [elections, _block(5, "JOBS", rows.JOB, jobs, rows.runs_well, rows.job)],
         [nodes, servers],
     ], past
 
 
-def _block(  # noqa: PLR0913, PLR0917 - what a block is made of
+def _block(  # noqa: PLR0913, PLR0917 - one argument per property of a block
     key: int,
     title: str,
     columns: Sequence[Column],
-    things: Sequence[Thing],
-    rank: Callable[[Thing], int] | None,
-    row: Callable[[Thing], Row],
+    things: Sequence[Item],
+    rank: Callable[[Item], int] | None,
+    row: Callable[[Item], Row],
     note: str = "",
 ) -> Block:
-    """A block with a row for each thing, those of the lowest rank first."""
+    """Build a block with one row per item, lowest rank first."""
     in_order = things if rank is None else sorted(things, key=rank)
 
     def first(number: int) -> Table:
@@ -152,7 +152,7 @@ def _block(  # noqa: PLR0913, PLR0917 - what a block is made of
 
 
 def _heading(known: Known, width: int, most: int) -> list[Line]:
-    """Whether all is well, or what is wrong, in so many lines; on the right which node says so, and when."""
+    """Summarize the cluster's health in at most `max_lines`, with node and time on the right."""
     agent = known.agent
     health = JudgedHealth(agent, agent.elections, agent.jobs, known.history.incidents)
     found = [(NagiosState.CRITICAL, known.away)] if known.away else troubles(health)
@@ -177,13 +177,13 @@ def _heading(known: Known, width: int, most: int) -> list[Line]:
     return lines
 
 
-# How blocks share a screen: side by side where there is room, each with the lines that its rows need.
+# Layout.
 
 
 def laid_out(
     sides: Sequence[Sequence[Block]], below: Block, size: tuple[int, int], chosen: int
 ) -> list[Line]:
-    """All blocks in so many columns and lines; those of a side stand below each other."""
+    """Arrange the blocks in columns on a wide screen, or in one stack on a narrow one."""
     width, height = size
     if width < SIDE_BY_SIDE:
         return _stacked([*(block for side in sides for block in side), below], height, width, chosen)
@@ -196,7 +196,7 @@ def laid_out(
 
 
 def _stacked(blocks: Sequence[Block], height: int, width: int, chosen: int) -> list[Line]:
-    """Blocks below each other, with empty lines between if there is room for all."""
+    """Stack blocks vertically, separated by blank lines if everything fits."""
     blocks = blocks[: max(0, height // FEWEST)]
     is_roomy = sum(block.height for block in blocks) + len(blocks) - 1 <= height
     lines: list[Line] = []
@@ -208,7 +208,7 @@ def _stacked(blocks: Sequence[Block], height: int, width: int, chosen: int) -> l
 
 
 def shares(wanted: Sequence[int], room: int) -> list[int]:
-    """What each gets of the room: all that it wants, or as much as the others that want more."""
+    """Divide space with max-min fairness: grant small requests in full and split the rest equally."""
     given = [0] * len(wanted)
     modest_first = sorted(range(len(wanted)), key=lambda place: wanted[place])
     for served, place in enumerate(modest_first):
@@ -217,7 +217,7 @@ def shares(wanted: Sequence[int], room: int) -> list[int]:
 
 
 def _joined(lines: Sequence[Line], width: int) -> Line:
-    """Lines side by side, each of this width."""
+    """Join lines side by side, padding each to `width`."""
     joined: list[Cell] = []
     for line in lines:
         joined += [*line, Cell(" " * (width - line_width(line) + GAP))]

@@ -1,4 +1,4 @@
-"""What stands in each pane: titles and rows of a status, filtered and sorted. Pure; knows no widget."""
+"""The headers and rows of each pane, with filtering and sorting, independent of any widget."""
 
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
@@ -14,7 +14,7 @@ PLAIN_FIELDS = ("event", "node", "at", "election", "reason", "cause")
 
 @dataclass(frozen=True, slots=True)
 class PaneRow:
-    """One line: `key` names the thing that it tells of; `sort` is one value for each column."""
+    """A row of a pane; `key` identifies it across refreshes and `sort` holds a sort key per column."""
 
     key: str
     cells: tuple[Cell, ...]
@@ -22,13 +22,13 @@ class PaneRow:
 
     @property
     def text(self) -> str:
-        """All of it, for the filter."""
+        """The row's text in lower case, for filtering."""
         return " ".join(cell.text for cell in self.cells).lower()
 
 
 @dataclass(frozen=True, slots=True)
 class Pane:
-    """One pane; in a narrow terminal the columns beyond the width are cut, so the first ones matter most."""
+    """A pane's name, headers and row builder. Narrow terminals crop it, so important columns come first."""
 
     name: str
     titles: tuple[str, ...]
@@ -36,7 +36,7 @@ class Pane:
 
 
 def shown(rows: Iterable[PaneRow], wanted: str, column: int | None, *, backwards: bool) -> list[PaneRow]:
-    """The rows that contain what is wanted, by that column; None keeps the agent's own order."""
+    """Return the rows that contain `query`, sorted by `column`; None keeps the agent's order."""
     found = [row for row in rows if wanted.lower() in row.text]
     if column is not None:
         found.sort(key=lambda row: row.sort[column], reverse=backwards)
@@ -173,4 +173,4 @@ PANES = (
         lambda view, _: [_job_row(job) for job in view.jobs if job.runs],
     ),
 )
-"""The place of each is its key; the first is the overview, which has blocks instead of rows."""
+"""The panes, indexed by their number key. The first is the overview, which has blocks instead of rows."""

@@ -1,6 +1,6 @@
-"""What happened: leaderships, incidents, and jobs that began or ceased to go wrong, a sentence each.
+"""The timeline of leader changes, incidents, and job failures and recoveries.
 
-Pure functions from the read model; times are UTC.
+These are pure functions of the read model. Times are UTC.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -13,14 +13,14 @@ from leader.tui.history import CAUSE_STYLES
 
 Event = Mapping[str, Any]
 RECENT = 100
-"""So many leaderships are told of, at most."""
+"""The maximum number of leaderships in the timeline."""
 AT_ONCE_MS = 1000
-"""After a planned hand-over the next node leads within this."""
+"""A planned leader change with a shorter gap than this is shown as a hand-over."""
 
 
 @dataclass(frozen=True, slots=True)
 class Happening:
-    """One thing that happened at a moment, in an election or, without one, on this node."""
+    """A timestamped message about an election or, if `election` is empty, about this node."""
 
     at: str
     election: str
@@ -29,7 +29,7 @@ class Happening:
 
 
 def happenings(history: HistoryView, jobs: Iterable[JobView]) -> list[Happening]:
-    """All that a screen has room for, the newest first."""
+    """Merge recent leader changes, job state changes and incidents, newest first."""
     told = [
         *_of_leaderships(history.leaderships[:RECENT]),
         *(one for job in jobs for one in _of_job(job)),
@@ -39,7 +39,7 @@ def happenings(history: HistoryView, jobs: Iterable[JobView]) -> list[Happening]
 
 
 def past_events(history: HistoryView) -> list[Event]:
-    """What an agent would have told of them as events, the newest first."""
+    """Convert the history to the format of the agent's event stream, newest first."""
     told: list[Event] = [
         {"event": one.kind, "at": one.at, "reason": one.sentence} for one in history.incidents
     ]
@@ -54,13 +54,13 @@ def past_events(history: HistoryView) -> list[Event]:
 
 
 def clock_time(at: str, today: str) -> str:
-    """The time of day, or month, day and time if that was not today; both are UTC as in JSON."""
+    """Shorten an ISO 8601 UTC timestamp to the time of day, with month and day unless it is today."""
     day, _, time = at.partition("T")
     return time.rstrip("Z") if today.startswith(day) else f"{day[5:]} {time[:5]}"
 
 
 def _of_leaderships(leaderships: Iterable[LeadershipView]) -> Iterator[Happening]:
-    """How each ended; of the oldest one of an election that it began."""
+    """Yield the end of each leadership and the start of the oldest one in each election."""
     following: dict[str, LeadershipView] = {}
     for one in leaderships:
         if one.ended:
@@ -76,7 +76,7 @@ def _of_leaderships(leaderships: Iterable[LeadershipView]) -> Iterator[Happening
 
 
 def _of_job(job: JobView) -> Iterator[Happening]:
-    """When it went wrong for the first time, and when it ran well again, as far as its runs are known."""
+    """Yield an entry for each known run at which the job started failing or recovered."""
     was_well = True
     for run in reversed(job.runs):
         if run.state == "running":
@@ -84,13 +84,13 @@ def _of_job(job: JobView) -> Iterator[Happening]:
         is_well = run.state == "done"
         if is_well is not was_well:
             code = f", exit {run.code}" if run.code else ""
-            said = f"ran well again on {run.node}" if is_well else f"{run.state} on {run.node}{code}"
+            said = f"recovered on {run.node}" if is_well else f"{run.state} on {run.node}{code}"
             yield Happening(run.tick, job.election, f"job {job.job} {said}", "" if is_well else "red")
         was_well = is_well
 
 
 def _end(one: LeadershipView, after: LeadershipView | None) -> str:
-    """Who led no more, who did then, and why."""
+    """Describe why a leadership ended and which node took over."""
     was_lost = CAUSE_STYLES.get(one.cause) == "red"
     did = f"{one.node} {'lost it' if was_lost else 'gave it up'}"
     if after is not None:

@@ -1,13 +1,11 @@
-"""The rows of the overview's blocks: one line for each thing, and which ones are to be looked at first.
-
-Pure functions from the read model to cells.
-"""
+"""The rows of the overview's blocks and their sort order, as pure functions of the read model."""
 
 import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 
+from leader.clock import SECOND_MS
 from leader.protocol.snapshot import (
     AgentView,
     ElectionView,
@@ -25,8 +23,7 @@ from leader.tui.table import Cell, Column, Row
 from leader.tui.top.past import Happening, clock_time
 
 LOOK = "bold black on yellow"
-"""A colour behind the word: it can be read on a dark and on a light background."""
-MS_PER_S = 1000
+"""A background colour keeps the text readable on both dark and light terminals."""
 REMARK = Column("", rank=1, min_width=12)
 NAME = Column("", min_width=10)
 ELECTION = (NAME, NAME, Column(""), Column(""), REMARK)
@@ -37,7 +34,7 @@ PAST = (Column(""), Column("", min_width=8), Column("", min_width=12))
 BAR = 10
 CURVE = "▁▂▃▄▅▆▇█"
 LOWEST_MS = 0.5
-"""What takes no longer stands lowest in the curve; each step is twice as long."""
+"""The latency at the sparkline's lowest level; each further level doubles it."""
 RUNS = 10
 RUN_MARKS = {"done": "✔", "running": "▸", "missed": "○"}
 BAD_RUN = "✘"
@@ -45,16 +42,16 @@ BAD_RUN = "✘"
 
 @dataclass(frozen=True, slots=True)
 class Reigns:
-    """Who leads what, and for how long each election has had its leader, or none."""
+    """The elections that each node leads, and how long each election has had its leader or been vacant."""
 
     elections: Mapping[str, list[str]]
-    """By node."""
+    """Election names by leader."""
     led_ms: Mapping[str, int]
     vacant_ms: Mapping[str, int]
 
     @classmethod
     def of(cls, agent: AgentView, history: HistoryView, wall_ms: int) -> "Reigns":
-        """As an agent sees and remembers it."""
+        """Build the summary from an agent's status and history."""
         elections: dict[str, list[str]] = {}
         for one in agent.elections:
             elections.setdefault(one.leader, []).append(one.election)
@@ -64,11 +61,11 @@ class Reigns:
 
 
 def _wall_ms(at: str) -> int:
-    return int(datetime.fromisoformat(at).timestamp()) * MS_PER_S
+    return int(datetime.fromisoformat(at).timestamp()) * SECOND_MS
 
 
 def _text(text: str, style: str = "") -> Cell:
-    """What others wrote; unlike a cell of a table, nothing stays nothing."""
+    """Create a cell from untrusted text, leaving empty text empty instead of showing `-`."""
     return Cell(printable(text), style)
 
 
@@ -76,7 +73,7 @@ def _text(text: str, style: str = "") -> Cell:
 
 
 def election_rank(agent: AgentView, one: ElectionView) -> int:
-    """First those without a leader, then those whose leader is late to renew the lease."""
+    """Return a sort key that puts leaderless elections first, then those with an overdue renewal."""
     if not one.leader:
         return 0
     return 1 if _is_late(agent, lease_left_ms(agent, one)) else 2
@@ -87,7 +84,7 @@ def _is_late(agent: AgentView, left_ms: int) -> bool:
 
 
 def election(agent: AgentView, reigns: Reigns, one: ElectionView) -> Row:
-    """Who leads, how much is left of the lease, for how long; or for how long nobody does, and what next."""
+    """Build a row with the leader, remaining lease and time as leader, or with details of the vacancy."""
     if not one.leader:
         return (
             cell(one.election),
@@ -115,15 +112,15 @@ def _vacancy(reigns: Reigns, one: ElectionView) -> Iterator[str]:
         yield one.unknown
         return
     if one.election in reigns.vacant_ms:
-        yield f"for {brief(max(0, reigns.vacant_ms[one.election]) // MS_PER_S * MS_PER_S)}"
+        yield f"for {brief(max(0, reigns.vacant_ms[one.election]) // SECOND_MS * SECOND_MS)}"
     if one.takeover_in_ms is not None and one.role is Role.CANDIDATE:
-        yield f"this node may follow in {brief(one.takeover_in_ms)}"
+        yield f"this node may take over in {brief(one.takeover_in_ms)}"
     elif one.reason:
         yield one.reason
 
 
 def lease_left_ms(agent: AgentView, one: ElectionView) -> int:
-    """How long the leader's lease lasts; another node's by the records that a majority of the servers has."""
+    """Return the leader's remaining lease, estimated from a majority's records if another node leads."""
     if one.role is Role.HOLDER:
         return one.remaining_ms
     standing = sorted(vote.standing_ms for vote in one.votes if vote.holder == one.leader)
@@ -136,14 +133,14 @@ def lease_left_ms(agent: AgentView, one: ElectionView) -> int:
 
 
 def node_rank(agent: AgentView, reigns: Reigns, one: NodeView) -> int:
-    """First those that could not lead, then those that do."""
+    """Return a sort key that puts nodes that cannot lead first, then leaders."""
     if state_of(one, agent.lease_ms) is not NodeState.READY:
         return 0
     return 1 if one.name in reigns.elections else 2
 
 
 def node(agent: AgentView, reigns: Reigns, one: NodeView) -> Row:
-    """What it leads, whether it could, and how its machine does."""
+    """Build a row with a node's state, its load and the elections that it leads."""
     state = state_of(one, agent.lease_ms)
     led = reigns.elections.get(one.name, [])
     why = f"not seen for {brief(one.seen_ms_ago)}" if state is NodeState.SILENT else one.reason
@@ -161,12 +158,12 @@ def node(agent: AgentView, reigns: Reigns, one: NodeView) -> Row:
 
 
 def votes_well(one: InstanceView) -> bool:
-    """Whether nothing is wrong with it."""
+    """Return whether a Redis server votes and has no problem."""
     return one.votes and not one.problem
 
 
 def server(one: InstanceView) -> Row:
-    """Whether it votes, how fast it answers, and what is wrong with it."""
+    """Build a row with a Redis server's voting state, latency and problem."""
     trip_ms = one.round_trip_ms
     return (
         cell(one.name),
@@ -181,12 +178,12 @@ def server(one: InstanceView) -> Row:
 
 
 def runs_well(one: JobView) -> bool:
-    """Whether its newest run that is over went well."""
+    """Return whether the job's latest finished run succeeded, or none has finished yet."""
     return next((run.state for run in one.runs if run.state != "running"), "done") == "done"
 
 
 def job(one: JobView) -> Row:
-    """How its last runs ended, and the newest one's node and time."""
+    """Build a row with a job's recent results and the node and time of its latest run."""
     run = one.runs[0]
     code = f", exit {run.code}" if run.code else ""
     took = "" if run.duration_ms is None else f", took {brief(run.duration_ms)}"
@@ -198,29 +195,29 @@ def job(one: JobView) -> Row:
     )
 
 
-# What happened.
+# Timeline.
 
 
 def past(today: str, one: Happening) -> Row:
-    """When and where, and what."""
+    """Build a row with the time, election and message of a timeline entry."""
     return Cell(clock_time(one.at, today)), _text(one.election), cell(one.sentence, one.style)
 
 
-# Figures as signs.
+# Bars and symbols.
 
 
 def bar(left_ms: int, whole_ms: int) -> str:
-    """What is left of a duration; as long as anything is, the bar is not empty."""
+    """Draw the remaining fraction of a duration, rounding up so that only zero looks empty."""
     full = min(BAR, math.ceil(BAR * left_ms / max(1, whole_ms)))
     return "▇" * full + "▁" * (BAR - full)
 
 
 def curve(each_ms: Iterable[float]) -> str:
-    """How long each answer took, the newest last."""
+    """Draw round-trip times on a logarithmic scale, newest last."""
     steps = (math.ceil(math.log2(max(ms, LOWEST_MS) / LOWEST_MS)) for ms in each_ms)
     return "".join(CURVE[min(step, len(CURVE) - 1)] for step in steps)
 
 
 def run_marks(runs: Sequence[RunView]) -> str:
-    """How each run ended, the newest last."""
+    """Return one symbol per run for its result, newest last."""
     return "".join(RUN_MARKS.get(run.state, BAD_RUN) for run in reversed(runs[:RUNS]))

@@ -1,7 +1,4 @@
-"""What top draws with: widgets of lines, of which only what changed is drawn, single lines, and all in ASCII.
-
-Knows nothing of what the lines tell.
-"""
+"""The widgets of `leader top`, which repaint only changed regions, and a filter for ASCII terminals."""
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
@@ -25,26 +22,24 @@ from leader.tui.top.lines import Line, align, line_width, truncate
 from leader.tui.top.panes import PaneRow
 
 WIDEST = 32
-"""No column of a table takes more."""
+"""The maximum width of a table column other than the last."""
 PLAIN = dict(zip("✔✘▸○─│…╭╮╰╯▁▂▃▄▅▆▇█", "+x>o-|~++++_.:-=+#@", strict=True))
 
 
 class Lines(Widget, can_focus=True):
-    """Lines, which a subclass makes for the size that there is."""
+    """A base widget that shows the lines built by a subclass and repaints only their changes."""
 
-    DEFAULT_CSS = "Lines { height: 1fr; }"
-
-    def __init__(self, *, id: str | None = None) -> None:  # noqa: A002 - Textual's word
+    def __init__(self, *, id: str | None = None) -> None:  # noqa: A002 - Textual's name
         super().__init__(id=id)
         self.dims = False
         self._lines: Sequence[Line] = ()
 
     def made(self) -> Sequence[Line]:
-        """The lines as they are to be now."""
+        """Build the lines for the current data and size."""
         raise NotImplementedError
 
     def draw(self, *, dims: bool) -> None:
-        """Draw what differs from what stands there."""
+        """Rebuild the lines and repaint the regions that changed."""
         before, self._lines = self._lines, self.made()
         if dims is not self.dims:
             self.dims = dims
@@ -58,12 +53,12 @@ class Lines(Widget, can_focus=True):
                 self.refresh(Region(left, y, max(1, right - left), 1))
 
     def on_resize(self) -> None:
-        """Fit the new size."""
+        """Rebuild and repaint all lines for the new size."""
         self._lines = self.made()
         self.refresh()
 
     def render_line(self, y: int) -> Strip:
-        """One line of them."""
+        """Render line `y` for Textual."""
         line = self._lines[y] if y < len(self._lines) else ()
         dim = "dim " if self.dims else ""
         segments = [Segment(cell.text, Style.parse(dim + cell.style)) for cell in line if cell.text]
@@ -71,7 +66,7 @@ class Lines(Widget, can_focus=True):
 
 
 def _same(old: Line, new: Line) -> int:
-    """How many columns at the beginning of both lines are the same."""
+    """Return the width of the leading cells that both lines share."""
     columns = 0
     for one, other in zip(old, new, strict=False):
         if one != other:
@@ -81,7 +76,7 @@ def _same(old: Line, new: Line) -> int:
 
 
 class Board(Lines):
-    """The overview: lines without a cursor."""
+    """The widget that displays the overview; it has no row cursor."""
 
     BINDINGS: ClassVar[list[BindingType]] = [
         Binding("tab", "app.turn(1)", show=False),
@@ -92,17 +87,17 @@ class Board(Lines):
     _make: Callable[[Size], Sequence[Line]] = staticmethod(lambda _: ())
 
     def show(self, make: Callable[[Size], Sequence[Line]], *, dims: bool) -> None:
-        """Show these lines, made for any size."""
+        """Display the lines that `build` returns for the widget's size."""
         self._make = make
         self.draw(dims=dims)
 
     def made(self) -> Sequence[Line]:
-        """The lines as they are to be now."""
+        """Build the overview for the current size."""
         return self._make(self.size)
 
 
 class LiveTable(Lines):
-    """Titles, rows and a cursor that stays on its row when others come and go."""
+    """A scrolling table whose cursor stays on its row when other rows appear or disappear."""
 
     BINDINGS: ClassVar[list[BindingType]] = [
         Binding("tab,right", "app.turn(1)", show=False),
@@ -115,7 +110,7 @@ class LiveTable(Lines):
         Binding("end,G", "move(1000000)", show=False),
     ]
 
-    def __init__(self, *, has_cursor: bool = True, id: str | None = None) -> None:  # noqa: A002 - Textual's word
+    def __init__(self, *, has_cursor: bool = True, id: str | None = None) -> None:  # noqa: A002 - Textual's name
         super().__init__(id=id)
         self._has_cursor = has_cursor
         self._titles: tuple[str, ...] = ()
@@ -125,11 +120,11 @@ class LiveTable(Lines):
 
     @property
     def selected(self) -> str:
-        """The key of the row under the cursor, or nothing."""
+        """The key of the row under the cursor, or "" if the table is empty."""
         return self._rows[self._cursor].key if self._rows else ""
 
     def show(self, titles: tuple[str, ...], rows: Sequence[PaneRow], *, dims: bool) -> None:
-        """Show these rows, with the cursor where it was."""
+        """Replace the rows, keeping the cursor on the same key if possible."""
         key = self.selected
         self._titles, self._rows = titles, rows
         keys = [row.key for row in rows]
@@ -137,7 +132,7 @@ class LiveTable(Lines):
         self.draw(dims=dims)
 
     def begin(self) -> None:
-        """Put the cursor on the first row, for other rows."""
+        """Clear the rows and move the cursor to the top."""
         self._rows, self._cursor, self._top = (), 0, 0
 
     def action_move(self, by: int) -> None:
@@ -146,11 +141,11 @@ class LiveTable(Lines):
         self.draw(dims=self.dims)
 
     def action_page(self, by: int) -> None:
-        """Move it by a screen."""
+        """Move the cursor by whole pages."""
         self.action_move(by * max(1, self.size.height - 2))
 
     def made(self) -> Sequence[Line]:
-        """The titles, and the rows around the cursor."""
+        """Build the header and the visible rows around the cursor."""
         if not self._titles:
             return ()
         height = max(1, self.size.height - 1)
@@ -177,7 +172,7 @@ def _styled(line: Line, style: str) -> Line:
 
 
 def _clipped(line: Line, room: int) -> Line:
-    """The line, or as much of it as fits, with a mark that there is more."""
+    """Truncate a line to `width`, ending it with an ellipsis if it was too long."""
     if line_width(line) <= room:
         return line
     kept: list[Cell] = []
@@ -193,7 +188,7 @@ def _clipped(line: Line, room: int) -> Line:
 
 
 def put(widget: Static, text: Text) -> None:
-    """Draw a line, if it is another one than what stands there."""
+    """Update a widget only if its text has changed."""
     if widget.content != text:
         widget.update(text)
 
@@ -202,17 +197,17 @@ def put(widget: Static, text: Text) -> None:
 
 
 def is_utf8(environment: Mapping[str, str]) -> bool:
-    """Whether the terminal shows more than ASCII. Source: locale(7), the order of the variables."""
+    """Return whether the terminal supports UTF-8, reading the variables in the order of locale(7)."""
     named = (environment.get(name) for name in ("LC_ALL", "LC_CTYPE", "LANG"))
     locale = next(filter(None, named), "")
     return "utf" in locale.lower() and environment.get("TERM") != "linux"
 
 
 class Ascii(LineFilter):
-    """Writes every line in ASCII, in which each sign takes as much room as before."""
+    """A line filter that replaces other characters with ASCII of the same width."""
 
     def apply(self, segments: list[Segment], background: Color) -> list[Segment]:  # noqa: ARG002 - Textual's
-        """The segments with other signs."""
+        """Return the segments converted to ASCII."""
         return [Segment(_plain(text), style, control) for text, style, control in segments]
 
 

@@ -1,6 +1,6 @@
 """The count of ticks: what ran once, twice, and not at all."""
 
-from leader.demo.nodes import Count, RunCount
+from leader.demo.crontab import Count, RunCount
 
 
 def tally(*lines: str) -> RunCount:

@@ -6,8 +6,8 @@ from contextlib import contextmanager
 import pytest
 
 from leader.demo.chapters import Chapter, Measure, seconds
+from leader.demo.crontab import Count
 from leader.demo.live import Outcome, play_one, result_lines
-from leader.demo.nodes import Count
 from leader.demo.stage import DemoCluster, Failed, Stopped
 from tests.support.agents import short_directory
 

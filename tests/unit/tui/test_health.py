@@ -80,18 +80,21 @@ def test_no_leader_and_no_majority_are_critical(changed: JudgedHealth, said: str
             known(replace(WELL, pause=PauseView("", "uid 0", "", None))),
             "this node is paused: no reason was given",
         ),
-        (known(replace(WELL, unfit="the disk is full")), "this node is unfit: the disk is full"),
+        (
+            known(replace(WELL, unfit="the disk is full")),
+            "this node fails its health check: the disk is full",
+        ),
         (
             known(elections=(replace(DEFAULT, barred="instance a keeps another list"),) * 2),
-            "this node may claim nothing: instance a keeps another list",
+            "this node cannot become leader: instance a keeps another list",
         ),
         (
             known(jobs=(job("missed", MINUTE_MS),)),
-            "a tick of job report missed in the last hour, the last 1m ago",
+            "a scheduled run of job report missed in the last hour, the last 1m ago",
         ),
         (
             known(jobs=(job("interrupted", MINUTE_MS, more=job("interrupted", 2 * MINUTE_MS).runs),)),
-            "2 ticks of job report interrupted in the last hour, the last 1m ago",
+            "2 scheduled runs of job report interrupted in the last hour, the last 1m ago",
         ),
         (known(incidents=(jump(MINUTE_MS),)), "the wall clock jumped by 1m30s 1m ago"),
     ],
@@ -118,8 +121,8 @@ def test_a_job_in_trouble_is_a_warning_until_a_run_ends_well() -> None:
     severity, said = verdict(known(jobs=(failed,) * 3 + (replace(running, in_trouble=True),) * 2))
     assert severity is NagiosState.WARNING
     assert said.startswith("LEADER WARNING - job report failed 5h ago on web-1; job report failed 5h ago")
-    assert said.split(" | ")[0].endswith("; 2 more jobs are in trouble")
-    assert "job report is in trouble" in verdict(known(jobs=(replace(running, in_trouble=True),)))[1]
+    assert said.split(" | ")[0].endswith("; 2 more jobs are failing")
+    assert "job report is failing" in verdict(known(jobs=(replace(running, in_trouble=True),)))[1]
     assert "WARNING - messages do" in verdict(known(replace(WELL, untold="messages do not get out")))[1]
 
 

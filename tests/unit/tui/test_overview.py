@@ -41,7 +41,7 @@ def row(lines, name):
 def test_a_healthy_cluster_says_so_in_its_first_line() -> None:
     """With how many servers may fail, the node that says it, and the time."""
     first = drawn(WELL)[0]
-    assert first.startswith(" all well  5 of 5 instances answer; 2 more may fail ")
+    assert first.startswith(" healthy   5 of 5 instances answer; 2 more may fail ")
     assert first.endswith("  prod  web-2  07:52:10")
 
 
@@ -51,7 +51,7 @@ def test_a_healthy_cluster_says_so_in_its_first_line() -> None:
         (NO_MAJORITY, " CRITICAL  no majority: 2 of 5 instances answer"),
         (VACANT, " CRITICAL  nobody leads default, billing-export, reports"),
         (PAUSED, " WARNING   this node is paused: kernel upgrade"),
-        (UNFIT, " WARNING   this node is unfit: disk /var has 2% free"),
+        (UNFIT, " WARNING   this node fails its health check: disk /var has 2% free"),
         (
             replace(HEALTHY, jobs=(replace(HEALTHY.jobs[1], in_trouble=True),)),
             " WARNING   job send-mails failed",
@@ -85,7 +85,7 @@ def test_in_each_block_the_worst_stands_first() -> None:
     )
     titles = {line.split()[1]: place for place, line in enumerate(lines) if line.endswith("─")}
     assert lines[titles["ELECTIONS"] + 1].split()[:2] == ["z", "nobody"]
-    assert lines[titles["ELECTIONS"] + 1].endswith("this node may follow in 5.8s")
+    assert lines[titles["ELECTIONS"] + 1].endswith("this node may take over in 5.8s")
     assert lines[titles["ELECTIONS"] + 2].endswith("▇▁▁▁▁▁▁▁▁▁   1.0s  not renewed for 9.0s")
     assert lines[titles["NODES"] + 1].startswith("web-3  paused")
     assert lines[titles["NODES"] + 1].endswith("new disk")
@@ -98,7 +98,7 @@ def test_an_election_without_a_leader_says_for_how_long() -> None:
     ended = replace(PAST[2], ended="2026-11-25T07:52:06Z")
     view = replace(CLUSTER, elections=(replace(DEFAULT, leader=""),))
     assert "nobody" in row(drawn(view, past=(ended,)), "default")
-    assert "for 4.0s; this node may follow in 8.1s" in row(drawn(view, past=(ended,)), "default")
+    assert "for 4.0s; this node may take over in 8.1s" in row(drawn(view, past=(ended,)), "default")
 
 
 @pytest.mark.parametrize("size", [(40, 8), (60, 14), (80, 23), (119, 30), (120, 30), (150, 41), (220, 59)])
@@ -119,7 +119,7 @@ def test_a_block_says_how_many_more_there_are() -> None:
         "5 JOBS  none yet",
         "2 NODES  196 more",
         "3 SERVERS  1 more  4 of 5 instances answer; 1 more may fail",
-        "4 WHAT HAPPENED",
+        "4 RECENT EVENTS",
     ]
 
 
@@ -173,7 +173,7 @@ def test_the_past_is_told_in_sentences() -> None:
     told = happenings(HistoryView(PAST, (incident,)), [JobView("report", "default", 0, 0, tuple(runs))])
     assert [(one.at[11:16], one.sentence) for one in told] == [
         ("07:30", "the agent stood still for 3 s"),
-        ("07:13", "job report ran well again on web-1"),
+        ("07:13", "job report recovered on web-1"),
         ("07:11", "job report failed on web-1, exit 3"),
         ("06:59", "web-2 lost it, web-1 leads 11s later: the agent stood still for 14 s"),
         ("06:00", "web-7 leads"),

@@ -182,7 +182,7 @@ def test_an_explanation_ranks_the_candidates_and_says_why_one_could_not_lead() -
         ["best", "200", "900ms ago", "no", "paused: upgrade"],
         ["web-1", "100", "900ms ago", "leads", "-"],
         ["hot", "90", "900ms ago", "no", "unfit: load 9.0 per CPU"],
-        ["cut", "80", "900ms ago", "no", "it sees no majority of the instances"],
+        ["cut", "80", "900ms ago", "no", "it cannot reach a majority of the Redis servers"],
         ["gone", "70", "12s ago", "no", "not seen for 12s, longer than a lease"],
         ["next", "60", "900ms ago", "yes", "-"],
         ["sees", "0", "900ms ago", "no", "it only observes: its priority is 0"],
@@ -219,4 +219,4 @@ def test_an_observer_is_told_nothing_of_taking_over() -> None:
 def test_nobody_knows_when_it_could_take_over_while_too_few_answer() -> None:
     """It is said instead of left out."""
     unknown = replace(DEFAULT, takeover_in_ms=None, leader="")
-    assert "when it could take over is unknown: too few instances answer" in explained(unknown)
+    assert "when it could take over is unknown: too few servers respond" in explained(unknown)

@@ -109,12 +109,12 @@ async def test_a_step_down_says_what_will_happen_and_needs_a_yes() -> None:
     async with app.run_test(size=(60, 15)) as pilot:
         await shows(pilot, app, "8.2s")
         await pilot.press("1", "d")
-        await shows(pilot, app, "hands default over", "y: do it")
+        await shows(pilot, app, "hands default over", "y: confirm")
         await pilot.press("n")
         await shows(pilot, app, "nothing was done")
         assert agent.calls == []
         await pilot.press("d")
-        await shows(pilot, app, "y: do it")
+        await shows(pilot, app, "y: confirm")
         await pilot.press("y")
         await shows(pilot, app, "web-3 may lead default now")
         assert agent.calls == ["step-down default"]
@@ -160,7 +160,7 @@ async def test_a_refusal_is_shown_in_the_agents_words() -> None:
         await pilot.press("1")
         for key in "dpu":
             await pilot.press(key)
-            await shows(pilot, app, "y: do it")
+            await shows(pilot, app, "y: confirm")
             await pilot.press("y")
             await shows(pilot, app, agent.sentence)
             await pilot.press("1")
@@ -176,7 +176,7 @@ async def test_an_agent_that_is_away_leaves_the_last_state_dimmed_and_comes_back
         agent.go_away()
         await shows(pilot, app, AWAY, "default ")
         assert app.query_one("#overview").dims
-        assert "all well" not in screen(app)
+        assert "healthy" not in screen(app)
         await pilot.press("1")
         await shows(pilot, app, AWAY, "default ")
         assert app.query_one("#pane").dims
