@@ -91,7 +91,7 @@ def election(agent: AgentView, reigns: Reigns, one: ElectionView) -> Row:
             leader_cell(one),
             Cell(""),
             Cell(""),
-            _text("; ".join(_vacancy(reigns, one))),
+            _text("; ".join(_vacancy(agent, reigns, one))),
         )
     left_ms = lease_left_ms(agent, one)
     is_late = _is_late(agent, left_ms)
@@ -107,13 +107,13 @@ def election(agent: AgentView, reigns: Reigns, one: ElectionView) -> Row:
     )
 
 
-def _vacancy(reigns: Reigns, one: ElectionView) -> Iterator[str]:
+def _vacancy(agent: AgentView, reigns: Reigns, one: ElectionView) -> Iterator[str]:
     if one.unknown:
         yield one.unknown
         return
     if one.election in reigns.vacant_ms:
         yield f"for {brief(max(0, reigns.vacant_ms[one.election]) // SECOND_MS * SECOND_MS)}"
-    if one.takeover_in_ms is not None and one.role is Role.CANDIDATE:
+    if one.takeover_in_ms is not None and one.role is Role.CANDIDATE and not (agent.pause or agent.unfit):
         yield f"this node may take over in {brief(one.takeover_in_ms)}"
     elif one.reason:
         yield one.reason

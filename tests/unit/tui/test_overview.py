@@ -10,6 +10,7 @@ from leader.tui.top.overview import Known, overview, shares
 from leader.tui.top.past import happenings
 from leader.tui.top.rows import bar, curve, run_marks
 from leader.tui.top.widgets import is_utf8
+from tests.unit.tui import examples
 from tests.unit.tui.examples import (
     CLUSTER,
     DEFAULT,
@@ -254,3 +255,11 @@ async def test_what_happened_before_top_was_started_is_among_the_events() -> Non
         await pilot.press("4")
         await shows(pilot, app, "06:59:49  ended", "the agent stood still for 14 s")
         assert screen(app).count("06:59:49") == 1
+
+
+def test_a_paused_or_unhealthy_node_announces_no_takeover() -> None:
+    """It will not claim the vacant election."""
+    vacant = examples.VACANT
+    for agent in (vacant, replace(vacant, pause=examples.PAUSED.pause), replace(vacant, unfit="disk full")):
+        screen = overview(Known(agent, HistoryView((), ()), 0), (110, 40), 1)
+        assert any("may take over" in cell.text for line in screen for cell in line) is (agent is vacant)
