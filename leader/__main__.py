@@ -1,8 +1,7 @@
-"""Where the command `leader` starts: the fast paths of four commands, else the whole command line.
+"""The entry points, which dispatch to a fast path or to the full CLI.
 
-Cron asks `leader is-leader` before each job, on each node, so that one command is answered on a few
-built-in modules, before anything else is loaded. `run`, `once` and `fence` start jobs, so they load
-little, too, and so does `leader-once`. Nothing here may import more at the top.
+Cron runs `leader is-leader` before each job on each node, so it uses only a few built-in modules. `run`,
+`once`, `fence` and `leader-once` also load little. Do not add top-level imports here.
 """
 
 import posix
@@ -14,11 +13,11 @@ if TYPE_CHECKING:
 
 INTERRUPTED = 130
 NOT_STARTED = 75
-"""No job is started, and nothing is known of it."""
+"""Exit code when a job could not be started."""
 
 
 def main() -> None:
-    """End the process with the command's exit code; Ctrl-C ends it with 130 and no traceback."""
+    """Run `leader` and exit; Ctrl-C exits with 130 and no traceback."""
     try:
         run_fast(*sys.argv[1:2])
         if sys.argv[1:2] == ["agent"]:
@@ -30,7 +29,7 @@ def main() -> None:
         sys.exit(command_line())
     except KeyboardInterrupt:
         sys.exit(INTERRUPTED)
-    except OSError as error:  # the whole command line sees to its own
+    except OSError as error:  # from a fast path; the full CLI handles its own
         sys.exit(give_up(error))
     except ImportError as error:  # a Python that was built without a part of its library, such as ctypes
         sys.stderr.write(f"leader: this Python lacks a part of its library ({error}): install all of it\n")
@@ -38,7 +37,7 @@ def main() -> None:
 
 
 def shell() -> None:
-    """End the process as `leader-once`, the shell of a crontab, which is a program of its own."""
+    """Run `leader-once`, the crontab shell, and exit."""
     load_fast()
     from leader.jobs.crontab_shell import PROGRAM
     from leader.jobs.crontab_shell import main as run
@@ -54,7 +53,7 @@ def shell() -> None:
 
 
 def give_up(error: OSError, program: str = "") -> int:
-    """The exit code of a job that the system did not let start, with the reason on standard error."""
+    """Print the OS error that prevented a job from starting, and return the exit code."""
     from leader.errors import shortage
 
     told = shortage(error) or f"the system does not let it go on: {error}"
@@ -63,7 +62,7 @@ def give_up(error: OSError, program: str = "") -> int:
 
 
 def run_fast(command: str = "") -> None:
-    """End the process with the code of a command in a hurry; return if it is none, or help is asked for."""
+    """Run a fast-path command and exit; return for other commands or if help was requested."""
     if command == "is-leader":
         from leader.fastpath import is_leader
 
@@ -82,9 +81,9 @@ def run_fast(command: str = "") -> None:
 
 
 def load_fast() -> None:
-    """Search for no garbage while modules load: there is none, and a reload, a job or a person waits.
+    """Disable garbage collection to speed up imports, which create no garbage.
 
-    Who goes on for longer begins to then.
+    Long-running commands enable it again.
     """
     import gc
 
@@ -92,7 +91,7 @@ def load_fast() -> None:
 
 
 def end_loading() -> None:
-    """Search from now on, but not through what is loaded, which the processes of a job share."""
+    """Enable garbage collection, excluding the loaded objects that a job's processes share."""
     import gc
 
     gc.freeze()
@@ -100,10 +99,10 @@ def end_loading() -> None:
 
 
 def let_reload_wait() -> None:
-    """Keep a SIGHUP until the agent listens to signals: until then it would end the process.
+    """Block SIGHUP until the agent handles it, since it would kill the process.
 
-    The file may have been read before it came, so it is not ignored. A development agent first starts
-    servers, which would be deaf to it.
+    It is not ignored, because the configuration may already have been read. A development agent skips this,
+    since its Redis servers would inherit the mask.
     """
     import signal
 
@@ -111,7 +110,7 @@ def let_reload_wait() -> None:
 
 
 def leave_first_place() -> None:
-    """Go on as a child of this process, before it has grown, if it is the first of a container."""
+    """Continue in a child if this is a container's PID 1, forking while the process is small."""
     if posix.getpid() == 1:
         from leader.cli.pid1 import go_on_as_child
 
@@ -119,9 +118,9 @@ def leave_first_place() -> None:
 
 
 def end_fast(command: "Callable[[list[str]], int | None]") -> None:
-    """End the process with what the command returns, if it returns a code.
+    """Run a command and exit with its code, unless it returns None.
 
-    Nothing is buffered and nothing is open by then, so the interpreter need not be taken down first.
+    Nothing is buffered or open by then, so interpreter shutdown is skipped.
     """
     try:
         code = command(sys.argv[2:])

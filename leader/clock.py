@@ -1,7 +1,7 @@
-"""What time is it? The only file that reads a clock, the fast path of `is-leader` aside.
+"""Time units and clocks. Apart from the `is-leader` fast path, no other code reads a clock.
 
-Leases are judged by a clock that cannot be set and that goes on while the machine is suspended;
-wall clocks serve display and the choice of terms only, never a decision that safety hangs on.
+Leases use a clock that cannot be set and that counts suspend. Wall clocks serve display and the choice of
+terms, never a safety decision.
 """
 
 import os
@@ -15,23 +15,20 @@ _SUSPEND_PROOF: int = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
 """Linux's boot clock; elsewhere the monotonic one, which on macOS goes on during sleep."""
 
 LATEST_MS = 253_402_300_799_999
-"""The end of the year 9999: what is later stands in no calendar."""
+"""The end of the year 9999, the latest time that can be formatted."""
 
 
 def now_ns() -> int:
-    """This host's suspend-proof clock, in nanoseconds; an instant that means nothing on another host.
-
-    Source: clock_gettime(2), CLOCK_BOOTTIME.
-    """
+    """Return monotonic nanoseconds including suspend (CLOCK_BOOTTIME), valid only on this host."""
     return time.clock_gettime_ns(_SUSPEND_PROOF)
 
 
 def uptime_ns() -> int:
-    """The boot clock as a shell can read it, `/proc/uptime`, in steps of 10 ms.
+    """Return the boot clock as a shell reads it from `/proc/uptime`, in steps of 10 ms.
 
     Raises:
-        OSError: it cannot be read.
-        ValueError: it is no such file.
+        OSError: the file cannot be read.
+        ValueError: the file is malformed.
     """
     try:
         seconds, _, hundredths = _read("/proc/uptime").split()[0].partition(b".")
@@ -41,10 +38,7 @@ def uptime_ns() -> int:
 
 
 def is_the_machines() -> bool:
-    """Whether the boot clock is known to count from the machine's start: no time namespace shifts it.
-
-    Source: `/proc/self/timens_offsets`, see time_namespaces(7).
-    """
+    """Return whether the boot clock is known to have no offset; see time_namespaces(7)."""
     try:
         return _read("/proc/self/timens_offsets").split()[3:] == [b"boottime", b"0", b"0"]
     except OSError:
@@ -52,7 +46,7 @@ def is_the_machines() -> bool:
 
 
 def _read(path: str) -> bytes:
-    """What a short file of the kernel says."""
+    """Read a short file from /proc."""
     descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     try:
         return os.read(descriptor, 256)
@@ -61,25 +55,25 @@ def _read(path: str) -> bytes:
 
 
 def monotonic_ns() -> int:
-    """The clock that stops in suspend, in nanoseconds: what the other is ahead of it was slept."""
+    """Return monotonic nanoseconds excluding suspend; the difference to `now_ns` is time suspended."""
     return time.clock_gettime_ns(time.CLOCK_MONOTONIC)
 
 
 def monotonic_us() -> int:
-    """The clock that systemd stamps reloads by, in microseconds; it stops in suspend."""
+    """Return monotonic microseconds excluding suspend, as systemd expects for reloads."""
     return monotonic_ns() // 1000
 
 
 def wall_ns() -> int:
-    """The host's wall clock, in nanoseconds since 1970; it may jump either way."""
+    """Return the host's wall clock, in nanoseconds since 1970; it may jump either way."""
     return time.time_ns()
 
 
 def wall_ms() -> int:
-    """The host's wall clock, in milliseconds since 1970; it may jump either way."""
+    """Return the host's wall clock, in milliseconds since 1970; it may jump either way."""
     return wall_ns() // 1_000_000
 
 
 def utc_iso(wall_ms: int) -> str:
-    """A wall-clock instant as UTC in ISO 8601, to the second: `2026-01-31T12:00:00Z`."""
+    """Format Unix milliseconds as ISO 8601 in UTC: `2026-01-31T12:00:00Z`."""
     return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(min(wall_ms, LATEST_MS) // 1000))

@@ -1,6 +1,6 @@
-"""How people write durations, and how they are shown to them: `500ms`, `10s`, `2m`, `1h30m`.
+"""Parsing and formatting of durations such as `500ms`, `10s` and `1h30m`.
 
-The fast path of `is-leader` reads this file, so it imports nothing.
+This module is on the fast path, so it imports nothing.
 """
 
 _UNITS_MS = {"d": 86_400_000, "h": 3_600_000, "m": 60_000, "s": 1_000, "ms": 1}
@@ -8,12 +8,12 @@ _LONGEST_TEXT = 32
 
 
 def parse_duration_ms(text: str) -> int:
-    """The milliseconds that a text such as `500ms`, `1.5s` or `1h30m` says; `0s` is 0.
+    """Parse a duration such as `500ms`, `1.5s` or `1h30m` into milliseconds.
 
     Units go from large to small, each at most once: d, h, m, s, ms.
 
     Raises:
-        ValueError: the text is not a duration; the message says how to write one.
+        ValueError: the text is not a duration; the message gives examples.
     """
     if len(text) > _LONGEST_TEXT:
         raise _not_a_duration(text)
@@ -28,7 +28,7 @@ def parse_duration_ms(text: str) -> int:
 
 
 def format_duration(milliseconds: int) -> str:
-    """The shortest text that `parse_duration_ms` reads as so many milliseconds (0 or more)."""
+    """Format non-negative milliseconds compactly, in the syntax of `parse_duration_ms`."""
     parts, rest = [], milliseconds
     for unit, size in _UNITS_MS.items():
         count, rest = divmod(rest, size)

@@ -1,17 +1,17 @@
-"""What can go wrong, and with which exit code a command then ends.
+"""The exception hierarchy and its exit codes.
 
-    LeaderError                     1   something a person has to know; never raised itself
+    LeaderError                     1   base class; never raised itself
     ├── UsageError                  2   the command line, or a call of the library, is wrong
     │   └── UnknownElection         2   no election of that name; the message names those that exist
     ├── ConfigurationError         78   the file or the environment breaks a rule
     ├── AlreadyRunning             75   another agent holds the socket or the state directory
     ├── AgentUnreachable            3   no agent answers: down, hung, forbidden, or its answer too old
-    │   └── Unanswered              3   it was asked and gave no answer: what was asked for may yet be done
-    ├── LeadershipLost             75   work under a leadership may not go on: this node no longer has it
-    ├── Undecided                  75   a tick was not claimed in time, and nobody can tell by whom else
-    ├── Refused                     1   the agent or the operating system said no
+    │   └── Unanswered              3   no response arrived; the request may still be executed
+    ├── LeadershipLost             75   this node no longer leads, so its work must stop
+    ├── Undecided                  75   a tick was not claimed in time, and no other claim is known
+    ├── Refused                     1   the agent or the operating system denied the operation
     ├── UnsavedTerm                 1   a term could not be written to disk, so nothing is claimed with it
-    └── InstanceError               1   no vote can be had from one instance
+    └── InstanceError               1   a Redis server cannot vote
 
 Every message is one sentence that says what happened, where, and what to do. Expected outcomes, such
 as a refused call or a lost lease, are values of the protocol and not in this tree.
@@ -24,23 +24,23 @@ SCARCE = (errno.EAGAIN, errno.EMFILE, errno.ENFILE, errno.ENOMEM)
 
 
 class LeaderError(Exception):
-    """The root: what is raised on purpose and shown to a person as one sentence."""
+    """Base class for expected errors, which are shown to the user as one sentence."""
 
     exit_code = 1
 
 
 class UsageError(LeaderError):
-    """The command line, or a call of the library, is wrong."""
+    """The command line or the arguments of a library call are invalid."""
 
     exit_code = 2
 
 
 class UnknownElection(UsageError):
-    """There is no election of that name."""
+    """The requested election does not exist."""
 
 
 class ConfigurationError(LeaderError):
-    """The configuration breaks one rule or several; `problems` has a sentence for each."""
+    """The configuration is invalid; `problems` has one message per error."""
 
     exit_code = 78
 
@@ -56,41 +56,41 @@ class AlreadyRunning(LeaderError):
 
 
 class AgentUnreachable(LeaderError):
-    """No answer of this node's agent can be had in time, so nothing is known."""
+    """The local agent did not respond in time, so its state is unknown."""
 
     exit_code = 3
 
 
 class Unanswered(AgentUnreachable):
-    """The agent was asked, and its answer was lost: whether it does what was asked for is not known."""
+    """A request was sent but no response arrived; the agent may still execute it."""
 
 
 class LeadershipLost(LeaderError):
-    """Work that belongs to one leadership may not go on: this node does not lead any more with that term."""
+    """This node no longer leads in the term that the work started under, so the work must stop."""
 
     exit_code = 75
 
 
 class Undecided(LeaderError):
-    """This call may not start its tick, and nobody can tell that another one has."""
+    """This call may not start the scheduled run, and it is unknown whether another call did."""
 
     exit_code = 75
 
 
 class Refused(LeaderError):
-    """The agent, or the operating system, does not let the caller do this."""
+    """The agent or the operating system denied the operation."""
 
 
 class UnsavedTerm(LeaderError):
-    """A term could not be made durable (rule R9): the agent claims nothing, and renews what it holds."""
+    """A term could not be saved (rule R9); the agent renews its leases but claims no new ones."""
 
 
 class InstanceError(LeaderError):
-    """One instance gives no vote; the message says which and what would help."""
+    """A Redis server cannot vote; the message names it and suggests a fix."""
 
 
 def shortage(error: OSError) -> str:
-    """What to say if the system had no process, open file or memory left, which may pass; else nothing."""
+    """Return a message if the error is a lack of processes, descriptors or memory, else ""."""
     if error.errno not in SCARCE:
         return ""
     return (

@@ -1,11 +1,10 @@
-"""How is a file read that may be of any size, written where others may write too, and kept for one process?
+"""Size-limited reads, symlink-safe writes and lock files.
 
-Who reads says how much there can be, so that a wrong file costs neither memory nor time. Who writes never
-follows a name that another user has planted, as a link to a file that matters: files are opened as what they
-are, and new ones are made under a name that is not there. Source: open(2), O_NOFOLLOW and O_EXCL.
+Reads have a limit, so a wrong file wastes neither memory nor time. Writes never follow a link planted by
+another user; see O_NOFOLLOW and O_EXCL in open(2).
 
-One agent has a directory or a socket: by a lock that ends with its process, however that ends. It is taken
-before the socket is bound or a file of the last process is read (rule R5).
+An agent owns its directory or socket through a lock that ends with its process. It takes the lock before
+binding the socket or reading the previous process's files (rule R5).
 """
 
 import contextlib
@@ -18,20 +17,20 @@ from pathlib import Path
 from leader.errors import AlreadyRunning, ConfigurationError, Refused
 
 MODE = 0o666
-"""Less what the umask takes away."""
+"""The default file mode, before the umask."""
 MOST_KEPT_BYTES = 32_000_000
-"""Of a file that an agent keeps for itself: some ten times the longest history."""
+"""The size limit for an agent's own files: about ten times the longest history."""
 LOCK_MODE = 0o600
-"""Nobody else may open it: a lock can be taken through a descriptor that only reads."""
+"""Owner only, because a read-only descriptor is enough to take the lock."""
 
 _CHUNK = 65_536
 
 
 def read_limited(path: str | Path, most_bytes: int) -> bytes:
-    """All that the file says, if that is at most so many bytes.
+    """Read a whole file of at most `max_bytes`.
 
     Raises:
-        OSError: it cannot be read, or it is larger; `strerror` says which.
+        OSError: the file is unreadable or too large; `strerror` says which.
     """
     content = bytearray()
     with Path(path).open("rb") as file:
@@ -43,10 +42,10 @@ def read_limited(path: str | Path, most_bytes: int) -> bytes:
 
 
 def open_own(path: Path, flags: int, mode: int = MODE) -> int:
-    """A descriptor of an ordinary file that has this one name; it is made if the flags say so.
+    """Open a regular file, rejecting symbolic and hard links, and return its descriptor.
 
     Raises:
-        OSError: it cannot be opened, or is a link, or something else.
+        OSError: the file cannot be opened, is a link, or is not a regular file.
     """
     descriptor = os.open(path, flags | os.O_NOFOLLOW | os.O_CLOEXEC | os.O_NONBLOCK, mode)
     status = os.fstat(descriptor)
@@ -57,14 +56,14 @@ def open_own(path: Path, flags: int, mode: int = MODE) -> int:
 
 
 def replace(path: Path, text: str, *, durably: bool) -> None:
-    """Put a file with this text in the place of what is there; at each moment it is the old one or the new.
+    """Replace a file's content atomically, syncing it to disk if `durably` is set.
 
     Raises:
-        OSError: it cannot be written; the old one is still there.
+        OSError: the write failed; the old file remains.
     """
     new = path.with_suffix(".new")
     with contextlib.suppress(FileNotFoundError):
-        new.unlink()  # of a process that was killed
+        new.unlink()  # left by a killed process
     descriptor = open_own(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL)
     with os.fdopen(descriptor, "w", encoding="utf-8") as file:
         file.write(text)
@@ -95,10 +94,10 @@ def _sync(directory: Path) -> None:
 
 
 def check_place(directory: Path) -> None:
-    """Return if this user alone, or root, decides what stands in the directory.
+    """Check that only this user or root controls the directory.
 
     Raises:
-        ConfigurationError: others do, so nothing that is kept there can be believed.
+        ConfigurationError: other users can change it, so its content cannot be trusted.
     """
     link, status = directory.lstat(), directory.stat()
     if stat.S_ISLNK(link.st_mode) and link.st_uid not in (0, os.geteuid()):
@@ -119,10 +118,10 @@ def check_place(directory: Path) -> None:
 
 
 class Lock:
-    """A lock on one path, held until `release`, or the end of its process.
+    """An exclusive lock on a path, held until `release` or process exit.
 
-    It lies on a file of its own: `lock` in a directory, `<path>.lock` beside anything else. Over an exec it
-    lasts if `descriptor` is made inheritable and handed to `inherited`.
+    The lock file is `lock` inside a directory, otherwise `<path>.lock`. To keep the lock across an exec, make
+    `descriptor` inheritable and pass it to `inherited`.
     """
 
     def __init__(self, path: Path) -> None:
@@ -157,7 +156,7 @@ class Lock:
 
     @classmethod
     def inherited(cls, path: Path, descriptor: int) -> "Lock":
-        """The lock that the process before handed on over an exec, still held."""
+        """Adopt a lock that is still held from before an exec."""
         lock = cls.__new__(cls)
         lock.path = lock_file(path)
         lock.descriptor = descriptor
@@ -165,18 +164,18 @@ class Lock:
         return lock
 
     def stands(self) -> bool:
-        """Whether its file is still where it was: else another agent can lock the place, too."""
+        """Return whether the lock file is still at its path; if not, another agent could lock it too."""
         try:
             return os.path.samestat(self.path.stat(), os.fstat(self.descriptor))
         except OSError:
             return False
 
     def release(self) -> None:
-        """Let another agent have the place; the file stays, because removing it would race."""
+        """Release the lock. The file stays, because removing it would race."""
         os.close(self.descriptor)
 
     def _sign(self) -> None:
-        """Leave the process id for whoever is refused; a full disk is no reason not to run."""
+        """Write the pid for other agents' error messages, tolerating a full disk."""
         try:
             os.ftruncate(self.descriptor, 0)
             os.pwrite(self.descriptor, f"{os.getpid()}\n".encode(), 0)
@@ -184,12 +183,12 @@ class Lock:
             return
 
     def _owner(self) -> str:
-        """The other process, in words, as far as it is known."""
+        """Describe the process that holds the lock, or return "" if it is unknown."""
         text = os.pread(self.descriptor, 32, 0).strip()
         return f" (process {text.decode()})" if text.isdigit() else ""
 
 
 def lock_file(path: Path) -> Path:
-    """Where the lock on this path lies."""
+    """Return the path of the lock file for `path`."""
     is_directory = os.path.isdir(path)  # noqa: PTH112 - False where this user may not look
     return path / "lock" if is_directory else path.with_name(f"{path.name}.lock")

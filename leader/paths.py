@@ -1,14 +1,14 @@
-"""Where is the socket, and where are the agent's directories?
+"""The locations of the agent's socket and directories.
 
-Agent and client look in different places on purpose: systemd's `RUNTIME_DIRECTORY` in a client's
-environment may be that of another unit. An empty variable counts as one that is not set. Clients read
-this file in a hurry, so it imports `os` alone, which the interpreter has loaded, and errors when one is due.
+Agent and client deliberately search differently: a client's `RUNTIME_DIRECTORY` may belong to another systemd
+unit. Empty variables count as unset. This module is on the fast path, so it imports only `os`, which is
+already loaded, and imports errors on demand.
 """
 
 import os
 
 TYPE_CHECKING = False
-if TYPE_CHECKING:  # what collections.abc costs at start is more than all of this file
+if TYPE_CHECKING:  # importing collections.abc takes longer than this whole module
     from collections.abc import Mapping
 
 SOCKET_NAME = "leader.sock"
@@ -19,13 +19,13 @@ LONGEST_SOCKET_PATH = 107
 
 
 def agent_runtime_directory(environ: "Mapping[str, str]", *, root: bool) -> str:
-    """The directory of an agent's socket, lock and holders.
+    """Return the directory of an agent's socket, lock and holders.
 
     `LEADER_RUNTIME_DIR`, else the first entry of `RUNTIME_DIRECTORY`, else `/run/leader` for root, else
     `$XDG_RUNTIME_DIR/leader`.
 
     Raises:
-        ConfigurationError: none of them is there to choose.
+        ConfigurationError: none of these is available.
     """
     chosen = environ.get("LEADER_RUNTIME_DIR") or _first_entry(environ, "RUNTIME_DIRECTORY")
     if chosen:
@@ -34,7 +34,7 @@ def agent_runtime_directory(environ: "Mapping[str, str]", *, root: bool) -> str:
         return SYSTEM_RUNTIME_DIR
     if environ.get("XDG_RUNTIME_DIR"):
         return f"{environ['XDG_RUNTIME_DIR']}/leader"
-    from leader.errors import ConfigurationError  # noqa: PLC0415 - a client in a hurry does not need it
+    from leader.errors import ConfigurationError  # noqa: PLC0415 - keeps the fast path small
 
     raise ConfigurationError(
         "LEADER_RUNTIME_DIR and XDG_RUNTIME_DIR are not set: name a directory for the agent's socket"
@@ -42,10 +42,11 @@ def agent_runtime_directory(environ: "Mapping[str, str]", *, root: bool) -> str:
 
 
 def agent_state_directory(environ: "Mapping[str, str]", *, root: bool) -> str:
-    """The directory of what an agent keeps over a reboot: the highest term, the pause.
+    """Return the directory for state that survives a reboot, such as the highest term and the pause.
 
     `LEADER_STATE_DIR`, else the first entry of `STATE_DIRECTORY`, else `/var/lib/leader` for root, else
-    `$XDG_STATE_HOME/leader`, else `~/.local/state/leader`.
+    `$XDG_STATE_HOME/leader`, else `
+    /.local/state/leader`.
     """
     chosen = environ.get("LEADER_STATE_DIR") or _first_entry(environ, "STATE_DIRECTORY")
     if chosen:
@@ -56,10 +57,10 @@ def agent_state_directory(environ: "Mapping[str, str]", *, root: bool) -> str:
 
 
 def agent_socket(environ: "Mapping[str, str]", *, root: bool, option: str | None = None) -> str:
-    """Where an agent listens: `--socket`, else `LEADER_SOCKET`, else in its runtime directory.
+    """Return the path to listen on: `--socket`, else `LEADER_SOCKET`, else in the runtime directory.
 
     Raises:
-        ConfigurationError: the path is longer than the kernel takes, or no directory can be chosen.
+        ConfigurationError: the path is too long, or no runtime directory is set.
     """
     path = (
         option
@@ -70,19 +71,19 @@ def agent_socket(environ: "Mapping[str, str]", *, root: bool, option: str | None
 
 
 def client_socket(environ: "Mapping[str, str]", option: str | None = None) -> str:
-    """Where a client finds the agent.
+    """Return the socket path at which a client finds the agent.
 
-    `--socket`, else `LEADER_SOCKET`, else in `LEADER_RUNTIME_DIR`, else `/run/leader/leader.sock` if it is
-    there, else in `$XDG_RUNTIME_DIR/leader`; never `RUNTIME_DIRECTORY`.
+    `--socket`, else `LEADER_SOCKET`, else in `LEADER_RUNTIME_DIR`, else `/run/leader/leader.sock` if it
+    exists, else in `$XDG_RUNTIME_DIR/leader`; never `RUNTIME_DIRECTORY`.
 
     Raises:
-        ConfigurationError: the path is longer than the kernel takes.
+        ConfigurationError: the path is too long for a socket.
     """
     return _short_enough(choose_client_socket(environ, option))
 
 
 def choose_client_socket(environ: "Mapping[str, str]", option: str | None = None) -> str:
-    """The same for a caller that sees for itself whether the kernel takes the path."""
+    """Return the same path as `client_socket`, without checking its length."""
     named = option or environ.get("LEADER_SOCKET")
     if named:
         return named
@@ -97,7 +98,7 @@ def choose_client_socket(environ: "Mapping[str, str]", option: str | None = None
 
 
 def is_there(path: str) -> bool:
-    """Whether something is at that path; a directory that is closed to us may well hold it."""
+    """Return whether the path exists, assuming that it does if permission is denied."""
     try:
         os.stat(path)
     except PermissionError:
@@ -108,14 +109,14 @@ def is_there(path: str) -> bool:
 
 
 def _first_entry(environ: "Mapping[str, str]", variable: str) -> str:
-    """The first of the directories that systemd joined with colons, or an empty text."""
+    """Return the first of the directories that systemd joined with colons, or an empty text."""
     return environ.get(variable, "").split(":")[0]
 
 
 def _short_enough(path: str) -> str:
     length = len(os.fsencode(path))
     if length > LONGEST_SOCKET_PATH:
-        from leader.errors import ConfigurationError  # noqa: PLC0415 - a client in a hurry does not need it
+        from leader.errors import ConfigurationError  # noqa: PLC0415 - keeps the fast path small
 
         raise ConfigurationError(
             f"the socket path {path} has {length} bytes, and the kernel takes {LONGEST_SOCKET_PATH}: "

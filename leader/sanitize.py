@@ -1,9 +1,8 @@
-"""What others wrote: may it be a name, and how is it harmless to show?
+"""Validation of names, and sanitizing of untrusted text for display.
 
-Names are those of clusters, nodes, elections, instances and jobs: they stand in keys, URLs and file names. A
-text that is shown, of an instance, another node, a user or a request, may stand in a log, on a terminal, in a
-header: so nothing in it steers a terminal or breaks a line. Commands in a hurry read this file, so it imports
-nothing.
+Names of clusters, nodes, elections, instances and jobs appear in keys, URLs and file names. Untrusted text
+appears in logs, terminals and headers, so it must contain no control characters or line breaks. This module
+is on the fast path, so it imports nothing.
 """
 
 LONGEST_NAME = 64
@@ -12,7 +11,7 @@ NAME_RULE = f"1 to {LONGEST_NAME} letters, digits, dots, dashes or underscores"
 
 
 def is_name(value: object) -> bool:
-    """Whether this can be a name."""
+    """Return whether a value is a valid cluster, node, election, instance or job name."""
     return (
         isinstance(value, str)
         and 1 <= len(value) <= LONGEST_NAME
@@ -22,7 +21,7 @@ def is_name(value: object) -> bool:
 
 
 def printable(text: str, longest: int | None = None) -> str:
-    """The text, or its beginning, with a question mark for what would steer a terminal or break a line."""
+    """Truncate text to `max_length` and replace unprintable characters with question marks."""
     text = text[:longest]
     if text.isprintable():
         return text

@@ -1,7 +1,7 @@
-"""Threads to which no signal goes: the main one alone decides when it hears them.
+"""Threads with all signals blocked, so that only the main thread receives them.
 
-While an agent takes its own place, signals wait for the next process; one that went to a thread of this one
-meanwhile would be lost with it.
+While an agent re-executes itself, signals stay pending for the new program. One delivered to another thread
+would be lost.
 """
 
 import errno
@@ -10,10 +10,10 @@ import threading
 
 
 def start_deaf(thread: threading.Thread) -> None:
-    """Start this thread, with every signal blocked in it from its first moment on.
+    """Start a thread with all signals blocked from the outset.
 
     Raises:
-        OSError: the system has none left.
+        OSError: the system cannot create another thread.
     """
     before = signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
     try:

@@ -1,5 +1,5 @@
-"""Commands that run under a leadership: `run` and `once`, the tree that they guard, and `fence`.
+"""The commands that run jobs under a leadership: `run`, `once` and `fence`.
 
-Start with `run.py`, then `once.py`; `fence.py` stands by itself. Nothing here imports more than a start may
-cost: no asyncio, typer or redis.
+Read `run.py`, then `once.py`; `fence.py` is independent. To start quickly, this package does not import
+asyncio, typer or redis.
 """

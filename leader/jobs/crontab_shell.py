@@ -1,7 +1,7 @@
-"""`leader-once -c LINE`: the shell of a crontab, which runs each line once per tick, on one node.
+"""`leader-once -c LINE`: a crontab shell that runs each line on one node per tick.
 
-It is `leader once` of a job that the line names, and says nothing where another node does the work. What kept
-a line from running is told once an hour for each job, since cron mails it from each node.
+It acts as `leader once` with a job name derived from the line, and is silent if another node runs the job.
+Errors that prevent a run are rate-limited to one per hour and job, since cron mails them from every node.
 """
 
 import contextlib
@@ -24,18 +24,18 @@ USAGE = (
     "above the lines; elsewhere write leader once JOB -c 'LINE'"
 )
 WAIT = "30s"
-"""For a tick: whatever the lease, so that all nodes agree on how late a clock may be."""
+"""The claim timeout; independent of the lease, so that all nodes tolerate the same clock skew."""
 FROM_CRONTAB = ("LEADER_ELECTION", "LEADER_OVERLAP", "LEADER_SHELL", "LEADER_RUNTIME_DIR", "LEADER_SOCKET")
-"""What a line of the crontab sets for all below it. A name would make them all one job."""
+"""Variables inherited from the crontab. LEADER_JOB is excluded: it would merge all lines into one job."""
 NOTES = "/tmp/leader-once-{}"  # noqa: S108 - checked to be this user's own
-"""Where is noted when what was told."""
+"""The directory that records when each error was last reported."""
 OTHERS_WRITE = 0o022
 QUIET_MS = 55 * 60 * 1000
-"""A little less than an hour: an hourly job is heard each time."""
+"""Just under an hour, so that an hourly job reports every time."""
 
 
 def main(arguments: list[str]) -> int:
-    """Run the line if this tick is ours; return the exit code."""
+    """Run the crontab line if this node wins the tick, and return the exit code."""
     open_standard_streams()
     if len(arguments) != 2 or arguments[0] != "-c":  # noqa: PLR2004 - the option and its value
         complain(PROGRAM, USAGE)
@@ -56,10 +56,10 @@ def main(arguments: list[str]) -> int:
 
 
 def words_of(line: bytes) -> Words:
-    """The line as `leader once` would be told of it.
+    """Translate a crontab line into arguments for `leader once`.
 
     Raises:
-        LeaderError: a setting is wrong.
+        LeaderError: a setting is invalid.
     """
     settings = {name: os.environ.get(name, "") for name in FROM_CRONTAB}
     settings |= settings_of(line)
@@ -78,7 +78,7 @@ def words_of(line: bytes) -> Words:
 
 
 def user() -> str:
-    """Who runs this: the name, the same on all nodes; where there is none, what cron says, or the number."""
+    """Return the user name, which is the same on all nodes; fall back to LOGNAME, then the uid."""
     try:
         return pwd.getpwuid(os.getuid()).pw_name
     except KeyError:
@@ -86,10 +86,10 @@ def user() -> str:
 
 
 def shell_of(named: str) -> str:
-    """The shell that runs the line.
+    """Return the shell that runs the line, validated before any tick is claimed.
 
     Raises:
-        UsageError: it is named without its place, is this program, or is not there: no tick is claimed then.
+        UsageError: the path is relative, is this program, or is not executable.
     """
     if named and (not named.startswith("/") or named.endswith(f"/{PROGRAM}")):
         raise UsageError(f"LEADER_SHELL is {named!r}: use the full path, as in /bin/bash")
@@ -99,14 +99,14 @@ def shell_of(named: str) -> str:
 
 
 def is_due(what: str) -> bool:
-    """Whether this has not been told for an hour, as a file of this user's says; without one, it is told."""
+    """Apply the hourly rate limit to an error key; always allow it if the state file is unusable."""
     directory = NOTES.format(os.getuid())
     try:
         with contextlib.suppress(FileExistsError):
             os.mkdir(directory, 0o700)  # noqa: PTH102 - see options.py
         found = os.lstat(directory)
         if not stat.S_ISDIR(found.st_mode) or found.st_uid != os.getuid() or found.st_mode & OTHERS_WRITE:
-            return True  # somebody else has made it
+            return True  # another user controls the directory
         note = os.open(f"{directory}/{what}", os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o600)
         with open(note, "r+", encoding="ascii") as file:  # noqa: PTH123 - see options.py
             told, now = file.read(), clock.wall_ms()

@@ -1,13 +1,12 @@
-"""`leader fence`: a command that runs only if its file has not seen a higher term, and alone under that file.
+"""`leader fence`: run a command under a file lock, unless the file records a higher term.
 
-This process takes the lock, notes the term, and becomes the command, so signals, streams, terminal and exit
-code are the command's own. The lock lasts as long as the command or anything that it left: they inherit the
-descriptor. Some programs, such as ssh and sudo, close what they inherit, so a keeper holds it as well.
+This process takes the lock, records the term and execs the command, which so keeps its signals, streams,
+terminal and exit code. The command and its descendants inherit the lock's descriptor. Some programs, such as
+ssh and sudo, close inherited descriptors, so a background process holds it too.
 
-The file has the highest term that it has seen, as one decimal line. Whoever has the lock on the file that
-stands at its path is alone, reads and replaces the term. The file is replaced in one step by another that
-is locked beforehand, so neither a crash nor a full disk loses a term; who waited for the lock on the one
-before looks again. Source: flock(2).
+The file contains the highest term as one decimal line. Only the process that has locked the file currently at
+the path reads or replaces it. The replacement is locked first and renamed atomically, so neither a crash nor
+a full disk loses a term; processes waiting on the old file reopen the path. See flock(2).
 """
 
 import _signal as signal  # type: ignore[import-not-found] # see options.py
@@ -26,16 +25,16 @@ from leader.jobs.options import Words, read
 from leader.jobs.start import become, complain, open_standard_streams
 
 LARGEST_TERM = 2**53 - 1
-"""No leadership has a larger one: the instances count in doubles."""
+"""The largest possible term, because Redis scripts compute with doubles."""
 
 LONGEST_TEXT = 64
 MODE = 0o600
-"""Nobody else may open it: a lock can be taken through a descriptor that only reads."""
+"""Owner only, because a read-only descriptor is enough to take the lock."""
 
 NEXT_ALARM_S = 0.05
 LONGEST_WAIT_S = 1e8
 FAR_DESCRIPTOR = 64
-"""Above the numbers that scripts give to descriptors of their own, which would close this one."""
+"""Above the descriptors that scripts use, so that a redirection does not close the lock."""
 
 REMEDIES = {
     errno.ENOENT: "make its directory",
@@ -48,15 +47,15 @@ ANOTHER = "run this as a user that may write it and its directory, or name anoth
 
 
 def remedy(error: OSError) -> str:
-    """What a person can do about an error of the system."""
+    """Suggest a fix for an operating system error."""
     return REMEDIES.get(error.errno or 0, ANOTHER)
 
 
 def parse_term(text: str) -> int:
-    """The term that a text says, blanks around it aside.
+    """Parse a decimal term, ignoring surrounding whitespace.
 
     Raises:
-        ValueError: it says none.
+        ValueError: the text is not a valid term.
     """
     digits = text.strip()
     if not (text.isascii() and digits.isdecimal() and len(digits) < LONGEST_TEXT):
@@ -68,13 +67,13 @@ def parse_term(text: str) -> int:
 
 
 class TermFile:
-    """The file at one path, locked by this process until `descriptor` and its copies are closed."""
+    """A file with the highest fencing term, locked until `descriptor` and its copies are closed."""
 
     def __init__(self, path: str, timeout_ms: int | None = None) -> None:
-        """Make the file if it is not there, and wait for its lock so long; for ever without a time.
+        """Open or create the file and lock it, waiting indefinitely if `timeout_ms` is None.
 
         Raises:
-            Refused: another process has the lock, or the system does not allow it.
+            Refused: the wait timed out, or the file cannot be opened or locked.
         """
         _check_link(path)
         self.path = os.path.realpath(path)
@@ -88,12 +87,12 @@ class TermFile:
             ) from None
 
     def admit(self, term: int) -> None:
-        """Return once this term, or none higher, is the durable term of the file.
+        """Durably record `term`, unless the file has a higher one.
 
-        A term that is there already may be in memory alone, if its writer was killed: it is written out too.
+        An equal term is synced too, since its writer may have been killed before syncing.
 
         Raises:
-            Refused: the file has seen a higher one, or cannot be written; then it holds what it held.
+            Refused: the file has a higher term or cannot be written; it keeps its content.
         """
         seen = self.highest()
         if term < seen:
@@ -112,10 +111,10 @@ class TermFile:
             ) from None
 
     def highest(self) -> int:
-        """The highest term seen; 0 if the file is empty.
+        """Return the recorded term, or 0 if the file is empty.
 
         Raises:
-            Refused: it holds something else, which stays as it is.
+            Refused: the file contains something else; it is left unchanged.
         """
         text = os.pread(self.descriptor, LONGEST_TEXT, 0).decode("utf-8", "replace")
         if not text:
@@ -129,17 +128,17 @@ class TermFile:
             ) from None
 
     def hand_on(self) -> None:
-        """Let the lock last over an exec."""
+        """Keep the lock across an exec."""
         try:
             far = fcntl.fcntl(self.descriptor, fcntl.F_DUPFD, FAR_DESCRIPTOR)
-        except OSError:  # this process may not have so many
+        except OSError:  # the open file limit is too low
             os.set_inheritable(self.descriptor, True)
             return
         os.close(self.descriptor)
         self.descriptor = far
 
     def _take(self, *, wait: bool) -> int:
-        """The descriptor of the file that stands at the path, locked."""
+        """Lock the file currently at the path and return its descriptor."""
         while True:
             descriptor = _open(self.path)
             try:
@@ -172,11 +171,11 @@ class TermFile:
             os.close(directory)
 
     def _replace(self, term: int) -> None:
-        """Put a file with this term in the place of this one; it is locked before others can see it."""
+        """Atomically replace the file with an already locked one that contains `term`."""
         directory, name = os.path.split(self.path)
         new = os.path.join(directory, f".{name}.fence-new")
         with contextlib.suppress(FileNotFoundError):
-            os.unlink(new)  # of a process that was killed
+            os.unlink(new)  # left by a killed process
         descriptor = os.open(new, os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, MODE)
         try:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -192,10 +191,10 @@ class TermFile:
 
 
 def _check_link(path: str) -> None:
-    """Refuse to follow a link of somebody else: it would have this user write where that one likes.
+    """Reject another user's symlink, which could redirect the write anywhere.
 
     Raises:
-        Refused: it is one.
+        Refused: the path is such a symlink.
     """
     try:
         status = os.lstat(path)
@@ -228,14 +227,14 @@ def _open(path: str) -> int:
 
 
 def _write(descriptor: int, text: bytes) -> None:
-    """Write all of it to the disk, or raise."""
+    """Write and sync the data, treating a short write as a full disk."""
     if os.write(descriptor, text) != len(text):
         raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
     os.fsync(descriptor)
 
 
 def _resemble(descriptor: int, model: os.stat_result) -> None:
-    """Give a file the owner, the group and the mode of another one, as far as this user may."""
+    """Copy owner, group and mode to a file, as far as permitted."""
     with contextlib.suppress(PermissionError):
         os.fchown(descriptor, -1, model.st_gid)
     with contextlib.suppress(PermissionError):
@@ -246,9 +245,9 @@ def _resemble(descriptor: int, model: os.stat_result) -> None:
 
 @contextlib.contextmanager
 def _patience(timeout_ms: int | None) -> Iterator[None]:
-    """Whatever blocks in here ends with a TimeoutError after so long.
+    """Interrupt blocking calls with TimeoutError after `timeout_ms`.
 
-    The alarm comes again and again, because one that comes just before the call that blocks does not end it.
+    The alarm repeats, because one that fires just before a blocking call does not interrupt it.
     """
     if not timeout_ms:
         yield
@@ -272,7 +271,7 @@ WITH_VALUE = ("--term", "--timeout", "--refused-exit")
 
 
 def main(arguments: list[str]) -> int | None:
-    """Become the command if the file lets it; return the exit code if not, None if help is asked for."""
+    """Run `leader fence`; return an exit code if the command does not start, or None for help."""
     open_standard_streams()
     try:
         words = read(arguments, WITH_VALUE, ())
@@ -283,11 +282,11 @@ def main(arguments: list[str]) -> int | None:
 
 
 def run(words: Words) -> int:
-    """Take the file, note the term, and become the command; return the exit code if that is not to be.
+    """Lock the file, record the term and exec the command; return an exit code on failure.
 
     Raises:
-        UsageError: the words, or LEADER_TERM, are wrong.
-        OSError: the system has no process or open file left.
+        UsageError: the arguments or LEADER_TERM are invalid.
+        OSError: the system is out of processes or file descriptors.
     """
     path, term, code = file_of(words), term_of(words), refused_exit(words)
     timeout_ms = words.milliseconds("--timeout")
@@ -303,10 +302,10 @@ def run(words: Words) -> int:
 
 
 def file_of(words: Words) -> str:
-    """The FILE that was named.
+    """Return the FILE argument.
 
     Raises:
-        UsageError: none was, or several.
+        UsageError: there is not exactly one.
     """
     if not words.names or not words.names[0]:
         raise UsageError("name the file that keeps the highest term, as in: /var/lib/report/term -- report")
@@ -316,10 +315,10 @@ def file_of(words: Words) -> str:
 
 
 def term_of(words: Words) -> int:
-    """The term of this command: `--term`, else `LEADER_TERM`.
+    """Return the term from `--term`, or else from `LEADER_TERM`.
 
     Raises:
-        UsageError: there is none, or it is no number.
+        UsageError: the term is missing or invalid.
     """
     where = "--term" if "--term" in words.values else "LEADER_TERM"
     text = words.values.get("--term", os.environ.get("LEADER_TERM", ""))
@@ -334,22 +333,22 @@ def term_of(words: Words) -> int:
 
 
 def refused_exit(words: Words) -> int:
-    """The exit code for a command that is not to start.
+    """Return the exit code to use when the command is refused.
 
     Raises:
-        UsageError: it is none.
+        UsageError: `--refused-exit` is invalid.
     """
     return words.exit_code("--refused-exit", REFUSED)
 
 
 def keep(file: TermFile) -> None:
-    """Start a process that holds the lock until this one ends, whatever it has become by then.
+    """Start a background process that holds the lock until this process exits, even after an exec.
 
-    It is no child of the command, which has to wait for its own ones only. Where the kernel cannot tell when
-    a process ends, before Linux 5.3 and elsewhere, the descriptor that the command inherits is all there is.
+    It is detached, so the command has no unexpected child to wait for. Without pidfd (Linux 5.3), only the
+    inherited descriptor holds the lock.
 
     Raises:
-        OSError: no process can be started.
+        OSError: the process cannot be started.
     """
     try:
         watched = os.pidfd_open(os.getpid())
@@ -369,7 +368,7 @@ def keep(file: TermFile) -> None:
 
 
 def _part_and_stand(watched: int, descriptor: int) -> NoReturn:
-    """Leave a grandchild behind that waits, deaf to what is sent to the command and its descendants."""
+    """Fork a detached process that ignores the command's signals and waits for it to exit."""
     code = 1
     try:
         os.setsid()

@@ -1,8 +1,8 @@
-"""What is the job called that a line of a crontab is, and what does the line set at its head?
+"""Job names and leading variable assignments of crontab lines.
 
-The name decides which calls are one tick, so its recipe is a format: whatever is changed here splits a job in
-two while nodes are upgraded, or for good. A table of samples in the tests holds it. No argument of a command
-is in the name, for it may be a secret. A line is taken as bytes, so that the locale does not count.
+The name decides which calls are the same job, so the algorithm is a stored format, pinned by tests: any
+change splits a job in two, during an upgrade or permanently. Names omit command arguments, which may be
+secrets. Lines are handled as bytes, so the locale has no effect.
 """
 
 from collections.abc import Iterator
@@ -17,9 +17,9 @@ BITS = 5 * CHARACTERS
 BLANKS = " \t\r\n"
 SINGLE = "()\n"
 JOINED = "&;|<>"
-"""Operators; several of these in a row are one."""
+"""Operator characters; consecutive ones form a single operator."""
 SUBSTITUTED = "$"
-"""Stands for what a command within a word would print."""
+"""Placeholder for the output of a command substitution."""
 WITHOUT_PROGRAM = "line"
 
 OF_THE_SHELL = frozenset(
@@ -29,7 +29,7 @@ OF_THE_SHELL = frozenset(
         *("umask", "unset", "wait"),
     )
 )
-"""Commands that only prepare for the one that a line is about, or decide about it."""
+"""Commands that only prepare or guard a line's main command."""
 STARTERS = frozenset(
     (
         *("!", "{", "}", "builtin", "chronic", "command", "do", "done", "elif", "else", "env", "esac"),
@@ -37,13 +37,13 @@ STARTERS = frozenset(
         *("until", "while"),
     )
 )
-"""Words that stand in front of a command."""
+"""Keywords and wrappers that precede a command."""
 WITH_NAME = "-u"
-"""The option of `env` and `sudo` that a name follows."""
+"""The option of `env` and `sudo` that takes a name."""
 
 
 def name_of_line(user: str, election: str, line: bytes) -> str:
-    """A readable word, and ten characters that are another line's, user's or election's only by accident."""
+    """Derive a job name: the program name plus a ten-character hash of user, election and line."""
     text = line.strip(BLANKS.encode())
     digest = _sha256(b"\0".join((user.encode("utf-8", "surrogateescape"), election.encode(), text)))
     number = int.from_bytes(digest, "big") >> (8 * len(digest) - BITS)
@@ -52,7 +52,7 @@ def name_of_line(user: str, election: str, line: bytes) -> str:
 
 
 def settings_of(line: bytes) -> dict[str, str]:
-    """What is assigned at the head of the line, before its first command."""
+    """Return the variables assigned before the line's first command."""
     settings: dict[str, str] = {}
     for words in commands_of(line):
         for word in words:
@@ -64,7 +64,7 @@ def settings_of(line: bytes) -> dict[str, str]:
 
 
 def guards_itself(line: bytes) -> bool:
-    """Whether the line is nothing but a call of `leader once`."""
+    """Return whether the line is nothing but a call of `leader once`."""
     commands = commands_of(line)
     words = [word for word in commands[0] if not is_assignment(word)] if len(commands) == 1 else []
     return [word.rpartition("/")[2] for word in words[:2]] == ["leader", "once"]
@@ -74,7 +74,7 @@ def guards_itself(line: bytes) -> bool:
 
 
 def program_of(commands: list[list[str]]) -> str:
-    """The first word that is a program's rather than the shell's; empty if there is none."""
+    """Return the first program that is not a shell builtin or wrapper, or "" if there is none."""
     return next(filter(None, map(_program_in, commands)), "")
 
 
@@ -90,19 +90,19 @@ def _program_in(words: list[str]) -> str:
 
 
 def _is_option(word: str) -> bool:
-    """Whether it is one, or such a number as `nice -n 10` and `timeout 5m` take."""
+    """Return whether a word is an option, or a number as in `nice -n 10` and `timeout 5m`."""
     return word[:1] == "-" or (word[:1] in DIGITS and set(word) <= DIGITS | set(".smhd"))
 
 
 def _readable(program: str) -> str:
-    """Its base name, with a dash for what cannot stand in a name."""
+    """Return the program's base name, with dashes for characters that job names do not allow."""
     kept = LETTERS | DIGITS | {".", "-"}
     marked = "".join(char if char in kept else " " for char in program.rpartition("/")[2])
     return "-".join(marked.split()).strip(".-") or WITHOUT_PROGRAM
 
 
 def _sha256(data: bytes) -> bytes:
-    """The digest, without OpenSSL, whose library takes longer to load than a job to start."""
+    """Compute SHA-256 without OpenSSL, which takes longer to load than a job takes to start."""
     try:
         from _sha2 import sha256  # type: ignore[import-not-found] # noqa: PLC0415 - since Python 3.12
     except ImportError:
@@ -113,11 +113,11 @@ def _sha256(data: bytes) -> bytes:
     return bytes(sha256(data).digest())
 
 
-# A line, taken apart as a shell does it, as far as the above needs it.
+# A minimal shell tokenizer.
 
 
 def commands_of(line: bytes) -> list[list[str]]:
-    """The words of each simple command, without quotes and redirections; a character is a byte."""
+    """Split a line into simple commands, as Latin-1 words without quotes or redirections."""
     commands: list[list[str]] = [[]]
     is_target = False
     for token, is_operator in _tokens(line.decode("latin-1")):
@@ -133,7 +133,7 @@ def commands_of(line: bytes) -> list[list[str]]:
 
 
 def _tokens(text: str) -> Iterator[tuple[str, bool]]:
-    """Each word and operator, with whether it is one."""
+    """Yield (token, is_operator) for each word and operator."""
     at = 0
     while at < len(text):
         begin, said = at, ""
@@ -156,7 +156,7 @@ def _tokens(text: str) -> Iterator[tuple[str, bool]]:
 
 
 def _part(text: str, at: int, *, is_quoted: bool = False) -> tuple[str, int]:
-    """What the quotes, the substitution or the character there say, and where the next part begins."""
+    """Read one quoted string, substitution or character; return its value and the next index."""
     if text[at] == "\\":
         return text[at + 1 : at + 2], at + 2
     if text[at] == "`":
@@ -176,7 +176,7 @@ def _part(text: str, at: int, *, is_quoted: bool = False) -> tuple[str, int]:
 
 
 def _behind(text: str, at: int, end: str) -> int:
-    """Where it goes on behind a substitution that ends so; others can be within."""
+    """Return the index after the `end` delimiter of a possibly nested substitution."""
     while at < len(text) and text[at] != end:
         at = _behind(text, at + 1, ")") if text[at] == "(" else _part(text, at)[1]
     return at + 1

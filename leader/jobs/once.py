@@ -1,8 +1,10 @@
-"""`leader once`: a command that runs at most once per tick in the whole cluster.
+"""`leader once`: run a command at most once per tick in the whole cluster.
 
-Every node calls it at the same tick. The agent of the node that leads claims the tick on the quorum, so the
-command starts there; all the others learn of the claim and leave. The claim is not taken back when the
-command ends: it refuses a second start until the gap is over. Why that holds: `leader/protocol/__init__.py`.
+Every node calls it at the same time. The leader's agent claims the tick on the quorum and the command starts
+there; the other callers see the claim and exit. The claim outlives the command and prevents a second start
+until the gap has passed. See `leader/protocol/__init__.py` for the safety argument.
+
+All modules are imported at startup, because an upgrade may replace them during the wait for a claim.
 """
 
 import os
@@ -18,11 +20,12 @@ from leader.api.claims import (
     is_ours,
     tell_end,
 )
-from leader.api.lease_policy import NEVER_NS, NS_PER_MS, Judge
-from leader.clock import now_ns
+from leader.api.lease_policy import NEVER_NS, Judge
+from leader.clock import MILLISECOND_NS, now_ns
 from leader.durations import format_duration
 from leader.errors import AgentUnreachable, LeaderError, Refused, UsageError
 from leader.fastpath import NOT_LEADING, Unknown, ask
+from leader.jobs.lease import Lease, wait_to_lead
 from leader.jobs.options import Words, read
 from leader.jobs.processes import ignored_signals
 from leader.jobs.start import (
@@ -39,20 +42,16 @@ from leader.jobs.supervisor import Front, JobEnd
 from leader.paths import client_socket
 from leader.protocol.gap import DEFAULT_GAP_MS, LONGEST_GAP_MS, longest_wait_ms
 
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from leader.jobs.run import Lease
-
 PROGRAM = "leader once"
 UNDECIDED = 75
-"""Leadership was lost under the command, patience ended, or nothing could be decided. Source: EX_TEMPFAIL."""
+"""Exit code EX_TEMPFAIL: leadership was lost, the wait timed out, or no decision was possible."""
 QUESTION_NS = 1_000_000_000
 RESTART_NS = 5_000_000_000
 """How long an agent that was restarted after the claim has to resume its leadership."""
 KILL_NS = 10_000_000_000
-"""Between SIGTERM and SIGKILL for a command that ran for too long, where no deadline says less."""
+"""Time between SIGTERM and SIGKILL after `--max-run`, unless a lease deadline is earlier."""
 REPORT_NS = 30_000_000_000
-"""How long its watcher then has to kill it all, and to say so, before it counts as hung itself."""
+"""Time for the supervisor to kill the job and report, before it counts as hung."""
 WITH_VALUE = (
     *("--election", "--gap", "--wait", "--overlap"),
     *("--max-run", "--skipped-exit", "--socket", "-c"),
@@ -61,13 +60,13 @@ FLAGS = ("--rerun-interrupted", "--stop-on-loss")
 
 
 class Options:
-    """What was asked for; `wait_ms` is None for the agent's default."""
+    """The validated options of `leader once`; `wait_ms` is None for the agent's default."""
 
     def __init__(self, words: Words, program: str = PROGRAM) -> None:
-        """The options, checked; `program` is named in messages.
+        """Validate the options; `program` prefixes messages.
 
         Raises:
-            UsageError: one of them is wrong, or they do not go together.
+            UsageError: an option is invalid or conflicts with another.
         """
         self.program = program
         self.gap_ms, self.wait_ms = gap_and_wait(words)
@@ -81,7 +80,7 @@ class Options:
 
 
 def main(arguments: list[str]) -> int | None:
-    """Run what these words say; return the exit code, None if help is asked for."""
+    """Run `leader once` and return its exit code, or None if help was requested."""
     open_standard_streams()
     try:
         words = read(arguments, WITH_VALUE, FLAGS)
@@ -99,15 +98,15 @@ def main(arguments: list[str]) -> int | None:
 
 
 def code_of(error: LeaderError) -> int:
-    """The exit code for a tick that this kept from being decided."""
+    """Return the exit code for an error that prevented a decision."""
     return UNDECIDED if isinstance(error, AgentUnreachable | Refused) else error.exit_code
 
 
 def once(words: Words, program: str = PROGRAM) -> int:
-    """Claim this tick, and run the command if it is ours.
+    """Claim the tick, run the command if the claim wins, and return the exit code.
 
     Raises:
-        LeaderError: the words are wrong, there is no such election, no agent lets us claim, or none decides.
+        LeaderError: the arguments or election are invalid, or the agent refuses or cannot decide.
     """
     options = Options(words, program)
     path = client_socket(os.environ, words.values.get("--socket"))
@@ -120,11 +119,11 @@ def once(words: Words, program: str = PROGRAM) -> int:
 
 
 def tell_who_leads(call: OnceCall, program: str) -> None:
-    """Say at once what somebody at a terminal would wait for: a tick is claimed where the leader is."""
+    """Explain to an interactive user that the call will wait because this node does not lead."""
     try:
         status, headers, _ = ask(call.path, call.election, now_ns() + QUESTION_NS)
     except Unknown:
-        return  # the claim says what is wrong
+        return  # the claim will report the error
     if status != NOT_LEADING:
         return
     node, holder = headers.get("leader-node", "this node"), headers.get("leader-holder")
@@ -136,10 +135,10 @@ def tell_who_leads(call: OnceCall, program: str) -> None:
 
 
 def job_of(words: Words) -> str:
-    """The JOB that was named.
+    """Return the JOB argument.
 
     Raises:
-        UsageError: none was, or several.
+        UsageError: there is not exactly one.
     """
     if not words.names:
         raise UsageError("name the job, the same on every node, as in: once report -- /usr/local/bin/report")
@@ -152,10 +151,10 @@ def job_of(words: Words) -> str:
 
 
 def gap_and_wait(words: Words) -> tuple[int, int | None]:
-    """The milliseconds within which no second start is allowed, and those to wait, which cannot outlast them.
+    """Return `--gap` and `--wait` in milliseconds.
 
     Raises:
-        UsageError: one is no duration, the gap is longer than claims are kept, or the wait too long for it.
+        UsageError: a duration is invalid, the gap exceeds claim retention, or the wait is too long for it.
     """
     said_ms = words.milliseconds("--gap")
     gap_ms = DEFAULT_GAP_MS if said_ms is None else said_ms
@@ -173,10 +172,10 @@ def gap_and_wait(words: Words) -> tuple[int, int | None]:
 
 
 def overlap(said: str, where: str) -> str:
-    """Whether a tick may start while the last run still runs, as it was said there.
+    """Validate an overlap policy; `source` names the option or variable in the error.
 
     Raises:
-        UsageError: it is neither said.
+        UsageError: the value is neither `allow` nor `skip`.
     """
     if said not in ("allow", "skip"):
         raise UsageError(f"{where} is {said!r}: use allow or skip")
@@ -184,10 +183,10 @@ def overlap(said: str, where: str) -> str:
 
 
 def start(call: OnceCall, answer: Headers, words: Words, options: Options) -> int:
-    """Run the command, and tell how it ended; its own exit code, or 75 if it was stopped.
+    """Run the command and report its result; return its exit code, or 75 if it was stopped.
 
     Raises:
-        OSError: the system has no process or open file left for it.
+        OSError: the system is out of processes or file descriptors.
     """
     term = int(answer["leader-term"])
     node, cluster = answer["leader-node"], answer["leader-cluster"]
@@ -211,13 +210,11 @@ def start(call: OnceCall, answer: Headers, words: Words, options: Options) -> in
     return conclude(run, ended, options.program)
 
 
-def allowance(call: OnceCall, term: int, options: Options) -> "tuple[Judge, Lease | None] | None":
-    """Who says how long the command may run, and the lease if it is under one; None if it may not start."""
+def allowance(call: OnceCall, term: int, options: Options) -> tuple[Judge, Lease | None] | None:
+    """Return the job's stop policy and optional lease, or None if the required lease is lost."""
     if not options.stops_on_loss:
         judge, lease = Judge(now_ns(), NEVER_NS, grace_ns=KILL_NS + REPORT_NS, margin_ns=REPORT_NS), None
     else:
-        from leader.jobs.run import Lease, wait_to_lead  # noqa: PLC0415 - most commands run on
-
         lease = Lease(call.path, call.election)
         guard = wait_to_lead(lease, now_ns() + RESTART_NS, options.program)
         if guard is None or lease.term != term:
@@ -225,12 +222,12 @@ def allowance(call: OnceCall, term: int, options: Options) -> "tuple[Judge, Leas
             return None
         judge = lease.judge(guard.lease_ms)
     if options.max_run_ms is not None:
-        judge.ends_by_ns = now_ns() + options.max_run_ms * NS_PER_MS
+        judge.ends_by_ns = now_ns() + options.max_run_ms * MILLISECOND_NS
     return judge, lease
 
 
 def conclude(run: OnceRun, ended: JobEnd, program: str) -> int:
-    """Tell how the command ended; the exit code to end with."""
+    """Report the job's result to the agent and return the exit code."""
     if ended.lost:
         complain(program, f"the command was stopped: {ended.lost}")
         tell_end(run, "stopped", UNDECIDED)

@@ -1,8 +1,7 @@
-"""How are the words after `leader run` read: options, names, and the command behind `--`?
+"""A minimal parser for options, positional arguments and the command after `--`.
 
-A small parser of its own, because the one of the command line costs more than starting the job. Here and in
-the rest of this folder no dataclasses, typing, pathlib or enum are loaded, for the same reason; `_signal` is
-what lies under `signal`, without its enumerations.
+Loading the full CLI parser takes longer than starting a job. For the same reason this package avoids
+dataclasses, typing, pathlib and enum, and uses `_signal`, which is `signal` without the enums.
 """
 
 from leader.durations import parse_duration_ms
@@ -12,7 +11,7 @@ LARGEST_EXIT = 254
 
 
 class Words:
-    """What was said: each option's value by its name (flags have an empty one), names, and the command."""
+    """Parsed option values by name (empty for flags), positional arguments, and the command."""
 
     def __init__(self) -> None:
         self.values: dict[str, str] = {}
@@ -20,10 +19,10 @@ class Words:
         self.command: list[str] = []
 
     def milliseconds(self, option: str) -> int | None:
-        """The duration that an option gives; None if it was not said.
+        """Return a duration option in milliseconds, or None if it is absent.
 
         Raises:
-            UsageError: it is no duration.
+            UsageError: the value is not a duration.
         """
         text = self.values.get(option)
         if text is None:
@@ -34,10 +33,10 @@ class Words:
             raise UsageError(f"{option}: {error}") from None
 
     def exit_code(self, option: str, default: int) -> int:
-        """The exit code that an option gives.
+        """Return an exit code option, or `default` if it is absent.
 
         Raises:
-            UsageError: it is none.
+            UsageError: the value is not a valid exit code.
         """
         text = self.values.get(option, str(default))
         if text not in map(str, range(LARGEST_EXIT + 1)):
@@ -46,10 +45,10 @@ class Words:
 
 
 def read(arguments: list[str], with_value: tuple[str, ...], flags: tuple[str, ...]) -> Words | None:
-    """What these words say; None if help is asked for. Where there is an option -c, it may say the command.
+    """Parse arguments that must include a command, after `--` or `-c`; return None for help.
 
     Raises:
-        UsageError: an option is not known, has no value or stands behind --, or there is no command.
+        UsageError: an option is unknown, lacks a value or follows `--`, or the command is missing.
     """
     words = scan(arguments, with_value, flags, hint="; the command goes after --")
     if words is None:
@@ -73,10 +72,10 @@ def scan(
     look: str = "--help",
     hint: str = "",
 ) -> Words | None:
-    """What these words say, with or without a command; None if help is asked for.
+    """Parse arguments with an optional command; return None if help was requested.
 
     Raises:
-        UsageError: an option is not known, or has no value.
+        UsageError: an option is unknown or lacks a value.
     """
     words, left = Words(), list(arguments)
     while left:

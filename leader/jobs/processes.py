@@ -1,9 +1,8 @@
-"""A command and all that descends from it: how are they started, told, and ended?
+"""Starting, signalling and killing a command and its descendants.
 
-The command must find everything as if the shell had started it. What leaves its process group, or its parent
-behind, is found all the same: this process adopts whatever its descendants leave (PR_SET_CHILD_SUBREAPER), so
-all of them stay below it. That is Linux; elsewhere the group alone is ended.
-Source: execvp(3), setpgid(2), tcsetpgrp(3), prctl(2), proc(5).
+The command starts in the same state as from a shell. On Linux this process adopts orphans
+(PR_SET_CHILD_SUBREAPER), so it also finds descendants that leave their process group or outlive their parent.
+Elsewhere only the group is killed. See execvp(3), setpgid(2), tcsetpgrp(3), prctl(2) and proc(5).
 """
 
 import _signal as signal  # type: ignore[import-not-found] # see options.py
@@ -30,11 +29,11 @@ OURS = (
     *(signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT, signal.SIGUSR1, signal.SIGUSR2),
     *(signal.SIGWINCH, signal.SIGCONT, signal.SIGTSTP, signal.SIGTTIN, signal.SIGTTOU, signal.SIGCHLD),
 )
-"""The signals that we handle or ignore meanwhile, so that the command must get them back as they were."""
+"""Signals that this process handles or ignores, and must restore for the command."""
 
 
 class JobCommand:
-    """What `program` is to run: words, what is added to the environment, the terminal if it is given over."""
+    """A command to run, with extra environment variables and an optional terminal."""
 
     def __init__(
         self, program: str, words: tuple[str, ...], environment: Mapping[str, str], terminal: int | None
@@ -46,7 +45,7 @@ class JobCommand:
 
 
 def ignored_signals() -> frozenset[int]:
-    """The signals that were ignored when this process began, as by nohup."""
+    """Return the signals that were ignored when this process began, as by nohup."""
     return frozenset(number for number in OURS if signal.getsignal(number) is signal.SIG_IGN)
 
 
@@ -56,7 +55,7 @@ def spawn(command: JobCommand, ignored: frozenset[int]) -> int:
     pid = os.fork()
     if pid == 0:
         _become(command, ignored, parent)
-    with contextlib.suppress(OSError):  # the child does it too, whoever comes first; it may be gone already
+    with contextlib.suppress(OSError):  # the child races to do the same, and may have exited
         os.setpgid(pid, pid)
     return pid
 
@@ -81,9 +80,9 @@ def _become(command: JobCommand, ignored: frozenset[int], parent: int) -> "NoRet
 
 
 def own_terminal() -> int | None:
-    """The terminal to give to an interactive command, as a descriptor; None if it has none to itself.
+    """Open the controlling terminal if this process is alone in the foreground; else return None.
 
-    In a pipeline the rest of it needs the terminal, too, so that it stays where it is.
+    In a pipeline the other commands need the terminal too, so it is not handed to the job.
     """
     if not (os.isatty(0) and os.isatty(1)):
         return None
@@ -98,24 +97,24 @@ def own_terminal() -> int | None:
 
 
 def give_terminal(terminal: int, group: int) -> None:
-    """Make that group the one that has the terminal."""
-    # who takes it from the background is stopped, unless it ignores that signal
+    """Make `group` the terminal's foreground process group."""
+    # A background process would be stopped by SIGTTOU.
     before = signal.signal(signal.SIGTTOU, signal.SIG_IGN)
     with contextlib.suppress(OSError):
         os.tcsetpgrp(terminal, group)
     signal.signal(signal.SIGTTOU, before)
 
 
-# All that descends from it.
+# The process tree.
 
 
 def adopt_orphans() -> None:
-    """From now on descendants whose parents end become this process's children."""
+    """Make this process the parent of its orphaned descendants."""
     _prctl(PR_SET_CHILD_SUBREAPER, 1)
 
 
 def die_with_parent() -> None:
-    """From now on this process is killed when its parent ends; it lasts over an exec that is not setuid."""
+    """Have this process killed when its parent exits; this survives an exec unless it is setuid."""
     _prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
 
 
@@ -125,7 +124,7 @@ def _prctl(option: int, value: int) -> None:
 
 
 def descendants(pid: int) -> list[int]:
-    """All processes below that one, parents before their children; those that only wait to be reaped, too."""
+    """Return the pids of all descendants, including zombies, parents first."""
     children: dict[int, list[int]] = {}
     for name in os.listdir("/proc"):  # noqa: PTH208 - see options.py
         if name.isdigit() and (parent := _parent(name)) is not None:
@@ -139,7 +138,7 @@ def descendants(pid: int) -> list[int]:
 
 
 def _parent(pid: str) -> int | None:
-    """The parent of that process; None if it has just ended."""
+    """Return a process's parent pid, or None if the process is gone."""
     try:
         with open(f"/proc/{pid}/stat", "rb") as file:  # noqa: PTH123 - likewise
             text = file.read()
@@ -149,19 +148,17 @@ def _parent(pid: str) -> int | None:
 
 
 def send(number: int, group: int) -> None:
-    """Send a signal, once, to all of a group and to all descendants of this process."""
+    """Send a signal once to each member of `group` and each descendant of this process."""
     with contextlib.suppress(ProcessLookupError, PermissionError):
         os.killpg(group, number)
     for pid in descendants(os.getpid()):
         with contextlib.suppress(ProcessLookupError, PermissionError):
-            if (
-                os.getpgid(pid) != group
-            ):  # those have it already: many programs end at once at the second SIGTERM
+            if os.getpgid(pid) != group:  # avoid a second SIGTERM, at which many programs exit immediately
                 os.kill(pid, number)
 
 
 def reap() -> dict[int, int]:
-    """The wait statuses of all children that have ended or stopped since the last time, by process id."""
+    """Collect the pending wait statuses of all children, by pid, without blocking."""
     statuses: dict[int, int] = {}
     while True:
         try:
@@ -174,7 +171,7 @@ def reap() -> dict[int, int]:
 
 
 def has_children() -> bool:
-    """Whether any child of this process has not been reaped yet."""
+    """Return whether any child of this process has not been reaped yet."""
     try:
         os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)
     except ChildProcessError:
@@ -183,7 +180,7 @@ def has_children() -> bool:
 
 
 def kill_all(group: int) -> bool:
-    """Kill the group and all descendants until none is left; False if some may not be killed by this user."""
+    """Kill the group and all descendants; return False if some survive, such as another user's."""
     ends_at = now_ns() + PATIENCE_NS
     while has_children():
         if now_ns() > ends_at:

@@ -1,6 +1,6 @@
-"""What a program owes the command that it becomes: streams, signals, its shell, and the codes for a failure.
+"""Executing a command as a shell would: streams, signals, environment and exit codes.
 
-Shared by `leader run`, `once` and `fence`. Source: execvp(3), the shell's exit codes 126 and 127.
+Shared by `leader run`, `once` and `fence`. See execvp(3) and the shell's exit codes 126 and 127.
 """
 
 import _signal as signal  # type: ignore[import-not-found] # see options.py
@@ -17,20 +17,20 @@ if TYPE_CHECKING:
 
 SHELL = "/bin/sh"
 LOOKED_AT = 80
-"""Bytes of a file that tell whether it is a script. Source: bash, which looks at as many."""
+"""The number of bytes inspected to recognize a script, as in bash."""
 
 NOT_FOUND, NOT_RUNNABLE = 127, 126
 NOWHERE = (FileNotFoundError, NotADirectoryError, ValueError)
 
 
 def complain(program: str, sentence: str) -> None:
-    """One line on standard error, said by that program."""
+    """Write one line to standard error, prefixed with the program name."""
     with contextlib.suppress(OSError):
         os.write(2, f"{program}: {sentence}\n".encode("utf-8", "backslashreplace"))
 
 
 def open_standard_streams() -> None:
-    """See that nothing else gets the number of a standard stream that the caller has closed."""
+    """Open /dev/null on closed standard streams, so that no other file gets their descriptors."""
     for descriptor in range(3):
         try:
             os.fstat(descriptor)
@@ -39,10 +39,9 @@ def open_standard_streams() -> None:
 
 
 def given_environment() -> dict[str, str]:
-    """The environment as the caller gave it, as far as the system can tell.
+    """Return the environment that the caller passed, as far as it can be recovered.
 
-    Where it has no locale, as under cron, Python adds LC_CTYPE for itself and all that it starts.
-    Source: PEP 538.
+    Without a locale, as under cron, Python adds LC_CTYPE (PEP 538), which the job should not inherit.
     """
     environment = dict(os.environ)
     with contextlib.suppress(OSError), open("/proc/self/environ", "rb") as file:  # noqa: PTH123 - see options.py
@@ -52,7 +51,7 @@ def given_environment() -> dict[str, str]:
 
 
 def environment_of(path: str, election: str, term: int, node: str, cluster: str) -> dict[str, str]:
-    """What a command that runs under a leadership is told; `path` is the agent's socket."""
+    """Return the LEADER_* variables for a job; `path` is the agent's socket."""
     return {
         "LEADER_ELECTION": election,
         "LEADER_TERM": str(term),
@@ -63,22 +62,23 @@ def environment_of(path: str, election: str, term: int, node: str, cluster: str)
 
 
 def restore_signals() -> None:
-    """Give back the signals that Python ignores for itself."""
+    """Restore the default action of the signals that Python ignores."""
     for number in (signal.SIGPIPE, signal.SIGXFSZ):
         signal.signal(number, signal.SIG_DFL)
 
 
 def cannot_be_run(word: str, error: OSError | ValueError) -> tuple[int, str]:
-    """The exit code and the sentence for a command that could not be started."""
+    """Return the exit code and message for a command that could not be started."""
     why = error.strerror if isinstance(error, OSError) else "there is no such command"
     return NOT_FOUND if isinstance(error, NOWHERE) else NOT_RUNNABLE, f"{word!r} cannot be run: {why}"
 
 
 def execute(words: tuple[str, ...], environment: Mapping[str, str]) -> "NoReturn":
-    """Become the command, found on the PATH and run as a shell does it.
+    """Replace this process with the command, searching PATH as a shell does.
 
     Raises:
-        OSError: it cannot be run; ValueError: it cannot be a command.
+        OSError: the command cannot be executed.
+        ValueError: the arguments are invalid.
     """
     problem: OSError | None = None
     # os.get_exec_path would load a module, for which there may be no open file left
@@ -93,7 +93,7 @@ def execute(words: tuple[str, ...], environment: Mapping[str, str]) -> "NoReturn
 
 
 def become(program: str, words: list[str], added: Mapping[str, str]) -> int:
-    """Run the command in this process, with that in its environment; the exit code if it cannot be run."""
+    """Exec the command with extra environment variables; on failure, return the exit code."""
     restore_signals()
     try:
         execute(tuple(words), {**given_environment(), **added})
@@ -104,7 +104,7 @@ def become(program: str, words: list[str], added: Mapping[str, str]) -> int:
 
 
 def _execute_file(path: str, words: tuple[str, ...], environment: Mapping[str, str]) -> "NoReturn":
-    """Become the program at that path; a script whose first line names none is the shell's."""
+    """Exec a file, falling back to the shell for a script without a shebang."""
     try:
         os.execve(path, words, environment)  # noqa: S606 - the command
     except OSError as error:
@@ -114,15 +114,15 @@ def _execute_file(path: str, words: tuple[str, ...], environment: Mapping[str, s
 
 
 def _is_script(path: str) -> bool:
-    """Whether it is text; a program for another kind of machine has a zero in its first bytes."""
+    """Return whether a file is text; a binary for another platform has a NUL near its start."""
     with open(path, "rb") as file:  # noqa: PTH123 - see options.py
         return b"\0" not in file.read(LOOKED_AT).partition(b"\n")[0]
 
 
-# A line that a shell is to run.
+# Shell command lines.
 
 SHELLS = frozenset(("ash", "bash", "dash", "ksh", "ksh93", "mksh", "sh", "yash", "zsh"))
-"""Those that read a line as `/bin/sh` does; SHELL may also name `nologin`, or a shell of another language."""
+"""Shells compatible with `/bin/sh`; SHELL may also name `nologin` or an incompatible shell."""
 
 BUILT_IN = frozenset(
     (
@@ -132,25 +132,25 @@ BUILT_IN = frozenset(
         *("until", "while"),
     )
 )
-"""Words that are no program's, or whose program, where a system has one, changes nothing."""
+"""Shell keywords and builtins that have no useful external program."""
 
 LETTERS = frozenset("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz_")
 DIGITS = frozenset("0123456789")
 
 
 def is_assignment(word: str) -> bool:
-    """Whether a shell takes it for `NAME=value`."""
+    """Return whether a word is a shell assignment, `NAME=value`."""
     name, equals, _ = word.partition("=")
     return bool(equals and name) and name[0] in LETTERS and set(name) <= LETTERS | DIGITS
 
 
 def only_shell_knows(word: str) -> bool:
-    """Whether a command cannot begin with it outside of a shell; it may also be a whole line in quotes."""
+    """Return whether a command's first word is a builtin, an assignment or a quoted shell line."""
     return word.partition(" ")[0] in BUILT_IN or is_assignment(word) or " && " in word or "; " in word
 
 
 def needs_shell(job: str, word: str) -> str:
-    """What to say of a command that begins with such a word."""
+    """Return the error message for a command that needs a shell."""
     return (
         f"{word!r} is for a shell, and no program: give the whole line to -c, in quotes, as in: "
         f"leader once {job} -c 'cd /srv && ./report'"
@@ -158,20 +158,20 @@ def needs_shell(job: str, word: str) -> str:
 
 
 def check_line(line: str) -> None:
-    """See that there is something to run.
+    """Check that a shell line is not blank.
 
     Raises:
-        UsageError: there is not.
+        UsageError: the line is blank.
     """
     if not line.strip():
         raise UsageError("there is no line: give -c a whole one in quotes, as in: -c 'cd /srv && ./report'")
 
 
 def give_to_shell(line: str, shell: str) -> list[str]:
-    """The command that has this shell run the line; SHELL names it, since `flock -c` and others start that.
+    """Return the argv that runs a line in `shell`, and set SHELL for tools such as `flock -c`.
 
     Raises:
-        UsageError: there is nothing to run.
+        UsageError: the line is blank.
     """
     check_line(line)
     os.environ["SHELL"] = shell
@@ -179,6 +179,6 @@ def give_to_shell(line: str, shell: str) -> list[str]:
 
 
 def callers_shell() -> str:
-    """The one that the environment names, as a crontab does, if it reads lines as `/bin/sh` does."""
+    """Return $SHELL if it is compatible with `/bin/sh`, else `/bin/sh`."""
     named = os.environ.get("SHELL", "")
     return named if named.startswith("/") and named.rpartition("/")[2] in SHELLS else SHELL

@@ -1,9 +1,8 @@
-"""A command that is watched: by the process that the caller sees, and by one between that and the command.
+"""Supervision of a job by two processes, each of which kills the job if the other dies.
 
-The front process stands for the command, with its signals and exit code. The watcher does what the judge
-says (`leader/api/lease_policy.py`): asks how long the command may run, hears when a hand-over is planned, and
-ends the whole tree in time. Every descendant that loses its parent becomes its child, so nothing escapes but
-what another user owns. Each of the two ends the tree if the other is killed.
+The foreground process, which the caller sees, forwards signals and returns the exit code. Its child, the
+supervisor, follows a `LeasePolicy`: it polls the lease, listens for hand-overs and stops the process tree in
+time. It adopts orphans, so only processes of another user can escape.
 """
 
 import _signal as signal  # type: ignore[import-not-found] # see options.py
@@ -13,8 +12,8 @@ import os
 import select
 from collections.abc import Iterator, Mapping
 
-from leader.api.lease_policy import HANDS_OVER, NS_PER_MS, Judge, Step
-from leader.clock import now_ns
+from leader.api.lease_policy import HANDS_OVER, Judge, Step
+from leader.clock import MILLISECOND_NS, now_ns
 from leader.errors import AgentUnreachable, UnknownElection
 from leader.jobs import processes
 from leader.jobs.processes import OURS, JobCommand, give_terminal, own_terminal, spawn
@@ -24,7 +23,7 @@ if TYPE_CHECKING:
     from typing import NoReturn, Self
 
     from leader.api.claims import Presence
-    from leader.jobs.run import Lease
+    from leader.jobs.lease import Lease
 
 SIGNALLED = 128
 LONGEST_WAIT_MS = 3_600_000
@@ -35,7 +34,7 @@ FORWARDED = tuple(
 
 
 class JobEnd:
-    """How a command ended: its wait status, and why it was stopped if it was."""
+    """A job's wait status and, if it was stopped, the reason."""
 
     def __init__(self, status: int, lost: str) -> None:
         self.status = status
@@ -43,14 +42,14 @@ class JobEnd:
 
     @property
     def exit_code(self) -> int:
-        """The command's own exit code, as a shell tells it."""
+        """The job's exit code as a shell reports it: 128 plus the number for a signal."""
         if os.WIFSIGNALED(self.status):
             return SIGNALLED + os.WTERMSIG(self.status)
         return os.WEXITSTATUS(self.status)
 
 
 class _Pipe:
-    """Two files, of which each process closes one; both are closed at the end."""
+    """A pipe whose ends are both closed when the context exits."""
 
     def __init__(self) -> None:
         reading, writing = os.pipe()
@@ -65,7 +64,7 @@ class _Pipe:
 
 
 def _wakes() -> tuple[int, int]:
-    """A pipe into which the system writes each signal that arrives; neither end blocks."""
+    """Create a non-blocking pipe for `signal.set_wakeup_fd`."""
     ends = os.pipe()
     for descriptor in ends:
         os.set_blocking(descriptor, False)
@@ -73,12 +72,12 @@ def _wakes() -> tuple[int, int]:
 
 
 def _left_ms(until_ns: int) -> int:
-    """How long it is until then, rounded up, as a poll takes it."""
-    return min(max(0, -(-(until_ns - now_ns()) // NS_PER_MS)), LONGEST_WAIT_MS)
+    """Return the poll timeout until `until_ns`, rounded up to milliseconds."""
+    return min(max(0, -(-(until_ns - now_ns()) // MILLISECOND_NS)), LONGEST_WAIT_MS)
 
 
 class Front:
-    """The process that the shell sees, while one command runs."""
+    """The process that the caller sees: it forwards signals to a job and monitors its supervisor."""
 
     def __init__(
         self,
@@ -88,9 +87,9 @@ class Front:
         lease: "Lease | None" = None,
         companion: "Presence | None" = None,
     ) -> None:
-        """`program` is named in messages; `ignored` are signals to leave ignored; the companion is tended.
+        """Prepare to run a job for as long as `policy` allows, optionally under a lease.
 
-        The command runs as long as the judge says, who hears of the lease, if it is under one.
+        `program` prefixes messages, `ignored` signals stay ignored, and `run_connection` is kept alive.
         """
         self._program = program
         self._judge = judge
@@ -101,16 +100,16 @@ class Front:
         self._group = 0
         self._sure_until_ns = judge.deadline_ns
         self.was_told_to_end = False
-        """Whether a signal came that ends a program, so that it is not to be started again."""
+        """Whether a terminating signal arrived, so the job must not be restarted."""
         self._early = b""
         """The signals that arrived before the command had begun."""
         self._ended: JobEnd | None = None
 
     def run(self, words: list[str], environment: Mapping[str, str]) -> JobEnd:
-        """Run the command under a watcher, and stand for it until it has ended.
+        """Run the command under a supervisor and wait for its result.
 
         Raises:
-            OSError: the system has no process or open file left for it.
+            OSError: the system is out of processes or file descriptors.
         """
         command = JobCommand(self._program, tuple(words), environment, self._terminal)
         processes.adopt_orphans()
@@ -127,7 +126,7 @@ class Front:
                 self._take_terminal_back()
 
     def _watch(self, command: JobCommand, control: "_Pipe", report: "_Pipe") -> "NoReturn":
-        """Be the watcher; what the system refuses it is told to the front process."""
+        """Run the supervisor in the forked child, reporting OS errors to the parent."""
         try:
             control.writing.close()
             report.reading.close()
@@ -140,7 +139,7 @@ class Front:
 
     @contextlib.contextmanager
     def _signals(self) -> Iterator[int]:
-        """What arrives meanwhile can be read here, a byte for each, instead of ending this process."""
+        """Catch the forwarded signals and yield a descriptor that delivers one byte for each."""
         reading, writing = _wakes()
         before_fd = signal.set_wakeup_fd(writing, warn_on_full_buffer=False)
         before = {
@@ -165,7 +164,7 @@ class Front:
         while self._ended is None:
             ready = {descriptor for descriptor, _ in self._poll(poll, _left_ms(self._sure_until_ns))}
             if report not in ready and now_ns() >= self._sure_until_ns:
-                # we may have stood still ourselves: what was told meanwhile counts
+                # This process may have stalled, so check for reports that arrived meanwhile.
                 ready |= {descriptor for descriptor, _ in poll.poll(0)}
             if signals in ready:
                 self._early += os.read(signals, 256)
@@ -186,7 +185,7 @@ class Front:
         return self._ended
 
     def _poll(self, poll: "select.poll", left_ms: int) -> list[tuple[int, int]]:
-        """What is ready, waited for no longer than the companion has patience."""
+        """Poll for events, waking early when the run's connection to the agent needs attention."""
         if self._companion is None:
             return poll.poll(left_ms)
         descriptor = self._companion.tend()
@@ -220,7 +219,7 @@ class Front:
             os.killpg(self._group, number)
 
     def _stop_too(self) -> None:
-        """The command was stopped at the terminal: so are we, until the shell lets us go on."""
+        """Suspend this process along with the job, and resume the job when the shell continues it."""
         if self._terminal is None:
             return
         self._take_terminal_back()
@@ -239,7 +238,7 @@ class Front:
 
 
 class Watcher:
-    """Watches one command, under one leadership if there is a lease; `run` never returns."""
+    """Run a job and stop its process tree when its lease or time limit ends."""
 
     def __init__(self, judge: Judge, lease: "Lease | None") -> None:
         self._judge = judge
@@ -251,7 +250,7 @@ class Watcher:
         self._wakes: tuple[int, int] = (-1, -1)
 
     def run(self, command: JobCommand, ignored: frozenset[int], *, control: int, report: int) -> "NoReturn":
-        """Run the command to its end; `control` ends with the front process, `report` tells it all."""
+        """Run the job, then exit; `control` closes when the parent dies, `report` carries status lines."""
         self._report = report
         os.set_blocking(report, False)
         os.setpgid(0, 0)
@@ -278,19 +277,19 @@ class Watcher:
 
     @staticmethod
     def _close_streams() -> None:
-        """Let go of what is the command's own, so that whoever reads its output sees the end of it."""
+        """Close stdin and stdout here, so that readers of the job's output see EOF."""
         nowhere = os.open(os.devnull, os.O_RDWR)
         os.dup2(nowhere, 0)
         os.dup2(nowhere, 1)
 
     def _tell(self, text: str) -> None:
-        """Tell the front process; while it stands still, what does not fit into the pipe is left out."""
+        """Send a status line to the foreground process, dropping it if the pipe is full."""
         try:
             os.write(self._report, f"{text}\n".encode())
         except OSError:
-            return  # it is gone, which the other pipe says as well, or reads nothing
+            return  # the parent is stalled, or dead, which the control pipe also shows
 
-    # What the judge says.
+    # Actions of the lease policy.
 
     def _step(self, control: int) -> None:
         step, until_ns = self._judge.next(now_ns())
@@ -307,7 +306,7 @@ class Watcher:
                 self._kill()
 
     def _wait(self, control: int, until_ns: int) -> None:
-        """Wait until then, or until something happens."""
+        """Wait for a child, the parent or the agent, until `until_ns` at the latest."""
         guard = self._lease.guard if self._lease else None
         poll = select.poll()
         for descriptor in (control, self._wakes[0], *((guard.fileno(),) if guard else ())):
@@ -332,7 +331,7 @@ class Watcher:
                 self._judge.end("")
 
     def _hear(self) -> None:
-        """Read what the agent says to its guards."""
+        """Read the guard connection and handle a hand-over or disconnect."""
         assert self._lease is not None
         assert self._lease.guard is not None
         try:
@@ -362,7 +361,7 @@ class Watcher:
         self._tell(f"sure {self._judge.deadline_ns}")
 
     def _end(self) -> None:
-        """Ask all that is left to end; what a command has left running stays, if it was under no lease."""
+        """Send SIGTERM to the tree; a job that exits by itself without a lease may leave processes."""
         self._judge.told(now_ns())
         if self._lease is None and not self._judge.why:
             self._gives_up = True

@@ -1,9 +1,9 @@
-"""What one instance stores about an election, what an agent asks of it, and what comes back.
+"""Lease records, the operations on them, and the replies of Redis instances.
 
-One `Call` is one operation on one `Record`; an instance carries out all the calls of one beat in one script,
-atomically, and answers each with a verdict and the record as it then is. The operations themselves are in
-`leader/instances/beat.lua`, and once more, as the model that the simulation runs on, in
-`tests/simulation/instance.py`. The words are those of `leader/protocol/__init__.py`.
+A `LeaseCall` is one operation on one `LeaseRecord`. An instance runs all calls of a heartbeat atomically in
+one script and returns a verdict and the resulting record for each. The operations are implemented in
+`leader/instances/beat.lua` and modelled in `tests/simulation/instance.py`. `leader/protocol/__init__.py`
+defines the terms.
 """
 
 from collections.abc import Mapping
@@ -11,19 +11,19 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 FORMAT = 1
-"""The layout of records, so that agents of two versions can share a quorum."""
+"""Version of the record format, so that agents of two releases can share a quorum."""
 
 LARGEST_TERM = 2**53 - 1
 """Lua's numbers are doubles: beyond this they are no longer exact."""
 
 
 def server_of(process: str) -> str:
-    """The `run_id` in the name of a process: a server keeps it when its replication id changes (rule R7)."""
+    """Extract the Redis `run_id`, which survives a change of replication id (rule R7)."""
     return process.partition(":")[0]
 
 
 class State(StrEnum):
-    """What a record says about the lease."""
+    """The state of a lease record."""
 
     FRESH = "fresh"
     HELD = "held"
@@ -32,7 +32,7 @@ class State(StrEnum):
 
 @dataclass(frozen=True, slots=True, order=True)
 class Version:
-    """One write of one record: the sequence number grows, the nonce is drawn by the caller."""
+    """Identifies one write of a record by a growing sequence number and the caller's random nonce."""
 
     sequence: int
     nonce: str
@@ -43,7 +43,7 @@ class Version:
 
 @dataclass(frozen=True, slots=True)
 class Holder:
-    """The identity of one leadership, unique for ever: node, incarnation of its agent, term."""
+    """The unique identity of one leadership: node, agent incarnation and term."""
 
     node: str
     incarnation: str
@@ -54,7 +54,7 @@ class Holder:
 
     @classmethod
     def parse(cls, text: str) -> "Holder":
-        """Read what `str` wrote.
+        """Parse the string form of a holder.
 
         Raises:
             ValueError: the text is not `node:incarnation:term`.
@@ -65,10 +65,10 @@ class Holder:
 
 @dataclass(frozen=True, slots=True)
 class Record:
-    """What one instance knows of one election at one moment.
+    """The state of one election as stored on one Redis instance.
 
-    `term` is the highest ever known there; the holder's own may be lower, after a sitting
-    leader extended its lease to an instance that had heard of a later claim.
+    `term` is the highest term the instance has seen. The holder's term may be lower, if an incumbent leader
+    extended its lease to an instance that had seen a later claim.
     """
 
     process: str
@@ -80,23 +80,23 @@ class Record:
     successor: str | None = None
 
     def names(self, holder: Holder | None) -> bool:
-        """Whether this record is held by that very holder, term included."""
+        """Return whether exactly this holder, including its term, holds the record."""
         return self.state is State.HELD and self.holder is not None and self.holder == holder
 
 
 @dataclass(frozen=True, slots=True)
 class Observe:
-    """Read the record; one that is missing or of another process becomes `fresh` first."""
+    """Read the record, first resetting it to `fresh` if it is missing or from another Redis process."""
 
 
 @dataclass(frozen=True, slots=True)
 class Take:
-    """Make the record `held` by this holder, if it still stands at the expected version.
+    """Assign the record to `holder` if it still has the expected version.
 
-    `released`: it is taken without a watch, so it must still say `released`.
-    `sitting`: a leader extends its lease to one more instance, so its term may be lower than the
-    stored one, and another configuration at a `fresh` record is overwritten.
-    `updates`: an older configuration is overwritten, for this instance has stayed behind.
+    - `released`: the record was not watched for a lease, so it must still be `released`.
+    - `incumbent`: a leader extends its lease to another instance. Its term may be lower than the stored one,
+      and a different configuration is overwritten if the record is `fresh`.
+    - `updates_configuration`: overwrite the older configuration of a lagging instance.
     """
 
     expected: Version
@@ -109,7 +109,7 @@ class Take:
 
 @dataclass(frozen=True, slots=True)
 class Renew:
-    """Write a new version, if the record is held by this very holder."""
+    """Write a new version of the record if `holder` still holds it."""
 
     holder: Holder
     lease_ms: int
@@ -117,7 +117,7 @@ class Renew:
 
 @dataclass(frozen=True, slots=True)
 class Resume:
-    """Put a new incarnation in the place of the old one, if the old holder holds the record."""
+    """Transfer the record to a restarted agent's incarnation if `holder` still holds it."""
 
     holder: Holder
     incarnation: str
@@ -126,7 +126,7 @@ class Resume:
 
 @dataclass(frozen=True, slots=True)
 class Release:
-    """Make the record `released`, if it is held by this very holder."""
+    """Mark the record `released` if `holder` still holds it."""
 
     holder: Holder
     successor: str | None = None
@@ -137,9 +137,9 @@ Operation = Observe | Take | Renew | Resume | Release
 
 @dataclass(frozen=True, slots=True)
 class Call:
-    """One operation on one election's record; the nonce is never used for a second call.
+    """One operation on an election's record, with a nonce that is never reused.
 
-    `known_term` is the highest term that the agent knows: the script raises the stored one to it.
+    The script raises the stored term to `known_term`, the highest that the agent has seen.
     """
 
     election: str
@@ -149,28 +149,28 @@ class Call:
 
 
 class Verdict(StrEnum):
-    """What became of a call; all but the first two are refusals."""
+    """The outcome of a lease operation; all but the first two are refusals."""
 
     OBSERVED = "observed"
     GRANTED = "granted"
     CHANGED = "changed"
-    """The record does not stand at the expected version (any more)."""
+    """The record does not have the expected version."""
     NOT_RELEASED = "not-released"
-    """It was to be taken as `released`, and is not."""
+    """The call expected a `released` record."""
     TERM_TOO_LOW = "term-too-low"
     """A candidate's term is not greater than the stored one."""
     NOT_HOLDER = "not-holder"
     """The record is not held by the holder that the call names."""
     OTHER_CONFIGURATION = "other-configuration"
-    """The instance keeps the configuration of a leader with another list or lease."""
+    """The instance stores a configuration with a different instance list or lease."""
 
 
 @dataclass(frozen=True, slots=True)
 class Configuration:
-    """What two agents must have in common to share a quorum, or nearly (rule R10).
+    """The settings that must be compatible for two agents to share a quorum (rule R10).
 
-    `fingerprint` is of the list of instances. While the list or the lease changes, `previous` is the
-    fingerprint of the list before, and `previous_lease_ms` the lease; else both are empty.
+    `fingerprint` identifies the instance list. While the list or the lease changes, `previous` and
+    `previous_lease_ms` hold the old fingerprint and lease; otherwise they are empty.
     """
 
     generation: int
@@ -181,20 +181,20 @@ class Configuration:
 
     @property
     def held_lease_ms(self) -> int:
-        """The lease that a holder relies on: the shorter one, while it changes."""
+        """The lease that a holder relies on; during a change, the shorter of the two."""
         return min(self.lease_ms, self.previous_lease_ms or self.lease_ms)
 
     @property
     def watched_lease_ms(self) -> int:
-        """How long a record must stand before it is taken: the longer lease, while it changes."""
+        """The time a record must stay unchanged before a takeover; during a change, the longer lease."""
         return max(self.lease_ms, self.previous_lease_ms)
 
     def is_beside(self, other: "Configuration") -> bool:
-        """Whether the two are neighbouring steps of one change, in either order: they may share a quorum."""
+        """Return whether two configurations are consecutive steps of a change, and so compatible."""
         return self.follows(other) or other.follows(self)
 
     def follows(self, earlier: "Configuration") -> bool:
-        """Whether this is the step after that one: begins a change of it, or ends the one it began."""
+        """Return whether this configuration begins a change from `earlier` or completes its change."""
         if self.generation != earlier.generation + 1 or bool(self.previous) == bool(earlier.previous):
             return False
         ours = (self.previous, self.previous_lease_ms) if self.previous else (self.fingerprint, self.lease_ms)
@@ -203,7 +203,7 @@ class Configuration:
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """The verdict on one call and the record as it stands afterwards."""
+    """The verdict on one lease operation and the resulting record."""
 
     verdict: Verdict
     record: Record
@@ -211,10 +211,10 @@ class Answer:
 
 @dataclass(frozen=True, slots=True)
 class Registration:
-    """One entry of an instance's node registry.
+    """One entry in an instance's node registry.
 
-    `age_ms` counts by the instance's own clock, so it serves courtesy and display, never safety.
-    `text` is what the node wrote, opaque to the instance; empty once it has left.
+    `age_ms` uses the instance's clock, so it serves ranking and display, never safety. `text` is the node's
+    payload, opaque to the instance, and empty after the node has left.
     """
 
     node: str
@@ -224,10 +224,10 @@ class Registration:
 
 @dataclass(frozen=True, slots=True)
 class Reply:
-    """What one instance answered to one script call.
+    """An instance's reply to one call of the heartbeat script.
 
-    `process` is its `run_id` and `master_replid`; `wall_ms` its wall clock, milliseconds since 1970;
-    `configuration` that of the last leader that renewed there, written by node `configured_by`.
+    `process` is its `run_id` and `master_replid`, and `wall_ms` its Unix time. `configuration` belongs to
+    `configured_by`, the last leader that renewed there.
     """
 
     process: str
@@ -239,7 +239,7 @@ class Reply:
 
 @dataclass(frozen=True, slots=True)
 class Announcement:
-    """A node that leads is about to hand over: to whom, by election. It decides nothing."""
+    """A leader's advisory message naming its intended successor in each election."""
 
     node: str
     heirs: Mapping[str, str]

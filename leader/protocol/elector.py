@@ -1,8 +1,7 @@
-"""The election as a pure state machine: events and the time go in, effects come out.
+"""The election as a pure state machine that turns events into effects.
 
-It never waits, sends, reads a clock or draws randomness of its own; identity and a random generator
-are passed in, so the same inputs give the same outputs. One elector is one node's part in one
-election. Why it is safe stands in `leader/protocol/__init__.py`, the rules R1 to R10 by name.
+It does no I/O. Time, identity and the random generator are passed in, so it is deterministic. See
+`leader/protocol/__init__.py` for the safety argument and rules R1 to R10.
 """
 
 from dataclasses import dataclass
@@ -63,10 +62,10 @@ from leader.protocol.tenure import Stage, Tenure
 
 @dataclass(frozen=True, slots=True)
 class Identity:
-    """Who takes part, in what, and under which configuration.
+    """The identity and configuration of one node in one election.
 
-    `beat_offset_ns` puts the beats of all elections of one agent at the same moments, so that one
-    script call carries them all. `reserve_ms`: it stops leading so much sooner than rule R3 demands.
+    `heartbeat_offset_ns` aligns the heartbeats of an agent's elections so that one script call carries them
+    all. The node stops leading `reserve_ms` earlier than rule R3 requires.
     """
 
     election: str
@@ -82,9 +81,9 @@ class Identity:
 
 
 class Elector:
-    """One node's part in one election.
+    """The state machine that claims, renews and releases one election's lease for one node.
 
-    What it holds goes through these stages (`tenure.Stage`); none is `tenure is None`.
+    Its tenure moves through these stages (`TenureStage`); "none" means `tenure is None`.
 
     | from          | on                                            | to            |
     | ------------- | --------------------------------------------- | ------------- |
@@ -95,27 +94,27 @@ class Elector:
     | saving resume | `HolderSaved`                                 | resuming      |
     | saving resume | `HolderNotSaved`                              | none          |
     | claiming      | a majority of grants (R3)                     | leading       |
-    | claiming      | a quarter of the lease without it             | striking      |
+    | claiming      | a quarter of the lease without it             | erasing       |
     | resuming      | a majority of grants                          | leading       |
     | resuming      | refused, or too late                          | yielding      |
     | leading       | step-down, pause, stop, a better candidate    | yielding      |
-    | leading       | the deadline passes                           | striking      |
-    | yielding      | `JobsEnded`, or the deadline passes (R4)      | striking      |
-    | striking      | `HolderSaved` without it: it is released      | none          |
-    | striking      | `HolderNotSaved`: it runs out instead         | none          |
+    | leading       | the deadline passes                           | erasing       |
+    | yielding      | `JobsEnded`, or the deadline passes (R4)      | erasing       |
+    | erasing       | `HolderSaved` without it: it is released      | none          |
+    | erasing       | `HolderNotSaved`: it runs out instead         | none          |
 
-    The shell, `leader/agent/election_driver.py`, owes it this, by way of the node's `member.Member`:
+    The driver (`leader/agent/election_driver.py`, through `ClusterMember`) calls `start` once, then `handle`.
+    It must:
 
-    1. One event at a time, each with the time of now; `Ticked` at `wake_at` at the latest.
-    2. The effects of an event are carried out in their order, before the next event.
-    3. Each `Send` is answered by `Replied` or `CallUnanswered`, once; a call is never sent twice (R8).
-    4. `SaveTerm` and `SaveHolder` are answered once it is on disk, or cannot be.
-    5. `EndJobs` is answered by `JobsEnded` when no process of a job is left, nor a hook.
-    6. Who asks is answered by `leads(now)`, computed at that moment, and never from what was told (R6).
+    1. Deliver one event at a time with the current time, and `TimerFired` no later than `wake_at`.
+    2. Apply an event's effects in order, before the next event.
+    3. Answer each `SendCall` once, with `ReplyReceived` or `CallUnanswered`, and never resend it (R8).
+    4. Answer `SaveTerm` and `SaveHolder` when the write has completed or failed.
+    5. Answer `EndJobs` with `JobsEnded` when no job process or hook is left.
+    6. Answer clients from `leads(now)`, never from a cached result (R6).
 
-    `highest_term` is the highest ever seen, from the state directory (rule R9); `resumable` are the
-    holders that this node may resume after a restart, all of one term (rule R5). The shell calls
-    `start` once and `handle` from then on, and answers every `Send` with `Replied` or `CallUnanswered`.
+    `highest_term` is the highest term ever seen, from the state directory (R9). `resumable` lists the
+    holders, all of one term, that this node may resume after a restart (R5).
     """
 
     def __init__(
@@ -142,7 +141,7 @@ class Elector:
         self._failures = 0
         self._hold_back_until = now
         self._rests_until = now
-        """After a step-down; a leader that names this node as successor ends it."""
+        """End of the cooldown after a step-down; ignored if this node is named as successor."""
         self._preference = (
             Preference(identity.election, identity.priority, identity.preempt_delay_ms, self.lease_ns)
             if identity.preempt
@@ -153,37 +152,37 @@ class Elector:
         self._withheld: set[Holder] = set()
         """Holders that the file may still name, so that they must not be released."""
         self.wake_at = now
-        """When `Ticked` is due next, by the last event: whoever comes much later stood still."""
+        """When the next `TimerFired` is due; a much later event means that the process stalled."""
         self._effects: list[Effect] = []
         if resumable:
             self.tenure = self._resumption(resumable, now)
 
-    # What this node is, computed at the moment of asking (rule R6).
+    # State, computed for each request (rule R6).
 
     def role(self, now: Instant) -> Role:
-        """Holder, candidate or observer, at this moment."""
+        """Return this node's current role in the election."""
         if self.leads(now):
             return Role.HOLDER
         return Role.CANDIDATE if self.identity.priority > 0 else Role.OBSERVER
 
     def leads(self, now: Instant) -> bool:
-        """Whether this node leads at this moment."""
+        """Return whether this node leads at this moment."""
         return self.tenure is not None and self.tenure.leads(now)
 
     def remaining_ns(self, now: Instant) -> int:
-        """How long the lease is still sure; 0 when this node does not lead."""
+        """Return the guaranteed remaining lease time, or 0 if this node does not lead."""
         if self.tenure is None or not self.tenure.leads(now):
             return 0
         return (self.tenure.deadline or now) - now
 
     def disk_fails(self, now: Instant) -> bool:
-        """Whether terms cannot be saved, or not within a beat, so that this node claims nothing (rule R9)."""
+        """Return whether saving a term fails or outlasts a heartbeat, which blocks claims (rule R9)."""
         tenure = self.tenure
         waits = tenure is not None and tenure.stage is Stage.SAVING_TERM and now - tenure.began > self.beat_ns
         return self._disk.fails or waits
 
     def heir(self, to: str | None, now: Instant) -> Heir:
-        """Whom a step-down would name as successor, or why it would name nobody: `to`, or else the best."""
+        """Choose the successor for a step-down (`to`, or else the best), or explain why there is none."""
         election, node = self.identity.election, self.identity.node
         if not self.leads(now):
             holder = self.electorate.standing_holder(now)
@@ -196,7 +195,7 @@ class Elector:
         return self._others(now).best() if to is None else self._others(now).named(to)
 
     def can_be_followed(self, since: Instant, watch_ns: int, now: Instant) -> bool:
-        """Whether a node that was seen since then could lead at once, if records are watched so long."""
+        """Return whether a node seen since `since` has watched for `watch_ns` and could take over now."""
         return any(candidate.seen_at >= since for candidate in self._others(now).ready(watch_ns))
 
     def _others(self, now: Instant) -> Others:
@@ -205,22 +204,22 @@ class Elector:
 
     @property
     def settled(self) -> bool:
-        """Whether nothing is held and every release was answered: an agent that stops may go now."""
+        """Whether no lease is held and no release is pending, so the agent may exit."""
         return self.tenure is None and not any(w.awaits_release() for w in self.electorate.witnesses.values())
 
     @property
     def allowed(self) -> bool:
-        """Whether this node may contend, as far as its own state goes."""
+        """Whether this node's own state allows it to run for leader."""
         return self._contention.allowed
 
     @property
     def resumes(self) -> bool:
-        """Whether it is still open if this process goes on with what the one before it held."""
+        """Whether an attempt to resume the previous process's lease is in progress."""
         return self.tenure is not None and self.tenure.stage in (Stage.SAVING_RESUME, Stage.RESUMING)
 
     @property
     def gives_up(self) -> bool:
-        """Whether a leadership is being given up, to the last answer, or will be as soon as it is resumed."""
+        """Whether a hand-over is in progress, or will begin as soon as the lease is resumed."""
         if self.tenure is None:
             return not self.settled
         return self.tenure.stage in (Stage.YIELDING, Stage.STRIKING) or (self.resumes and not self.allowed)
@@ -230,10 +229,10 @@ class Elector:
         end = self._claim_at if self.tenure is None else self._stage_end(self.tenure)
         return min(moments) if end is None else min(*moments, end)
 
-    # The entries.
+    # Entry points.
 
     def start(self, now: Instant) -> list[Effect]:
-        """Return the first effects: what must be written before anything is sent, and the first calls."""
+        """Return the initial effects: the required writes, then the first calls."""
         self._effects = []
         if self.tenure is not None:
             self._effects.append(SaveHolder((*self.tenure.ancestors, self.tenure.holder)))
@@ -242,7 +241,7 @@ class Elector:
         return self._effects
 
     def handle(self, event: Event, now: Instant) -> list[Effect]:
-        """Take in one event; return what is to be done, in this order."""
+        """Process one event and return the effects to apply, in order."""
         self._effects = []
         self._expire(now)
         self._take_in(event, now)
@@ -282,7 +281,7 @@ class Elector:
                 assert_never(event)
 
     def _expire(self, now: Instant) -> None:
-        """Notice a deadline that has passed before anything else, so that no late grant revives it."""
+        """End an expired leadership. This runs first, so that a late grant cannot revive it."""
         tenure = self.tenure
         if tenure is None or tenure.stage is not Stage.LEADING or tenure.leads(now):
             return
@@ -294,7 +293,7 @@ class Elector:
         self._strike(tenure, now)
 
     def _advance(self, now: Instant) -> None:
-        """Take every step that is due."""
+        """Perform all state transitions and heartbeats that are due."""
         self._tell_bar(now)
         if self._preference is not None:
             self._make_room(self._preference, now)
@@ -309,14 +308,14 @@ class Elector:
             self._save_term(self.electorate.known_term, claims=False)
 
     def _tell_bar(self, now: Instant) -> None:
-        """Say what forbids this node to claim, when that begins and when it ends (rules R7, R10)."""
+        """Emit an effect when claims become blocked or unblocked (rules R7, R10)."""
         barred = self.electorate.bar(now)
         bar = barred.bar if barred else None
         if bar is not self._barred:
             self._barred = bar
             self._effects.append(barred or Unbarred())
 
-    # Replies, silence and notices.
+    # Replies, timeouts and published records.
 
     def _on_reply(self, reply: Replied, now: Instant) -> None:
         witness = self.electorate.witnesses[reply.instance]
@@ -345,7 +344,7 @@ class Elector:
                 self._on_released(witness, event.record, now)
 
     def _on_released(self, witness: Witness, record: Record, now: Instant) -> None:
-        """Prepare to follow; or, if a majority was enough to begin, ask for this vote, too."""
+        """Add a released record to the claim in progress, or prepare to claim as named successor."""
         tenure = self.tenure
         if tenure is not None and tenure.stage is Stage.CLAIMING:
             may_ask = witness.name not in tenure.asked and record.term < tenure.holder.term
@@ -358,7 +357,7 @@ class Elector:
     def _count(
         self, tenure: Tenure, witness: Witness, pending: Pending, reply: Replied, now: Instant
     ) -> None:
-        """Turn a reply into a vote for the present tenure, if it is one."""
+        """Record a reply as a grant or refusal for the current tenure, if it is either."""
         if tenure.counts(pending.operation):
             if reply.answer.verdict is Verdict.GRANTED:
                 tenure.grant(witness.name, reply.process, pending.sent_at)
@@ -375,7 +374,7 @@ class Elector:
             witness.due = now
 
     def _release_on_sight(self, witness: Witness, now: Instant) -> None:
-        """Release a record that names a holder of this incarnation that is over: its release was lost."""
+        """Resend a lost release if the record still names a finished holder of this incarnation."""
         record = witness.record
         if record is None or record.state is not State.HELD or record.holder is None:
             return
@@ -385,7 +384,7 @@ class Elector:
         if ours and not in_use and holder not in self._withheld and not witness.awaits_release():
             self._send(witness, Release(holder), now)
 
-    # Calls, one a beat and instance.
+    # Calls: one per heartbeat and instance.
 
     def _next_beat(self, now: Instant) -> Instant:
         beats = (now - self.identity.beat_offset_ns) // self.beat_ns
@@ -398,7 +397,7 @@ class Elector:
         self._effects.append(Send(witness.name, call))
 
     def _beat(self, witness: Witness, now: Instant) -> None:
-        """Make the call that is due at one instance, and say when the next one is (rule R3)."""
+        """Send the call that is due at one instance and schedule the next (rule R3)."""
         tenure = self.tenure
         operation = Observe() if tenure is None else tenure.due_operation(witness, now)
         witness.due = self._next_beat(now)
@@ -409,14 +408,13 @@ class Elector:
     # Claiming (rules R1, R2, R9).
 
     def may_contend(self, now: Instant) -> bool:
-        """Whether this node would claim an open election."""
+        """Return whether this node would claim an open election."""
         return self.allowed and self.identity.priority > 0 and self.electorate.bar(now) is None
 
     def _next_claim(self, now: Instant) -> Instant | None:
-        """When this node may claim: enough records may be taken, and its turn has come.
+        """Return the earliest time at which this node may claim, or None if it cannot.
 
-        Whose turn it is, is asked only once the election is open; before that, the opening is the answer.
-        What bars this node was looked up a moment ago.
+        The rank delay is added only once the election is open. The caller has just refreshed `_block_reason`.
         """
         is_able = self.allowed and self.identity.priority > 0 and self._barred is None
         opens = self.electorate.opens_at() if is_able else None
@@ -442,17 +440,17 @@ class Elector:
             self._save_term(term, claims=True)
 
     def _tenure_of(self, term: int, stage: Stage, now: Instant) -> Tenure:
-        """The beginning of a claim, or of a resumption, by this incarnation."""
+        """Create the tenure for a claim or resumption by this incarnation."""
         identity = self.identity
         holder = Holder(identity.node, identity.incarnation, term)
         reserve_ns = identity.reserve_ms * NS_PER_MS
         return Tenure(holder, stage, now, identity.voters, identity.configuration, reserve_ns=reserve_ns)
 
     def _foresee_claim(self, now: Instant) -> None:
-        """Have the term on disk by the time at which enough instances have released the record to this node.
+        """Save the next term early, so that an expected hand-over need not wait for the disk.
 
-        No claim has it yet: what was claimed is known, and the next term is above all that is known. Like a
-        claim's it must be near the clocks, since this node remembers it (rules R2, R9).
+        No claim has used this term, since it exceeds all known terms. Like any claimed term it must be near
+        the instances' clocks, because this node will remember it (rules R2, R9).
         """
         term = self.electorate.next_term()
         is_free = self.tenure is None and self.may_contend(now) and term <= LARGEST_TERM
@@ -470,7 +468,7 @@ class Elector:
             self._ask_for_votes(tenure, now)
 
     def _ask_for_votes(self, tenure: Tenure, now: Instant) -> None:
-        """Begin the claim whose term is on disk, if all that it was chosen by still holds."""
+        """Start a claim whose term is saved, if its preconditions still hold."""
         term = tenure.holder.term
         takeable = self.electorate.takeable(now)
         servers = {witness.name: witness.server for witness in takeable}
@@ -494,7 +492,7 @@ class Elector:
             self._hold_back_until = now + self.beat_ns
 
     def _settle(self, tenure: Tenure, now: Instant) -> None:
-        """Win or give up an attempt, and end a yielding whose time is over."""
+        """Win or abandon the current attempt, or finish a hand-over that has timed out."""
         end = self._stage_end(tenure)
         if tenure.stage is Stage.YIELDING:
             if end is not None and now >= end:
@@ -510,7 +508,7 @@ class Elector:
             self._win(tenure, now)
 
     def _stage_end(self, tenure: Tenure) -> Instant | None:
-        """When the present stage ends by time alone."""
+        """Return when the current stage times out, or None if it has no timeout."""
         match tenure.stage:
             case Stage.LEADING:
                 return tenure.deadline
@@ -539,7 +537,7 @@ class Elector:
             self._yield(self._contention.reason, self._contention.cause, now)
 
     def _give_up(self, tenure: Tenure, now: Instant) -> None:
-        """End an attempt that failed: release wherever it may have been granted, and back off."""
+        """Abandon a failed attempt: release wherever it may have been granted, and back off."""
         counts = len(tenure.grants), len(tenure.refused), len(tenure.unknown)
         self._effects.append(ClaimFailed(tenure.holder.term, *counts))
         longest = successors.longest_back_off_ns(
@@ -552,17 +550,17 @@ class Elector:
         else:
             self._strike(tenure, now)
 
-    # Giving up what is held: stop, strike, forget, and only then release (rule R4).
+    # Giving up a lease: stop leading, erase the holder, drop the grants, then release (rule R4).
 
     def _on_contention(self, event: ContentionChanged, now: Instant) -> None:
-        """What is resumed is handed over afterwards: before, nobody knows whose it is."""
+        """Hand over if no longer eligible; a resumption finishes first, as ownership is unknown."""
         self._contention = event
         self.reason = event.reason
         if not event.allowed:
             self._yield(event.reason, event.cause, now)
 
     def _on_step_down(self, event: StepDownAsked, now: Instant) -> None:
-        """Hand over, if there is something to, and leave the election to the others for one lease."""
+        """Hand over if this node leads, optionally with a cooldown of one lease."""
         if self.leads(now):
             if event.rests:
                 self._rests_until = now + self.lease_ns
@@ -574,7 +572,7 @@ class Elector:
             self._preference.learn(candidates, now)
 
     def _make_room(self, preference: Preference, now: Instant) -> None:
-        """Hand over to a better candidate, if it is time for that; if it fails, this node may lead again."""
+        """Hand over to a stable higher-priority candidate, without a cooldown in case that fails."""
         if preference.is_tried_out:
             preference.judge(self.electorate.standing_holder(now), now)
         tenure = self.tenure
@@ -586,7 +584,7 @@ class Elector:
             self._yield(f"{better} has a higher priority", Cause.PREEMPTED, now, better)
 
     def _yield(self, reason: str, cause: Cause, now: Instant, successor: str | None = None) -> None:
-        """Hand over, if this node leads: the jobs end first, within the deadline."""
+        """Start a hand-over if this node leads; jobs are stopped first, within the deadline."""
         tenure = self.tenure
         if tenure is None or tenure.stage is not Stage.LEADING:
             return
@@ -597,7 +595,7 @@ class Elector:
         self._effects.append(EndJobs(tenure.holder.term))
 
     def _let_jobs_run_out(self, tenure: Tenure, now: Instant) -> None:
-        """Wait for the earlier incarnation's deadline, unknown here: its jobs run until then (rule R4)."""
+        """Wait out the previous incarnation's latest possible deadline, when its jobs end (rule R4)."""
         tenure.yield_until = tenure.began + sure_ns(tenure.lease_ms)
         tenure.enter(Stage.YIELDING, now)
         if now >= tenure.yield_until:
@@ -614,7 +612,7 @@ class Elector:
             self._strike(tenure, now)
 
     def _strike(self, tenure: Tenure, now: Instant) -> None:
-        """Have the holder struck from the file, then release it; at once if it never stood there."""
+        """Remove the holder from the holder file, if it is there, and then release the lease."""
         tenure.enter(Stage.STRIKING, now)
         if tenure.filed:
             self._effects.append(SaveHolder(()))
@@ -640,10 +638,10 @@ class Elector:
                     witness.due = now
 
     def _on_holder_not_saved(self, now: Instant) -> None:
-        """Go on without releasing: the file may still name the holder, so its lease must run out."""
+        """Handle a failed write: the file may still name the holder, so let its lease expire."""
         tenure = self.tenure
         if tenure is not None and tenure.stage is Stage.LEADING:
-            tenure.filed = bool(tenure.ancestors)  # it stands there since before the first resume
+            tenure.filed = bool(tenure.ancestors)  # a resumed holder was saved earlier
         if tenure is None or tenure.stage not in (Stage.STRIKING, Stage.SAVING_RESUME):
             return
         self._withheld.add(tenure.holder)

@@ -1,7 +1,7 @@
-"""What one elector knows of the whole quorum and of the other nodes, and when it may claim.
+"""An elector's view of all instances and of the other nodes.
 
-Answers the questions of a candidate: which records may be taken and when, is it my turn, which term
-comes next, does anything forbid me to claim. Decides nothing and sends nothing: that is the elector's.
+It computes when records can be taken, the node's rank delay, the next term, and whether claims are blocked.
+The elector makes the decisions and sends the calls.
 """
 
 from collections import defaultdict
@@ -18,7 +18,7 @@ TEN_YEARS_MS = 10 * 366 * 24 * 3600 * 1000
 
 
 class Electorate:
-    """The instances as witnesses, the other nodes as candidates, and the highest term of all."""
+    """Track the Redis instances, the other candidates and the highest term of one election."""
 
     def __init__(self, voters: Voters, configuration: Configuration, known_term: int, now: Instant) -> None:
         self.configuration = configuration
@@ -30,18 +30,18 @@ class Electorate:
         self.known_term = known_term
         self.conflicts: dict[str, Instant] = {}
         self._refusing: list[str] = []
-        """The instances that keep another configuration, and no neighbour of ours."""
+        """The instances that store an incompatible configuration."""
         self._began = now
         self.met: dict[tuple[str, str], Instant] = {}
-        """When each incarnation of another node was first seen: it watches since then."""
+        """When each incarnation of another node was first seen, and so began watching records."""
         self._own_wall_ms = 0
         self._before: dict[int, list[Candidate]] = {}
-        """Those of the candidates that go before this node, by its priority, once that was asked."""
+        """Cache of the candidates that outrank this node, keyed by this node's priority."""
 
-    # Learning.
+    # Updates.
 
     def learn_reply(self, witness: Witness, reply: Replied) -> None:
-        """Keep what the newest reply of an instance says beside its answer: configuration, own clock."""
+        """Record the stored configuration and the local wall time from an instance's newest reply."""
         self._own_wall_ms = reply.own_wall_ms
         witness.configured_by = reply.configured_by
         before = witness.kept
@@ -50,7 +50,7 @@ class Electorate:
             self._refusing = self._keeping(KeptConfiguration.OLDER, KeptConfiguration.OTHER)
 
     def learn_term(self, witness: Witness, record: Record) -> None:
-        """Keep the highest term seen; one ten years ahead of every clock is not believed (rule R2)."""
+        """Track the highest term, ignoring one that is ten years ahead of the clocks (rule R2)."""
         term = max(record.term, record.holder.term if record.holder else 0)
         witness.believed = term <= self.known_term or term <= self._highest_plausible_term()
         if witness.believed:
@@ -60,7 +60,7 @@ class Electorate:
         return min(max(self._own_wall_ms, self._majority_ms()) + TEN_YEARS_MS, LARGEST_TERM - 1)
 
     def learn_candidates(self, candidates: tuple[Candidate, ...], now: Instant) -> None:
-        """Keep the registry, and note names that are another server for another agent (rule R7)."""
+        """Store the registry and detect instance names that lead to different servers (rule R7)."""
         self.candidates = candidates
         self._before = {}
         self.met = {(c.node, c.incarnation): self._met_at(c) for c in candidates}
@@ -74,18 +74,18 @@ class Electorate:
         return self.met.get((candidate.node, candidate.incarnation), candidate.seen_at)
 
     def _sees_another(self, name: str, process: str) -> bool:
-        """Whether this node sees another server at that name, now: a silent one may have been restarted."""
+        """Return whether another server now replies under this name; a silent one may have restarted."""
         witness = self.witnesses.get(name)
         return witness is not None and not witness.silent and witness.server != server_of(process)
 
     # The state of the election.
 
     def median_ms(self) -> int:
-        """The lower median of the instances' wall clocks, by their newest replies; of two lists the later."""
+        """Return the lower median of the instances' wall clocks; with two lists, the later median."""
         return max(lower_median(self._clocks(names)) for names in self.voters.lists)
 
     def _majority_ms(self) -> int:
-        """That median once a majority showed its clock, else 0: a liar that answers first is no median."""
+        """Return the median clock once a majority has replied, else 0, so that one liar cannot set it."""
         medians = [
             lower_median(clocks)
             for names in self.voters.lists
@@ -94,21 +94,21 @@ class Electorate:
         return max(medians, default=0)
 
     def knows_clocks(self) -> bool:
-        """Whether a majority of every list has shown its clock: one of few may be the only wrong one."""
+        """Return whether a majority of every list has reported its clock, to outvote a wrong one."""
         return self.voters.spare(name for name, witness in self.witnesses.items() if witness.wall_ms) >= 0
 
     def _clocks(self, names: Iterable[str]) -> list[int]:
         return [wall_ms for name in names if (wall_ms := self.witnesses[name].wall_ms)]
 
     def next_term(self) -> int:
-        """The term of the next claim: above all that were seen or claimed, near the clocks (rule R2)."""
+        """Return the next term to claim: above all known terms and near the clocks (rule R2)."""
         return max(self.known_term + 1, self.median_ms())
 
     def accepts_us(self, now: Instant) -> bool:
-        """Whether our configuration is in force: no instance refuses it, or a majority has it (rule R10).
+        """Return whether no instance refuses this configuration, or a majority stores it (rule R10).
 
-        An instance that keeps an older generation has merely stayed behind, if a majority of some list has
-        come further and no node is seen that still runs such a generation.
+        An instance with an older generation merely lags, if a majority of some list has moved on and no live
+        node still runs such a generation.
         """
         if not self._refusing or self.voters.spare(self._keeping(KeptConfiguration.OURS)) >= 0:
             return True
@@ -123,9 +123,9 @@ class Electorate:
         return [name for name, witness in self.witnesses.items() if witness.kept in kept]
 
     def contested(self, now: Instant) -> list[str]:
-        """The names that have been two live servers for a lease or longer, and may vote (rule R7).
+        """Return voting instance names that have led to two live servers for a lease (rule R7).
 
-        A server that restarts again and again is another process for each agent, too, and never gets a vote.
+        A server in a restart loop also looks different to each agent, but never gets a vote.
         """
         if not self.conflicts:
             return []
@@ -133,7 +133,7 @@ class Electorate:
         return sorted(name for name in lasting if not self.witnesses[name].is_new(self.watch_ms, now))
 
     def bar(self, now: Instant) -> Barred | None:
-        """What forbids this node to claim, or nothing."""
+        """Return the condition that blocks this node's claims, if any."""
         if not self.accepts_us(now):
             refusing = self.witnesses[self._refusing[0]]
             return Barred(Bar.OTHER_CONFIGURATION, refusing.name, refusing.configured_by)
@@ -141,11 +141,11 @@ class Electorate:
         return Barred(Bar.TWO_SERVERS, contested[0]) if contested else None
 
     def takeable(self, now: Instant) -> list[Witness]:
-        """The instances that answer and whose record may be taken now (rule R1)."""
+        """Return the responsive instances whose record may be taken now (rule R1)."""
         return [w for w in self.witnesses.values() if not w.silent and w.is_takeable(self.watch_ms, now)]
 
     def opens_at(self) -> Instant | None:
-        """When so many records as a majority needs may be taken; None while too few answer (rule R2)."""
+        """Return when a majority of records may be taken, or None if too few reply (rule R2)."""
         moments = {
             witness.name: (witness.server, at)
             for witness in self.witnesses.values()
@@ -154,27 +154,27 @@ class Electorate:
         return self.voters.opening(moments)
 
     def round_trip_ns(self) -> int:
-        """The longest of the newest round trips."""
+        """Return the highest current round-trip time among responsive instances."""
         return max(
             (witness.round_trip_ns for witness in self.witnesses.values() if not witness.silent), default=0
         )
 
     def standing_holder(self, now: Instant) -> Holder | None:
-        """The holder that a majority of the instances names, by what they last showed; None if none is.
+        """Return the holder that a majority of the last seen records names, if any.
 
-        A record that has stood longer than its lease names nobody. While the quorum changes, a holder of the
-        step before or after needs a majority of one list alone; of two that are named so, the newer counts.
+        Records unchanged for longer than their lease are ignored. During a quorum change, a majority of one
+        list suffices for a holder of an adjacent step; if two qualify, the newer wins.
         """
         leading = [holder for holder, names in self._named(now).items() if self.voters.may_agree(names)]
         return max(leading, key=lambda holder: holder.term, default=None)
 
     def may_hide_holder(self, now: Instant) -> bool:
-        """Whether somebody may lead unseen: by silent instances alone, or with those that name one holder."""
+        """Return whether unresponsive instances could complete a majority for some holder."""
         silent = [witness.name for witness in self.witnesses.values() if witness.silent]
         return any(self.voters.may_agree([*silent, *names]) for names in ([], *self._named(now).values()))
 
     def _named(self, now: Instant) -> dict[Holder, list[str]]:
-        """The instances that name each holder, as long as they do."""
+        """Group the instances with unexpired records by holder."""
         named: dict[Holder, list[str]] = defaultdict(list)
         for witness in self.witnesses.values():
             if witness.record and witness.record.holder and witness.is_held(now):
@@ -182,7 +182,7 @@ class Electorate:
         return named
 
     def successors(self) -> set[str]:
-        """Whom the newest release names; an older one, where an instance missed what came later, is over."""
+        """Return the successors named by the newest release, ignoring stale older releases."""
         released = [
             (record.holder.term, record.successor)
             for witness in self.witnesses.values()
@@ -192,7 +192,7 @@ class Electorate:
         return {successor for term, successor in released if successor and term == newest}
 
     def courtesy_ns(self, election: str, node: str, priority: int, opens: Instant) -> int:
-        """How long others go first: a named successor a tenth of a lease, better-ranked ones a step each."""
+        """Return the delay before claiming: a step per better rank, plus 0.1 lease for a successor."""
         successors = self.successors()
         if node in successors:
             return 0
@@ -212,10 +212,10 @@ class Electorate:
         return wait + (self.lease_ns // 10 if successors else self._head_start_ns(rivals(), opens))
 
     def _head_start_ns(self, rivals: Iterable[Candidate], opens: Instant) -> int:
-        """How much later the election opens for these, which came later: a beat at most is waited for them.
+        """Return the extra wait for better-ranked nodes that started later, at most one heartbeat.
 
-        Only where nothing has changed since this node began, as when a whole cluster starts: else
-        whoever came first would lead everything, and a crashed leader's lease is long enough a wait.
+        It applies only if no record has changed since startup, as in a cold start, where the first node would
+        otherwise win every election. A failover has already waited a full lease.
         """
         began, beat_ns = opens - self.lease_ns, self.lease_ns // 3
         if not self._began <= began <= self._began + beat_ns:

@@ -1,7 +1,7 @@
-"""What goes into an elector and what comes out: events, and effects to be carried out in order.
+"""The inputs (events) and outputs (effects) of the election state machine.
 
-An event says what happened, in the past tense; an effect says what the shell must do. Both are
-plain values, so that any log of events is a test that can be replayed.
+An event reports something that happened; an effect instructs the driver. Both are plain values, so any event
+log can be replayed as a test.
 """
 
 from dataclasses import dataclass
@@ -17,7 +17,7 @@ NS_PER_MS = 1_000_000
 
 @dataclass(frozen=True, slots=True)
 class Replied:
-    """An instance carried out a call. `own_wall_ms` is this host's wall clock, for plausibility only."""
+    """An instance replied to a call. `own_wall_ms` is local time, used only for plausibility checks."""
 
     instance: str
     nonce: str
@@ -31,7 +31,7 @@ class Replied:
 
 @dataclass(frozen=True, slots=True)
 class CallUnanswered:
-    """A call got no answer, or none that counts: it may have been carried out, or may yet be."""
+    """A call got no usable reply; it may have been executed, or may still be."""
 
     instance: str
     nonce: str
@@ -47,70 +47,70 @@ class Noticed:
 
 @dataclass(frozen=True, slots=True)
 class Announced:
-    """The leader is about to hand over to this node; it may not come to that."""
+    """The leader intends to hand over to this node."""
 
 
 @dataclass(frozen=True, slots=True)
 class Ticked:
-    """The moment `wake_at` has come."""
+    """The elector's `wake_at` time has been reached."""
 
 
 @dataclass(frozen=True, slots=True)
 class TermSaved:
-    """The state directory holds this term, safely on disk."""
+    """The term has been synced to the state directory."""
 
     term: int
 
 
 @dataclass(frozen=True, slots=True)
 class TermNotSaved:
-    """The state directory could not be written."""
+    """The term could not be written to the state directory."""
 
     term: int
 
 
 @dataclass(frozen=True, slots=True)
 class HolderSaved:
-    """The file of holders was rewritten as `SaveHolder` asked; these are in it."""
+    """The holder file was rewritten and now lists these holders."""
 
     holders: tuple[Holder, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class HolderNotSaved:
-    """The file of holders could not be rewritten: it may still name what it named before."""
+    """The holder file could not be rewritten and may still list its previous holders."""
 
 
 class Cause(StrEnum):
-    """Why a leadership ended, in one word: for history, metrics and whoever follows the events."""
+    """The reason a leadership ended, as used in history, metrics and the event stream."""
 
     RELEASED = "released"
     """The agent stopped."""
     HANDED_OVER = "handed-over"
-    """Somebody asked for it."""
+    """A step-down was requested."""
     PREEMPTED = "preempted"
-    """A candidate of a higher priority was there."""
+    """A higher-priority candidate was available."""
     PAUSED = "paused"
     UNFIT = "unfit"
     UNGUARDED = "unguarded"
-    """The watchdog that it must have cannot be had."""
+    """The required watchdog is unavailable."""
     OBSERVES = "observes"
     """The priority is 0 since the last restart."""
     QUORUM_LOST = "quorum-lost"
     """No majority renewed the lease in time."""
     FROZEN = "frozen"
-    """The agent stood still, or its machine did, until the deadline had passed or for most of the lease."""
+    """The agent or its machine stalled past the deadline, or for most of the lease."""
     CLOCK_JUMPED = "clock-jumped"
-    """The wall clock jumped, as it does when a machine that was frozen with its clocks is set right."""
+    """The wall clock jumped, as when it is corrected after a machine was frozen."""
     EXPIRED = "expired"
-    """Seen from other nodes: it was neither renewed nor released, and nobody said why."""
+    """Other nodes saw neither a renewal nor a release, and no reason was reported."""
     UNSEEN = "unseen"
-    """It ended while the agent that tells of it was down."""
+    """The leadership ended while the reporting agent was down."""
 
 
 @dataclass(frozen=True, slots=True)
 class Candidate:
-    """A node as the registry shows it. `seen_at` is on this host's clock, the age subtracted."""
+    """A node from the registry; `seen_at` is its last registration on this host's clock."""
 
     node: str
     priority: int
@@ -125,37 +125,37 @@ class Candidate:
     reason: str = ""
     """Why it is paused or unfit."""
     generation: int = 0
-    """Of the configuration that it runs; 0 where that is not known."""
+    """The node's configuration generation, or 0 if unknown."""
     leaves: bool = False
-    """Whether it waits for another node to follow it, and will begin anew."""
+    """Whether the node is waiting for a successor so that it can restart."""
 
 
 @dataclass(frozen=True, slots=True)
 class RegistrySeen:
-    """The registry as the instances last showed it, this node's own entry left out."""
+    """The node registry was read; `candidates` excludes this node."""
 
     candidates: tuple[Candidate, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class ContentionChanged:
-    """This node may contend from now on, or may not (paused, unfit, stopping)."""
+    """This node became eligible to lead, or ineligible (paused, unhealthy, stopping)."""
 
     allowed: bool
     reason: str
     cause: Cause = Cause.RELEASED
-    """What ends the leadership, if this does."""
+    """The cause to report if this event ends a leadership."""
 
 
 @dataclass(frozen=True, slots=True)
 class StepDownAsked:
-    """The leader is to hand over, to `successor` or to the best-ranked candidate."""
+    """A hand-over was requested, to `successor` or to the best-ranked candidate."""
 
     reason: str
     successor: str | None = None
     cause: Cause = Cause.HANDED_OVER
     rests: bool = True
-    """Whether this node does not contend for one lease from now on."""
+    """Whether this node then refrains from claiming for one lease."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -184,7 +184,7 @@ Event = (
 
 @dataclass(frozen=True, slots=True)
 class Send:
-    """Send this call to that instance; answer with `Replied` or `CallUnanswered`."""
+    """Send a call to an instance, then report `ReplyReceived` or `CallUnanswered`."""
 
     instance: str
     call: Call
@@ -192,9 +192,9 @@ class Send:
 
 @dataclass(frozen=True, slots=True)
 class SaveTerm:
-    """Write this term to the state directory, with fsync; answer `TermSaved` or `TermNotSaved`.
+    """Sync a term to the state directory, then report `TermSaved` or `TermNotSaved`.
 
-    `claims`: a claim waits for it. One that was only seen may wait a moment for what is more urgent.
+    `urgent` means that a claim is waiting. A term that was only observed may be written a little later.
     """
 
     term: int
@@ -203,9 +203,9 @@ class SaveTerm:
 
 @dataclass(frozen=True, slots=True)
 class SaveHolder:
-    """Rewrite the file of holders: these may be resumed. An empty tuple strikes the election.
+    """Save the holders that a restart may resume; an empty tuple removes the election from the file.
 
-    Answer `HolderSaved` or `HolderNotSaved`, before anything that follows is carried out.
+    Report `HolderSaved` or `HolderNotSaved` before applying any later effect.
     """
 
     holders: tuple[Holder, ...]
@@ -213,7 +213,7 @@ class SaveHolder:
 
 @dataclass(frozen=True, slots=True)
 class Gained:
-    """This node leads."""
+    """This node has become the leader."""
 
     holder: Holder
     resumed: bool
@@ -221,7 +221,7 @@ class Gained:
 
 @dataclass(frozen=True, slots=True)
 class Lost:
-    """This node leads no more; carried out before the first release is sent."""
+    """This node no longer leads; applied before the first release is sent."""
 
     holder: Holder
     reason: str
@@ -246,7 +246,7 @@ class EndJobs:
 
 
 class Bar(StrEnum):
-    """What forbids a node to claim, whatever its own state."""
+    """A cluster misconfiguration that prevents a node from claiming leadership."""
 
     OTHER_CONFIGURATION = "other-configuration"
     """An instance keeps another list, lease or generation (rule R10)."""
@@ -256,7 +256,7 @@ class Bar(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Barred:
-    """This node may not claim from now on; `node` is who wrote the other configuration."""
+    """This node may no longer claim leadership; `node` wrote the conflicting configuration."""
 
     bar: Bar
     instance: str
@@ -265,7 +265,7 @@ class Barred:
 
 @dataclass(frozen=True, slots=True)
 class Unbarred:
-    """What forbade this node to claim is over."""
+    """This node may claim leadership again."""
 
 
 Effect = Send | SaveTerm | SaveHolder | Gained | Lost | ClaimFailed | EndJobs | Barred | Unbarred

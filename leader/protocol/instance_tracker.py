@@ -1,8 +1,8 @@
-"""What one elector knows of one instance: the record it last showed, and since when it stands.
+"""An elector's view of one Redis instance: its last record and how long that has been unchanged.
 
-Rule R1 lives here: a record may be taken only when it is released, or when this very agent has
-seen the same process and version stand for a whole lease. Watching, instead of trusting a TTL, is
-what frees the protocol from the instances' clocks and disks.
+This implements rule R1: a record may be taken only if it is released, or if this agent has seen the same
+process and version for a full lease. Watching instead of trusting a TTL makes the protocol independent of the
+instances' clocks and disks.
 """
 
 from dataclasses import dataclass, field
@@ -12,19 +12,21 @@ from leader.protocol.calls import Configuration, Holder, Operation, Record, Rele
 from leader.protocol.events import NS_PER_MS, Instant, Replied
 
 REMEMBERED_CALLS = 64
-"""Late replies to calls older than so many are taken for strangers. An elector makes fewer within a lease, so
-the vote in such a reply was over, and what else it shows, the next one shows as well."""
+"""Replies to calls older than this many are ignored.
+
+An elector makes fewer calls per lease, so such a vote has expired, and the next reply shows the same state.
+"""
 
 
 class KeptConfiguration(Enum):
-    """What the configuration that an instance keeps is to an agent."""
+    """How the configuration stored on an instance relates to this agent's."""
 
     NONE = auto()
     OURS = auto()
     BESIDE = auto()
-    """A neighbouring step of a change: its agents may share a quorum with ours."""
+    """The previous or next step of a change, which may share a quorum with ours."""
     OLDER = auto()
-    """Of an earlier generation, and no neighbour: the instance, or this agent's file, missed something."""
+    """An earlier, incompatible generation: the instance or this agent's file missed a step."""
     OTHER = auto()
 
 
@@ -38,7 +40,7 @@ def _kept(configuration: Configuration, own: Configuration) -> KeptConfiguration
 
 @dataclass(frozen=True, slots=True)
 class Pending:
-    """A call that is on its way, or lost."""
+    """A call that has been sent and not yet answered."""
 
     operation: Operation
     sent_at: Instant
@@ -46,7 +48,7 @@ class Pending:
 
 @dataclass(slots=True)
 class Witness:
-    """One instance as one elector sees it. `due`: when it is to be called next."""
+    """Track one Redis instance's record and pending calls; `due` is the time of the next call."""
 
     name: str
     due: Instant
@@ -54,11 +56,11 @@ class Witness:
     standing_since: Instant = 0
     """Receipt of the first reply or notice that showed this process and version."""
     longest_lease_ms: int = 0
-    """The longest lease that it ever showed: a holder may go on relying on it after the record is gone."""
+    """The longest lease ever seen here; a holder may rely on it after the record is lost."""
     process: str = ""
     wall_ms: int = 0
     kept: KeptConfiguration = KeptConfiguration.NONE
-    """Whose configuration it keeps (rule R10)."""
+    """How the stored configuration relates to ours (rule R10)."""
     configured_by: str = ""
     silent: bool = True
     """The newest call to it was not answered."""
@@ -72,17 +74,17 @@ class Witness:
 
     @property
     def server(self) -> str:
-        """Which running server it is, for counting votes (rule R7)."""
+        """The run id of the Redis server, by which votes are counted (rule R7)."""
         return server_of(self.process)
 
     def ask(self, nonce: str, operation: Operation, now: Instant) -> None:
-        """Remember a call that is sent now."""
+        """Record a call as pending."""
         self.pending[nonce] = Pending(operation, now)
         if len(self.pending) > REMEMBERED_CALLS:
             del self.pending[next(iter(self.pending))]
 
     def hear(self, reply: Replied, now: Instant) -> Pending | None:
-        """Take in a reply; return the call that it answers, None if that is not known any more."""
+        """Process a reply and return the matching pending call, or None if there is none."""
         pending = self.pending.pop(reply.nonce, None)
         if pending is None:
             return None
@@ -98,7 +100,7 @@ class Witness:
         return pending
 
     def miss(self, nonce: str) -> Pending | None:
-        """Note that a call got no answer; it stays known, since its reply may come late (rule R8)."""
+        """Record a timeout. The call stays pending, since its reply may arrive late (rule R8)."""
         pending = self.pending.get(nonce)
         if pending is None:
             return None
@@ -109,13 +111,13 @@ class Witness:
         return pending
 
     def awaits_release(self) -> bool:
-        """Whether a release is on its way and not answered yet."""
+        """Return whether a release is still waiting for its reply."""
         return any(isinstance(pending.operation, Release) for pending in self.pending.values())
 
     def notice(self, record: Record, now: Instant) -> bool:
-        """Take in a published record; False if it is not newer than what was seen of that process.
+        """Store a published record if it is newer than the known one; return whether it was.
 
-        A record of another process than the newest reply's is left to the next reply.
+        A record from a different Redis process is ignored until a reply shows it.
         """
         known = self.record
         if (
@@ -128,7 +130,7 @@ class Witness:
         return True
 
     def _is_outdated(self, record: Record, sent_at: Instant) -> bool:
-        """Whether a reply shows an older state than the one that is already known."""
+        """Return whether a reply shows an older state than the one that is already known."""
         if sent_at < self.asked_at:
             return True
         known = self.record
@@ -147,13 +149,13 @@ class Witness:
         self.longest_lease_ms = max(self.longest_lease_ms, record.lease_ms)
 
     def keeps(self, configuration: Configuration | None, own: Configuration) -> None:
-        """Note which configuration it keeps, if any (rule R10)."""
+        """Record the configuration that the instance stores, if any (rule R10)."""
         self.kept = KeptConfiguration.NONE if configuration is None else _kept(configuration, own)
         if configuration is not None:
             self.longest_lease_ms = max(self.longest_lease_ms, configuration.watched_lease_ms)
 
     def takeable_at(self, lease_ms: int) -> Instant | None:
-        """When this record may be taken (rule R1); None while nothing is known or believed."""
+        """Return when the record may be taken (rule R1), or None if it is unknown or implausible."""
         if self.record is None or not self.believed:
             return None
         if self.record.state is State.RELEASED:
@@ -161,29 +163,29 @@ class Witness:
         return self.standing_since + max(self.longest_lease_ms, lease_ms) * NS_PER_MS
 
     def is_takeable(self, lease_ms: int, now: Instant) -> bool:
-        """Whether this record may be taken now, by an agent of this lease."""
+        """Return whether an agent with this lease duration may take the record now."""
         moment = self.takeable_at(lease_ms)
         return moment is not None and moment <= now
 
     def is_new(self, lease_ms: int, now: Instant) -> bool:
-        """Whether it knows of no holder, and gives this agent no vote yet (rule R1)."""
+        """Return whether the record is `fresh` and must still be watched before it can vote (rule R1)."""
         record = self.record
         return record is not None and record.state is State.FRESH and not self.is_takeable(lease_ms, now)
 
     def is_held(self, now: Instant) -> bool:
-        """Whether its record is somebody's, and has not stood longer than its lease."""
+        """Return whether the record is held and was renewed within its lease."""
         record = self.record
         if record is None or record.state is not State.HELD:
             return False
         return now - self.standing_since <= record.lease_ms * NS_PER_MS
 
     def is_of(self, node: str) -> bool:
-        """Whether the record, as last seen, is held by some holder of this node."""
+        """Return whether the last seen record is held by this node, in any term."""
         record = self.record
         if record is None or record.state is not State.HELD or record.holder is None:
             return False
         return record.holder.node == node
 
     def names(self, holder: Holder) -> bool:
-        """Whether the record, as last seen, is held by this very holder."""
+        """Return whether the last seen record is held by exactly this holder."""
         return self.record is not None and self.record.names(holder)

@@ -1,12 +1,12 @@
-"""All elections of one node, and what joins them to its hooks, its jobs and the life of its process.
+"""Coordination of a node's elections with its hooks, jobs and restarts.
 
-Pure, as each `Elector` is: events and the time go in, effects come out. Whoever drives it, the agent's
-`conductor.py` or a simulation, owes it what it owes an elector, and this:
+Like `Elector`, this is a pure state machine. Its driver, the agent or a simulation, follows the elector's
+contract and these rules:
 
-1. `RunHooks` is answered by `HooksEnded` when they have ended; an election asks for no others before.
-2. `JobsEnded` says that no process of a job is left: that a hand-over waits for hooks, too, is seen to here.
-3. A process that another one follows ends when `is_at_rest`, and withdraws from what is `unfiled` before.
-4. Nothing new begins here under an election that `drains`.
+1. Answer `RunHooks` with `HooksEnded`. An election requests no further hooks until then.
+2. Send `JobsEnded` when no job process is left. This module makes hand-overs wait for hooks too.
+3. Before a restart, withdraw from `unpersisted_elections`, then exit when `is_quiescent`.
+4. Start no new work in an election that `is_draining`.
 """
 
 from collections import Counter
@@ -30,19 +30,19 @@ NOT_RESUMED = "it could not be resumed after a restart"
 
 @dataclass(frozen=True, slots=True)
 class HooksEnded:
-    """All hooks of one `RunHooks` have ended, or were ended."""
+    """All hooks of one `RunHooks` effect have exited or been killed."""
 
 
 @dataclass(frozen=True, slots=True)
 class Withdrawn:
-    """This process contends for the election no more, whatever becomes of the node, and hands it over."""
+    """This process leaves the election for good and hands over if it leads."""
 
     reason: str
 
 
 @dataclass(frozen=True, slots=True)
 class RunHooks:
-    """Write down what they leave set up, and run the operator's hooks: `event` is `gained` or `lost`."""
+    """Persist `hook_term` and run the operator's hooks; `event` is `gained` or `lost`."""
 
     event: str
     term: int
@@ -50,7 +50,7 @@ class RunHooks:
 
     @property
     def set_up(self) -> int:
-        """The term that is set up from now on; 0 is none."""
+        """The term whose `on_gained` is in effect after these hooks, or 0."""
         return self.term if self.event == "gained" else 0
 
 
@@ -59,10 +59,10 @@ MemberEffect = Effect | RunHooks
 
 
 class Member:
-    """One node's part in all its elections.
+    """Coordinate one node's electors with its hooks and drains.
 
-    `set_up` has the elections with hooks, and in each the term that `on_gained` has set up and `on_lost` not
-    taken down; 0 is none. It outlives the process.
+    `hook_terms` maps each election with hooks to the term for which `on_gained` has run and `on_lost` has
+    not, or 0. It persists across restarts.
     """
 
     def __init__(self, electors: Mapping[str, Elector], set_up: Mapping[str, int]) -> None:
@@ -72,7 +72,7 @@ class Member:
         self._reasons: dict[str, str] = {}
         """Why the last leadership of each election ended."""
         self._jobs_ended: dict[str, JobsEnded] = {}
-        """What elections are told once their hooks have ended, too."""
+        """Events deferred until the election's hooks have finished."""
         self._withdrawn: set[str] = set()
         self._drains: Counter[str] = Counter()
 
@@ -84,7 +84,7 @@ class Member:
         return min([elector.wake_at for elector in self.electors.values()])
 
     def due(self, now: Instant) -> list[str]:
-        """The elections whose moment has come: each wants `Ticked`."""
+        """Return the elections that are due a `TimerFired` event."""
         return [election for election, elector in self.electors.items() if elector.wake_at <= now]
 
     # Events and effects.
@@ -94,7 +94,7 @@ class Member:
         return [*self.electors[election].start(now), *self._next_hooks(election)]
 
     def handle(self, election: str, event: MemberEvent, now: Instant) -> list[MemberEffect]:
-        """Take in one event of one election; return what is to be done, in this order."""
+        """Process one event of an election and return the effects to apply, in order."""
         match event:
             case HooksEnded():
                 self._hooks_run.discard(election)
@@ -117,10 +117,10 @@ class Member:
         return [*effects, *self._next_hooks(election)]
 
     def _next_hooks(self, election: str) -> list[MemberEffect]:
-        """Let what is set up follow what this node leads, one step after the other.
+        """Return the next hooks needed to match the current leadership, if any.
 
-        So a leadership that is resumed runs no hooks. What `on_lost` takes down is struck first, or another
-        restart could resume it; unless the file names what this node leads now in its place.
+        A resumed leadership runs no hooks. The holder is erased before `on_lost` runs, or a restart could
+        resume it, unless the file already lists a newer leadership in its place.
         """
         elector, up = self.electors[election], self._set_up.get(election)
         if up is None or election in self._hooks_run or elector.resumes:
@@ -142,26 +142,26 @@ class Member:
     # Drains.
 
     def begin_drain(self, election: str) -> None:
-        """Let nothing new begin in this election, until every drain that was begun has ended."""
+        """Block new work in this election until every drain has ended."""
         self._drains[election] += 1
 
     def end_drain(self, election: str) -> None:
-        """End one of them, whatever came of it."""
+        """End one drain, whether or not it succeeded."""
         self._drains[election] -= 1
 
     def drains(self, election: str) -> bool:
-        """Whether nothing new may begin here."""
+        """Return whether a drain blocks new work in this election."""
         return self._drains[election] > 0
 
-    # Whether another process may take this one's place.
+    # Readiness for a restart.
 
     @property
     def is_at_rest(self) -> bool:
-        """Whether no leadership is being given up, and no hook runs: another process may go on."""
+        """Whether no hand-over or hook is in progress, so the process may be replaced."""
         return not self._hooks_run and not any(elector.gives_up for elector in self.electors.values())
 
     @property
     def unfiled(self) -> list[str]:
-        """Elections in which another process could not go on for this one: no file names a holder of it."""
+        """The elections that a restart could not resume, because no holder is saved for them."""
         tenures = {election: elector.tenure for election, elector in self.electors.items()}
         return [election for election, tenure in tenures.items() if tenure is None or not tenure.filed]

@@ -1,8 +1,8 @@
-"""When is a job in trouble, and what is to be told of that, when, how often? Pure: time is passed in.
+"""The policy for notifications about failing jobs: batching, rate limit and retry.
 
-All of it is made of the last runs that the instances keep, the newest first. What comes within a minute is
-told together; of one job, runs that went wrong are told at most once an hour, and once that one ended well
-again. Who begins to lead a job's election tells what happened lately once more: better twice than never.
+It is computed from the recent runs that the instances store, newest first; time is passed in. Events within a
+minute are batched. A job's failures are reported at most once an hour, and its recovery once. A new leader
+repeats recent notifications, since a duplicate is better than none.
 """
 
 from collections.abc import Iterable, Sequence
@@ -15,26 +15,26 @@ MINUTE_NS = 60_000_000_000
 HOUR, DAY = 60, 24 * 60
 """In minutes."""
 FORGOTTEN_NS = 8 * DAY * MINUTE_NS
-"""A job that was not called for so long was taken out of the crontab: it is in trouble no more."""
+"""A job not called for this long is assumed removed from the crontab and no longer failing."""
 WRONG = (RunState.FAILED, RunState.STOPPED, RunState.INTERRUPTED, RunState.MISSED)
 
 
 def is_in_trouble(runs: Sequence[KnownRun], now: Instant) -> bool:
-    """Whether the newest run that is over went wrong, of a job that is still called."""
+    """Return whether the job is still scheduled and its latest finished run was unsuccessful."""
     last = _last(runs)
     return last is not None and last.run.state in WRONG and now - runs[0].since < FORGOTTEN_NS
 
 
 def _last(runs: Iterable[KnownRun]) -> KnownRun | None:
-    """The newest run that is over."""
     return next((known for known in runs if known.run.state is not RunState.RUNNING), None)
 
 
 @dataclass(frozen=True, slots=True)
 class News:
-    """What is to be told of one job.
+    """A notification that a job has failed or recovered.
 
-    `run` went wrong, as `wrong` of the last `runs` did; or, if `is_well` alone is told, it ended well.
+    `run` is the failed run, or the successful one if only a recovery is reported. `failures` of the last
+    `runs` runs were unsuccessful.
     """
 
     run: Run
@@ -46,10 +46,10 @@ class News:
 
 @dataclass(slots=True)
 class _Heard:
-    """What one receiver has heard of a job: which runs went wrong, by nonce, and what it has yet to hear."""
+    """The failed runs of one job, by nonce, that have and have not been sent to a receiver."""
 
     wrong_since: Instant = FOREVER
-    """When the run was called that left it in trouble; never, if the last word was that all is well."""
+    """The call time of the last reported failure, or `FOREVER` after a reported recovery."""
     told: set[str] = field(default_factory=set)
     untold: dict[str, KnownRun] = field(default_factory=dict)
     """The newest first."""
@@ -57,7 +57,10 @@ class _Heard:
 
 
 class Teller:
-    """What one receiver is to hear, and when; `failures` is how often in a row it could not be told."""
+    """Batch, rate-limit and retry job notifications for one receiver.
+
+    `failures` counts consecutive failed deliveries.
+    """
 
     def __init__(self, minute_ns: int = MINUTE_NS) -> None:
         self.failures = 0
@@ -66,9 +69,9 @@ class Teller:
         self._heard: dict[Job, _Heard] = {}
 
     def due(self, jobs: Iterable[tuple[Job, Sequence[KnownRun]]], now: Instant) -> list[News]:
-        """What is to be told now of these, which are all whose election this node leads.
+        """Return the notifications to send now, given all jobs whose election this node leads.
 
-        It is due until `ended` says that it was told; all that comes meanwhile is told with it.
+        They stay due until `record_delivery` reports success; later events join the batch.
         """
         heard: dict[Job, _Heard] = {}
         news: list[News] = []
@@ -88,7 +91,7 @@ class Teller:
         return news if now >= self._next_at else []
 
     def ended(self, news: Iterable[News], now: Instant, *, is_told: bool) -> None:
-        """Note whether these were told: else they are due again after a minute, two, four, up to an hour."""
+        """Record a delivery attempt; failures back off exponentially from a minute to an hour."""
         if not is_told:
             self._next_at = now + min(2**self.failures, HOUR) * self._minute_ns
             self.failures += 1
@@ -97,13 +100,13 @@ class Teller:
         for one in news:
             heard = self._heard[one.run.job, one.run.election]
             heard.wrong_since = FOREVER if one.is_well else one.since
-            heard.told.update(heard.untold)  # each word says how many of the last runs went wrong
+            heard.told.update(heard.untold)  # each notification counts all recent failures
             heard.untold = {}
             if one.run.state in WRONG:
                 heard.quiet_until = now + HOUR * self._minute_ns
 
     def _learn(self, heard: _Heard, runs: Sequence[KnownRun], now: Instant) -> None:
-        """Take in which runs went wrong: a missed tick may have been started since, an old run be gone."""
+        """Update the unsent failures: a missed tick may have started since, or a run been evicted."""
         wrong = {known.run.nonce: known for known in runs if known.run.state in WRONG}
         heard.told.intersection_update(wrong)
         news = {
@@ -116,19 +119,19 @@ class Teller:
         heard.untold = news or gone
 
     def _is_old(self, known: KnownRun, now: Instant) -> bool:
-        """Whether it ended an hour ago; nobody knows when a run was interrupted, so: was called a day ago."""
+        """Return whether a run ended an hour ago or, if interrupted (end unknown), began a day ago."""
         minutes = DAY if known.run.state is RunState.INTERRUPTED else HOUR
         return now - known.since - known.run.duration_ms * NS_PER_MS >= minutes * self._minute_ns
 
 
 def _wrong_since(runs: Iterable[KnownRun]) -> Instant:
-    """When the run was called that left the job in trouble, by these runs; `FOREVER`: it is in none."""
+    """Return the call time of the latest finished run if it failed, else `FOREVER`."""
     last = _last(runs)
     return last.since if last is not None and last.run.state in WRONG else FOREVER
 
 
 def _news(heard: _Heard, runs: Sequence[KnownRun], now: Instant) -> Iterable[News]:
-    """What there is to tell of one job now, if anything."""
+    """Yield the notification that is due for one job, if any."""
     last, wrong = _last(runs), sum(known.run.state in WRONG for known in runs)
     is_well = last is not None and last.run.state is RunState.DONE
     told = next(iter(heard.untold.values())) if heard.untold and now >= heard.quiet_until else None

@@ -1,6 +1,6 @@
-"""The arithmetic of majorities: who must agree, how many votes are needed, until when a set of grants lasts.
+"""Quorum arithmetic: majorities, vote counting and lease deadlines.
 
-Rules R3 (deadline), R7 (one server, one vote), the median of R2, and the joint quorum of a change.
+It implements rules R3 (deadline) and R7 (one server, one vote), the median of R2, and joint quorums.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -13,14 +13,14 @@ T = TypeVar("T")
 
 
 def majority(instances: int) -> int:
-    """How many of so many instances are a majority."""
+    """Return the size of a majority of this many instances."""
     return instances // 2 + 1
 
 
 def sure_ns(lease_ms: int) -> int:
-    """How long a grant may be relied on: 0.9 of the lease, nanoseconds.
+    """Return how long a grant may be relied on: 0.9 of the lease (rule R3).
 
-    The rest pays for clocks whose rates differ, by less than 10 %. Source: rule R3.
+    The remainder allows for clock rates that differ by less than 10 %.
     """
     return lease_ms * NS_PER_MS * 9 // 10
 
@@ -34,7 +34,7 @@ class Grant:
 
 
 def votes(grants: Mapping[str, Grant]) -> list[Instant]:
-    """The send times of all grants that count, newest first: one per name and one per server."""
+    """Return the send times of all grants that count, newest first: one per name and one per server."""
     newest: dict[str, Instant] = {}
     for grant in grants.values():
         newest[grant.server] = max(grant.sent_at, newest.get(grant.server, grant.sent_at))
@@ -42,10 +42,7 @@ def votes(grants: Mapping[str, Grant]) -> list[Instant]:
 
 
 def deadline(grants: Mapping[str, Grant], needed: int, lease_ms: int) -> Instant | None:
-    """Until when these grants make a leader: the needed-th newest send time + 0.9 lease.
-
-    None when there are fewer than needed. Source: rule R3.
-    """
+    """Return the `needed`-th newest send time plus 0.9 lease, or None with too few grants (rule R3)."""
     sent = votes(grants)
     if len(sent) < needed:
         return None
@@ -53,9 +50,9 @@ def deadline(grants: Mapping[str, Grant], needed: int, lease_ms: int) -> Instant
 
 
 def nth_earliest(moments: Iterable[tuple[str, Instant]], needed: int) -> Instant | None:
-    """When the needed-th server is ready, given (server, moment) pairs; None if there are too few.
+    """Return when `needed` servers are ready, given (server, time) pairs, or None with too few.
 
-    Of several moments of one server the latest counts. Source: rule R7.
+    If a server appears more than once, its latest time counts (rule R7).
     """
     latest: dict[str, Instant] = {}
     for server, moment in moments:
@@ -66,48 +63,48 @@ def nth_earliest(moments: Iterable[tuple[str, Instant]], needed: int) -> Instant
 
 @dataclass(frozen=True, slots=True)
 class Voters:
-    """Whose majorities must agree: that of the list of instances and, while it changes, of the one before.
+    """The instance lists that each need a majority: the current one and, during a change, the old.
 
-    Two neighbouring steps of a change so share a list, and two majorities of one list share an instance.
+    Adjacent steps of a change thus share a list, and two majorities of one list share an instance.
     """
 
     lists: tuple[tuple[str, ...], ...]
 
     @property
     def instances(self) -> tuple[str, ...]:
-        """All of them, each once."""
+        """The instance names of all lists, without duplicates."""
         return tuple(dict.fromkeys(name for names in self.lists for name in names))
 
     def _by_list(self, votes: Mapping[str, T]) -> Iterator[tuple[dict[str, T], int]]:
-        """For each list those that belong to it, by name, and how many of it are a majority."""
+        """Yield each list's votes, by instance name, and its majority size."""
         for names in self.lists:
             yield {name: vote for name, vote in votes.items() if name in names}, majority(len(names))
 
     def agree(self, servers: Mapping[str, str]) -> bool:
-        """Whether these instances, given with their servers, are a majority of every list (rule R7)."""
+        """Return whether these instances, counted once per server, are a majority of every list (R7)."""
         return all(len(set(ours.values())) >= needed for ours, needed in self._by_list(servers))
 
     def deadline(self, grants: Mapping[str, Grant], lease_ms: int) -> Instant | None:
-        """Until when these grants make a leader, by the list that fails first; None if one has too few."""
+        """Return the earliest lease deadline of all lists, or None if one lacks a majority."""
         ends = [deadline(ours, needed, lease_ms) for ours, needed in self._by_list(grants)]
         return None if None in ends else min(end for end in ends if end is not None)
 
     def opening(self, moments: Mapping[str, tuple[str, Instant]]) -> Instant | None:
-        """When a majority of every list is ready, given server and moment by name; None if one never is."""
+        """Return when a majority of every list is ready, if ever, given (server, time) by instance."""
         ready = [nth_earliest(ours.values(), needed) for ours, needed in self._by_list(moments)]
         return None if None in ready else max(moment for moment in ready if moment is not None)
 
     def spare(self, names: Iterable[str]) -> int:
-        """How many of these may be taken away, any of them, until they are no majority; negative if none."""
+        """Return how many of these instances may fail without losing quorum; negative without quorum."""
         given = set(names)
         return min(len(given.intersection(ours)) - majority(len(ours)) for ours in self.lists)
 
     def may_agree(self, names: Iterable[str]) -> bool:
-        """Whether these are a majority of one list: perhaps enough for a neighbouring step of the change."""
+        """Return whether these are a majority of any list, which may suffice for an adjacent step."""
         given = set(names)
         return any(len(given.intersection(ours)) >= majority(len(ours)) for ours in self.lists)
 
 
 def lower_median(values: Sequence[int]) -> int:
-    """The middle value, the lower of the two when their number is even; 0 of none."""
+    """Return the median, using the lower middle value for an even count, or 0 if empty."""
     return sorted(values)[(len(values) - 1) // 2] if values else 0

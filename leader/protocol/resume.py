@@ -1,8 +1,7 @@
-"""What a restarted agent must find on disk: the highest term (rule R9), and the holders to resume (rule R5).
+"""State that survives a restart: the highest term (rule R9) and the holders to resume (rule R5).
 
-The file of holders has what hooks have set up, too. It names the place that it was written at, and is worth
-nothing anywhere else: a copy on another machine, in another directory or after a reboot is not read. The
-agent's `store.py` reads and writes.
+The holder file also records which hooks are in effect. It is valid only where it was written: a copy on
+another machine, in another directory or from before a reboot is ignored. The agent's `store.py` does the I/O.
 """
 
 import json
@@ -15,7 +14,7 @@ from leader.protocol.events import Instant
 
 
 class TermDisk:
-    """The highest term that the state directory holds, and whether it takes any more."""
+    """Track the highest term saved to disk, pending writes and write failures."""
 
     def __init__(self, highest_term: int) -> None:
         self.fails = False
@@ -25,15 +24,15 @@ class TermDisk:
         self._rests_until: Instant = 0
 
     def lacks(self, term: int, now: Instant) -> bool:
-        """Whether this term is to be written now: it is higher than all that were, or are being."""
+        """Return whether this term exceeds all saved and pending terms and may be written now."""
         return term > self._asked_term and now >= self._rests_until
 
     def holds(self, term: int) -> bool:
-        """Whether this term, or a higher one, is on disk."""
+        """Return whether this term, or a higher one, is on disk."""
         return term <= self.highest_term
 
     def was_asked(self, term: int) -> bool:
-        """Whether this term, or a higher one, is being written or was."""
+        """Return whether a write of this term or a higher one is pending or complete."""
         return term <= self._asked_term
 
     def asked(self, term: int) -> None:
@@ -46,16 +45,16 @@ class TermDisk:
         self.highest_term = max(self.highest_term, term)
 
     def failed(self, try_again_at: Instant) -> None:
-        """Note that a term could not be written: all that is not on disk is to be written again, then."""
+        """Record a failed write and schedule unsaved terms for a retry."""
         self.fails = True
         self._asked_term, self._rests_until = self.highest_term, try_again_at
 
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """Where and under which configuration holders were written down.
+    """The boot, machine, directory and configuration in which a holder file is valid.
 
-    `directory` is the device and inode of the runtime directory, so that a copy of it is another place.
+    `directory` is the device and inode of the runtime directory, so a copy does not match.
     """
 
     boot: str
@@ -69,7 +68,7 @@ class Place:
 def write(
     place: Place, holders: Mapping[str, tuple[Holder, ...]], set_up: Mapping[str, int] | None = None
 ) -> str:
-    """Return the file's text: the place, the holders of each election, and what hooks have set up."""
+    """Serialize the holder file: its scope, each election's holders, and the hook terms."""
     named = {election: [str(holder) for holder in ours] for election, ours in holders.items() if ours}
     hooks = {"hooks": dict(set_up)} if set_up else {}
     return json.dumps({"place": _values(place), "holders": named, **hooks})
@@ -77,15 +76,15 @@ def write(
 
 @lru_cache(maxsize=1)
 def _values(place: Place) -> dict[str, object]:
-    """What the file says of the place, which stays the same: it is written while nobody leads."""
+    """Convert the scope to a dict; cached because the file is written while there is no leader."""
     return asdict(place)
 
 
 def resumable(text: str, here: Place) -> dict[str, tuple[Holder, ...]]:
-    """Return the holders that this agent may resume, by election; none if the file is from elsewhere.
+    """Return the holders to resume by election, or none if the file's scope does not match.
 
-    Only holders of the newest term of an election count: each is one incarnation of one leadership. Where
-    the boot is not known, nothing is resumed: the file may be from before it.
+    Only the newest term of an election counts; its holders are incarnations of one leadership. Without a boot
+    id nothing is resumed, since the file could predate the boot.
     """
     if not here.boot:
         return {}
@@ -108,10 +107,10 @@ def _newest(holders: tuple[Holder, ...], node: str) -> tuple[Holder, ...]:
 
 
 def set_up(text: str, here: Place, elections: Iterable[str]) -> dict[str, int]:
-    """Return the terms that `on_gained` has set up, and `on_lost` not taken down; 0 where there is none.
+    """R, by election, the term for which `on_gained` has run and `on_lost` has not, or 0.
 
-    It stays so when the configuration changes, and ends with the boot. Where the file does not say, there
-    were no hooks yet: then what it names as held counts as set up.
+    This state survives configuration changes but not reboots. An election without an entry had no hooks yet,
+    so its held term is used.
     """
     found = dict.fromkeys(elections, 0)
     try:

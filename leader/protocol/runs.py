@@ -1,12 +1,11 @@
-"""The runs of jobs: what an instance keeps, is asked and answers, and what one agent remembers of them all.
+"""Job runs: their stored form, the Redis operations on them, and an agent's cache.
 
-What an instance does about a call is in `leader/instances/jobs.lua`, and once more, as the model of the
-simulation, in the tests.
+The operations are implemented in `leader/instances/jobs.lua` and modelled in the simulation.
 
-How long ago a run was called, people are told by what each instance said first, and the middle of that: a
-clock that is set later changes nothing. Ticks are not told apart by that: see `ticks.py`. Pure, as that is.
+A run's displayed age is the median of each instance's first report, so later clock changes do not affect it.
+Ages are not used to distinguish ticks; see `tick_claim.py`.
 
-A *job* is its name and its election: two jobs of one name in two elections are two jobs.
+A job is identified by its name and its election.
 """
 
 from collections.abc import Container, Iterable, Iterator
@@ -21,29 +20,29 @@ from leader.protocol.quorum import lower_median
 LONGEST_LEDGER = 10
 """How many runs of one job an instance keeps."""
 REMEMBERED = 2 * LONGEST_LEDGER
-"""Runs of one job: an instance may show others than the rest."""
+"""Per job; more than one instance stores, because instances may hold different runs."""
 MOST_JOBS = 500
-"""How many an instance keeps, and an agent remembers."""
+"""The number of jobs that an instance stores and an agent caches."""
 
 Job = tuple[str, str]
 FOREVER: Instant = 2**63
 
 
 class RunState(StrEnum):
-    """What became of one tick of a job."""
+    """The state of one scheduled run of a job."""
 
     RUNNING = "running"
     DONE = "done"
     FAILED = "failed"
-    """It ended with another exit code than 0."""
+    """The command exited with a nonzero code."""
     STOPPED = "stopped"
-    """It was ended, because leadership was lost or it ran for too long."""
+    """The command was stopped because leadership was lost or it timed out."""
     INTERRUPTED = "interrupted"
-    """It was claimed, and who claimed it died before it told of an end; it may not even have been started."""
+    """The claimant died before reporting a result; the command may not have started."""
     TAKEN = "taken"
-    """Some instances had granted it when another call's run was found to be this tick's: news to nobody."""
+    """A partly granted claim lost to another run of the same tick; this is not a failure."""
     MISSED = "missed"
-    """Nobody claimed it, although it was called."""
+    """The job was called, but no node claimed the tick."""
 
     @property
     def is_start(self) -> bool:
@@ -52,12 +51,12 @@ class RunState(StrEnum):
 
     @property
     def is_end(self) -> bool:
-        """Whether the job was started for sure, and has told of its end."""
+        """Whether the job definitely started and reported its result."""
         return self in (RunState.DONE, RunState.FAILED, RunState.STOPPED)
 
     @property
     def rank(self) -> int:
-        """The larger one is the later news of one run: an end that was told outweighs what was supposed."""
+        """The precedence among reports of one run; a reported result overrides an inferred state."""
         return _RANKS.get(self, 3)
 
 
@@ -66,11 +65,10 @@ _RANKS = {RunState.MISSED: 0, RunState.RUNNING: 1, RunState.INTERRUPTED: 2}
 
 @dataclass(frozen=True, slots=True)
 class Run:
-    """One tick of one job as an instance keeps it.
+    """One scheduled run of a job, as stored on an instance.
 
-    `tick_ms` is the wall time at which `once` was called on `node`, milliseconds since 1970: it tells ticks
-    apart. `age_ms` is how long ago that was, by the instance's own clock; `duration_ms` and `code` are 0
-    until it has ended.
+    `tick_ms` is the Unix time at which `once` was called on `node`, and distinguishes ticks. `age_ms` is the
+    time since then on the instance's clock. `duration_ms` and `code` are 0 until the run ends.
     """
 
     job: str
@@ -87,14 +85,14 @@ class Run:
 
 @dataclass(frozen=True, slots=True)
 class Look:
-    """What is known of a job's runs."""
+    """Read a job's stored runs."""
 
 
 @dataclass(frozen=True, slots=True)
 class ClaimTick:
-    """Claim a tick under a leadership; `judged` are the nonces of all starts that do not stand in its way.
+    """Claim a tick as leader; `cleared` lists the nonces of the starts known not to conflict.
 
-    An instance that keeps another start refuses. What was missed within `gap_ms` was not missed after all.
+    An instance that stores any other start refuses. Missed runs within `gap_ms` no longer count as missed.
     """
 
     holder: Holder
@@ -105,7 +103,7 @@ class ClaimTick:
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """Write down what became of a run; that a tick was missed only if none was started within `gap_ms`."""
+    """Store a run's outcome; a missed run is stored only if none started within `gap_ms`."""
 
     run: Run
     gap_ms: int = 0
@@ -123,14 +121,14 @@ class TickCall:
 
 
 class TickVerdict(StrEnum):
-    """What an instance did about a call."""
+    """The outcome of an operation on a job's runs at one instance."""
 
     SEEN = "seen"
-    """It has been read, or written, as it was asked."""
+    """The read or write was performed."""
     GRANTED = "granted"
-    """The claim is written now: the record names its very holder, and every start there was judged."""
+    """The claim was written: the holder matches and every stored start was cleared."""
     YOURS = "yours"
-    """The claim stood there already."""
+    """The claim was already stored."""
     STARTED = "started"
     """There is a start of another call that the claim does not name."""
     NOT_HOLDER = "not-holder"
@@ -139,7 +137,7 @@ class TickVerdict(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class TickAnswer:
-    """The verdict on one call, and the job's runs as they stand afterwards, the newest first."""
+    """The verdict on one call and the job's resulting runs, newest first."""
 
     verdict: TickVerdict
     runs: tuple[Run, ...]
@@ -147,32 +145,32 @@ class TickAnswer:
 
 @dataclass(frozen=True, slots=True)
 class TickReply:
-    """What one instance answered to one script call."""
+    """An instance's reply to one call of the jobs script."""
 
     process: str
     answers: tuple[TickAnswer, ...]
 
 
-# What one agent remembers.
+# The agent's cache.
 
 
 @dataclass(slots=True)
 class KnownRun:
-    """One run: the latest news of it, and when it was called, on this host's clock."""
+    """The latest known state of a run, and its call time on this host's clock."""
 
     run: Run
     since: Instant
     noticed_at: Instant
-    """When this agent first heard of it: it was not called after that, whatever an instance's clock says."""
+    """When this agent first saw the run: an upper bound on its call time."""
     is_shown: bool = False
-    """Whether an instance has shown it, or it is this node's own: a notice may have been long under way."""
+    """Whether the run is local or was seen in a reply; a published message may be stale."""
     is_own: bool = False
-    """Whether this agent has started it, or said what became of it."""
+    """Whether this agent started the run or reported its outcome."""
     _dates: dict[str, Instant] = field(default_factory=dict)
-    """What each instance said first."""
+    """The first call time reported by each instance."""
 
     def date(self, instance: str, since: Instant) -> None:
-        """Take in what an instance says of its age."""
+        """Refine the run's call time with one instance's estimate."""
         self.is_shown = True
         if instance not in self._dates and not self.is_own:
             self._dates[instance] = since
@@ -180,29 +178,29 @@ class KnownRun:
 
 
 class Memory:
-    """The last runs of each job, as all instances together have shown them."""
+    """The recent runs of each job, merged from all instances."""
 
     def __init__(self) -> None:
         self._jobs: dict[Job, dict[str, KnownRun]] = {}
 
-    # What is taken in.
+    # Updates.
 
     def show(self, instance: str, runs: Iterable[Run], now: Instant) -> None:
-        """Take in what an instance answered at this moment."""
+        """Merge the runs from an instance's reply."""
         for run in runs:
             self._learn(run, now).date(instance, now - run.age_ms * NS_PER_MS)
 
     def notice(self, run: Run, now: Instant) -> None:
-        """Take in what an instance published."""
+        """Merge a run that an instance published."""
         self._learn(run, now)
 
     def keep(self, run: Run, since: Instant) -> None:
-        """Take in a run of this node, which was called then."""
+        """Store a run of this node that was called at `since`."""
         known = self._learn(run, since)
         known.since, known.is_own, known.is_shown = since, True, True
 
     def _learn(self, run: Run, now: Instant) -> KnownRun:
-        """Of two news about one run the later counts."""
+        """Insert or update a run, keeping the state with the higher precedence."""
         job = run.job, run.election
         runs = self._jobs.setdefault(job, {})
         known = runs.get(run.nonce)
@@ -214,7 +212,7 @@ class Memory:
         return known
 
     def _make_room(self, job: Job) -> None:
-        """Forget what was called longest ago: of a job missed runs first, and a job."""
+        """Evict the oldest run (missed ones first) and the oldest job when over the limits."""
         runs = self._jobs[job]
         if len(runs) > REMEMBERED:
             del runs[min(runs, key=lambda nonce: (runs[nonce].run.state.is_start, runs[nonce].since))]
@@ -222,7 +220,7 @@ class Memory:
             del self._jobs[min(self._jobs, key=lambda job: max(r.since for r in self._jobs[job].values()))]
 
     def forget_missed(self, kept: Iterable[str], only: str = "") -> None:
-        """Forget missed ticks that no instance keeps, of one name or all: they were started in the end."""
+        """Drop missed runs that no instance stores, as they did start; `only` selects one job."""
         nonces = set(kept)
         for job, runs in tuple(self._jobs.items()):
             if only not in ("", job[0]):
@@ -233,34 +231,34 @@ class Memory:
             if not runs:
                 del self._jobs[job]
 
-    # What is known.
+    # Queries.
 
     def jobs(self) -> list[Job]:
-        """All of them, by name."""
+        """Return all known jobs, sorted by name."""
         return sorted(self._jobs)
 
     def of(self, job: str, election: str) -> tuple[KnownRun, ...]:
-        """What is known of a job's runs, the newest first."""
+        """Return a job's known runs, newest first."""
         return tuple(sorted(self._jobs.get((job, election), {}).values(), key=lambda known: -known.since))
 
     def all(self) -> Iterator[KnownRun]:
-        """Every run that is known."""
+        """Iterate over the known runs of all jobs."""
         return (known for runs in tuple(self._jobs.values()) for known in tuple(runs.values()))
 
     def find(self, run: Run) -> KnownRun | None:
-        """What is known of this run."""
+        """Return the cache entry for a run, if any."""
         return self._jobs.get((run.job, run.election), {}).get(run.nonce)
 
     def forsaken(self, node: str, stood_for: Container[str], before: Instant) -> list[KnownRun]:
-        """This node's runs that were called before then and have no end yet, and that nobody stands for."""
+        """Return this node's unfinished runs older than `before` that no client holds."""
         ours = (known for known in self.all() if known.run.node == node and known.run.nonce not in stood_for)
         return [known for known in ours if known.run.state is RunState.RUNNING and known.since < before]
 
     def own_news(self, node: str, shown: Iterable[Run]) -> list[KnownRun]:
-        """What this node knows better of its runs than an instance that shows these: it writes that again.
+        """Return this node's runs that are missing or outdated among an instance's `stored` runs.
 
-        So the starts of each job's newest tick, and the ends of older runs, are not lost with an instance's
-        data. A claim that may not have been won is left as it is: written anywhere else, it would seem to be.
+        Rewriting them preserves each job's newest starts, and the results of older runs, when an instance
+        loses data. A claim that may not have won is left out, since copying it would make it look won.
         """
         ranks = {run.nonce: run.state.rank for run in shown}
         newest = {known.run.nonce for job in self._jobs for known in self._newest_starts(job)}
@@ -274,7 +272,7 @@ class Memory:
         ]
 
     def _newest_starts(self, job: Job) -> list[KnownRun]:
-        """The newest by the clocks of those who called: an instance's may be set back between two ticks."""
+        """Return the starts of the newest tick by the callers' clocks; an instance's may be set back."""
         starts = [known for known in self._jobs[job].values() if known.run.state.is_start]
         newest_ms = max((known.run.tick_ms for known in starts), default=0)
         return [known for known in starts if known.run.tick_ms > newest_ms - DEFAULT_GAP_MS]

@@ -1,7 +1,7 @@
-"""The frozen read model: what an agent knows at one moment, for API, status, metrics and logs.
+"""Immutable snapshots of an agent's state, for the API, status, metrics and logs.
 
-Everything that is shown is rendered from these values; nobody outside the protocol asks an
-elector for its inner state. Durations are milliseconds; instants never leave the machine.
+All output is rendered from these values rather than from an elector's internal state. Durations are in
+milliseconds; monotonic times never leave the machine.
 """
 
 from collections.abc import Mapping
@@ -11,15 +11,15 @@ from enum import StrEnum
 NOT_YET = "nobody leads yet: "
 """Prefix of the reason while a first election is under way."""
 UNSEEN = "this node sees no majority"
-"""Why it is unknown who leads."""
+"""The reason given when the leader is unknown."""
 
 
 MOST_APART_S = 10
-"""So far the wall clocks of two nodes may differ. Source: the gap and the patience of `leader once`."""
+"""The tolerated clock skew between nodes, derived from the gap and wait timeout of `leader once`."""
 
 
 class Role(StrEnum):
-    """What this node is in one election."""
+    """A node's role in one election."""
 
     HOLDER = "holder"
     CANDIDATE = "candidate"
@@ -28,10 +28,10 @@ class Role(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Leadership:
-    """The answer to "does this node lead?", computed at the moment of asking (rule R6).
+    """Whether this node leads an election, computed at the time of the request (rule R6).
 
-    `remaining_ms` is how long the lease is still sure; 0 when this node does not lead. Without a `holder`,
-    `unknown` says why nobody can tell who leads, or is empty: then nobody does.
+    `remaining_ms` is the guaranteed remaining lease, or 0 if this node does not lead. If `holder` is empty,
+    `unknown` explains why the leader is unknown; if both are empty, there is no leader.
     """
 
     election: str
@@ -43,7 +43,7 @@ class Leadership:
     unknown: str = ""
 
     def who(self, does: str) -> str:
-        """Who does that, as a clause: `a leads`, `nobody leads`, or that it is unknown, and why."""
+        """Describe the leader with the given verb: `a leads`, `nobody leads`, or why it is unknown."""
         if self.unknown and not self.holder:
             return f"who {does} is unknown: {self.unknown}"
         return f"{self.holder or 'nobody'} {does}"
@@ -51,7 +51,7 @@ class Leadership:
 
 @dataclass(frozen=True, slots=True)
 class VoteView:
-    """What one instance's record says about one election, as last seen by this node."""
+    """One instance's lease record for an election, as last seen by this node."""
 
     instance: str
     state: str
@@ -65,9 +65,9 @@ class VoteView:
 class ElectionView:
     """One election as this node sees it.
 
-    `leader` is the node that a majority of the instances names, or empty; `since_ms` how long this
-    node has held its role; `reason` why this node is not the holder, in words.
-    `takeover_in_ms` is the earliest moment at which this node could claim, None when unknown.
+    `leader` is the node named by a majority of instances, or empty. `since_ms` is how long this node has had
+    its role, and `reason` explains why it does not lead. `takeover_in_ms` is the time until it could claim,
+    or None if unknown.
     """
 
     election: str
@@ -82,18 +82,18 @@ class ElectionView:
     takeover_in_ms: int | None
     votes: tuple[VoteView, ...]
     barred: str = ""
-    """Why this node may claim nothing, whatever its own state (rules R7, R10), or empty."""
+    """The misconfiguration that blocks this node's claims (rules R7, R10), or empty."""
     unknown: str = ""
-    """Why nobody can tell here who leads, or empty; without a `leader`, nobody leads then."""
+    """Why the leader is unknown. If this and `leader` are empty, there is no leader."""
 
 
 @dataclass(frozen=True, slots=True)
 class InstanceView:
-    """One instance as this node sees it.
+    """One Redis instance as this node sees it.
 
-    `votes`: it answered within the last lease, and may vote. The round trips are the median and the
-    99th percentile of the last ones. `problem` is one sentence with the remedy, or empty; `errors` counts
-    the calls without a vote by the kind of their problem, since the agent started.
+    `votes` is true if it replied within the last lease and may vote. Round-trip times are the median and 99th
+    percentile of recent calls. `problem` describes a fault and its fix, or is empty. `errors` counts failed
+    calls by kind since the agent started.
     """
 
     name: str
@@ -112,7 +112,7 @@ class InstanceView:
 
 @dataclass(frozen=True, slots=True)
 class VitalsView:
-    """How loaded a machine is: 1-minute load per processor, memory in use, what is free on its disks."""
+    """A machine's 1-minute load per CPU, memory usage and free disk space."""
 
     load_per_cpu: float
     memory_percent: float
@@ -122,10 +122,10 @@ class VitalsView:
 
 @dataclass(frozen=True, slots=True)
 class NodeView:
-    """One node of the registry; `roles` maps election to role.
+    """One registered node; `roles` maps election to role.
 
-    `reason` says why it is paused or unfit, or is empty; `vitals` are as of the time it was seen, as is
-    `ahead_s`, by how much its wall clock is ahead of most instances' (None: it does not say).
+    `reason` explains why it is paused or unhealthy. `ahead_s` is how far its wall clock is ahead of most
+    instances, or None if not reported. That and `vitals` date from when the node was last seen.
     """
 
     name: str
@@ -143,7 +143,7 @@ class NodeView:
 
 
 def clocks_apart(ahead_s: Mapping[str, int | None]) -> str:
-    """Which nodes' wall clocks differ by more than ticks can well bear, in words; empty if none do."""
+    """Describe the largest clock skew between nodes, or return "" if it is tolerable."""
     known = {node: seconds for node, seconds in ahead_s.items() if seconds is not None}
     if not known:
         return ""
@@ -154,7 +154,7 @@ def clocks_apart(ahead_s: Mapping[str, int | None]) -> str:
 
 @dataclass(frozen=True, slots=True)
 class PauseView:
-    """This node is paused: why, by whom (uid and pid), since when, UTC; None left is until it is resumed."""
+    """A node's pause: reason, requester (uid and pid), UTC start, and time left (None if unlimited)."""
 
     reason: str
     by: str
@@ -164,10 +164,10 @@ class PauseView:
 
 @dataclass(frozen=True, slots=True)
 class AgentView:
-    """All that this node knows; `tolerates` is how many more instances may fail before nobody can lead.
+    """The full cluster status as one agent sees it.
 
-    It is -1 when there is no majority now. `changes` says how the quorum is being changed, or is empty.
-    `unfit` is why this node is, or empty.
+    `tolerates` is how many more instances may fail, or -1 without a majority. `changes` describes a quorum
+    change in progress and `unfit` a failed health check; both are otherwise empty.
     """
 
     cluster: str
@@ -184,19 +184,20 @@ class AgentView:
     instances: tuple[InstanceView, ...]
     nodes: tuple[NodeView, ...]
     jobs: "tuple[JobView, ...]" = ()
-    """Each with its last tick alone, as far as this node heard of it."""
+    """The jobs known to this node, each with only its latest run."""
     changes: str = ""
     other_clusters: tuple[str, ...] = ()
-    """Those with live nodes on the same instances, if this node is alone in its own."""
+    """Other live clusters on the same instances, listed if this node is alone in its cluster."""
     untold: str = ""
-    """Why messages about jobs in trouble do not get out, or empty."""
+    """Why notifications about failing jobs cannot be delivered, or empty."""
 
 
 @dataclass(frozen=True, slots=True)
 class RunView:
-    """One tick of one job: `tick` is when it was called on `node`, UTC; the rest is None until it has ended.
+    """One scheduled run of a job; `tick` is the UTC time at which it was called on `node`.
 
-    `state` is running, done, failed, stopped, interrupted or missed; for a missed tick, `node` is who told.
+    `state` is running, done, failed, stopped, interrupted or missed. For a missed run, `node` is the
+    reporter. `duration_ms` and `code` are None until the run ends.
     """
 
     tick: str
@@ -210,7 +211,7 @@ class RunView:
 
 @dataclass(frozen=True, slots=True)
 class JobView:
-    """A job and its last ticks, the newest first; how many of those were missed or interrupted."""
+    """A job with its recent runs, newest first, and counts of the missed and interrupted ones."""
 
     job: str
     election: str
@@ -218,16 +219,15 @@ class JobView:
     interrupted: int
     runs: tuple[RunView, ...]
     in_trouble: bool = False
-    """Its newest run that is over went wrong, and it is still called."""
+    """Whether the job is still scheduled and its latest finished run was unsuccessful."""
 
 
 @dataclass(frozen=True, slots=True)
 class LeadershipView:
-    """One leadership of the past, or the present one.
+    """A past or current leadership.
 
-    `began` and `ended` are UTC. `cause` is one word (`Cause`) and `reason` a sentence. While it lasts, these
-    three are empty; `gap_ms` is how long
-    nobody led before the next one, None as long as there is none.
+    `began` and `ended` are UTC. `cause` is a `LeadershipEndCause` and `reason` a sentence; like `ended`, they
+    are empty while it lasts. `gap_ms` is the time until the next leadership, or None if there is none yet.
     """
 
     election: str
@@ -243,9 +243,9 @@ class LeadershipView:
 
 @dataclass(frozen=True, slots=True)
 class IncidentView:
-    """Something that befell this agent or its machine: `kind` is frozen, suspended or clock-jumped.
+    """A stall or clock jump on this node; `kind` is frozen, suspended or clock-jumped.
 
-    `duration_ms` is how long it stood still, or how far the clock jumped; negative is back.
+    `duration_ms` is the length of the stall or the size of the jump, negative if backwards.
     """
 
     kind: str
@@ -257,12 +257,12 @@ class IncidentView:
 
 @dataclass(frozen=True, slots=True)
 class HistoryView:
-    """What one node remembers, the newest first."""
+    """The leaderships and incidents that a node has recorded, newest first."""
 
     leaderships: tuple[LeadershipView, ...]
     incidents: tuple[IncidentView, ...]
 
     def only(self, election: str, most: int | None) -> "HistoryView":
-        """One election's leaderships, or all of them if it is empty; at most so many of each kind."""
+        """Filter leaderships by election, if one is given, and cut both lists to `limit` entries."""
         wanted = tuple(one for one in self.leaderships if election in ("", one.election))
         return HistoryView(wanted[:most], self.incidents[:most])

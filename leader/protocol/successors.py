@@ -1,10 +1,9 @@
-"""Who leads next? Who goes first when an election is open, whom a leader names, and when it makes room.
+"""Candidate ranking, claim backoff, successor selection and preemption.
 
-All of it are courtesies that avoid stampedes and gaps, never safety: a successor that is named and does not
-come costs a tenth of a lease. The hash spreads several elections over the nodes, as rendezvous hashing
-does. A leader makes room for a better candidate only once that one has been able to lead for a while
-without a break, and each preemption that came to nothing doubles that while. Source: `Quick elections
-without stampedes` in DESIGN.md.
+These avoid stampedes and leaderless gaps; safety never depends on them. A named successor that does not claim
+costs a tenth of a lease. Rendezvous hashing spreads elections over the nodes. A leader yields to a higher
+priority only after that candidate has been continuously eligible for a delay, which doubles with each failed
+preemption. See "Quick elections without stampedes" in DESIGN.md.
 """
 
 from collections.abc import Iterable, Mapping
@@ -21,28 +20,28 @@ LONGEST_WAIT_NS = 1000 * NS_PER_MS
 
 @lru_cache(maxsize=4096)
 def rank_key(election: str, node: str, priority: int) -> tuple[int, bytes]:
-    """What candidates are sorted by: priority first, then a hash of election and node."""
+    """Return a candidate's sort key: priority first, then a hash of election and node."""
     return (-priority, sha256(f"{election}\0{node}".encode()).digest())
 
 
 def is_live(candidate: Candidate, now: Instant, lease_ns: int) -> bool:
-    """Whether it would lead and was seen within one lease."""
+    """Return whether a candidate is eligible and was seen within one lease."""
     return candidate.contends and candidate.priority > 0 and now - candidate.seen_at < lease_ns
 
 
 def live(candidates: Iterable[Candidate], now: Instant, lease_ns: int) -> list[Candidate]:
-    """Those that would lead and were seen within one lease."""
+    """Return the candidates that are eligible and were seen within one lease."""
     return [candidate for candidate in candidates if is_live(candidate, now, lease_ns)]
 
 
 def ranked_before(election: str, node: str, priority: int, rivals: Iterable[Candidate]) -> list[Candidate]:
-    """Those of these rivals that go before this node: as many as there are is its rank."""
+    """Return the rivals that outrank this node; their number is its rank."""
     mine = rank_key(election, node, priority)
     return [rival for rival in rivals if rank_key(election, rival.node, rival.priority) < mine]
 
 
 def best(election: str, rivals: Iterable[Candidate]) -> str | None:
-    """The best-ranked of these that sees a majority: whom a planned release names as successor."""
+    """Return the name of the best-ranked rival that reaches a majority, if any."""
     able = [rival for rival in rivals if rival.sees_majority]
     if not able:
         return None
@@ -50,28 +49,28 @@ def best(election: str, rivals: Iterable[Candidate]) -> str | None:
 
 
 def step_ns(round_trip_ns: int) -> int:
-    """The time one rank waits for the one before it: four round trips, at least 10 ms."""
+    """Return the claim delay per rank: four round trips, at least 10 ms."""
     return max(4 * round_trip_ns, SHORTEST_STEP_NS)
 
 
 def rank_wait_ns(place: int, round_trip_ns: int, lease_ns: int) -> int:
-    """How long the candidate of this rank waits once an election is open."""
+    """Return how long the candidate of this rank waits once an election is open."""
     return min(LONGEST_WAIT_NS, lease_ns // 10, place * step_ns(round_trip_ns))
 
 
 def last_place(round_trip_ns: int) -> int:
-    """The rank from which on nobody waits any longer, so that no more need be counted."""
+    """Return the rank beyond which the claim delay stops growing."""
     return LONGEST_WAIT_NS // step_ns(round_trip_ns) + 1
 
 
 def longest_back_off_ns(failures: int, round_trip_ns: int, lease_ns: int) -> int:
-    """The upper end of the random pause after so many failed claims in a row."""
+    """Return the upper bound of the random backoff after consecutive failed claims."""
     return min((1 << min(failures, 16)) * step_ns(round_trip_ns), lease_ns // 2)
 
 
 @dataclass(frozen=True, slots=True)
 class Heir:
-    """The node that a step-down would name; or, where `node` is empty, the sentence that says why none."""
+    """The successor for a step-down or, if `node` is empty, the reason why there is none."""
 
     node: str
     refusal: str = ""
@@ -79,7 +78,7 @@ class Heir:
 
 @dataclass(frozen=True, slots=True)
 class Others:
-    """The other nodes, as one election's leader sees them at one moment."""
+    """Choose a leader's successor from a snapshot of the other nodes."""
 
     election: str
     node: str
@@ -90,15 +89,15 @@ class Others:
     lease_ns: int
 
     def best(self) -> Heir:
-        """The best-ranked of those that could lead at once, or else of those that are able to lead."""
+        """Choose the best-ranked eligible node, preferring those that could lead immediately."""
         able = [candidate for candidate in self.candidates if not self.obstacle(candidate)]
         node = best(self.election, self.ready(self.lease_ns) or able)
         return Heir(node) if node else Heir("", _nobody(map(self.obstacle, self.candidates)))
 
     def ready(self, watch_ns: int) -> list[Candidate]:
-        """Those that could lead at once: who has just begun may have to watch records for so long.
+        """Return the eligible nodes that have watched records for `watch_ns` and could lead now.
 
-        One that is about to begin anew is none, unless all are: then the first by name goes first.
+        Nodes about to restart are excluded, unless all are; then they restart in order of name.
         """
         ready = [
             candidate
@@ -109,7 +108,7 @@ class Others:
         return [one for one in ready if not one.leaves] or [one for one in ready if one.node > self.node]
 
     def named(self, node: str) -> Heir:
-        """This very one, if it is able to lead."""
+        """Choose the given node, or explain why it cannot lead."""
         candidate = next((other for other in self.candidates if other.node == node), None)
         if candidate is None:
             known = ", ".join(sorted(other.node for other in self.candidates)) or "none"
@@ -118,7 +117,7 @@ class Others:
         return Heir("", obstacle) if obstacle else Heir(node)
 
     def obstacle(self, candidate: Candidate) -> str:
-        """What keeps this node from leading, or nothing; the first thing that does."""
+        """Return the first reason why a candidate cannot lead, or "" if it can."""
         node, unseen_ns = candidate.node, self.now - candidate.seen_at
         if unseen_ns >= self.lease_ns:
             return f"{node} was last seen {unseen_ns / 1e9:.0f} s ago"
@@ -151,7 +150,7 @@ MOST_DOUBLINGS = 10
 
 @dataclass(frozen=True, slots=True)
 class Streak:
-    """Since when this incarnation of a node has been seen able to lead, and when it last was."""
+    """The period during which one incarnation of a node has been continuously eligible to lead."""
 
     incarnation: str
     since: Instant
@@ -160,9 +159,9 @@ class Streak:
 
 @dataclass(frozen=True, slots=True)
 class Trial:
-    """A preemption whose outcome is open: to whom, when, after which term.
+    """A hand-over to a higher-priority node whose outcome is not yet known.
 
-    `held_term` is what the successor has held last, since `held_since`.
+    `term` was given up; `held_term` is the successor's latest term, held since `held_since`.
     """
 
     successor: str
@@ -173,7 +172,7 @@ class Trial:
 
 
 class Preference:
-    """What one node, in one election, knows of those that it would make room for."""
+    """Decide when a leader should hand over to a higher-priority candidate."""
 
     def __init__(self, election: str, priority: int, delay_ms: int, lease_ns: int) -> None:
         self._election = election
@@ -186,16 +185,16 @@ class Preference:
 
     @property
     def pause_ns(self) -> int:
-        """How long a candidate must have been able to lead, and this node have led, before it makes room."""
+        """How long a candidate must be eligible, and this node must lead, before a preemption."""
         return self._delay_ns << min(self._failures, MOST_DOUBLINGS)
 
     @property
     def is_tried_out(self) -> bool:
-        """Whether the outcome of a preemption is open, so that it is to be judged."""
+        """Whether the outcome of a preemption is still unknown."""
         return self._trial is not None
 
     def learn(self, candidates: Iterable[Candidate], now: Instant) -> None:
-        """Take in the registry: whoever is not there, or was not for a lease, begins anew."""
+        """Update the eligibility streaks; a node that is absent or unseen for a lease starts over."""
         self._streaks = {c.node: self._streak(c, now) for c in self._better(candidates, now)}
 
     def _better(self, candidates: Iterable[Candidate], now: Instant) -> list[Candidate]:
@@ -213,7 +212,7 @@ class Preference:
         return Streak(candidate.incarnation, since, candidate.seen_at)
 
     def choose(self, candidates: Iterable[Candidate], led_since: Instant, now: Instant) -> str | None:
-        """The node that the leader is to make room for now; `candidates` are those last learned."""
+        """Return the node to hand over to now, if any, given the candidates of the last update."""
         if not self._streaks or now - led_since < self.pause_ns:
             return None
         stable = [c for c in self._better(candidates, now) if self._is_stable(c.node, now)]
@@ -223,13 +222,14 @@ class Preference:
         return now - self._streaks[node].since >= self.pause_ns
 
     def try_out(self, successor: str, term: int, now: Instant) -> None:
-        """Note that a leadership of this term makes room for this node."""
+        """Record that the leader of `term` is handing over to `successor`."""
         self._trial = Trial(successor, term, now)
 
     def judge(self, holder: Holder | None, now: Instant) -> None:
-        """See what came of it: the successor leads when the pause is over, or somebody else led before.
+        """Resolve a preemption: success if the successor leads after the delay, failure if another led.
 
-        A claim that it has not heard of may name it for a while; only who leads renews that beyond a lease.
+        Records may briefly name a successor that never learned of its grants. Only a real leader renews them
+        beyond one lease.
         """
         trial = self._trial
         if trial is None or holder is None or holder.term <= trial.term:

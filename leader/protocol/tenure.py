@@ -1,7 +1,6 @@
-"""One holder's life, from the claim to the release: its grants and the deadline they make.
+"""The life cycle of one lease holder, from claim to release, with its grants and deadline.
 
-At most one tenure exists per elector, and none is ever brought back: once it was released, or its
-deadline passed, its holder is never used again (rule R4).
+An elector has at most one tenure. A holder that was released or has expired is never reused (rule R4).
 """
 
 from dataclasses import dataclass, field
@@ -26,7 +25,7 @@ from leader.protocol.quorum import Grant, Voters, sure_ns
 
 
 class Stage(Enum):
-    """How far a tenure has come."""
+    """The stages of a lease from claim to release."""
 
     SAVING_TERM = auto()
     """The term goes to disk before the first request of the claim is sent (rule R9)."""
@@ -38,7 +37,7 @@ class Stage(Enum):
     YIELDING = auto()
     """No longer leader; the jobs are being ended (rule R4)."""
     STRIKING = auto()
-    """The holder is being struck from the file; the releases follow."""
+    """The holder is being removed from the holder file; the releases follow."""
 
 
 COLLECTING = frozenset({Stage.CLAIMING, Stage.RESUMING, Stage.LEADING})
@@ -47,7 +46,7 @@ COLLECTING = frozenset({Stage.CLAIMING, Stage.RESUMING, Stage.LEADING})
 
 @dataclass(slots=True)
 class Tenure:
-    """A claim, a leadership, or its end. `began` is when its present stage did."""
+    """One attempt to claim, hold and release a lease; `began` is the start of the current stage."""
 
     holder: Holder
     stage: Stage
@@ -63,21 +62,21 @@ class Tenure:
     unknown: set[str] = field(default_factory=set)
     successor: str | None = None
     filed: bool = False
-    """Whether the file of rule R5 may name this holder: it was asked to, and did not fail to."""
+    """Whether the holder file (rule R5) may list this holder: a write was requested and has not failed."""
     reserve_ns: int = 0
-    """How much sooner than by rule R3 its votes are over."""
+    """How much earlier grants expire than rule R3 requires."""
     deadline: Instant | None = field(default=None, init=False)
     """Until when the grants make this holder the leader; None while they are too few."""
     yield_until: Instant = 0
-    """The deadline as it stood when yielding began: the jobs are gone by then in any case."""
+    """The deadline when yielding began; all jobs have stopped by then."""
 
     @property
     def lease_ms(self) -> int:
-        """How long each grant may be relied on, before the allowance for clocks."""
+        """The lease duration of each grant, before the allowance for clock drift."""
         return self.configuration.held_lease_ms
 
     def enter(self, stage: Stage, now: Instant) -> None:
-        """Go on to the next stage; leaving the collecting ones forgets every grant (rule R4)."""
+        """Enter a stage, dropping all grants unless that stage collects them (rule R4)."""
         self.stage = stage
         self.began = now
         if stage not in COLLECTING:
@@ -94,11 +93,11 @@ class Tenure:
         self.count()
 
     def count(self) -> None:
-        """Set the deadline by the grants (rule R3): it is asked for far more often than they change.
+        """Recompute the deadline from the grants (rule R3); it is cached because reads dominate.
 
-        While it leads, the deadline never moves back. A newer vote may count less than the one it replaces,
-        if the name of an instance has come to lead to another one. But others were told of the old deadline,
-        and nobody may take the records that were granted for it any sooner.
+        A leader's deadline never moves back. A newer vote can count for less than the one it replaces, if an
+        instance name now leads to another listed server. But clients already have the old deadline, and the
+        records granted for it cannot be taken any sooner.
         """
         moment = self.voters.deadline(self.grants, self.lease_ms)
         sure_until = None if moment is None else moment - self.reserve_ns
@@ -107,7 +106,7 @@ class Tenure:
         self.deadline = sure_until
 
     def counts(self, operation: Operation) -> bool:
-        """Whether a grant of this operation is a vote for this tenure, at its present stage (rule R4)."""
+        """Return whether a grant of this operation counts as a vote in the current stage (rule R4)."""
         if self.stage not in COLLECTING:
             return False
         match operation:
@@ -121,15 +120,15 @@ class Tenure:
                 assert_never(operation)
 
     def can_resume(self, witness: Witness) -> bool:
-        """Whether the record names an earlier incarnation that this holder may resume (rule R5)."""
+        """Return whether the record names an earlier incarnation that this holder may resume (rule R5)."""
         return self.stage is Stage.RESUMING and any(witness.names(ancestor) for ancestor in self.ancestors)
 
     def is_named_by(self, witness: Witness) -> bool:
-        """Whether the record is this holder's, or may become so by a resume, though no grant is known."""
+        """Return whether the instance's record names this holder or one that it can resume."""
         return self.stage in COLLECTING and (witness.names(self.holder) or self.can_resume(witness))
 
     def due_operation(self, witness: Witness, now: Instant) -> Operation:
-        """What to ask of an instance at its next beat; the caller sends it."""
+        """Return the operation to send to an instance at its next heartbeat."""
         record = witness.record
         if record is None or self.stage not in COLLECTING:
             return Observe()
@@ -144,7 +143,7 @@ class Tenure:
         return Observe()
 
     def take(self, witness: Witness, *, sitting: bool) -> Take:
-        """The call that makes a record this holder's, if it still is as this witness saw it."""
+        """Build the compare-and-set operation that takes the instance's last seen record."""
         record = witness.record
         assert record is not None
         released = record.state is State.RELEASED
@@ -152,24 +151,24 @@ class Tenure:
         return Take(record.version, self.holder, self.lease_ms, released, sitting, updates)
 
     def leads(self, now: Instant) -> bool:
-        """Whether this holder is the leader at this moment: computed, never stored (rule R6)."""
+        """Return whether this holder is the leader at this moment: computed, never stored (rule R6)."""
         moment = self.deadline
         return self.stage is Stage.LEADING and moment is not None and now < moment
 
     def told_until(self, now: Instant) -> Instant | None:
-        """Until when whoever cannot ask again may believe that this holder leads; None if it must not.
+        """Return the deadline that may be published to clients that cannot query again, or None.
 
-        Of a holder that is in the file of rule R5 alone: that one is struck before it is released (rule R4).
+        Only a holder in the holder file (rule R5) qualifies, since it is erased before its release (rule R4).
         """
         return self.deadline if self.filed and self.leads(now) else None
 
     def relies_on(self, instance: str, now: Instant) -> bool:
-        """Whether that instance's vote still counts at this moment."""
+        """Return whether that instance's vote still counts at this moment."""
         grant = self.grants.get(instance)
         return grant is not None and now < grant.sent_at + sure_ns(self.lease_ms) - self.reserve_ns
 
     def is_hopeless(self) -> bool:
-        """Whether a majority can no longer be reached with those that have not answered yet."""
+        """Return whether a majority is out of reach even if all outstanding requests are granted."""
         waited_for = self.asked - self.grants.keys() - self.refused - self.unknown
         servers = {name: grant.server for name, grant in self.grants.items()}
         return not self.voters.agree(servers | {name: f"of {name}" for name in waited_for})

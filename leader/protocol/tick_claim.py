@@ -1,17 +1,15 @@
-"""Once-only ticks: one call of `leader once` at one agent, from its arrival to its decision.
+"""The state machine that decides whether one call of `leader once` runs its job.
 
-A tick is a call, known by its nonce. Only the leader claims one, at every instance; each keeps the last
-runs of each job, and refuses a claim that does not name all starts that it knows. This call judges them: a
-start that was called within the gap before or after it is of the same tick. It is won when a majority has
-granted it. Pure, like the elector: who asks whom, and when, is the agent's business. Why it holds stands in
-`leader/protocol/__init__.py`; runs and what is remembered of them are in `runs.py`.
+A call is identified by its nonce. Only the leader claims a tick, at every instance, and wins with a majority
+of grants. An instance refuses a claim that does not list all starts it stores. The claimant checks these: a
+start called within the gap before or after this call belongs to the same tick. The agent does the I/O. See
+`leader/protocol/__init__.py` for the safety argument and `runs.py` for the data.
 
-Which clock says how far apart two calls are? Each call brings the wall time of its own node, and these two
-are compared. Cron goes by the same clock, so calls of one tick show the same time even where clocks differ.
-What an instance says of a start's age does not count: its clock may be set between the start and the first
-look at it, and an agent that was restarted, frozen or cut off cannot know that. Nodes' clocks are promised to
-be nearly right, instances' are not. One thing is surer than both: nothing was called after this agent had
-heard of it.
+Two calls are compared by the wall clocks of their nodes. Cron uses the same clocks, so calls of one tick show
+the same time even if the clocks differ. An instance's report of a start's age is ignored: its clock may be
+set between the start and the first read, unnoticed by an agent that was restarted, frozen or partitioned.
+Only the nodes' clocks are required to be nearly right. One bound overrides both: no run was called after this
+agent first saw it.
 """
 
 from dataclasses import dataclass, field
@@ -38,7 +36,7 @@ from leader.protocol.runs import (
 
 @dataclass(slots=True)
 class Claim:
-    """One claim of one tick, and what the instances have answered to it."""
+    """Count the instances' votes on one claim of a tick."""
 
     nonce: str
     voters: Voters
@@ -46,7 +44,7 @@ class Claim:
     _standing: dict[str, str] = field(default_factory=dict)
 
     def hear(self, instance: str, process: str, answer: TickAnswer) -> None:
-        """Take in what one instance answered; the newest answer of each counts."""
+        """Record an instance's reply, replacing its previous vote."""
         server = server_of(process)
         self._granted.pop(instance, None)
         self._standing.pop(instance, None)
@@ -56,45 +54,45 @@ class Claim:
             self._standing[instance] = server
 
     def _stands(self, answer: TickAnswer) -> bool:
-        """Whether the claim itself stands there, written before; a report that it was cut off is no claim."""
+        """Return whether the instance already stores this claim as running, rather than interrupted."""
         return answer.verdict in (TickVerdict.YOURS, TickVerdict.SEEN) and any(
             run.nonce == self.nonce and run.state is RunState.RUNNING for run in answer.runs
         )
 
     def lacks(self, instance: str) -> bool:
-        """Whether this instance has yet to grant it."""
+        """Return whether this instance has not yet granted the claim."""
         return instance not in self._granted and instance not in self._standing
 
     @property
     def is_written(self) -> bool:
-        """Whether any instance is known to keep it."""
+        """Whether any instance is known to store the claim."""
         return bool(self._granted or self._standing)
 
     def is_won(self, *, leads: bool) -> bool:
-        """Whether a majority keeps it, given whether this node leads now, with the holder that claimed.
+        """Return whether a majority stores the claim; new grants count only if the claimant `leads`.
 
-        A claim that stood at a majority before was won already, only the answer was lost.
+        A claim that a majority already stored was won earlier, and only the response was lost.
         """
         standing = self._standing
         return self.voters.agree(standing | self._granted) and (leads or self.voters.agree(standing))
 
 
 class Decision(StrEnum):
-    """What is answered to one call of `once`."""
+    """The decision on whether one call of `once` runs its job."""
 
     YOURS = "yours"
     """Start the job."""
     TAKEN = "taken"
     """Another call has claimed this tick."""
     OVERLAPS = "overlaps"
-    """The last run still runs, and is not to be overlapped."""
+    """The previous run is still running and overlap is not allowed."""
     MISSED = "missed"
-    """Patience ended, and no claim of it was seen."""
+    """The wait timed out and no claim was seen."""
 
 
 @dataclass(frozen=True, slots=True)
 class Wish:
-    """What a call of `once` asks for; durations are milliseconds, `tick_ms` is wall time since 1970."""
+    """A request by `once` to claim one scheduled run; `tick_ms` is the caller's Unix time."""
 
     job: str
     nonce: str
@@ -106,23 +104,23 @@ class Wish:
     overlaps: bool = True
     reruns_interrupted: bool = False
     called_at: Instant = 0
-    """When `once` was called, on the clock of its host, which is the agent's; 0: only now."""
+    """When `once` was called, on the clock it shares with the agent; 0 means now."""
     by_hand: bool = False
-    """Somebody at a terminal is told what becomes of it, so that it is no alarm if nobody claims it."""
+    """Whether a user sees the outcome at a terminal, so an unclaimed tick needs no alert."""
 
     @property
     def of(self) -> Job:
-        """The job that this is a tick of."""
+        """The job's name and election."""
         return self.job, self.election
 
     def run(self, state: RunState, term: int = 0, age_ms: int = 0) -> Run:
-        """This tick, as an instance is to keep it, called so long ago."""
+        """Build the run record that instances store for this request."""
         return Run(self.job, self.nonce, state, self.node, self.election, term, self.tick_ms, age_ms)
 
 
 @dataclass(frozen=True, slots=True)
 class Ask:
-    """One call to one instance."""
+    """An operation on a job's runs, addressed to one instance."""
 
     instance: str
     operation: TickOperation
@@ -130,11 +128,11 @@ class Ask:
 
 @dataclass(frozen=True, slots=True)
 class Situation:
-    """What a tick needs to know beside the answers, at one moment.
+    """The current leadership and liveness information needed to decide a claim.
 
-    `holder` is the leadership of this node, None if it does not lead now; `answering` are the instances that
-    are not known to be silent; `alive` the nodes whose agents were seen within a lease; `seen_lately` those
-    where a job may run on, since an agent that died alone is started again.
+    `holder` is None unless this node leads. `responsive` lists the instances not known to be down, and
+    `alive` the nodes seen within a lease. `recently_seen` lists nodes where a job may still run while a
+    crashed agent is restarted.
     """
 
     holder: Holder | None
@@ -144,19 +142,19 @@ class Situation:
 
 
 class Tick:
-    """One call of `once` at one agent, from its arrival to its decision.
+    """Decide whether one call of `once` runs its job, claiming the tick if this node leads.
 
-    The shell calls `step` whenever something happened or `wake_at` has come, carries out what it asks for,
-    and answers each with `hear` or `miss`. All ticks of an agent share its memory, which learns first.
+    The driver calls `step` after each event and at `wake_at`, sends the returned requests, and answers each
+    with `on_reply` or `on_timeout`. It updates the agent's shared `RunCache` first.
     """
 
     def __init__(self, wish: Wish, voters: Voters, lease_ms: int, now: Instant, memory: Memory) -> None:
         self.wish = wish
         self.decision: Decision | None = None
         self.term = 0
-        """The term of the leadership that claimed it last, be it through an earlier process; 0 if none."""
+        """The term of the latest claim, possibly by an earlier process, or 0."""
         self.in_the_way: Run | None = None
-        """The run of another call that decided it."""
+        """The other call's run that determined the decision."""
         self.ends_at = now + wish.wait_ms * NS_PER_MS
         self.called_at = min(wish.called_at or now, now)
         self._voters = voters
@@ -168,15 +166,15 @@ class Tick:
         self._due = dict.fromkeys(self._instances, now)
         self._asked: dict[str, tuple[TickOperation, Instant]] = {}
         self._tried: set[str] = set()
-        """Who was asked since the last change of leadership: the end of patience cuts no first try."""
+        """Instances tried since leadership last changed; the timeout never cuts off a first attempt."""
         self._heard: dict[str, Instant] = {}
-        """Who has answered, and when that was asked."""
+        """The send time of each instance's last answered request."""
         self._passed_over: set[str] = set()
         """Interrupted runs that this call may run again, by nonce."""
         self._long_past: set[str] = set()
-        """Starts that an instance showed and the memory has forgotten, for it knows so many later ones."""
+        """Starts that an instance reported but that newer runs have evicted from the cache."""
         self._claimed_at: dict[str, set[str]] = {}
-        """Which instances have shown a run as claimed, by its nonce: a report stands everywhere."""
+        """By nonce, the instances that showed a run as running; reports are written everywhere."""
 
     @property
     def wake_at(self) -> Instant:
@@ -188,14 +186,14 @@ class Tick:
 
     @property
     def is_at_stake(self) -> bool:
-        """Whether a claim is on its way, or written and not decided: a hand-over waits for that."""
+        """Whether a claim is in flight, or written but undecided; a hand-over waits for it."""
         is_claiming = any(isinstance(operation, ClaimTick) for operation, _ in self._asked.values())
         return self.decision is None and (is_claiming or self._claim.is_written)
 
-    # What arrives.
+    # Inputs.
 
     def hear(self, instance: str, process: str, answer: TickAnswer, now: Instant) -> None:
-        """Take in an answer, whose runs the memory has learned."""
+        """Process a reply whose runs are already in the cache."""
         operation, self._heard[instance] = self._asked.pop(instance, (None, now))
         for run in answer.runs:
             if run.nonce == self.wish.nonce:
@@ -210,18 +208,18 @@ class Tick:
         if isinstance(operation, ClaimTick) and answer.verdict is TickVerdict.STARTED:
             shown = {run.nonce for run in answer.runs if run.state.is_start}
             if shown <= self._judged() and not shown <= {*operation.judged}:
-                self._due[instance] = now  # what it showed is judged, so it may grant the claim now
+                self._due[instance] = now  # its starts are cleared now, so retry
                 self._tried.discard(instance)
         if isinstance(operation, Look) and self._holder is not None and self._has_looked():
             self._due = dict.fromkeys(self._instances, now)  # enough was seen to claim
 
     def miss(self, instance: str, now: Instant) -> None:
-        """Note that an instance did not answer in time; it may have done what it was asked (rule R8)."""
+        """Record a timeout; the instance may still have executed the request (rule R8)."""
         self._asked.pop(instance, None)
         self._due[instance] = max(now, self._due[instance])
 
     def notice(self, run: Run, now: Instant) -> None:
-        """Ask at once, since the memory has just learned of this run, which may be of the same tick."""
+        """Query the instances immediately if a newly published run may belong to the same tick."""
         if run.nonce == self.wish.nonce:
             self.term = max(self.term, run.term)
             return
@@ -230,27 +228,27 @@ class Tick:
             self._due = {instance: min(due, now) for instance, due in self._due.items()}
 
     def _age_ms(self, now: Instant) -> int:
-        """How long ago `once` was called, at this moment."""
+        """Return the time since `once` was called."""
         return (now - self.called_at) // NS_PER_MS
 
-    # What is known of other starts.
+    # Other starts.
 
     def _starts(self) -> tuple[KnownRun, ...]:
-        """Every start of another call of this job that this agent remembers."""
+        """Return the cached starts of this job by other calls."""
         runs = self._memory.of(*self.wish.of)
         return tuple(k for k in runs if k.run.state.is_start and k.run.nonce != self.wish.nonce)
 
     def _is_same_tick(self, known: KnownRun) -> bool:
-        """Whether it was called within the gap before or after this call, and is not to be run again."""
+        """Return whether a run was called within the gap of this call and is not being rerun."""
         by_callers = self.called_at - (self.wish.tick_ms - known.run.tick_ms) * NS_PER_MS
         since = min(by_callers, known.noticed_at)
         is_near = abs(since - self.called_at) < self.wish.gap_ms * NS_PER_MS
         return is_near and known.run.nonce not in self._passed_over
 
     def _start(self) -> Run | None:
-        """The start that stands in the way, by all that enough instances have shown.
+        """Return a start of the same tick, once a majority of instances has been read.
 
-        What was only published stands in the way once they were asked since: they may know what became of it.
+        A start that was only published counts after a later read, which may reveal its outcome.
         """
         for known in self._starts():
             if self._is_same_tick(known) and self._has_looked(-1 if known.is_shown else known.noticed_at):
@@ -258,14 +256,14 @@ class Tick:
         return None
 
     def _judged(self) -> set[str]:
-        """The nonces of all starts that do not stand in its way."""
+        """Return the nonces of all starts that do not conflict with this claim."""
         judged = {known.run.nonce for known in self._starts() if not self._is_same_tick(known)}
         return judged | self._long_past
 
-    # What follows from it.
+    # Decisions.
 
     def step(self, around: Situation, now: Instant) -> list[Ask]:
-        """Decide, if that can be; else return what is to be asked now."""
+        """Reach a decision if possible; otherwise return the requests to send now."""
         if self.decision is None and around.holder != self._holder:
             self._begin(around.holder, now)
         self.decision = self.decision or self._judge(around, now)
@@ -276,10 +274,10 @@ class Tick:
         ]
 
     def report(self, now: Instant) -> Report | None:
-        """What is to be written down of a tick that was not started; nothing if another call has taken it.
+        """Return the report to store for a call that did not start its job, if one is needed.
 
-        A claim that is written at some instances, but was not won, is told as interrupted: unless what stands
-        in its way was started for sure, or will be told as interrupted itself.
+        A partly written claim that did not win is reported as interrupted, unless the conflicting run
+        definitely started or will itself be reported as interrupted.
         """
         seen = self._memory.find(self.wish.run(RunState.RUNNING))
         is_written = self._claim.is_written or (seen is not None and seen.run.state.is_start)
@@ -294,7 +292,7 @@ class Tick:
         return Report(self.wish.run(state, self.term, self._age_ms(now)), self.wish.gap_ms)
 
     def _is_run_by_another(self) -> bool:
-        """Whether another call's claim was won: two that cut each other off are both interrupted."""
+        """Return whether another call's claim won; two that block each other are both interrupted."""
         start = self._start()
         if self.decision is not Decision.TAKEN or start is None:
             return False
@@ -302,7 +300,7 @@ class Tick:
         return start.state.is_end or (is_won and start.state is not RunState.TAKEN)
 
     def _begin(self, holder: Holder | None, now: Instant) -> None:
-        """A leadership has begun or ended: what was granted under another one is asked for again."""
+        """Restart the claim after a leadership change, discarding earlier grants."""
         self._holder = holder
         self._claim = Claim(self.wish.nonce, self._voters)
         self._tried.clear()
@@ -310,7 +308,7 @@ class Tick:
             self._due[instance] = now
 
     def _judge(self, around: Situation, now: Instant) -> Decision | None:
-        """What can be decided now; the run that decided it is `in_the_way`."""
+        """Return the decision if one is possible now, and set `conflicting_run`."""
         if self.wish.reruns_interrupted:
             self._pass_over_interrupted(around)
         start = self._start()
@@ -329,7 +327,7 @@ class Tick:
         return Decision.TAKEN if self.in_the_way else Decision.MISSED
 
     def _may_be_rerun(self, start: Run) -> bool:
-        """Whether the start that stands in the way may yet turn out to have been interrupted."""
+        """Return whether reruns are enabled and this start is, or may become, interrupted."""
         return self.wish.reruns_interrupted and start.state in (RunState.RUNNING, RunState.INTERRUPTED)
 
     def _pass_over_interrupted(self, around: Situation) -> None:
@@ -341,10 +339,10 @@ class Tick:
             self._passed_over.add(start.nonce)
 
     def _running(self, around: Situation) -> Run | None:
-        """A run that is not to be overlapped: of another call, not ended, on a node that may live.
+        """Return an unfinished run on a possibly live node, if overlap is not allowed.
 
-        An instance has to show it: if all have lost it, its end may be lost as well, and a node that lives
-        writes it again.
+        An instance must have shown the run. If all lost it, its result may be lost too, and a live node would
+        rewrite it.
         """
         if self.wish.overlaps or not self._has_looked():
             return None
@@ -353,7 +351,7 @@ class Tick:
         return next((run for run in shown if run.node in around.seen_lately), None)
 
     def _has_looked(self, since: Instant = -1) -> bool:
-        """Whether enough instances were asked since then to know of every run that is known at all."""
+        """Return whether a majority has answered requests sent after `since`."""
         return self._voters.spare(name for name, at in self._heard.items() if at > since) >= 0
 
     def _is_due(self, instance: str, now: Instant) -> bool:
@@ -363,9 +361,9 @@ class Tick:
         return instance not in self._asked and (self._holder is None or self._claim.lacks(instance))
 
     def _ask(self, instance: str, around: Situation, now: Instant) -> Ask:
-        """A claim by the leader, else a look; who must not overlap looks first.
+        """Build a claim if this node leads, else a read; without overlap, always read first.
 
-        Who fails at once is not asked again at once.
+        The next attempt is delayed, so an immediate failure does not cause a busy loop.
         """
         operation: TickOperation = Look()
         if around.holder is not None and (self.wish.overlaps or self._has_looked()):
