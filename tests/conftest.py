@@ -1,4 +1,4 @@
-"""What holds for every test: what it needs, and that in CI none is left out in silence."""
+"""Shared test configuration: requirements, ordering, and failing CI on skipped tests."""
 
 import importlib.util
 import os
@@ -19,13 +19,13 @@ SYSTEM_PROGRAMS = f"{os.environ.get('PATH', '')}:/usr/sbin:/sbin:{POSTGRES}"
 IN_CI = bool(os.environ.get("CI"))
 SKIPPED = pytest.StashKey[dict[str, str]]()
 FIGURES = "figures"
-"""The property of a test's report that holds what it counted, for the end of the run."""
+"""The report property that holds a test's statistics for the final summary."""
 DEFAULT_SEEDS = 100
 HANGS_S = 300
 COMPUTING = {"simulation", "scenarios", "rules", "fuzz"}
-"""Folders of tests that need nothing but a processor."""
+"""Directories of CPU-bound tests."""
 
-# Time says nothing about an example: in a fresh clone, Hypothesis builds its tables of characters first.
+# No deadlines: in a fresh clone, Hypothesis first builds its character tables.
 settings.register_profile("leader", deadline=None, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("leader")
 
@@ -36,16 +36,16 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Begin an account of what is skipped."""
+    """Register the plugins that report skips and statistics."""
     config.stash[SKIPPED] = {}
     config.pluginmanager.register(SkipAccount(config), "skip-account")
     config.pluginmanager.register(Figures(), "figures")
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Begin with what waits for cron's minutes, then with what may take longest: no process ends alone.
+    """Run cron tests first, then those with the longest timeouts, so that workers finish together.
 
-    What only computes gives way to others, so that the time it takes says nothing: only a hang is to end it.
+    CPU-bound tests run at low priority, so their timeout is long and only catches hangs.
     """
     items.sort(key=lambda item: (item.get_closest_marker("cron") is None, -allowed_s(item)))
     for item in items:
@@ -54,7 +54,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 
 def allowed_s(item: pytest.Item) -> float:
-    """How long a test may take, if it says so itself."""
+    """The test's explicit timeout, or 0."""
     marker = item.get_closest_marker("timeout")
     return float(marker.args[0]) if marker and marker.args else 0
 
@@ -80,7 +80,7 @@ def is_here(thing: str) -> bool:
 
 @pytest.fixture
 def figures(record_property: Callable[[str, object], None]) -> Callable[[str], None]:
-    """Tells what a test counted; it is printed at the end of the run, however many processes there are."""
+    """Records statistics for the final summary, from any worker."""
     return partial(record_property, FIGURES)
 
 
@@ -92,10 +92,10 @@ def seeds(pytestconfig: pytest.Config) -> int:
 
 @pytest.fixture(scope="session", autouse=True)
 def usual_signals_for_children() -> None:
-    """What tests start hears SIGINT and the like, also where nohup or `&` in a script has them ignored.
+    """Let subprocesses receive SIGINT and similar signals, even under nohup or `&` in a script.
 
-    What a process ignores, its children ignore, too; what it handles is reset for them. So what was ignored
-    is handled from now on, by doing nothing.
+    Children inherit ignored signals, but handlers are reset for them. Each ignored signal therefore
+    gets a no-op handler.
     """
     for number in (signal.SIGHUP, signal.SIGINT, signal.SIGQUIT):
         if signal.getsignal(number) is signal.SIG_IGN:
@@ -104,7 +104,7 @@ def usual_signals_for_children() -> None:
 
 @pytest.fixture(autouse=True)
 def computing_gives_way(request: pytest.FixtureRequest) -> Iterator[None]:
-    """What only computes leaves the cores to agents and servers of other tests, which have to be in time."""
+    """Lower the priority of CPU-bound tests, so that agents in other tests meet their deadlines."""
     if request.path.parent.name not in COMPUTING:
         yield
         return
@@ -117,20 +117,20 @@ def computing_gives_way(request: pytest.FixtureRequest) -> Iterator[None]:
 
 @pytest.fixture(autouse=True)
 def no_settings_of_the_caller(monkeypatch: pytest.MonkeyPatch) -> None:
-    """No `LEADER_*` variable of the shell that runs the tests reaches them, those for the tests aside."""
+    """Remove inherited `LEADER_*` variables, except `LEADER_TEST_*`."""
     for variable in os.environ:
         if variable.startswith("LEADER_") and not variable.startswith("LEADER_TEST_"):
             monkeypatch.delenv(variable)
 
 
 class Figures:
-    """Remembers what tests counted, and prints it."""
+    """Collects and prints test statistics."""
 
     def __init__(self) -> None:
         self._told: list[tuple[str, str]] = []
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
-        """Take note of what one test counted."""
+        """Record one test's statistics."""
         if report.when == "call":
             told = [str(text) for name, text in report.user_properties if name == FIGURES]
             self._told += [(report.nodeid, text) for text in told]
@@ -152,7 +152,7 @@ class SkipAccount:
         self._skipped = config.stash[SKIPPED]
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
-        """Take note of a skipped test; an expected failure is none."""
+        """Record a skipped test, ignoring expected failures."""
         if report.skipped and not hasattr(report, "wasxfail"):
             self._skipped[report.nodeid] = reason(report)
 
@@ -167,7 +167,7 @@ class SkipAccount:
             session.exitstatus = pytest.ExitCode.TESTS_FAILED
 
     def pytest_terminal_summary(self, terminalreporter: pytest.TerminalReporter) -> None:
-        """Name what was skipped, and say that this is why the run failed."""
+        """List the skips that failed the run."""
         if not IN_CI or not self._skipped:
             return
         terminalreporter.section("skipped, which fails a run in CI", red=True)
@@ -176,5 +176,5 @@ class SkipAccount:
 
 
 def reason(report: pytest.TestReport | pytest.CollectReport) -> str:
-    """Why it was skipped, in the words of the skip."""
+    """The skip reason."""
     return str(report.longrepr[2]) if isinstance(report.longrepr, tuple) else str(report.longrepr)

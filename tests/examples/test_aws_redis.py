@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 import redis
 
+from leader.instances.embedded import find_server
 from tests.support.node import PROJECT
 from tests.support.polling import until
 from tests.support.processes import running
@@ -16,7 +17,6 @@ CONFIGURATION = "/etc/redis/redis.conf"
 NOTHING = "#!/bin/sh\n"
 
 
-@pytest.mark.needs("redis-server")
 @pytest.mark.parametrize("password", ["s3cret", "two words", "q\"x'y", "#>$HOME%s\\", "käse"])
 def test_a_password_with_any_signs_opens_the_server(tmp_path: Path, password: str) -> None:
     """The commands of Amazon, of packages and of services do nothing but say the password."""
@@ -34,7 +34,7 @@ def test_a_password_with_any_signs_opens_the_server(tmp_path: Path, password: st
     )
     assert password not in configuration.read_text()
     places = ["--port", "0", "--unixsocket", str(socket), "--dir", str(tmp_path)]
-    with running(["redis-server", str(configuration), *places]):
+    with running([str(find_server()), str(configuration), *places]):
         until(socket.exists, "the server listens")
         with redis.Redis(unix_socket_path=str(socket), username="agent", password=password) as client:
             assert client.ping()

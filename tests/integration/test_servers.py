@@ -19,7 +19,7 @@ async def test_each_server_is_of_the_version_that_its_name_says(
             assert (await hand.ask(Observe())).verdict is Verdict.OBSERVED
             figures(f"{program}: {hand.instance.server}")
             if program in table.TABLE:
-                assert hand.instance.server.startswith(table.TABLE[program].says)
+                assert hand.instance.server.startswith(table.TABLE[program].version_prefix)
 
 
 def test_servers_of_ones_own_are_added_by_name_and_path(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -15,7 +15,7 @@ from tests.support.certificates import Authority
 from tests.support.polling import until
 from tests.support.ports import free_port
 
-pytestmark = pytest.mark.needs("redis-server", "openssl")
+pytestmark = pytest.mark.needs("redis-server", "openssl")  # the embedded server has no TLS
 
 SAID = {
     "stranger": ("instance-certificate", "of an authority that this node does not trust"),

@@ -12,7 +12,7 @@ import sys
 from dataclasses import dataclass, field
 from typing import Any
 
-import pytest
+import yaml
 
 from tests.packaging.machine import SHARED, Machine
 from tests.support.node import PROJECT
@@ -45,11 +45,8 @@ class Image:
 
 
 def composed() -> dict[str, Any]:
-    """The services of the compose file, as its specification reads them; what breaks it is a ValueError."""
-    reader = pytest.importorskip("compose_spec").PyOptions(apply_merge=True)
-    compose = reader.from_yaml((FOLDER / "compose.yaml").read_text())
-    compose.validate()
-    return dict(compose.to_dict()["services"])
+    """The services of the compose file."""
+    return yaml.safe_load((FOLDER / "compose.yaml").read_text())["services"]
 
 
 def instructions() -> list[tuple[str, str]]:

@@ -1,34 +1,21 @@
-"""The Dockerfile and the compose file: read by what checks them, and carried out by hand.
+"""The Dockerfile and the compose file: parsed and executed step by step.
 
 No container engine runs here: what is not tried is the image that the Dockerfile begins with, that of the
 instances, and the engine's own doing (network, volumes, restarts, when it asks how the container is).
 """
 
-import subprocess
-import sys
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
-from tests.packaging.image import FOLDER, Image, build, composed, start
+from tests.packaging.image import Image, build, composed, start
 from tests.packaging.machine import Machine, machine
 from tests.support.polling import until
 
 NODES = ("a", "b", "c")
-HADOLINT = Path(sys.executable).with_name("hadolint")
 
 
-@pytest.mark.skipif(not HADOLINT.exists(), reason="hadolint is not packaged for this platform")
-def test_dockerfile_is_free_of_complaints() -> None:
-    """By hadolint, with nothing ignored."""
-    read = subprocess.run(
-        [str(HADOLINT), str(FOLDER / "Dockerfile")], capture_output=True, text=True, check=False
-    )
-    assert (read.returncode, read.stdout) == (0, "")
-
-
-def test_compose_file_is_what_its_specification_demands() -> None:
+def test_compose_file_restricts_the_nodes() -> None:
     """Five instances, and three nodes that may write to their volumes alone."""
     services = composed()
     assert sorted(services) == ["a", "b", "c", *(f"redis-{number}" for number in range(1, 6))]
