@@ -5,7 +5,7 @@ imports this package and must start quickly. See `leader/CONTRIBUTING.md` for a 
 `leader/DESIGN.md` for the safety rules.
 """
 
-__version__ = "0.1.0"
+__version__ = "0.2.0"  # packaging/version.py appends the commit time in builds
 
 __all__ = [
     "AgentUnreachable",
@@ -64,7 +64,7 @@ _HOMES = {
 
 
 def __getattr__(name: str) -> object:
-    """The public name, loaded from its home on first use."""
+    """The public name, imported from its module on first use."""
     if name not in _HOMES:
         raise AttributeError(f"module 'leader' has no attribute {name!r}")
     from importlib import import_module

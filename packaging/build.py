@@ -1,8 +1,8 @@
-"""`make deb`, `make rpm`: how do the command, its environment and its units get into a package?
+"""Builds the Debian package or RPM for `make deb` and `make rpm`.
 
-All is put under one folder as it will lie below `/`, and nfpm makes either package of it: one description
-for both, and nothing to install but a Python package. The environment is of the distribution's Python, and
-its own: nothing of the system's Python is touched, or reaches it (-I: a crontab's PYTHONPATH does not count).
+Files are staged in a directory that mirrors `/`, and nfpm builds either format from one description.
+The package has a private virtual environment on the distribution's Python. It neither changes nor uses
+the system's Python packages, and ignores a crontab's PYTHONPATH (-I).
 """
 
 import argparse
@@ -18,13 +18,15 @@ from datetime import UTC, datetime
 from email.parser import HeaderParser
 from pathlib import Path
 
+from version import build_version, commit_time
+
 PROJECT = Path(__file__).resolve().parents[1]
 PACKAGING = PROJECT / "packaging"
 BUILD = PROJECT / "build"
 WHEELS = BUILD / "wheels"
 HOME = "usr/lib/leader"
 MACHINES = {"amd64": "x86_64", "arm64": "aarch64"}
-"""How the kernel and wheels call what the packages are for."""
+"""Package architectures and their names in uname and wheel tags."""
 
 OLDEST_GLIBC = 17
 PIP = [sys.executable, "-m", "pip", "--disable-pip-version-check", "--quiet"]
@@ -35,14 +37,14 @@ ZSH = {"deb": "vendor-completions", "rpm": "site-functions"}
 OLDEST = (3, 11)
 COMMANDS = ("leader", "leader-once")
 OWN_PYTHON = ("leader-python", "leader-once")
-"""Programs that the environment's interpreter runs, which is to read nothing of the caller's."""
+"""Scripts that run in Python's isolated mode."""
 FIRST_LINE = f"#!/{HOME}/bin/python -I\n"
 GUIDE = (
     *("README.md", "leader/DESIGN.md", "leader/manual/**/*.md", "leader/manual/pictures/*.svg"),
     *("leader/manual/schemas/*.json", "examples/**/*", "packaging/systemd/**/*"),
     *("tests/benchmarks/RESULTS.md", "tests/benchmarks/results.svg"),
 )
-"""What people read."""
+"""Documentation included in the package."""
 COPYRIGHT = """\
 leader: the licence is that of the file below, MIT.
 
@@ -84,12 +86,12 @@ def main() -> None:
 
 
 def own_architecture() -> str:
-    """What a package for this machine is for."""
+    """This machine's package architecture."""
     return next(name for name, machine in MACHINES.items() if machine == os.uname().machine)
 
 
 def run(command: list[str], **environment: str) -> str:
-    """What a command says; it must succeed."""
+    """Run a command, check its exit code and return its output."""
     done = subprocess.run(
         command, cwd=PROJECT, env=os.environ | environment, stdout=subprocess.PIPE, text=True, check=True
     )
@@ -100,7 +102,7 @@ def run(command: list[str], **environment: str) -> str:
 
 
 def make_environment(home: Path, interpreter: str, python: str, machine: str) -> Path:
-    """An environment at the place where it will be found; return its folder of packages."""
+    """Create the staged virtual environment and return its site-packages."""
     run([interpreter, "-m", "venv", "--without-pip", "--symlinks", str(home)])
     packages = home / f"lib/python{python}/site-packages"
     install(packages, python, machine)
@@ -125,25 +127,28 @@ def make_environment(home: Path, interpreter: str, python: str, machine: str) ->
 def install(packages: Path, python: str, machine: str) -> None:
     """Install this project, from wheels that an earlier build has fetched, or else through the network.
 
-    All are made ready, so that they can be for another kind of machine.
+    Only binary wheels are used, which allows building for another architecture.
     """
     for old in WHEELS.glob("leader-*.whl"):
         old.unlink()
     run([sys.executable, "-m", "hatchling", "build", "--target", "wheel", "--directory", str(WHEELS)])
     (wheel,) = WHEELS.glob("leader-*.whl")
+    # redis-py needs async-timeout before Python 3.11.3, and Debian 12 has 3.11.2. pip evaluates such markers
+    # for the interpreter that runs it, not for --python-version.
+    requirements = [str(wheel), *(["async-timeout>=4.0.3"] if python == "3.11" else [])]
     newest = int(os.confstr("CS_GNU_LIBC_VERSION").rpartition(".")[2])
     platforms = [f"manylinux_2_{minor}_{machine}" for minor in range(newest, OLDEST_GLIBC - 1, -1)]
     ready = ["--only-binary", ":all:", "--implementation", "cp", "--python-version", python]
     ready += [word for name in (*platforms, f"manylinux2014_{machine}") for word in ("--platform", name)]
     local = ["--no-index", "--no-compile", "--find-links", str(WHEELS), "--target", str(packages)]
-    installing = [*PIP, "install", *ready, *local, str(wheel)]
+    installing = [*PIP, "install", *ready, *local, *requirements]
     if subprocess.run(installing, cwd=PROJECT, stderr=subprocess.DEVNULL, check=False).returncode != 0:
-        run([*PIP, "download", *ready, "--dest", str(WHEELS), str(wheel)])
+        run([*PIP, "download", *ready, "--dest", str(WHEELS), *requirements])
         run(installing)
 
 
 def trim(packages: Path, *, has_tools: bool) -> None:
-    """Take out what only the making of the environment needed, and what says where that was."""
+    """Remove build-only files and records of the build path."""
     for folder in [found for name in OF_NO_USE for found in packages.glob(f"*/{name}")]:
         if folder.is_dir():
             shutil.rmtree(folder)
@@ -155,7 +160,7 @@ def trim(packages: Path, *, has_tools: bool) -> None:
         run([strip, "--strip-unneeded", *map(str, packages.rglob("*.so"))])
 
 
-# What else is in the package.
+# Other package contents.
 
 
 def add_files(root: Path, packages: Path, kind: str) -> None:
@@ -192,7 +197,7 @@ def add_files(root: Path, packages: Path, kind: str) -> None:
 
 
 def add_guide(documents: Path) -> None:
-    """README, manual and examples, in folders as here, so that links between them lead on."""
+    """Copy the README, manual and examples, keeping their layout so that links work."""
     for file in {file for pattern in GUIDE for file in PROJECT.glob(pattern) if file.is_file()}:
         if "__pycache__" not in file.parts:
             copy(file, documents / file.relative_to(PROJECT).parent)
@@ -215,13 +220,13 @@ def add_pages(root: Path, kind: str) -> None:
 
 
 def copy(file: Path, folder: Path, name: str = "") -> None:
-    """Put a file into a folder, which is made."""
+    """Copy a file, creating the target directory."""
     folder.mkdir(parents=True, exist_ok=True)
     shutil.copyfile(file, folder / (name or file.name))
 
 
 def write_compressed(path: Path, text: str) -> None:
-    """Write what gzip makes of a text, the same each time."""
+    """Write a reproducible gzip file."""
     path.write_bytes(gzip.compress(text.encode(), mtime=0))
 
 
@@ -243,19 +248,19 @@ def metadata(folder: Path) -> tuple[str, str, str]:
 
 
 def debian_changelog() -> str:
-    """The entry that a Debian package must have; what has changed stands in changelog.gz."""
+    """The mandatory Debian changelog entry, which refers to changelog.gz."""
     when = datetime.fromtimestamp(source_date(), UTC).strftime("%a, %d %b %Y %H:%M:%S +0000")
     entry = "  * What has changed stands in changelog.gz beside this file."
-    return f"leader ({version()}-1) unstable; urgency=medium\n\n{entry}\n\n -- {maintainer()}  {when}\n"
+    return f"leader ({build_version()}-1) unstable; urgency=medium\n\n{entry}\n\n -- {maintainer()}  {when}\n"
 
 
 # Packing.
 
 
 def settle(root: Path, packages: Path, when: int, interpreter: str) -> None:
-    """Give all files the rights and the time that they have in each build, and compile the environment.
+    """Normalize permissions and timestamps, and compile the bytecode.
 
-    An ordinary user's `leader is-leader` could not keep what it compiles, and so would do that each time.
+    An unprivileged `leader is-leader` cannot write bytecode, and would recompile on every call.
     """
     for path in everything(root):
         if not path.is_symlink():
@@ -274,11 +279,11 @@ def everything(root: Path) -> Iterator[Path]:
 
 
 def describe(root: Path, packages: Path, python: str, when: int, asked: argparse.Namespace) -> str:
-    """What nfpm is told of the package that it is to make of what lies under the root."""
+    """The nfpm configuration for the staged files."""
     major, minor = python.split(".")
     values = {
         "arch": asked.arch,
-        "version": version(),
+        "version": build_version(),
         "maintainer": maintainer(),
         "date": datetime.fromtimestamp(when, UTC).strftime("%Y-%m-%dT%H:%M:%SZ"),
         "root": str(root),
@@ -299,15 +304,8 @@ def pack(description: Path, kind: str, when: int, to: Path) -> Path:
     return Path(said.rpartition("created package: ")[2].strip())
 
 
-def version() -> str:
-    """The version of this project."""
-    found = re.search(r'^version = "(.+)"', (PROJECT / "pyproject.toml").read_text(), re.MULTILINE)
-    assert found is not None
-    return found[1]
-
-
 def maintainer() -> str:
-    """Who builds the package, as Debian's tools are told."""
+    """The maintainer, from DEBFULLNAME and DEBEMAIL."""
     name = os.environ.get("DEBFULLNAME", "the leader authors")
     return f"{name} <{os.environ.get('DEBEMAIL', 'leader@localhost')}>"
 
@@ -322,9 +320,9 @@ def glibc(packages: Path) -> str:
 
 
 def source_date() -> int:
-    """The time of the last commit, unless SOURCE_DATE_EPOCH says another: one source makes one package."""
-    told = os.environ.get("SOURCE_DATE_EPOCH")
-    return int(told or run(["git", "log", "-1", "--format=%ct"]))
+    """The timestamp for a reproducible build: SOURCE_DATE_EPOCH, the commit time, or the source's mtime."""
+    fallback = (PROJECT / "pyproject.toml").stat().st_mtime
+    return int(os.environ.get("SOURCE_DATE_EPOCH") or commit_time() or fallback)
 
 
 if __name__ == "__main__":

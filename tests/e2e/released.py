@@ -1,4 +1,4 @@
-"""The released version, installed out of the project's own history."""
+"""The released versions, installed from the project's own history."""
 
 import subprocess
 import sys
@@ -12,7 +12,7 @@ import pytest
 from tests.e2e.installed import install
 from tests.support.node import PROJECT
 
-COMMIT = "7558f05"
+RELEASES = ("7558f05", "c08ba84")
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,13 +39,13 @@ class Release:
         return self.programs.parent / "lib" / version / "site-packages"
 
 
-def install_release(directory: Path) -> Release:
+def install_release(directory: Path, commit: str) -> Release:
     """Take it out of the history and install it; its dependencies are those of the tests."""
     archive, source = directory / "source.tar", directory / "source"
-    command = ["git", "archive", "--output", str(archive), COMMIT]
+    command = ["git", "archive", "--output", str(archive), commit]
     done = subprocess.run(command, cwd=PROJECT, capture_output=True, text=True, check=False)
     if done.returncode:
-        pytest.skip(f"needs the history down to {COMMIT} (git fetch --unshallow): {done.stderr.strip()}")
+        pytest.skip(f"needs the history down to {commit} (git fetch --unshallow): {done.stderr.strip()}")
     with tarfile.open(archive) as packed:
         packed.extractall(source, filter="data")
     release = Release(source, install(directory / "installed", source))

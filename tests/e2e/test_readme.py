@@ -7,7 +7,6 @@ from pathlib import Path
 
 import pytest
 
-from leader import __version__
 from leader.cli.main import COMMANDS
 from leader.instances.error_replies import MINIMAL_ACL
 from tests.support.certificates import Authority
@@ -62,9 +61,9 @@ def test_the_rights_are_those_that_agents_need() -> None:
     assert line == f"ACL SETUSER agent on >PASSWORD {MINIMAL_ACL.format(cluster='prod')}\n"
 
 
-def test_the_package_is_of_this_version() -> None:
-    """As `make deb` names it."""
-    assert set(re.findall(r"leader_(\S+)-1_\w+\.deb", SAID)) == {__version__}
+def test_install_commands_match_any_version() -> None:
+    """The package's file name changes with each commit."""
+    assert set(re.findall(r"leader_(\S+)_\w+\.deb", SAID)) == {"*"}
 
 
 @pytest.mark.parametrize("target", sorted(set(re.findall(r"^make ([a-z]+)", SAID, re.MULTILINE))))

@@ -10,13 +10,15 @@ import subprocess
 import sys
 import tomllib
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
 import jsonschema
 import pytest
 
-from tests.e2e.released import Release, install_release
+from leader import __version__
+from tests.e2e.released import RELEASES, Release, install_release
 from tests.support.agents import PROJECT, Cluster, Node, Settings, quorum_of, short_directory, term_of
 from tests.support.polling import PATIENCE_S, until
 from tests.support.watch import Watch
@@ -25,6 +27,8 @@ pytestmark = [pytest.mark.xdist_group("released"), pytest.mark.needs("git")]
 TODAY = (sys.executable, "-m", "leader")
 SURFACE = PROJECT / "tests/e2e/surface.py"
 SKIPPED = 9
+LAZY_ROUTES = ("/metrics", "/")
+"""Routes whose modules a released agent imports on first use."""
 
 CONFIGURATION = """
 cluster = "main"
@@ -118,10 +122,10 @@ with client.once("library"):
 """
 
 
-@pytest.fixture(scope="module")
-def release(tmp_path_factory: pytest.TempPathFactory) -> Release:
-    """The released version."""
-    return install_release(tmp_path_factory.mktemp("released"))
+@pytest.fixture(scope="module", params=RELEASES)
+def release(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Release:
+    """Each released version."""
+    return install_release(tmp_path_factory.mktemp("released"), request.param)
 
 
 @pytest.fixture(scope="module")
@@ -304,14 +308,32 @@ def hand_over(cluster: Cluster, heir: Node, watch: Watch) -> None:
 
 
 def upgrade_in_place(node: Node) -> None:
-    """Put today's package in the place of the released one, and reload: the agent leads on with its term."""
+    """Replace the files under a leading agent and its jobs, then reload: the term and the jobs survive."""
     term = term_of(node)
     package = Path(node.environment["PYTHONPATH"])
+    finish = package.with_name("finish")
+    script = f"echo started; until [ -e {finish} ]; do sleep 0.1; done; echo finished"
+    commands = (("run",), ("once", "plain"), ("once", "guarded", "--stop-on-loss"))
+    jobs = [begin(node, node.program, *command, "--", "sh", "-c", script) for command in commands]
+    assert [job.stdout.readline() for job in jobs] == ["started\n"] * len(jobs)
+
     package.unlink()
     package.symlink_to(PROJECT)
+    for route in LAZY_ROUTES:
+        with suppress(ConnectionResetError):  # the old agent closes the connection if the import fails
+            node.get(route)
+    assert node.leads()
+    do(node, TODAY, "once", "before-reload", "--", "true")
+    findings = end(begin(node, TODAY, "doctor", "--json"))[1]
+    assert "agent-version" in findings
+    assert [job.poll() for job in jobs] == [None] * len(jobs)
+
     node.reload()
-    until(node.leads, "it resumes what it held")
-    assert term_of(node) == term
+    until(node.leads, "the agent resumes its lease")
+    assert (term_of(node), node.status()["version"]) == (term, __version__)
+    assert {node.get(route) for route in LAZY_ROUTES} == {200}
+    finish.touch()
+    assert [end(job) for job in jobs] == [(0, "finished\n")] * len(jobs)
     node.program = TODAY
 
 

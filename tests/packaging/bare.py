@@ -9,7 +9,7 @@ from tests.examples.street import connected
 from tests.packaging.machine import SHARED, Machine, machine
 
 ADDRESSES = ("10.0.0.11", "10.0.1.11", "10.0.2.11", "10.0.3.11", "10.0.4.11")
-PACKAGE = "leader_0.1.0-1_amd64.deb"
+PACKAGE = "leader_test_amd64.deb"
 """As the README calls it."""
 
 BARE = """
