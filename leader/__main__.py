@@ -56,7 +56,7 @@ def give_up(error: OSError, program: str = "") -> int:
     """Print the OS error that prevented a job from starting, and return the exit code."""
     from leader.errors import shortage
 
-    told = shortage(error) or f"the system does not let it go on: {error}"
+    told = shortage(error) or f"operating system error: {error}"
     sys.stderr.write(f"{program or f'leader {sys.argv[1]}'}: {told}\n")
     return NOT_STARTED
 

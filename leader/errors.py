@@ -66,13 +66,13 @@ class Unanswered(AgentUnreachable):
 
 
 class LeadershipLost(LeaderError):
-    """This node no longer leads in the term that the work started under, so the work must stop."""
+    """The local node no longer leads in the term that the work started under, so the work must stop."""
 
     exit_code = 75
 
 
 class Undecided(LeaderError):
-    """This call may not start the scheduled run, and it is unknown whether another call did."""
+    """The caller may not start the scheduled run, and it is unknown whether another call did."""
 
     exit_code = 75
 

@@ -52,7 +52,7 @@ def open_own(path: Path, flags: int, mode: int = MODE) -> int:
     if stat.S_ISREG(status.st_mode) and status.st_nlink <= 1:
         return descriptor
     os.close(descriptor)
-    raise OSError(errno.ELOOP, "it is a link, or no ordinary file", str(path))
+    raise OSError(errno.ELOOP, "it is a link, or not a regular file", str(path))
 
 
 def replace(path: Path, text: str, *, durably: bool) -> None:
@@ -102,7 +102,7 @@ def check_place(directory: Path) -> None:
     link, status = directory.lstat(), directory.stat()
     if stat.S_ISLNK(link.st_mode) and link.st_uid not in (0, os.geteuid()):
         raise ConfigurationError(
-            f"{directory} is a link that another user has made (uid {link.st_uid}): name the directory itself"
+            f"{directory} is a symlink owned by another user (uid {link.st_uid}): name the directory itself"
         )
     if status.st_uid not in (0, os.geteuid()):
         raise ConfigurationError(

@@ -119,7 +119,7 @@ def _short_enough(path: str) -> str:
         from leader.errors import ConfigurationError  # noqa: PLC0415 - keeps the fast path small
 
         raise ConfigurationError(
-            f"the socket path {path} has {length} bytes, and the kernel takes {LONGEST_SOCKET_PATH}: "
+            f"the socket path {path} has {length} bytes, but the limit is {LONGEST_SOCKET_PATH}: "
             "choose a shorter one with --socket, LEADER_SOCKET or LEADER_RUNTIME_DIR"
         )
     return path

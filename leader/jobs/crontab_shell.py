@@ -94,7 +94,7 @@ def shell_of(named: str) -> str:
     if named and (not named.startswith("/") or named.endswith(f"/{PROGRAM}")):
         raise UsageError(f"LEADER_SHELL is {named!r}: use the full path, as in /bin/bash")
     if named and not os.access(named, os.X_OK):
-        raise UsageError(f"LEADER_SHELL is {named!r}, which is no program here: install it, or name another")
+        raise UsageError(f"LEADER_SHELL is {named!r}, which is not executable: install it, or name another")
     return named or SHELL
 
 

@@ -37,11 +37,11 @@ FAR_DESCRIPTOR = 64
 """Above the descriptors that scripts use, so that a redirection does not close the lock."""
 
 REMEDIES = {
-    errno.ENOENT: "make its directory",
+    errno.ENOENT: "create its directory",
     errno.ENOTDIR: "name a file in a directory",
     errno.EISDIR: "name a file in it",
-    errno.ENOSPC: "make room",
-    errno.EDQUOT: "make room",
+    errno.ENOSPC: "free some disk space",
+    errno.EDQUOT: "free some disk space",
 }
 ANOTHER = "run this as a user that may write it and its directory, or name another file"
 
@@ -59,10 +59,10 @@ def parse_term(text: str) -> int:
     """
     digits = text.strip()
     if not (text.isascii() and digits.isdecimal() and len(digits) < LONGEST_TEXT):
-        raise ValueError(f"{text!r} is no term")
+        raise ValueError(f"{text!r} is not a valid term")
     term = int(digits)
     if term > LARGEST_TERM:
-        raise ValueError(f"{text!r} is no term")
+        raise ValueError(f"{text!r} is not a valid term")
     return term
 
 
@@ -82,7 +82,7 @@ class TermFile:
                 self.descriptor = self._take(wait=timeout_ms != 0)
         except (TimeoutError, BlockingIOError):
             raise Refused(
-                f"another command runs under {self.path} and did not end within "
+                f"another command has locked {self.path} and did not end within "
                 f"{format_duration(timeout_ms or 0)}: try again later, or use a longer --timeout"
             ) from None
 
@@ -123,7 +123,7 @@ class TermFile:
             return parse_term(text)
         except ValueError:
             raise Refused(
-                f"{self.path} holds {text[:20]!r} and no term: name another file, or, if it held one, write "
+                f"{self.path} holds {text[:20]!r}, not a term: name another file, or, if it held one, write "
                 "the highest into it that `leader status` shows; the command was not started"
             ) from None
 
@@ -202,7 +202,7 @@ def _check_link(path: str) -> None:
         return
     if stat.S_ISLNK(status.st_mode) and status.st_uid not in (0, os.geteuid()):
         raise Refused(
-            f"{path} is a link that another user has made (uid {status.st_uid}): name the file itself; "
+            f"{path} is a symlink owned by another user (uid {status.st_uid}): name the file itself; "
             "the command was not started"
         )
 
@@ -223,7 +223,7 @@ def _open(path: str) -> int:
     if stat.S_ISREG(os.fstat(descriptor).st_mode):
         return descriptor
     os.close(descriptor)
-    raise Refused(f"{path} is not an ordinary file: name one, or one that is not there yet")
+    raise Refused(f"{path} is not a regular file: use a regular file or a new path")
 
 
 def _write(descriptor: int, text: bytes) -> None:
@@ -328,7 +328,7 @@ def term_of(words: Words) -> int:
         return parse_term(text)
     except ValueError:
         raise UsageError(
-            f"{where} is {text!r} and no term: it must be a whole number, as `leader run` sets it"
+            f"{where} is {text!r}, not a term: it must be a whole number, as `leader run` sets it"
         ) from None
 
 

@@ -3,8 +3,6 @@
 Every node calls it at the same time. The leader's agent claims the tick on the quorum and the command starts
 there; the other callers see the claim and exit. The claim outlives the command and prevents a second start
 until the gap has passed. See `leader/protocol/__init__.py` for the safety argument.
-
-All modules are imported at startup, because an upgrade may replace them during the wait for a claim.
 """
 
 import os
@@ -25,7 +23,6 @@ from leader.clock import MILLISECOND_NS, now_ns
 from leader.durations import format_duration
 from leader.errors import AgentUnreachable, LeaderError, Refused, UsageError
 from leader.fastpath import NOT_LEADING, Unknown, ask
-from leader.jobs.lease import Lease, wait_to_lead
 from leader.jobs.options import Words, read
 from leader.jobs.processes import ignored_signals
 from leader.jobs.start import (
@@ -41,6 +38,10 @@ from leader.jobs.start import (
 from leader.jobs.supervisor import Front, JobEnd
 from leader.paths import client_socket
 from leader.protocol.gap import DEFAULT_GAP_MS, LONGEST_GAP_MS, longest_wait_ms
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from leader.jobs.lease import Lease
 
 PROGRAM = "leader once"
 UNDECIDED = 75
@@ -109,6 +110,9 @@ def once(words: Words, program: str = PROGRAM) -> int:
         LeaderError: the arguments or election are invalid, or the agent refuses or cannot decide.
     """
     options = Options(words, program)
+    if options.stops_on_loss:
+        # Load it before waiting for the claim, during which an upgrade may replace the files.
+        import leader.jobs.lease  # noqa: F401, PLC0415 - too slow to load for every job
     path = client_socket(os.environ, words.values.get("--socket"))
     call = OnceCall(path, job_of(words), words.values.get("--election", "default"))
     if os.isatty(2):
@@ -131,7 +135,7 @@ def tell_who_leads(call: OnceCall, program: str) -> None:
         told = f"{holder} leads {call.election}, so this waits for {call.job} to be called there"
         complain(program, f"{told}; to try a line, run it on {holder}")
     else:
-        complain(program, f"{node} sees nobody lead {call.election}, and waits until somebody does")
+        complain(program, f"{node} sees no leader for {call.election} and is waiting for one")
 
 
 def job_of(words: Words) -> str:
@@ -165,8 +169,8 @@ def gap_and_wait(words: Words) -> tuple[int, int | None]:
     wait_ms, most_ms = words.milliseconds("--wait"), longest_wait_ms(gap_ms)
     if wait_ms is not None and wait_ms > most_ms:
         raise UsageError(
-            f"--wait {words.values['--wait']} is more than --gap less 10s, {format_duration(most_ms)}: "
-            "a late waiter could start the tick again; use a shorter one, or a longer --gap"
+            f"--wait {words.values['--wait']} is more than --gap minus 10s, {format_duration(most_ms)}: "
+            "a late node could run the job twice; use a shorter one, or a longer --gap"
         )
     return gap_ms, wait_ms
 
@@ -210,11 +214,13 @@ def start(call: OnceCall, answer: Headers, words: Words, options: Options) -> in
     return conclude(run, ended, options.program)
 
 
-def allowance(call: OnceCall, term: int, options: Options) -> tuple[Judge, Lease | None] | None:
+def allowance(call: OnceCall, term: int, options: Options) -> "tuple[Judge, Lease | None] | None":
     """Return the job's stop policy and optional lease, or None if the required lease is lost."""
     if not options.stops_on_loss:
         judge, lease = Judge(now_ns(), NEVER_NS, grace_ns=KILL_NS + REPORT_NS, margin_ns=REPORT_NS), None
     else:
+        from leader.jobs.lease import Lease, wait_to_lead  # noqa: PLC0415 - preloaded by `once`
+
         lease = Lease(call.path, call.election)
         guard = wait_to_lead(lease, now_ns() + RESTART_NS, options.program)
         if guard is None or lease.term != term:

@@ -152,7 +152,7 @@ def only_shell_knows(word: str) -> bool:
 def needs_shell(job: str, word: str) -> str:
     """Return the error message for a command that needs a shell."""
     return (
-        f"{word!r} is for a shell, and no program: give the whole line to -c, in quotes, as in: "
+        f"{word!r} is shell syntax, not a program: give the whole line to -c, in quotes, as in: "
         f"leader once {job} -c 'cd /srv && ./report'"
     )
 
@@ -164,7 +164,7 @@ def check_line(line: str) -> None:
         UsageError: the line is blank.
     """
     if not line.strip():
-        raise UsageError("there is no line: give -c a whole one in quotes, as in: -c 'cd /srv && ./report'")
+        raise UsageError("the line is empty: give -c a quoted command, as in: -c 'cd /srv && ./report'")
 
 
 def give_to_shell(line: str, shell: str) -> list[str]:

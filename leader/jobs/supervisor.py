@@ -178,9 +178,9 @@ class Front:
                 for text in lines:
                     self._hear(text.decode())
                 if not more and self._ended is None:
-                    self._end_all("its watcher was killed")
+                    self._end_all("its supervisor was killed")
             elif now_ns() >= self._sure_until_ns:
-                self._end_all("its watcher does not answer")
+                self._end_all("its supervisor does not respond")
         processes.reap()
         return self._ended
 

@@ -287,7 +287,7 @@ class Elector:
             return
         late_ns = now - self.wake_at
         if late_ns > self.beat_ns:
-            self._lose(tenure, f"this node stood still for {late_ns / 1e9:.1f} s", Cause.FROZEN, now)
+            self._lose(tenure, f"this node stalled for {late_ns / 1e9:.1f} s", Cause.FROZEN, now)
         else:
             self._lose(tenure, "no majority renewed the lease in time", Cause.QUORUM_LOST, now)
         self._strike(tenure, now)

@@ -139,7 +139,7 @@ class RegistrySeen:
 
 @dataclass(frozen=True, slots=True)
 class ContentionChanged:
-    """This node became eligible to lead, or ineligible (paused, unhealthy, stopping)."""
+    """The local node became eligible to lead, or ineligible (paused, unhealthy, stopping)."""
 
     allowed: bool
     reason: str
@@ -213,7 +213,7 @@ class SaveHolder:
 
 @dataclass(frozen=True, slots=True)
 class Gained:
-    """This node has become the leader."""
+    """The local node has become the leader."""
 
     holder: Holder
     resumed: bool
@@ -221,7 +221,7 @@ class Gained:
 
 @dataclass(frozen=True, slots=True)
 class Lost:
-    """This node no longer leads; applied before the first release is sent."""
+    """The local node no longer leads; applied before the first release is sent."""
 
     holder: Holder
     reason: str
@@ -256,7 +256,7 @@ class Bar(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Barred:
-    """This node may no longer claim leadership; `node` wrote the conflicting configuration."""
+    """The local node may no longer claim leadership; `node` wrote the conflicting configuration."""
 
     bar: Bar
     instance: str
@@ -265,7 +265,7 @@ class Barred:
 
 @dataclass(frozen=True, slots=True)
 class Unbarred:
-    """This node may claim leadership again."""
+    """The local node may claim leadership again."""
 
 
 Effect = Send | SaveTerm | SaveHolder | Gained | Lost | ClaimFailed | EndJobs | Barred | Unbarred

@@ -35,7 +35,7 @@ class HooksEnded:
 
 @dataclass(frozen=True, slots=True)
 class Withdrawn:
-    """This process leaves the election for good and hands over if it leads."""
+    """The local process leaves the election for good and hands over if it leads."""
 
     reason: str
 

@@ -126,7 +126,7 @@ class Others:
         if not candidate.contends:
             return _why_it_does_not_contend(candidate)
         if not candidate.sees_majority:
-            return f"{node} does not reach a majority of the instances"
+            return f"{node} cannot reach a majority of the Redis servers"
         return ""
 
 
@@ -135,8 +135,8 @@ def _why_it_does_not_contend(candidate: Candidate) -> str:
     if candidate.paused:
         return f"{node} is paused{why}"
     if not candidate.fit:
-        return f"{node} is unfit{why}"
-    return f"{node} does not contend: `leader status` there says why"
+        return f"{node} is unhealthy{why}"
+    return f"{node} is not eligible to lead: `leader status` there says why"
 
 
 def _nobody(obstacles: Iterable[str]) -> str:
