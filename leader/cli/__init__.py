@@ -1,1 +1,1 @@
-"""The command line: `main.py` names the file of each command, and every exception ends there."""
+"""The command-line interface; `main.py` dispatches commands and handles all exceptions."""

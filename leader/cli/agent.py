@@ -1,6 +1,6 @@
-"""`leader agent` without the whole command line: this node's agent in the foreground, or one to try things.
+"""`leader agent`: run this node's agent, or a development agent, in the foreground.
 
-An agent runs for months, so it does not keep in its memory what the whole command line loads.
+An agent runs for months, so it parses its own options to keep typer out of its memory.
 """
 
 import os
@@ -23,11 +23,11 @@ FIRST_NODE = "a"
 
 
 def main(arguments: list[str]) -> int | None:
-    """Run the agent that these words ask for, `agent` first, to its end; None if help is asked for.
+    """Run `leader agent` and return its exit code, or None if help was requested.
 
     Raises:
-        UsageError: they are not what the command takes.
-        ConfigurationError: the configuration cannot be used.
+        UsageError: the arguments, which begin with `agent`, are invalid.
+        ConfigurationError: the configuration is unusable.
     """
     with_value = ("--config", "-c", "--node", "--socket", "--log")
     words = scan(arguments[1:], with_value, ("--dev",), "`leader agent --help`")
@@ -42,7 +42,7 @@ def main(arguments: list[str]) -> int | None:
 
 
 def serve(config: str, node: str, socket: str, log_style: str, *, dev: bool) -> int:
-    """Run this node's agent to its end; its exit code."""
+    """Run this node's agent until it stops, and return its exit code."""
     if log_style not in LOG_STYLES:
         raise UsageError(f"--log {log_style} is not a style of the log: use text or json")
     set_up(log_style)
@@ -58,7 +58,7 @@ def serve(config: str, node: str, socket: str, log_style: str, *, dev: bool) -> 
 
 
 def places(socket: str) -> Places:
-    """Where an ordinary agent listens and keeps its files."""
+    """Return the socket and file paths of a regular agent."""
     root = os.geteuid() == 0
     runtime = agent_runtime_directory(os.environ, root=root)
     state = agent_state_directory(os.environ, root=root)
@@ -67,7 +67,7 @@ def places(socket: str) -> Places:
 
 
 def run_dev(node: str, socket: str) -> int:
-    """Run a development agent: the first one where clients look, others beside it."""
+    """Run a development agent; the first uses the default socket, and others get their own."""
     from leader.instances.dev import join_dev_quorum  # noqa: PLC0415 - servers of one's own, to try things
 
     directory = Path(os.environ.get("XDG_RUNTIME_DIR") or tempfile.gettempdir(), f"leader-dev-{os.geteuid()}")
@@ -88,7 +88,7 @@ def run_dev(node: str, socket: str) -> int:
 
 
 def dev_places(own: Path, socket: str, *, first: bool) -> Places:
-    """Where a development agent listens; without a name of its own, where clients look by themselves."""
+    """Return a development agent's paths; an unnamed agent uses the clients' default socket."""
     found = Path(unnamed_socket())
     if socket or os.environ.get("LEADER_SOCKET"):
         found = Path(agent_socket(os.environ, root=False, option=socket or None))
@@ -98,18 +98,18 @@ def dev_places(own: Path, socket: str, *, first: bool) -> Places:
 
 
 def may_write_below(directory: Path) -> bool:
-    """Whether this user may make files in a directory, or make the directory."""
+    """Return whether this user can create the directory or files in it."""
     while not directory.exists():
         directory = directory.parent
     return os.access(directory, os.W_OK)
 
 
 def dev_hint(socket: Path) -> str:
-    """What to type in another terminal to ask this agent."""
+    """Return the command that queries this agent from another terminal."""
     prefix = "" if unnamed_socket() == str(socket) else f"LEADER_SOCKET={socket} "
     return f"ask this node in another terminal: {prefix}leader is-leader && echo I lead"
 
 
 def unnamed_socket() -> str:
-    """Where clients look that are not told of a socket."""
+    """Return the socket that clients use by default."""
     return client_socket({**os.environ, "LEADER_SOCKET": ""})

@@ -1,4 +1,4 @@
-"""The whole command line, with help, of so many of its commands."""
+"""Build and run the typer application with a chosen subset of the commands."""
 
 import gc
 import importlib
@@ -15,10 +15,10 @@ DURATIONS = "D is a duration, such as 500ms, 10s, 2m or 1h30m."
 
 
 def run(arguments: list[str], names: Iterable[str]) -> object:
-    """Run the command that the arguments name; what it returned.
+    """Load the commands in `names`, run the one in `arguments` and return its result.
 
     Raises:
-        UsageError: they name none, or not as it is called.
+        UsageError: the command or its arguments are invalid.
     """
     command = build(names)
     explain_durations(command)
@@ -31,27 +31,27 @@ def run(arguments: list[str], names: Iterable[str]) -> object:
 
 
 def explain_durations(command: Any) -> None:  # noqa: ANN401 - typer's own kind of command
-    """Let the help of each command that takes a duration D end with what that is."""
+    """Append the duration syntax to the help of each command that takes a duration."""
     for one in getattr(command, "commands", {}).values():
         if any(parameter.metavar == "D" for parameter in one.params):
             one.epilog = DURATIONS
 
 
 def path_of(command: object, words: list[str]) -> list[str]:
-    """Those of the first words that name a command; typer does not say it of each of its errors."""
+    """Return the leading arguments that name a command, which some typer errors omit."""
     within = getattr(command, "commands", {})
     return [words[0], *path_of(within[words[0]], words[1:])] if words and words[0] in within else []
 
 
 def sentence(error: typer.TyperException, look: str) -> str:
-    """What typer found wrong, and where to look; it may have ended with a question of its own."""
+    """Format a typer error, which may end with a question, and append a pointer to the help."""
     message = error.format_message()
     said = message[:1].lower() + message[1:]
     return f"{said} See {look}" if said.endswith("?") else f"{said.rstrip('.')}: see {look}"
 
 
 def build(names: Iterable[str]) -> Any:  # noqa: ANN401 - typer's own kind of command
-    """The command line with the commands of these names."""
+    """Build the typer application with only the named commands."""
     app = typer.Typer(
         name="leader",
         help="Leader election over a quorum of independent Redis servers: leader is-leader && job",
@@ -71,7 +71,7 @@ def build(names: Iterable[str]) -> Any:  # noqa: ANN401 - typer's own kind of co
 
 
 def show_version(asked: bool) -> None:
-    """Print the version and end, if that is what was asked."""
+    """Print the version and exit if --version was given."""
     if asked:
         typer.echo(f"leader {__version__}")
         raise typer.Exit

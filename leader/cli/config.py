@@ -41,9 +41,9 @@ def group(context: typer.Context) -> None:
 
 @config.command(short_help="Say whether the configuration is good.")
 def check(config: ConfigOption = None) -> None:
-    """Check the configuration, and warn of what is unwise; exit 78 if it is invalid.
+    """Check the configuration and warn about risky settings; exit 78 if it is invalid.
 
-    For root it checks what the user of this machine's service may read.
+    When run as root, it checks with the permissions of the service's user.
     """
     with seen_by_service(config):
         loaded = load(config)
@@ -70,10 +70,10 @@ def init(config: ConfigOption = None, force: Force = False) -> None:
 
 
 def write_example(path: Path, *, force: bool) -> None:
-    """Write the commented file, in a folder that is made if need be.
+    """Write the commented example configuration, creating its directory if needed.
 
     Raises:
-        Refused: something is there already, or the system does not allow it.
+        Refused: the file already exists or cannot be written.
     """
     if path.is_dir():
         raise Refused(f"{path} is a directory: name a file in it by --config")
@@ -101,9 +101,9 @@ def _summary(config: Config) -> str:
 
 @contextlib.contextmanager
 def seen_by_service(path: str | None) -> Iterator[None]:
-    """Be the user of this machine's service meanwhile, if root asks for the file that the service reads.
+    """Switch temporarily to the service's user if root is checking the service's configuration.
 
-    Root can read files that this user cannot, and so would call good what no agent starts with.
+    Root can read more files, and would otherwise approve a configuration that the agent cannot load.
     """
     user = _service_user(path)
     if user is None:
@@ -122,9 +122,9 @@ def seen_by_service(path: str | None) -> Iterator[None]:
 
 
 def _service_user(path: str | None) -> pwd.struct_passwd | None:
-    """Whose agents keep their state here, if that is not root; None where it does not matter.
+    """Return the non-root owner of the agent's state, or None if no user switch is needed.
 
-    What variables name is meant for this call alone, such as a credential that only root finds.
+    Paths from environment variables apply to this call only, such as a credential that only root can read.
     """
     if os.geteuid() != 0 or configuration_path(path, os.environ) != configuration_path(None, {}):
         return None

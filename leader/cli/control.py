@@ -1,4 +1,4 @@
-"""How people wait for this node's agent and steer it, and what all commands share that ask it."""
+"""Commands that wait for or control the agent, and options shared by all client commands."""
 
 import os
 import sys
@@ -16,7 +16,7 @@ from leader.errors import AgentUnreachable, UsageError
 
 MS_PER_SECOND = 1000
 ORDER = "10s"
-"""The patience with an order, which the agent writes down or has to ask every instance about."""
+"""The timeout for control requests, which write to disk or contact every Redis server."""
 QUESTION = "1s"
 SEEN_WITHIN_S = 1.0
 
@@ -25,19 +25,19 @@ Timeout = Annotated[str, typer.Option("--timeout", help="How long to wait for th
 
 
 def client(socket: str, timeout: str) -> Client:
-    """A client of the agent at that socket, or where it is by default, with so much patience per question.
+    """Create a client for the given or default socket, with a per-request timeout.
 
     Raises:
-        UsageError: the time-out is no duration.
+        UsageError: the timeout is not a duration.
     """
     return Client(socket or None, timeout=(duration("--timeout", timeout) or 0) / MS_PER_SECOND)
 
 
 def duration(option: str, text: str | None) -> int | None:
-    """The milliseconds that an option's value says, None if there is none.
+    """Parse an option's duration to milliseconds; return None if the option is absent.
 
     Raises:
-        UsageError: it is no duration.
+        UsageError: the value is not a duration.
     """
     try:
         return None if text is None else parse_duration_ms(text)
@@ -53,7 +53,7 @@ def wait(
     ),
     socket: SocketOption = "",
 ) -> None:
-    """Wait until this node leads, then exit 0; exit 1 after the time-out, 3 if the agent never answered."""
+    """Wait until this node leads, then exit 0; exit 1 on timeout, 3 if the agent never responded."""
     patience_ms = duration("--timeout", timeout)
     seconds = None if patience_ms is None else patience_ms / MS_PER_SECOND
     reached = Client(socket or None).wait(election, any_node=some_node, timeout=seconds)
@@ -68,10 +68,10 @@ def step_down(
     socket: SocketOption = "",
     timeout: Timeout = "5m",
 ) -> None:
-    """Hand leadership over to the best candidate, or to the node named; then rest for one lease.
+    """Hand leadership over to the best candidate or the named node, then stand back for one lease.
 
-    Jobs under `leader run` are ended first. --drain waits for them instead, and for those of `leader once`,
-    while no new one starts here. It is refused if this node does not lead, or if no other node is able to.
+    Jobs under `leader run` are stopped first. --drain instead waits for them and for `leader once` jobs, and
+    starts no new ones here. The command fails if this node is not the leader or no other node can take over.
     """
     successor = None if to is None else checked_name(to, "--to")
     agent = client(socket, QUESTION)
@@ -86,14 +86,14 @@ def step_down(
 
 
 def tell_work(agent: Client, election: str) -> None:
-    """Say what is waited for."""
+    """Print the running jobs that a drain is waiting for."""
     running = "all other jobs" if own_work(os.environ, election) else agent.work(election)
     if running:
         print(f"waits for {running} to end; Ctrl-C ends the waiting, and changes nothing", file=sys.stderr)
 
 
 def tell_leader(agent: Client, election: str, before: str) -> None:
-    """Say who leads now, if somebody does within a moment."""
+    """Wait briefly for a new leader and print its name."""
     patience = Patience(SEEN_WITHIN_S)
     while (pause_s := patience.pause_s()) is not None:
         try:
@@ -112,7 +112,7 @@ def pause(
     socket: SocketOption = "",
     timeout: Timeout = ORDER,
 ) -> None:
-    """Hand over what this node leads, and keep it from leading until `leader resume`."""
+    """Hand over all leadership, and keep this node from leading until `leader resume`."""
     for_ms = duration("--for", for_)
     if for_ms == 0:
         raise UsageError("--for is empty or zero: leave it out for a pause that lasts until `leader resume`")
@@ -136,7 +136,7 @@ def forget(
     socket: SocketOption = "",
     timeout: Timeout = ORDER,
 ) -> None:
-    """Drop a node that will not come back from all lists (automatic after 24 hours)."""
+    """Remove a decommissioned node from all lists (automatic after 24 hours)."""
     agent = client(socket, timeout)
     agent.forget(node, timeout=agent.timeout)
     print(f"{node} is forgotten")

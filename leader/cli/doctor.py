@@ -1,7 +1,7 @@
-"""`leader doctor`: what is wrong with this node, its quorum and its neighbours, and how to mend it.
+"""`leader doctor`: diagnose this node, its Redis servers and the other nodes.
 
-Findings are shown the worst first, in groups, each with its name, its why and its remedy. By the name,
-leader-doctor(1) has all that there are.
+Findings are grouped and sorted by severity, each with its code, impact and fix. leader-doctor(1) lists all
+codes.
 """
 
 import asyncio
@@ -18,7 +18,6 @@ from leader import __version__
 from leader.cli.config import seen_by_service
 from leader.cli.control import SocketOption, client, duration
 from leader.cli.crontabs import examine as examine_crontabs
-from leader.cli.crontabs import own_crontabs
 from leader.cli.host_facts import ask, gather, peer_of
 from leader.cli.output import show, show_json
 from leader.clock import MILLISECOND_NS, wall_ms
@@ -26,6 +25,7 @@ from leader.config.keys import VARIABLES
 from leader.config.load import configuration_path, load
 from leader.config.model import Config, WatchdogMode
 from leader.config.rules import reader
+from leader.cron.host import own_crontabs
 from leader.doctor import Finding, Severity, instances, needs_somebody, nodes, this_node
 from leader.errors import ConfigurationError, UsageError
 from leader.instances.error_replies import Kind
@@ -44,7 +44,7 @@ GROUPS = {
     "agent": "Agent of this node",
     "host": "This machine",
 }
-"""What the first word of a code is about, in the order in which they are shown; others are crontabs."""
+"""Headings by the first word of a finding's code, in display order; other codes concern crontabs."""
 CRONTABS = "Crontabs"
 ORDER = (Severity.CRITICAL, Severity.WARNING, Severity.INFO)
 NUMBERED = {
@@ -56,7 +56,7 @@ STYLES = {Severity.CRITICAL: "red", Severity.WARNING: "yellow", Severity.INFO: "
 
 
 def report(found: Sequence[Finding], checked: Iterable[str]) -> list[Part]:
-    """All that is to be printed."""
+    """Format the findings and the list of checks for the terminal."""
     parts: list[Part] = []
     for group in (*GROUPS.values(), CRONTABS):
         members = [finding for finding in found if group_of(finding) == group]
@@ -66,7 +66,7 @@ def report(found: Sequence[Finding], checked: Iterable[str]) -> list[Part]:
 
 
 def group_of(finding: Finding) -> str:
-    """The heading that it stands under."""
+    """Return the heading under which a finding is shown."""
     return GROUPS.get(finding.code.partition("-")[0], CRONTABS)
 
 
@@ -137,14 +137,14 @@ def doctor(
 
 
 def is_node(config: str, socket: str) -> bool:
-    """Whether this machine has a configuration, or an agent; else a crontab is judged by itself."""
+    """Return whether this machine has a configuration or an agent to check crontabs against."""
     has_file = bool(config) or is_there(configuration_path(None, os.environ))
     has_variables = any(os.environ.get(name) for name in ("LEADER_CONFIG", *VARIABLES))
     return has_file or has_variables or peer_of(choose_client_socket(os.environ, socket)) != (0, 0)
 
 
 def tell(found: Sequence[Finding], checked: Sequence[str], *, as_json: bool) -> None:
-    """Print all that was found."""
+    """Print the findings."""
     if as_json:
         show_json({"findings": [asdict(finding) for finding in found], "checked": checked})
     else:
@@ -152,7 +152,7 @@ def tell(found: Sequence[Finding], checked: Sequence[str], *, as_json: bool) -> 
 
 
 def configuration(path: str) -> tuple[Config | None, list[Finding]]:
-    """The configuration, or all that is wrong with it; and what is unwise about it."""
+    """Load the configuration (None if invalid) and return it with its errors and warnings."""
     is_root = os.geteuid() == 0
     with seen_by_service(path or None):
         try:
@@ -182,7 +182,7 @@ def _note(note: str) -> Finding:
 
 
 async def surroundings(config: Config, timeout_ms: int) -> tuple[list[Finding], list[str]]:
-    """What is wrong with the instances and the other nodes, and what was examined, in words."""
+    """Check the Redis servers and the other nodes; return the findings and a summary of the checks."""
     examiners = make_examiners(config)
     found = await asyncio.gather(*(one.examine(timeout_ms * MILLISECOND_NS) for one in examiners))
     around = neighbours(config, found)
@@ -197,7 +197,7 @@ async def surroundings(config: Config, timeout_ms: int) -> tuple[list[Finding], 
 
 
 def neighbours(config: Config, found: Sequence[Examined]) -> nodes.ClusterFacts:
-    """The other nodes, as the instances' registries showed them."""
+    """Collect facts about the other nodes from the Redis servers' registries."""
     addresses = {instance.name: instance.known_as for instance in config.quorum.all_instances}
     return nodes.ClusterFacts(
         node=config.node.name,
@@ -221,7 +221,7 @@ def _sights(glance: Iterable[Registration]) -> list[nodes.NodeSight]:
 
 
 def here(config: Config | None, socket: str, timeout: str) -> list[Finding]:
-    """What is wrong with this node's agent and this machine."""
+    """Check this node's agent and this machine."""
     facts = ask(client(socket, timeout))
     guarded = config is not None and config.watchdog.mode is not WatchdogMode.OFF
     watchdog = config.watchdog.device if config is not None and guarded else ""

@@ -1,4 +1,4 @@
-"""What do this machine and the agent's process say of clock, sleep, socket and limits?"""
+"""Collect facts about the agent and this machine's clock, suspend time, socket and limits."""
 
 import ctypes
 import os
@@ -18,7 +18,7 @@ from leader.tui.decode import read_agent, read_history
 
 
 def ask(agent: Client) -> AgentFacts:
-    """All that it says, or the sentence why it says nothing."""
+    """Fetch the agent's status and history, or record why that failed."""
     pid, uid = peer_of(agent.socket_path)
     try:
         view = once_led(agent, read_agent(agent.status()))
@@ -35,13 +35,16 @@ _CLOCK_SOURCE = Path("/sys/devices/system/clocksource/clocksource0/current_clock
 _OF_CONTAINERS = ("/.dockerenv", "/run/.containerenv", "/run/systemd/container")
 """Files that Docker, Podman, and systemd in a container leave there."""
 _UNSYNCHRONISED = 5
-"""TIME_ERROR, what adjtimex(2) returns then."""
+"""TIME_ERROR, which adjtimex(2) returns for an unsynchronised clock."""
 _TIMEX_BYTES = 512
-"""More than any `struct timex`; zeroes ask without setting anything."""
+"""Larger than any `struct timex`; a zeroed buffer makes the call read-only."""
 
 
 def gather(agent_socket: str, agent_pid: int, watchdog: str = "") -> HostFacts:
-    """All of it; the limit is this process's where no agent runs. `watchdog`: the device wanted."""
+    """Collect facts about this machine; `watchdog` is the configured device.
+
+    If no agent is running, the open file limit is that of this process.
+    """
     return HostFacts(
         clock_source=read(_CLOCK_SOURCE) or None,
         synchronised=_is_synchronised(),
@@ -56,7 +59,7 @@ def gather(agent_socket: str, agent_pid: int, watchdog: str = "") -> HostFacts:
 
 
 def peer_of(agent_socket: str) -> tuple[int, int]:
-    """Process and user that listen at that socket; zeroes if nobody does."""
+    """Return the pid and uid of the process listening on a socket, or (0, 0) if there is none."""
     try:
         with socket.socket(socket.AF_UNIX) as connection:
             connection.settimeout(1.0)
@@ -68,7 +71,7 @@ def peer_of(agent_socket: str) -> tuple[int, int]:
 
 
 def read(path: Path) -> str:
-    """What a small file of the system says; empty if it says nothing to us."""
+    """Read a small system file; return an empty string if it is unreadable."""
     try:
         return path.read_text(encoding="utf-8", errors="replace").strip()
     except OSError:

@@ -1,7 +1,7 @@
-"""The command line: which module carries which command, and where every exception ends.
+"""Dispatch commands and turn exceptions into a message and an exit code.
 
-Only the module of the command that was asked for is loaded; a wrong command loads all, so that it can be told
-what there is. Exceptions become one sentence and an exit code here and nowhere else.
+Only the requested command's module is imported. An unknown command imports all of them, so that the error can
+suggest alternatives.
 """
 
 import contextlib
@@ -39,12 +39,12 @@ COMMANDS = {
     "config": ("leader.cli.config", "Check, show or write the configuration."),
     "demo": ("leader.cli.demo", "Show elections, crashes and take-overs on this machine."),
 }
-"""Each command's module, where a function has its name, and a line on it."""
+"""Each command's module, which has a function of the same name, and its one-line summary."""
 
 QUICK = {"agent": "leader.cli.agent"} | dict.fromkeys(
     ("status", "jobs", "history", "health"), "leader.cli.status"
 )
-"""Commands that read their own words: the whole command line takes longer than an answer, and much memory."""
+"""Commands that parse their own arguments, because importing typer costs time and memory."""
 
 INTERRUPTED = 130
 WRONG_USAGE = 2
@@ -74,17 +74,17 @@ def main(arguments: list[str] | None = None) -> int:
 
 
 def open_streams() -> None:
-    """Let what the caller has closed lead nowhere, before a lock or a socket gets its number."""
+    """Open /dev/null on closed standard streams, so that no lock or socket gets their descriptors."""
     open_standard_streams()
     sys.stdout = sys.stdout or os.fdopen(1, "w", closefd=False)
     sys.stderr = sys.stderr or os.fdopen(2, "w", closefd=False)
 
 
 def end(arguments: list[str], sentences: Sequence[str], code: int) -> int:
-    """Tell what went wrong, on standard error; the exit code.
+    """Print error messages on standard error and return the exit code.
 
-    A monitoring system reads standard output alone, and takes 2 for a failure of what it watches: whatever
-    goes wrong with `health` itself is 3, and told there.
+    Monitoring systems read only standard output and treat exit code 2 as a failure of the monitored service,
+    so errors of `health` itself go to standard output with exit code 3.
     """
     if arguments[:1] == ["health"]:
         with contextlib.suppress(OSError):
@@ -97,7 +97,7 @@ def end(arguments: list[str], sentences: Sequence[str], code: int) -> int:
 
 
 def unforeseen(error: Exception) -> str:
-    """What to say of what nobody foresaw; a full disk behind the output is no bug of ours."""
+    """Describe an unexpected exception; a full disk for the output is not reported as a bug."""
     if isinstance(error, OSError) and error.errno == errno.ENOSPC:
         discard_output()
         return f"the output cannot be written: {error.strerror}"
@@ -106,7 +106,7 @@ def unforeseen(error: Exception) -> str:
 
 
 def run(arguments: list[str]) -> int:
-    """Run what these arguments ask for, with the whole command line only where it is needed."""
+    """Run the requested command, importing typer only if it is needed."""
     if arguments[:1] == ["help"]:
         arguments = [*arguments[1:], "--help"]
     if arguments in ([], ["-h"], ["--help"], ["--version"]):
@@ -123,17 +123,17 @@ def run(arguments: list[str]) -> int:
 
 
 def overview() -> str:
-    """What `leader --help` says: made by `make reference`, since it would take every command to say it."""
+    """Return the `leader --help` text, which `make reference` pre-renders to avoid importing all commands."""
     package = os.path.dirname(os.path.dirname(__file__))  # noqa: PTH120 - pathlib takes longer than the rest
     with open(f"{package}/manual/help.txt", encoding="utf-8") as file:  # noqa: PTH123 - likewise
         return file.read().rstrip()
 
 
 def flush() -> None:
-    """Write what was printed, here, where what goes wrong is still told in a sentence.
+    """Flush standard output while a failure can still be reported cleanly.
 
     Raises:
-        Refused: there is no room for it.
+        Refused: there is no space for the output.
     """
     try:
         print(end="", flush=True)
@@ -145,5 +145,5 @@ def flush() -> None:
 
 
 def discard_output() -> None:
-    """Let what is left to print go nowhere."""
+    """Discard any remaining output."""
     os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())

@@ -1,8 +1,7 @@
-"""What does the first process of a container owe the others? To see to those whose parents have ended.
+"""Reap orphaned processes when the agent is PID 1 of a container.
 
-They become its children, and stay in the table of processes until it asks how they ended. An agent waits for
-its own children alone, so where it would be the first, it gets a parent that does nothing else.
-Source: pid_namespaces(7).
+Orphans become children of PID 1 and remain zombies until it waits for them. The agent waits only for its own
+children, so it forks and leaves a minimal init process as its parent. Source: pid_namespaces(7).
 """
 
 import os
@@ -23,7 +22,7 @@ WAITED_FOR = PASSED_ON | {signal.SIGCHLD}
 
 
 def go_on_as_child() -> None:
-    """Return in a child of this process, which passes signals on to it from now on, and ends as it ends."""
+    """Fork and return in the child; the parent forwards signals and exits with the child's status."""
     before = signal.pthread_sigmask(signal.SIG_BLOCK, WAITED_FOR)
     child = os.fork()
     if child == 0:
@@ -40,7 +39,7 @@ def go_on_as_child() -> None:
 
 
 def _bury(child: int) -> int | None:
-    """Ask all that have ended how they did; the exit code, as a shell has it, if the child is one of them."""
+    """Reap all exited processes; return the shell-style exit code of `child` if it is among them."""
     while True:
         pid, status = os.waitpid(-1, os.WNOHANG)
         if pid == 0:

@@ -1,4 +1,4 @@
-"""`leader quorum`: which generation instances keep and nodes run, and may the next one begin?
+"""`leader quorum`: show the progress of a quorum change, and whether its next step may begin.
 
 A change of the list or of the lease has two steps. Each may begin when every node runs the step before and a
 leader has renewed under it: then every later leader has a majority in common with it, and knows its term.
@@ -6,8 +6,7 @@ leader has renewed under it: then every later leader has a majority in common wi
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping
-from typing import TypeVar
+from collections.abc import Mapping
 
 import typer
 
@@ -17,18 +16,15 @@ from leader.config.load import load
 from leader.config.model import Config
 from leader.durations import format_duration
 from leader.errors import Refused
-from leader.instances.factory import make_instances
+from leader.instances.fanout import PATIENCE_NS, each
 from leader.instances.instance import Instance
 from leader.instances.node_entry import Entry
-from leader.instances.problems import NoVote, Problem
+from leader.instances.problems import Problem
 from leader.protocol.calls import Configuration, Reply
 from leader.protocol.gap import DEFAULT_GAP_MS
 from leader.protocol.quorum import Voters
 
-PATIENCE_NS = 2 * SECOND_NS
 STILL_RUNNING_LEASES = 3
-
-Result = TypeVar("Result")
 
 
 def obstacles(
@@ -38,9 +34,9 @@ def obstacles(
     nodes: Mapping[str, Entry],
     wall_ms: int,
 ) -> list[str]:
-    """What keeps the quorum of this configuration from taking its next step; empty if nothing does.
+    """Return the reasons why the next step of a quorum change must wait.
 
-    `kept` is the configuration that each instance keeps which answered, `nodes` the entry of each node.
+    `stored` holds the configuration on each Redis server that replied, and `nodes` each node's entry.
     """
     found = []
     ours = [name for name, its in kept.items() if its == own]
@@ -65,9 +61,9 @@ def _remedy(its: int, ours: int) -> str:
 
 
 def _memory(own: Configuration, voters: Voters, nodes: Mapping[str, Entry], wall_ms: int) -> list[str]:
-    """Whether the old list alone may know of a tick or a lease, written there until the last node changed.
+    """Return a reason to wait if a claimed tick or a lease may be stored only on the old servers.
 
-    The jobs of a leader that was killed run on until its deadline.
+    They were written there until the last node switched, and a killed leader's jobs run until its deadline.
     """
     if len({frozenset(names) for names in voters.lists}) == 1 or not nodes:
         return []
@@ -88,7 +84,7 @@ def quorum(
     purge: bool = typer.Option(False, "--purge", help="Remove the cluster's keys from every Redis server."),
     force: bool = typer.Option(False, "--force", help="Purge even if agents may still run."),
 ) -> None:
-    """Show which generation of the quorum each Redis server keeps and each node runs; needs no agent.
+    """Show the quorum generation on each Redis server and each node; needs no agent.
 
     It exits 0 if the next step of a change may begin, and 1 if not yet, with the reason.
     """
@@ -138,7 +134,7 @@ async def purge_all(config: Config, *, force: bool) -> int:
 
 
 async def look(config: Config) -> tuple[Registry, dict[str, Reply | Problem]]:
-    """What each instance answers, or why it does not, and the registry of all."""
+    """Return the merged node registry and each Redis server's reply or error."""
     registry = Registry()
 
     async def ask(instance: Instance) -> Reply:
@@ -148,22 +144,6 @@ async def look(config: Config) -> tuple[Registry, dict[str, Reply | Problem]]:
         return reply
 
     return registry, await each(config, ask)
-
-
-async def each(config: Config, ask: Callable[[Instance], Awaitable[Result]]) -> dict[str, Result | Problem]:
-    """What each instance answers, or why it does not; all are asked at once."""
-
-    async def answer(instance: Instance) -> Result | Problem:
-        try:
-            return await ask(instance)
-        except NoVote as error:
-            return error.problem
-        finally:
-            await instance.close()
-
-    instances = make_instances(config)
-    answers = await asyncio.gather(*map(answer, instances))
-    return dict(zip((instance.name for instance in instances), answers, strict=True))
 
 
 def _describe(outcome: Reply, own: Configuration) -> str:

@@ -1,8 +1,7 @@
-"""Which cron is installed here, and how does it read crontabs and schedules?
+"""Detect the installed cron daemon and parse schedules by its rules.
 
-Told by what the program has in itself: a distribution may come with any of them. Each field of a schedule
-is read by the installed cron's own rules. Sources: the code of Debian's cron 3.0pl1-162, cronie 1.7 and
-BusyBox 1.35.
+The daemon is identified by the contents of its binary, because a distribution may ship any of them. Sources:
+the code of Debian's cron 3.0pl1-162, cronie 1.7 and BusyBox 1.35.
 """
 
 import re
@@ -20,7 +19,7 @@ GENERATORS = ("/usr/lib/systemd/system-generators", "/lib/systemd/system-generat
 BUSYBOX_VERSION = re.compile(rb"BusyBox v(\d+)\.(\d+)")
 FIRST_WITH_SHELL = (1, 23)
 LARGEST_PROGRAM = 20_000_000
-"""Bytes: ten times a BusyBox with all that it can do."""
+"""In bytes: ten times the size of a full BusyBox build."""
 TAKES_ALL = re.compile(r".+", re.DOTALL)
 DEBIANS_OPTIONS = Path("/etc/default/cron")
 LARGEST_OPTIONS = 100_000
@@ -30,35 +29,35 @@ ASKS_FOR_LSB = re.compile(rb"""^[ \t]*EXTRA_OPTS=(?:.*[ \t"'])?-[a-z]*l""", re.M
 
 @dataclass(frozen=True)
 class Cron:
-    """One program, by what it does; `name` is how sentences call it."""
+    """The parsing rules and limits of one cron implementation; `name` is used in messages."""
 
     name: str
     loses: str = "the line"
-    """What it ignores if it cannot read a line; nothing: that is not known well enough to say it."""
+    """The part of a crontab that is ignored after an invalid line; empty if unknown."""
     files: re.Pattern[str] = TAKES_ALL
-    """The names that it reads in /etc/cron.d."""
+    """The file names that are read in /etc/cron.d."""
     longest_command: int = 0
-    """Bytes; 0 if there is no bound that anybody meets."""
+    """In bytes; 0 if there is no practical limit."""
     longest_file: int = 0
-    """Lines, likewise."""
+    """In lines; 0 if there is no practical limit."""
     forbidden_mode: int = 0
-    """What a file in /etc/cron.d may not have."""
+    """Permission bits that a file in /etc/cron.d must not have."""
     path: str = "/usr/bin:/bin"
-    """Where it looks for programs if the crontab says nothing."""
+    """The default PATH."""
     wants_last_newline: bool = True
     takes_percent: bool = True
     """Whether a bare % ends the command."""
     takes_settings: bool = True
-    """Whether it knows others than SHELL and MAILTO."""
+    """Whether variables other than SHELL and MAILTO are supported."""
     takes_empty_values: bool = True
     takes_empty_commands: bool = False
     knows_zone: bool = True
     knows_random: bool = False
-    """Whether `0~59` is a minute that it draws at its start."""
+    """Whether `0~59` means a random minute, chosen at startup."""
     passes_over_rest: bool = False
-    """Whether it takes `5#3` for 5: what stands behind a number in a field says nothing to it."""
+    """Whether text after a number in a field is ignored, so that `5#3` means 5."""
     turns_ranges: bool = False
-    """Whether `fri-mon` begins on Friday, and a single number may have a step."""
+    """Whether ranges such as `fri-mon` wrap around, and a single number may have a step."""
     takes_shell: bool = True
     """Whether each line is started by the program that SHELL= names above it."""
 
@@ -79,7 +78,7 @@ LSB_DEBIAN = replace(
     DEBIAN,
     files=re.compile(r"(?!\.|.*dpkg-(?:old|dist)$)_?(?:[a-z0-9_.]+-)+[a-z0-9]+|[a-z0-9][a-z0-9-]*"),
 )
-"""With its option -l, for names as the Linux Standard Base has them."""
+"""Debian's cron with the option -l, which selects Linux Standard Base file names."""
 CRONIE = Cron(
     "cronie",
     files=re.compile(r"(?![.#]).*(?<!~)(?<!\.rpmsave)(?<!\.rpmorig)(?<!\.rpmnew)"),
@@ -99,13 +98,13 @@ BUSYBOX = Cron(
 OLD_BUSYBOX = replace(BUSYBOX, name="BusyBox's crond before 1.23", takes_shell=False)
 SYSTEMD = Cron("systemd-cron", loses="", wants_last_newline=False, takes_shell=False)
 ANACRON = Cron("anacron", loses="", wants_last_newline=False, takes_shell=False)
-"""Reads /etc/anacrontab, whose lines are no crontab's but for the settings."""
+"""Anacron reads /etc/anacrontab, which shares only its variable syntax with crontabs."""
 
 OTHER = Cron("this machine's cron", loses="", wants_last_newline=False)
 
 
 def installed() -> Cron:
-    """The cron of this machine; Debian's, the strictest, where there is none."""
+    """Detect this machine's cron; default to Debian's, the strictest."""
     for program in PROGRAMS:
         if known := _known(Path(program)):
             return known
@@ -114,7 +113,7 @@ def installed() -> Cron:
 
 
 def _known(program: Path) -> Cron | None:
-    """What that program is, if it is there and a cron."""
+    """Identify a cron binary; return None if it is missing or not a cron."""
     try:
         content = read_limited(program, LARGEST_PROGRAM)
     except OSError:
@@ -129,7 +128,7 @@ def _known(program: Path) -> Cron | None:
 
 
 def takes_lsb_names(options: Path) -> bool:
-    """Whether this file gives Debian's cron the option -l."""
+    """Return whether this options file passes -l to Debian's cron."""
     try:
         return ASKS_FOR_LSB.search(read_limited(options, LARGEST_OPTIONS)) is not None
     except OSError:
@@ -147,7 +146,7 @@ DAYS = ("sun", "mon", "tue", "wed", "thu", "fri", "sat")
 
 @dataclass(frozen=True)
 class Field:
-    """One of the five: what it is called, its bounds, and the names that stand for numbers."""
+    """One of the five schedule fields: its name, range and symbolic values."""
 
     name: str
     low: int
@@ -163,7 +162,7 @@ FIELDS = (
     Field("day of the week", 0, 7, DAYS),
 )
 TURNED_FIELDS = (*FIELDS[:2], replace(FIELDS[2], low=0), FIELDS[3], replace(FIELDS[4], high=6))
-"""BusyBox counts steps of days from 0, and knows no other Sunday than 0."""
+"""BusyBox counts day steps from 0 and accepts only 0 for Sunday."""
 
 NAMED = {
     "@yearly": "0 0 1 1 *",
@@ -181,38 +180,38 @@ PART = re.compile(
 )
 BLANKS = re.compile(r"[ \t]+")
 LONGEST_NUMBER = 9
-"""Digits: more are none of a schedule, and cost Python time."""
+"""No schedule needs more digits, and long numbers are slow to convert."""
 
 
 class Unreadable(Exception):
-    """Cron cannot read this; the text says what, in a few words."""
+    """Cron cannot parse a line; the message gives a short reason."""
 
 
 @dataclass(frozen=True)
 class Schedule:
-    """The minutes of the day, in order, and the days on which it ticks."""
+    """A parsed schedule: the sorted minutes of the day and the days on which it fires."""
 
     minutes: tuple[int, ...]
     of_month: frozenset[int]
     months: frozenset[int]
     of_week: frozenset[int]
     takes_either: bool
-    """Whether one of the two fields for days is enough: so it is where neither begins with a *."""
+    """Whether matching either day field is enough, which is so when neither begins with `*`."""
     is_random: bool = False
-    """Whether each node draws times of its own."""
+    """Whether each node picks its own random times."""
 
     @property
     def is_empty(self) -> bool:
-        """Whether it never ticks."""
+        """Whether the schedule never fires."""
         return not (self.minutes and self.months and ((self.of_month and self.of_week) or self.takes_either))
 
 
 @lru_cache(maxsize=4096)
 def read_schedule(text: str, cron: Cron) -> Schedule | None:
-    """What these five fields, or a name such as `@daily`, mean; None is `@reboot`, which has no times.
+    """Parse five schedule fields or a name such as `@daily`; return None for `@reboot`.
 
     Raises:
-        Unreadable: this cron cannot read it.
+        CronSyntaxError: this cron rejects the schedule.
     """
     if text == REBOOT:
         return None
@@ -233,7 +232,7 @@ def read_schedule(text: str, cron: Cron) -> Schedule | None:
 
 
 def shortest_period_ms(schedule: Schedule | None) -> int | None:
-    """The shortest time between two ticks; None where there is none."""
+    """Return the minimum time between two scheduled runs, or None if there are none."""
     if schedule is None or schedule.is_empty or schedule.is_random:
         return None
     times = schedule.minutes
@@ -243,7 +242,7 @@ def shortest_period_ms(schedule: Schedule | None) -> int | None:
 
 
 def meet(one: Schedule | None, other: Schedule | None, gap_ms: int) -> bool:
-    """Whether a tick of one can be less than the gap away from one of the other, on the same day."""
+    """Return whether two schedules can fire less than the gap apart on the same day."""
     if one is None or other is None or one.is_random or other.is_random:
         return False
     is_any_day = one.takes_either or other.takes_either
@@ -258,12 +257,12 @@ def meet(one: Schedule | None, other: Schedule | None, gap_ms: int) -> bool:
 
 @lru_cache(maxsize=4096)
 def _bits(schedule: Schedule) -> int:
-    """A bit for each minute of the day at which it ticks."""
+    """Return a bit mask of the minutes of the day at which the schedule fires."""
     return sum(1 << minute for minute in schedule.minutes)
 
 
 def _days_between(schedule: Schedule) -> int:
-    """No more than the least number of days from one day with ticks to the next."""
+    """Return a lower bound on the number of days from one active day to the next."""
     if schedule.takes_either:
         return 1
     of_week, of_month = sorted(schedule.of_week), sorted(schedule.of_month)
@@ -276,10 +275,10 @@ def _days_between(schedule: Schedule) -> int:
 
 
 def _values(word: str, field: Field, cron: Cron) -> frozenset[int]:
-    """What a field allows.
+    """Expand a schedule field to its values.
 
     Raises:
-        Unreadable: it has a form that this cron does not know.
+        CronSyntaxError: this cron does not support the field's syntax.
     """
     if cron.knows_random and "~" in word:
         return frozenset(range(field.low, field.high + 1))
@@ -300,7 +299,7 @@ def _values(word: str, field: Field, cron: Cron) -> frozenset[int]:
 
 
 def _part(part: re.Match[str], field: Field, cron: Cron) -> Iterable[int] | None:
-    """What one piece of a field allows: `*`, a number or a range, each with a step; None if it is wrong."""
+    """Expand `*`, a number or a range, with an optional step; return None if it is invalid."""
     first = field.low if part["all"] else _number(part["first"], field)
     last = field.high if part["all"] else _number(part["last"], field) if part["dash"] else first
     step = _number(part["step"] or "0") if part["slash"] else 1
@@ -320,7 +319,7 @@ def _part(part: re.Match[str], field: Field, cron: Cron) -> Iterable[int] | None
 
 
 def _turned(first: int, last: int, step: int, field: Field) -> Iterable[int]:
-    """The values of BusyBox, which goes on from the highest to the lowest; of a step of 0 the first alone."""
+    """Expand a range as BusyBox does: it wraps around, and a step of 0 gives only the first value."""
     size = field.high - field.low + 1
     count = (last - first) % size + 1
     return [(first - field.low + more) % size + field.low for more in range(0, count, step or count)]

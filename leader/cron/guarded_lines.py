@@ -1,8 +1,7 @@
-"""Which commands of a shell line call `leader`, what does each start, and what does not depend on it?
+"""Find the `leader` calls in a shell line, and the commands that escape their guard.
 
-What stands behind `--`, or in quotes behind a `-c`, is read as the program there reads it. Then the line is
-followed twice, as a node that leads runs it and as one that does not: what stands behind a guard in the same
-list and runs on both does not depend on it.
+Commands after `--` or quoted after `-c` are parsed recursively. The line is then simulated twice, on a leader
+and on a follower. A command that follows a guard in the same list and runs on both is unguarded.
 """
 
 import re
@@ -22,14 +21,14 @@ OTHER_COMMANDS = (
 STARTING = ("run", "once", "fence")
 SHELLS = {"sh", "bash", "dash", "ash", "ksh", "zsh"}
 LINE_TAKERS = {"su", "runuser", "sg", "flock", "script"}
-"""Programs with a -c too, which need not stand in front of all else."""
+"""Other programs that take a shell line with -c, which need not be their first option."""
 
 USER_CHANGERS = {"su", "sudo", "doas", "runuser", "setpriv"}
 WRAPPERS = USER_CHANGERS | {
     *("env", "nice", "ionice", "nohup", "setsid", "timeout", "flock", "time", "command", "exec", "chronic"),
     *("cronic", "systemd-cat", "systemd-inhibit", "chrt", "taskset", "stdbuf", "busybox"),
 }
-"""What starts the command that follows it."""
+"""Programs that run the command that follows them."""
 
 ASSIGNMENT = re.compile(r"[A-Za-z_]\w*=")
 DEEPEST = 8
@@ -37,17 +36,17 @@ DEEPEST = 8
 
 @dataclass(frozen=True)
 class Said:
-    """What a call says by the command's own parser, up to what it starts."""
+    """The arguments of a `leader` call, as parsed by that command, without the wrapped command."""
 
     names: tuple[str, ...] = ()
-    """A job, or an election; the default one, too, where that is meant."""
+    """The job or election name, including an implied default election."""
     values: Mapping[str, str] = field(default_factory=dict)
-    """By option; flags have an empty one."""
+    """Option values by option name; a flag has an empty value."""
     refusal: str = ""
-    """Why it starts nothing, on any node; nothing if it may."""
+    """The usage error that makes the call fail on every node; empty if the call is valid."""
 
     wants_shell: bool = False
-    """Whether that is so because what it is to start begins with a word of the shell's."""
+    """Whether the error is that the wrapped command begins with shell syntax or a builtin."""
 
     shell: str = ""
     """The full path of the shell that `leader-once` gives the line to."""
@@ -58,20 +57,20 @@ Understands = Callable[[str, Sequence[str]], Said]
 
 @dataclass(frozen=True)
 class LeaderCall:
-    """A command that calls `leader`: with which command of it, and the words behind that."""
+    """An invocation of `leader` in a shell line, with its subcommand and arguments."""
 
     before: tuple[Word, ...]
     program: Word
     command: Word
     arguments: tuple[Word, ...]
     end: int
-    """Where the list ends that it stands in."""
+    """The end offset of the enclosing command list."""
 
     said: Said = Said()
 
     @property
     def name(self) -> str:
-        """The command of `leader`, such as `once`."""
+        """The subcommand, such as `once`."""
         return self.command.text
 
     @property
@@ -81,20 +80,20 @@ class LeaderCall:
 
     @cached_property
     def is_started(self) -> bool:
-        """Whether `leader` is surely what runs here, and not a word for another program."""
+        """Whether `leader` is certainly executed, rather than being an argument of another program."""
         programs = [name_of(word) for word in self.before if "=" not in word.text]
         return not programs or programs[0] in WRAPPERS
 
     @property
     def election(self) -> str:
-        """The one that it asks about."""
+        """The name of the election that the call uses."""
         if self.name == "once":
             return self.said.values.get("--election", "default")
         return (*self.said.names, "default")[0]
 
     @property
     def gap_ms(self) -> int:
-        """What --gap says; 0 if nothing, or what only the shell knows."""
+        """The value of --gap; 0 if it is absent or depends on shell expansion."""
         try:
             return parse_duration_ms(self.said.values.get("--gap", ""))
         except ValueError:
@@ -102,21 +101,21 @@ class LeaderCall:
 
     @property
     def own(self) -> tuple[Word, ...]:
-        """The words for `leader` itself."""
+        """The arguments before `--`."""
         return self.arguments[: self._dashes]
 
     @property
     def dashes(self) -> Word | None:
-        """The -- in front of what it starts."""
+        """The `--` before the wrapped command, if any."""
         return next(iter(self.arguments[self._dashes :]), None)
 
     @property
     def started(self) -> tuple[Word, ...]:
-        """What it starts, if that stands behind --."""
+        """The wrapped command after `--`."""
         return self.arguments[self._dashes + 1 :]
 
     def words_of(self, option: str) -> tuple[Word, ...]:
-        """The words that say an option: one, or two."""
+        """Return the one or two words that hold an option and its value."""
         at = next(at for at, word in enumerate(self.own) if word.text.partition("=")[0] == option)
         return self.own[at : at + 1] if "=" in self.own[at].text else self.own[at : at + 2]
 
@@ -127,21 +126,21 @@ class LeaderCall:
 
 @dataclass
 class Script:
-    """A shell line: its text, its commands, and what each of them starts."""
+    """A parsed shell line with its `leader` calls and nested shell lines."""
 
     text: Text
     tree: Sequel
     quote: str = ""
-    """In which quotes it stands within another line."""
+    """The quote character around this line, if it is nested in another."""
     stops_on_error: bool = False
     unread: list[tuple[str, str]] = field(default_factory=list)
-    """Lines in quotes that cannot be read, each behind the name of its shell, if that is said."""
+    """Nested lines that could not be parsed, as (shell name or "", line)."""
     calls: dict[int, LeaderCall] = field(default_factory=dict)
     inside: dict[int, "Script"] = field(default_factory=dict)
-    """Both by the id of the command."""
+    """Keyed by the `id()` of the command, as is `calls`."""
 
     def all_calls(self) -> Iterator[tuple["Script", LeaderCall]]:
-        """Every call of `leader`, also within others, with the line that its words stand in."""
+        """Yield every `leader` call, including nested ones, with the script that contains it."""
         for simple, _ in simples(self.tree):
             if id(simple) in self.calls:
                 yield self, self.calls[id(simple)]
@@ -149,17 +148,17 @@ class Script:
                 yield from self.inside[id(simple)].all_calls()
 
     def all_unread(self) -> Iterator[tuple[str, str]]:
-        """Every line in quotes that cannot be read, also those within others."""
+        """Yield the shell name and text of every nested line that could not be parsed."""
         yield from self.unread
         for inner in self.inside.values():
             yield from inner.all_unread()
 
 
 def read_script(text: Text, understands: Understands, *, is_dash: bool) -> Script:
-    """A line with all that can be read in it.
+    """Parse a shell line, including its `leader` calls and nested lines.
 
     Raises:
-        NotRead: it cannot.
+        ShellSyntaxError: the line cannot be parsed.
     """
     script = Script(text, parse(text.text, is_dash=is_dash))
     _look_inside(script, understands, is_dash=is_dash, depth=0)
@@ -167,7 +166,7 @@ def read_script(text: Text, understands: Understands, *, is_dash: bool) -> Scrip
 
 
 def simples(tree: Sequel) -> Iterator[tuple[Simple, int]]:
-    """All simple commands of a list, also those in compound ones, each with where its own list ends."""
+    """Yield all simple commands recursively, each with the end offset of its command list."""
     for step in tree.steps:
         for part in step.parts:
             if isinstance(part, Simple):
@@ -178,7 +177,7 @@ def simples(tree: Sequel) -> Iterator[tuple[Simple, int]]:
 
 
 def name_of(word: Word) -> str:
-    """The program's name without its folder."""
+    """Return a program's name without its directory."""
     return word.text.rpartition("/")[2]
 
 
@@ -202,7 +201,7 @@ def _look_inside(script: Script, understands: Understands, *, is_dash: bool, dep
 
 
 def _call(words: list[Word], end: int, understands: Understands) -> LeaderCall | None:
-    """The call of `leader` among these words; with a command that it does not have, if it is surely one."""
+    """Find a `leader` call; an unknown subcommand counts only if `leader` is clearly the program."""
     named = [at for at, word in enumerate(words[:-1]) if name_of(word) == "leader"]
     program = next((at for at, word in enumerate(words) if "=" not in word.text), 0)
     at = next((at for at in named if words[at + 1].text in COMMANDS), program if program in named else None)
@@ -220,7 +219,7 @@ def _call(words: list[Word], end: int, understands: Understands) -> LeaderCall |
 
 
 def _line_in(words: list[Word], call: LeaderCall | None) -> Word | None:
-    """The word behind a -c that is a line for a shell."""
+    """Return the argument of -c if it is a shell line."""
     if call:
         words = list(call.own) if call.name == "once" else []
         return next((line for word, line in pairwise(words) if word.text == "-c"), None)
@@ -235,7 +234,7 @@ def _line_in(words: list[Word], call: LeaderCall | None) -> Word | None:
 
 
 def _quoted(text: Text, line: Word, words: list[Word], *, is_dash: bool) -> Script | None:
-    """That word as a line; None if it cannot be read."""
+    """Parse a quoted word as a nested shell line; return None on a syntax error."""
     within = unquote(text, line.start, line.end)
     stops = any(word.text[:1] == "-" and "e" in word.text for word in words if word.end <= line.start)
     try:
@@ -248,7 +247,7 @@ GUARDS = ("is-leader", "run", "once", "wait")
 OK, FAILED = frozenset({0}), frozenset({1})
 EITHER = OK | FAILED
 NEVER = frozenset[int]()
-"""It does not come back: nothing behind it runs."""
+"""No exit code: the command never returns, so nothing after it runs."""
 
 ENDINGS = {"true": OK, ":": OK, "false": FAILED, "exit": NEVER, "exec": NEVER, "return": NEVER}
 HARMLESS = {
@@ -256,28 +255,28 @@ HARMLESS = {
     *("cd", "set", "export", "umask", "sleep", "test", "[", "[[", ".", "source", "wait", "shift"),
 }
 FILTERS = {"logger", "systemd-cat", "tee", "cat", "ts", "grep", "egrep", "sed", "awk", "sort", "head", "tail"}
-"""Behind a | they do nothing with an empty input."""
+"""Programs that do nothing when their piped input is empty."""
 
 
 @dataclass(frozen=True)
 class Loose:
-    """A guard, and what ends its reach although more follows."""
+    """A guard that does not cover all the commands that follow it."""
 
     script: Script
     call: LeaderCall
     step: Pipeline
     later: tuple[Pipeline, ...]
-    """What stands behind its own step in the same list."""
+    """The pipelines after the guard in the same list."""
 
     sign: str
-    """The operator that ends it."""
+    """The operator that ends the guard's effect."""
 
     is_next: bool
-    """Whether that stands right behind the guard."""
+    """Whether that operator directly follows the guard."""
 
 
 def loose_ends(script: Script) -> Iterator[Loose]:
-    """For each guard of the line, what does not depend on it though it stands behind it."""
+    """Yield each guard that is followed by a command that runs on every node."""
     on_leader, on_others = _Run(leads=True), _Run(leads=False)
     on_leader.script(script)
     on_others.script(script)
@@ -292,7 +291,7 @@ def _in_script(script: Script, ran: set[int]) -> Iterator[Loose]:
 
 
 def _in_sequel(script: Script, sequel: Sequel, ran: set[int]) -> Iterator[Loose]:
-    """The first guard of each list behind which something runs without it."""
+    """Yield the first incomplete guard of each command list."""
     steps = sequel.steps
     for compound in (part for step in steps for part in step.parts if isinstance(part, Compound)):
         for each in compound.lists:
@@ -317,9 +316,9 @@ def _in_sequel(script: Script, sequel: Sequel, ran: set[int]) -> Iterator[Loose]
 
 
 def _guards(script: Script, step: Pipeline) -> Iterator[tuple[LeaderCall, list[Simple]]]:
-    """The guards in a pipeline, each with the commands that read from it.
+    """Yield the guards in a pipeline, each with the commands that read its output.
 
-    Who asks whether the node leads and writes || behind it has something else in mind.
+    A leadership check followed by `||` is inverted on purpose, so it is skipped.
     """
     for at, part in enumerate(step.parts):
         call = script.calls.get(id(part))
@@ -329,7 +328,7 @@ def _guards(script: Script, step: Pipeline) -> Iterator[tuple[LeaderCall, list[S
 
 
 def _matters(script: Script, simple: Simple, ran: set[int], *, is_piped: bool = False) -> bool:
-    """Whether that command runs on all nodes, and does something there."""
+    """Return whether a command runs on all nodes and has an effect."""
     programs = [word for word in simple.words if "=" not in word.text]
     if id(simple) not in ran or id(simple) in script.calls or not programs:
         return False
@@ -342,9 +341,9 @@ def _simples(parts: Sequence[Simple | Compound]) -> list[Simple]:
 
 
 class _Run:
-    """Follows a line on a node that leads, or on one that does not; `ran` has what may have run there.
+    """Simulate a shell line on a leader or a follower, collecting in `ran` the commands that may run.
 
-    Each method returns the exit codes that are possible, 0 and 1 standing for all.
+    Each method returns the set of possible exit codes, with 1 representing any failure.
     """
 
     def __init__(self, *, leads: bool) -> None:
@@ -352,7 +351,7 @@ class _Run:
         self.ran: set[int] = set()
 
     def script(self, script: Script) -> frozenset[int]:
-        """A line of its own, whose `exit` ends nothing else."""
+        """Simulate a line in its own shell, so that `exit` ends only this line."""
         return self._sequel(script, script.tree) or EITHER
 
     def _sequel(self, script: Script, sequel: Sequel) -> frozenset[int]:
@@ -388,7 +387,7 @@ class _Run:
         return codes[0] or EITHER if part.kind == "(" else EITHER
 
     def _if(self, script: Script, lists: list[Sequel]) -> frozenset[int]:
-        """Conditions and what they are for, in turn; the last one may be what `else` has."""
+        """Simulate alternating conditions and branches, with an optional final `else` branch."""
         if not lists:
             return OK
         if len(lists) == 1:

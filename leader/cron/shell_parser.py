@@ -1,7 +1,7 @@
-"""What does a shell line start, and in which order? A tree of its commands, with where each stands.
+"""Parse a shell line into a tree of commands with source offsets.
 
-It reads the shell's grammar as far as that fits into one line; of a form that it does not know it says so.
-Knows nothing of crontabs. Source: POSIX, Shell Command Language, 2.10.
+Only the grammar that fits on one line is supported; other syntax raises an error. The module is independent
+of crontabs. Source: POSIX, Shell Command Language, 2.10.
 """
 
 import re
@@ -24,12 +24,12 @@ DEEPEST = 40
 
 
 class NotRead(Exception):
-    """The line has a form that this reader does not know, or that no shell takes."""
+    """A shell line is invalid or uses syntax that this parser does not support."""
 
 
 @dataclass(frozen=True)
 class Edit:
-    """A piece of a line, and what belongs in its place."""
+    """A replacement for a range of characters in a line."""
 
     start: int
     end: int
@@ -38,24 +38,24 @@ class Edit:
 
 @dataclass(frozen=True)
 class Text:
-    """A piece of shell, and where each of its characters stands in the line that it comes from."""
+    """Shell text with the offset of each character in the original line."""
 
     text: str
     places: Sequence[int]
 
     def instead(self, start: int, end: int, text: str) -> Edit:
-        """Put that into the line, in the place of these characters."""
+        """Return an edit of the original line that replaces this range with `text`."""
         return Edit(self.places[start], self.places[end - 1] + 1, text)
 
     def behind(self, at: int, text: str) -> Edit:
-        """Put that into the line, behind the character before this one."""
+        """Return an edit of the original line that inserts `text` after the character at `at - 1`."""
         place = self.places[at - 1] + 1
         return Edit(place, place, text)
 
 
 @dataclass(frozen=True)
 class Word:
-    """A word, an operator or a redirection as it is written, and where it stands."""
+    """A word, operator or redirection as written, with its offsets."""
 
     raw: str
     start: int
@@ -64,20 +64,20 @@ class Word:
 
     @cached_property
     def text(self) -> str:
-        """The word as the program gets it, but for what the shell expands."""
+        """The word without its quotes; expansions are left as written."""
         if not set("\"'\\") & set(self.raw):
             return self.raw
         return unquote(Text(self.raw, range(len(self.raw)))).text
 
     @property
     def is_expanded(self) -> bool:
-        """Whether the shell may put something else in its place."""
+        """Whether the word is subject to shell expansion."""
         return self.raw[:1] != "'" and bool(set("$`*?[~{") & set(self.raw))
 
 
 @dataclass
 class Simple:
-    """A program with its words, and where its output goes."""
+    """A simple shell command: a program, its arguments and its redirections."""
 
     words: list[Word] = field(default_factory=list)
     redirects: list[str] = field(default_factory=list)
@@ -85,7 +85,7 @@ class Simple:
 
 @dataclass
 class Compound:
-    """`{`, `(`, `if`, `while`, `until`, `for` or `case`, with the lists in it in their order."""
+    """A `{`, `(`, `if`, `while`, `until`, `for` or `case` command with its command lists in order."""
 
     kind: str
     lists: list["Sequel"] = field(default_factory=list)
@@ -94,30 +94,32 @@ class Compound:
 
 @dataclass
 class Pipeline:
-    """One pipeline, and the operator behind it: `&&`, `||`, `;`, `&`, a newline, or nothing at the end."""
+    """A pipeline and the operator after it: `&&`, `||`, `;`, `&`, a newline, or none at the end."""
 
     parts: list[Simple | Compound]
     is_negated: bool
     pipes: list[int]
-    """Where each | stands."""
+    """The offset of each `|`."""
     operator: str = ""
     start: int = 0
-    """Where the operator stands."""
+    """The offset of the operator."""
 
 
 @dataclass
 class Sequel:
-    """Pipelines, one after another; the last word of the last one ends at `end`."""
+    """A sequence of pipelines; `end` is the offset after the last word."""
 
     steps: list[Pipeline] = field(default_factory=list)
     end: int = 0
 
 
 def parse(text: str, *, is_dash: bool) -> Sequel:
-    """The commands of a line. dash takes `&>` for an `&` and a redirection, other shells for a redirection.
+    """Parse a shell line.
+
+    dash reads `&>` as `&` followed by a redirection; other shells read it as one redirection.
 
     Raises:
-        NotRead: no shell takes it, or this reader does not know the form.
+        ShellSyntaxError: the line is invalid or uses unsupported syntax.
     """
     reader = _Reader(list(_words(text, is_dash=is_dash)))
     found = reader.sequel(0)
@@ -127,7 +129,7 @@ def parse(text: str, *, is_dash: bool) -> Sequel:
 
 
 def unquote(text: Text, start: int = 0, end: int | None = None) -> Text:
-    """What a piece of a line is once the shell has taken the quotes off."""
+    """Remove shell quoting from a range of text, keeping the source offsets."""
     letters, places = [], []
     at, quote, end = start, "", len(text.text) if end is None else end
     while at < end:
@@ -144,7 +146,7 @@ def unquote(text: Text, start: int = 0, end: int | None = None) -> Text:
 
 
 def _words(text: str, *, is_dash: bool) -> Iterator[Word]:
-    """All words, operators and redirections up to a comment."""
+    """Yield the words, operators and redirections before any comment."""
     at = 0
     while (at := _behind(BLANKS, text, at)) < len(text) and text[at] != "#":
         sign = (None if is_dash else BOTH_STREAMS.match(text, at)) or SIGN.match(text, at)
@@ -159,7 +161,7 @@ def _words(text: str, *, is_dash: bool) -> Iterator[Word]:
 
 
 def _piece_end(text: str, at: int, depth: int) -> int:
-    """Where the quoted, expanded or plain piece of a word that begins here ends."""
+    """Return the end offset of the quoted, expanded or plain word segment that starts at `at`."""
     if depth > DEEPEST:
         raise NotRead("it is nested too deeply")
     sign, two = text[at], text[at : at + 2]
@@ -179,7 +181,7 @@ def _piece_end(text: str, at: int, depth: int) -> int:
 
 
 def _closed_end(text: str, at: int, closer: str, plain: re.Pattern[str], depth: int) -> int:
-    """Where what is quoted or bracketed ends, with all that stands in it."""
+    """Return the end offset of a quoted or bracketed segment, including nested ones."""
     while text[at : at + 1] != closer:
         if at >= len(text):
             raise NotRead(f"{closer} is missing")
@@ -197,7 +199,7 @@ def _behind(pattern: re.Pattern[str], text: str, at: int) -> int:
 
 
 class _Reader:
-    """Reads the words one after another; each method takes what belongs to it."""
+    """A recursive descent parser over shell tokens."""
 
     def __init__(self, words: list[Word]) -> None:
         self._words = words
@@ -205,7 +207,7 @@ class _Reader:
 
     @property
     def next(self) -> str:
-        """The next word as it is written; nothing at the end."""
+        """Peek at the next token as written; it is empty at the end."""
         return self._words[self._at].raw if self._at < len(self._words) else ""
 
     @property
@@ -213,7 +215,7 @@ class _Reader:
         return self._words[self._at].kind if self._at < len(self._words) else ""
 
     def take(self, *expected: str) -> Word:
-        """The next word; one of these, if any are given."""
+        """Consume the next token, which must be one of `expected` if any are given."""
         if not self.next or (expected and self.next not in expected):
             raise NotRead(f"{self.next!r} stands where {' or '.join(expected) or 'a word'} belongs")
         self._at += 1
@@ -224,7 +226,7 @@ class _Reader:
             self._at += 1
 
     def sequel(self, depth: int) -> Sequel:
-        """All up to the word that closes it."""
+        """Parse a command list up to its closing token."""
         if depth > DEEPEST:
             raise NotRead("it is nested too deeply")
         found = Sequel()
@@ -271,7 +273,7 @@ class _Reader:
         return found
 
     def _lists(self, found: Compound, depth: int) -> None:
-        """The lists of `if` and of loops, with the words between them."""
+        """Parse the command lists and keywords of an `if` or a loop."""
         if found.kind != "for":
             found.lists.append(self.sequel(depth + 1))
         word = self.take("then" if found.kind == "if" else "do").raw

@@ -1,7 +1,7 @@
-"""What is wrong, or soon will be, with a node, its quorum and its neighbours: rules over what was found.
+"""Diagnostic rules for a node, its Redis servers, the other nodes and crontabs.
 
-Nothing here connects, reads a file of the system or runs a program, except for reading crontabs: others
-gather, and these rules judge. A finding is told so that its text alone is enough to mend it.
+The rules evaluate facts that other modules collect; their only I/O is reading crontabs. The text of a finding
+must be enough to fix the problem.
 """
 
 from collections.abc import Iterable
@@ -10,7 +10,7 @@ from enum import StrEnum
 
 
 class Severity(StrEnum):
-    """How bad a finding is: nothing is wrong, something may go wrong, something is."""
+    """The severity of a finding: informational, a risk, or an actual failure."""
 
     INFO = "info"
     WARNING = "warning"
@@ -19,7 +19,7 @@ class Severity(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """One thing to know: `what` was seen and where, `why` it matters, and the `remedy`.
+    """A diagnostic result: the observation (`what`), its impact (`why`) and the fix (`remedy`).
 
     `code` names the rule, such as `instance-replica`, and stays the same over versions.
     """
@@ -32,5 +32,5 @@ class Finding:
 
 
 def needs_somebody(findings: Iterable[Finding]) -> bool:
-    """Whether any of these is more than information."""
+    """Return whether any finding is a warning or critical."""
     return any(finding.severity is not Severity.INFO for finding in findings)

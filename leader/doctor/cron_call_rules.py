@@ -1,4 +1,4 @@
-"""What of a line does the shell or `leader` refuse, and what runs on nodes that do not lead?"""
+"""Rules for crontab commands that the shell or `leader` rejects, or that escape their guard."""
 
 import re
 from collections.abc import Iterator
@@ -15,9 +15,10 @@ from leader.cron.guarded_lines import (
     Loose,
     Script,
 )
-from leader.cron.parser import ONCE_SHELL, Fault, Line, Sheet
+from leader.cron.parser import ONCE_SHELL, Line, Sheet
 from leader.cron.shell_parser import Edit, Text, Word
 from leader.doctor import Severity
+from leader.doctor.cron_problem import Fault
 from leader.durations import format_duration
 from leader.paths import choose_client_socket
 
@@ -26,11 +27,11 @@ SETTINGS_OF_COMPOUND = re.compile(
     r"(?:LEADER_\w+=[\w./-]+[ \t]+)*LEADER_\w+=[\w./-]+"
     r"(?=[ \t]+(?:(?:if|for|while|until|case|!|\{|\[\[)[ \t]|\())"
 )
-"""What leader-once is told at the head of a line, in front of what is no plain command."""
+"""Matches leader-once variables at the start of a line, before something other than a simple command."""
 
 
 def percent(sheet: Sheet) -> Iterator[Fault]:
-    """No bare % cuts a command off."""
+    """Report unescaped % characters that truncate a command."""
     for line in sheet.guarded:
         if line.lost_signs:
             what = "the command has a % with no backslash before it"
@@ -40,7 +41,7 @@ def percent(sheet: Sheet) -> Iterator[Fault]:
 
 
 def syntax(sheet: Sheet) -> Iterator[Fault]:
-    """The shell can read each line."""
+    """Report shell syntax errors."""
     for line in sheet.guarded:
         head = SETTINGS_OF_COMPOUND.match(line.entry.line, line.entry.start)
         if head and line.shell == ONCE_SHELL:
@@ -58,7 +59,7 @@ def syntax(sheet: Sheet) -> Iterator[Fault]:
 
 
 def not_found(sheet: Sheet) -> Iterator[Fault]:
-    """`leader` is where cron looks for it."""
+    """Report lines in which cron cannot find the `leader` executable."""
     program = sheet.host.program
     for line in sheet.calling:
         lost = [
@@ -73,7 +74,7 @@ def not_found(sheet: Sheet) -> Iterator[Fault]:
 
 
 def _is_lost(program: Word, line: Line, sheet: Sheet) -> bool:
-    """Whether it is surely not there; the shell may expand it, or have another PATH by then."""
+    """Return whether a program is certainly missing, allowing for expansion and PATH changes."""
     is_relative = "/" in program.text and not program.text.startswith("/")
     if program.is_expanded or is_relative or not line.keeps_path:
         return False
@@ -81,7 +82,7 @@ def _is_lost(program: Word, line: Line, sheet: Sheet) -> bool:
 
 
 def unknown_command(sheet: Sheet) -> Iterator[Fault]:
-    """What `leader` is to do is one of its commands."""
+    """Report unknown `leader` subcommands."""
     for line in sheet.calling:
         for script, call in line.calls:
             if not call.is_known:
@@ -95,7 +96,7 @@ def unknown_command(sheet: Sheet) -> Iterator[Fault]:
 
 
 def refused(sheet: Sheet) -> Iterator[Fault]:
-    """`leader` takes the options and names of each call."""
+    """Report calls with options or names that `leader` rejects."""
     instead = _shell_instead(sheet)
     for line in sheet.calling:
         for script, call in line.calls:
@@ -114,7 +115,7 @@ def refused(sheet: Sheet) -> Iterator[Fault]:
 
 
 def _behind_dashes(script: Script, call: LeaderCall, sheet: Sheet) -> tuple[Edit, ...]:
-    """Put -- in front of the first word with which `leader` then takes the call."""
+    """Suggest inserting `--` at the first position that makes the call valid."""
     words = [word.text for word in call.own]
     for at, word in enumerate(call.own):
         is_name = word.text[:1] == "-" or word.text in sheet.elections
@@ -124,7 +125,7 @@ def _behind_dashes(script: Script, call: LeaderCall, sheet: Sheet) -> tuple[Edit
 
 
 def refused_line(sheet: Sheet) -> Iterator[Fault]:
-    """What stands at the head of a line, or above it, is right for leader-once."""
+    """Report lines whose variables leader-once rejects."""
     for line in sheet.lines:
         refusal = line.job.refusal if line.job else ""
         if line.job and line.job.shell and not sheet.host.finds(line.job.shell, ""):
@@ -137,7 +138,7 @@ def refused_line(sheet: Sheet) -> Iterator[Fault]:
 
 
 def unbounded_run(sheet: Sheet) -> Iterator[Fault]:
-    """`leader run` waits to lead for a bounded time, where it is started again and again."""
+    """Report recurring `leader run` calls that wait for leadership without a timeout."""
     for line in sheet.calling:
         for script, call in line.calls if line.entry.schedule else ():
             if call.name == "run" and not call.said.refusal and "--timeout" not in call.said.values:
@@ -148,7 +149,7 @@ def unbounded_run(sheet: Sheet) -> Iterator[Fault]:
 
 
 def unguarded_rest(sheet: Sheet) -> Iterator[Fault]:
-    """All that stands behind a guard depends on it."""
+    """Report commands that follow a guard but run on every node."""
     instead = _shell_instead(sheet)
     for number, loose in ((line.entry.number, loose) for line in sheet.calling for loose in line.loose):
         name, sign = loose.call.name, loose.sign.replace("\n", "end of the line")
@@ -170,7 +171,7 @@ def unguarded_rest(sheet: Sheet) -> Iterator[Fault]:
 
 
 def _shell_instead(sheet: Sheet) -> str:
-    """What to do if several lines are more than `leader once` starts: one SHELL for all of them."""
+    """Suggest SHELL=leader-once if several lines have commands that `leader once` does not cover."""
     count = sum(
         any(loose.call.name == "once" for loose in line.loose)
         or any(call.name == "once" and call.said.wants_shell for _, call in line.calls)
@@ -183,7 +184,7 @@ def _shell_instead(sheet: Sheet) -> str:
 
 
 def _joined(loose: Loose) -> tuple[Edit, ...]:
-    """Let all that follows depend on the question: by &&, and in braces if it is more than one thing."""
+    """Return edits that attach the remaining commands to the guard with `&&`, in braces if needed."""
     text, step = loose.script.text, loose.step
     if loose.sign == "|":
         return (_and(text, step.pipes[0], "|"),)
@@ -202,7 +203,7 @@ def _joined(loose: Loose) -> tuple[Edit, ...]:
 
 
 def _is_split(loose: Loose) -> bool:
-    """Whether it ends at an &>, which dash takes for an & and a redirection."""
+    """Return whether the guard ends at `&>`, which dash reads as `&` and a redirection."""
     return loose.script.text.text.startswith("&>", loose.step.start)
 
 
@@ -211,7 +212,7 @@ def _and(text: Text, at: int, old: str) -> Edit:
 
 
 def _in_quotes(script: Script, call: LeaderCall) -> tuple[Edit, ...]:
-    """Give all to the end of the list to a shell that the call starts."""
+    """Return edits that move the rest of the command list into a shell started by the guard."""
     if script.quote == "'":
         return ()
     if not call.dashes or not call.started:
@@ -229,7 +230,7 @@ def _in_quotes(script: Script, call: LeaderCall) -> tuple[Edit, ...]:
 
 
 def _into_quotes(text: Text, call: LeaderCall) -> tuple[Edit, ...]:
-    """Let the single quotes behind its -c close where the list ends."""
+    """Return edits that extend the single-quoted -c argument to the end of the command list."""
     option, line = call.own[-2:] if len(call.own) > 1 else (call.program, call.program)
     if option.text != "-c" or not re.fullmatch("'[^']+'", line.raw):
         return ()
@@ -243,7 +244,7 @@ def _into_quotes(text: Text, call: LeaderCall) -> tuple[Edit, ...]:
 
 
 def long_gap(sheet: Sheet) -> Iterator[Fault]:
-    """The gap of `leader once` is less than the period of its schedule."""
+    """Report `leader once` calls whose gap is not shorter than the schedule's period."""
     for line in sheet.calling:
         period_ms = shortest_period_ms(line.entry.schedule)
         for script, call in line.calls:
@@ -261,7 +262,7 @@ def long_gap(sheet: Sheet) -> Iterator[Fault]:
 
 
 def unknown_election(sheet: Sheet) -> Iterator[Fault]:
-    """The election is one of those that the configuration names."""
+    """Report elections that are not in the configuration."""
     for line in sheet.lines if sheet.elections else ():
         asked = [(f"leader {call.name}", call.election) for _, call in line.calls if call.name in GUARDS]
         if line.job and not line.job.refusal:
@@ -274,7 +275,7 @@ def unknown_election(sheet: Sheet) -> Iterator[Fault]:
 
 
 def may_not_claim(sheet: Sheet) -> Iterator[Fault]:
-    """Who runs a job under `leader once` may do so."""
+    """Report users who lack permission to run jobs with `leader once`."""
     for line in sheet.guarded:
         user = line.entry.user or sheet.owner
         is_other = any(name in line.entry.line.split() for name in USER_CHANGERS)
@@ -286,7 +287,7 @@ def may_not_claim(sheet: Sheet) -> Iterator[Fault]:
 
 
 def unknown_socket(sheet: Sheet) -> Iterator[Fault]:
-    """What cron starts finds the agent that runs here."""
+    """Report lines that will not find the running agent's socket."""
     takes_settings = sheet.host.cron.takes_settings
     for line in sheet.lines if sheet.host.socket else ():
         looked_at = choose_client_socket(line.entry.settings if takes_settings else {})

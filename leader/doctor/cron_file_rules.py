@@ -1,4 +1,4 @@
-"""What of a crontab does cron read otherwise than it was meant, or not at all?"""
+"""Rules for crontab content that cron ignores or misreads."""
 
 import re
 import stat
@@ -8,27 +8,28 @@ from pathlib import PurePath
 
 from leader.cron.dialects import BLANKS, FIELDS
 from leader.cron.guarded_lines import ASSIGNMENT, Script, simples
-from leader.cron.parser import ODD, ODD_ONE, ONCE_SHELL, Fault, Sheet
+from leader.cron.parser import ODD, ODD_ONE, ONCE_SHELL, Sheet
 from leader.cron.shell_parser import Edit, Word
 from leader.doctor import Severity
+from leader.doctor.cron_problem import Fault
 from leader.sanitize import NAME_CHARACTERS
 
 CRITICAL, WARNING = Severity.CRITICAL, Severity.WARNING
 USUAL_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 READ_BY_ALL = re.compile(r"[\w*,/-]*")
-"""What of a schedule's field every cron reads."""
+"""The schedule field syntax that every cron supports."""
 
 FOR_ONCE = re.compile(r"LEADER_(?:JOB|OVERLAP|SHELL)=")
-"""Settings that nothing but leader-once reads."""
+"""Variables that only leader-once reads."""
 
 FOR_EVERY_NODE = re.compile(
     r"(?<![\w.-])(?:run-parts|anacron|hostname|logrotate|apt-get|unattended-upgrade)(?![\w./=-])"
 )
-"""Programs that are about the machine they run on, and no options or files that are called like them."""
+"""Matches programs that maintain the local machine, but not options or files with similar names."""
 
 
 def ignored_name(sheet: Sheet) -> Iterator[Fault]:
-    """A file of cron.d has a name that cron reads."""
+    """Report a file in cron.d that cron ignores because of its name."""
     path, cron = PurePath(sheet.name), sheet.host.cron
     if path.parent.name == "cron.d" and not cron.files.fullmatch(path.name):
         good = "".join(sign if sign in NAME_CHARACTERS - {"."} else "-" for sign in path.name)
@@ -39,7 +40,7 @@ def ignored_name(sheet: Sheet) -> Iterator[Fault]:
 
 
 def permissions(sheet: Sheet) -> Iterator[Fault]:
-    """A file of cron.d belongs to root, and nobody else may write it."""
+    """Report a file in cron.d that is not owned by root or is writable by others."""
     path, cron = PurePath(sheet.name), sheet.host.cron
     if sheet.file is None or path.parent.name != "cron.d" or not cron.forbidden_mode:
         return
@@ -56,7 +57,7 @@ def permissions(sheet: Sheet) -> Iterator[Fault]:
 
 
 def no_newline(sheet: Sheet) -> Iterator[Fault]:
-    """The last line ends as a line does."""
+    """Report a missing newline at the end of the file."""
     last = sheet.text.rpartition("\n")[2].strip(" \t")
     if last and last[0] != "#" and sheet.host.cron.wants_last_newline:
         what, remedy = "the last line has no newline at its end", "add a newline at the end of the file"
@@ -66,7 +67,7 @@ def no_newline(sheet: Sheet) -> Iterator[Fault]:
 
 
 def too_long(sheet: Sheet) -> Iterator[Fault]:
-    """The file has no more lines, and no command more bytes, than cron takes."""
+    """Report files and commands that exceed cron's length limits."""
     cron, count = sheet.host.cron, sheet.text.count("\n")
     if 0 < cron.longest_file < count:
         what = f"the file has {count} lines, more than {cron.longest_file}"
@@ -81,7 +82,7 @@ def too_long(sheet: Sheet) -> Iterator[Fault]:
 
 
 def unreadable(sheet: Sheet) -> Iterator[Fault]:
-    """Cron can read each line."""
+    """Report lines that cron cannot parse."""
     for lost in sheet.crontab.lost if sheet.host.cron.loses else ():
         odd = tuple(Edit(one.start(), one.end(), ODD[one.group()]) for one in ODD_ONE.finditer(lost.line))
         code = (
@@ -107,7 +108,7 @@ def _how_to_write(line: str) -> str:
 
 
 def half_read(sheet: Sheet) -> Iterator[Fault]:
-    """No field of a schedule says more than cron reads, and there is a time at which it ticks."""
+    """Report schedules that cron reads only in part, or that never fire."""
     for line in sheet.guarded:
         number, said = line.entry.number, BLANKS.split(line.entry.line[: line.entry.user_at].strip(" \t"))
         halves = [(word, READ_BY_ALL.match(word)) for word in said if not word.startswith("@")]
@@ -125,7 +126,7 @@ def half_read(sheet: Sheet) -> Iterator[Fault]:
 
 
 def sixth_field(sheet: Sheet) -> Iterator[Fault]:
-    """The command does not begin with a field that only other schedulers have."""
+    """Report a sixth schedule field, which only other schedulers support."""
     for line in sheet.guarded:
         first = line.entry.line[line.entry.start :].partition(" ")[0]
         if re.fullmatch(r"\?|\d+(?:[,/-]\d+)*", first):
@@ -135,7 +136,7 @@ def sixth_field(sheet: Sheet) -> Iterator[Fault]:
 
 
 def odd_character(sheet: Sheet) -> Iterator[Fault]:
-    """The signs of the shell are those of a keyboard."""
+    """Report typographic characters and HTML entities in commands."""
     for line in sheet.guarded:
         if line.odd:
             first = line.odd[0]
@@ -145,7 +146,7 @@ def odd_character(sheet: Sheet) -> Iterator[Fault]:
 
 
 def user_field(sheet: Sheet) -> Iterator[Fault]:
-    """Where entries have a user, this one has, and the user exists."""
+    """Report missing or unknown users in a system crontab."""
     for line in sheet.lines if sheet.has_users else ():
         entry = line.entry
         if line.lacks_user:
@@ -164,7 +165,7 @@ def user_field(sheet: Sheet) -> Iterator[Fault]:
 
 
 def extra_user(sheet: Sheet) -> Iterator[Fault]:
-    """Where entries have no user, there is none before `leader`."""
+    """Report a user name before `leader` in a crontab that has no user column."""
     for line in sheet.calling if not sheet.has_users else ():
         script, call = line.calls[0]
         if [sheet.host.is_user(word.text) for word in call.before] == [True] and not call.is_started:
@@ -175,7 +176,7 @@ def extra_user(sheet: Sheet) -> Iterator[Fault]:
 
 
 def shell_setting(sheet: Sheet) -> Iterator[Fault]:
-    """What SHELL= names is there; and if it guards the lines below, it starts all of them."""
+    """Report a SHELL that does not exist, or a leader-once SHELL that will not run every line below it."""
     host = sheet.host
     for setting in sheet.crontab.settings:
         if setting.name != "SHELL":
@@ -201,7 +202,7 @@ def shell_setting(sheet: Sheet) -> Iterator[Fault]:
 
 
 def for_every_node(sheet: Sheet) -> Iterator[Fault]:
-    """No line that is meant for every node stands below SHELL=leader-once."""
+    """Report per-machine jobs below SHELL=leader-once."""
     for line in sheet.lines:
         is_meant = line.entry.schedule is None or FOR_EVERY_NODE.search(line.entry.line, line.entry.start)
         if line.shell == ONCE_SHELL and (is_meant or sheet.name == "/etc/crontab"):
@@ -214,7 +215,7 @@ def for_every_node(sheet: Sheet) -> Iterator[Fault]:
 
 
 def ignored_setting(sheet: Sheet) -> Iterator[Fault]:
-    """Each variable means to cron what it looks like."""
+    """Report variables that cron ignores or misreads."""
     cron = sheet.host.cron
     for setting in sheet.crontab.settings:
         if setting.name == "PATH" and "$" in setting.value and cron.takes_settings:
@@ -234,7 +235,7 @@ def ignored_setting(sheet: Sheet) -> Iterator[Fault]:
 
 
 def unheard_setting(sheet: Sheet) -> Iterator[Fault]:
-    """What is set for leader-once reaches it, and is no line's own."""
+    """Report leader-once variables that never reach it or that belong on a single line."""
     cron = sheet.host.cron
     is_used = any(line.shell == ONCE_SHELL for line in sheet.lines)
     for setting in sheet.crontab.settings:
@@ -251,7 +252,7 @@ def unheard_setting(sheet: Sheet) -> Iterator[Fault]:
 
 
 def late_setting(sheet: Sheet) -> Iterator[Fault]:
-    """What a line says to leader-once stands at its head."""
+    """Report leader-once variables that are not at the start of their line."""
     for line in sheet.lines:
         found = _late_setting(line.script) if line.script and line.shell == ONCE_SHELL else None
         if line.script and found:
@@ -266,7 +267,7 @@ def late_setting(sheet: Sheet) -> Iterator[Fault]:
 
 
 def _late_setting(script: Script) -> tuple[Word, Word] | None:
-    """The first such setting in front of a later command, and the word behind it."""
+    """Return the first leader-once variable set before a later command, and the word after it."""
     has_begun = False
     for simple, _ in simples(script.tree):
         for word, following in pairwise(simple.words):

@@ -1,8 +1,7 @@
-"""What is wrong with a crontab, as far as `leader` is concerned?
+"""Check a crontab for problems that affect `leader`.
 
-This file reads it, as people save files, and has the list of all rules, each over a whole sheet: first what
-cron reads (`cron_file_rules.py`), then what the shell starts (`cron_call_rules.py`), then what is here: when
-lines run, also beside each other.
+This module decodes the file and runs all rules over it: first cron syntax (`cron_file_rules.py`), then
+commands (`cron_call_rules.py`), then the scheduling rules defined here.
 """
 
 import codecs
@@ -14,21 +13,24 @@ from pathlib import Path
 
 from leader.cron.dialects import ANACRON, Cron, meet
 from leader.cron.guarded_lines import GUARDS, Script, name_of
-from leader.cron.parser import CronHost, Fault, Jobs, Line, Sheet, corrected, read
+from leader.cron.host import LARGEST
+from leader.cron.parser import CronHost, Jobs, Line, Sheet
 from leader.cron.shell_parser import Edit, Sequel, Simple
+from leader.cron.syntax import read
 from leader.doctor import Finding, Severity, cron_call_rules, cron_file_rules
+from leader.doctor.cron_problem import Fault, corrected
 from leader.errors import UsageError
 
 STDIN = "-"
-LARGEST = 2_000_000
-"""Bytes: some 20,000 lines, twice of what Debian's cron takes."""
 
 
 def examine_file(path: str, elections: Collection[str], host: CronHost) -> list[Finding]:
-    """All that is wrong with this crontab; `-` is standard input. No elections: their names are not checked.
+    """Check a crontab file, or standard input for `-`.
+
+    Election names are not checked if `elections` is empty.
 
     Raises:
-        UsageError: the file cannot be read, or is larger than any crontab.
+        UsageError: the file is unreadable or too large.
     """
     try:
         with sys.stdin.buffer if path == STDIN else Path(path).open("rb") as file:
@@ -54,7 +56,7 @@ def examine(
     status: os.stat_result | None = None,
     encoding: tuple[Fault, ...] = (),
 ) -> list[Finding]:
-    """All that is wrong with this text of a crontab; of each kind the first case in a line."""
+    """Check the text of a crontab, reporting each kind of problem at most once per line."""
     if name.endswith("anacrontab"):
         host = replace(host, cron=ANACRON)
     has_users = _has_users(name, text, host)
@@ -70,7 +72,7 @@ def examine(
 
 
 def decode(content: bytes, cron: Cron, name: str) -> tuple[str, tuple[Fault, ...]]:
-    """The text as it was meant, and what is wrong with how it was saved."""
+    """Decode a crontab and return its text with any problems in how the file was saved."""
     remedy = "save it as UTF-8 without a byte-order mark, with LF at line ends"
 
     def fault(number: int, what: str, why: str, how: str = "") -> Fault:
@@ -94,13 +96,13 @@ def decode(content: bytes, cron: Cron, name: str) -> tuple[str, tuple[Fault, ...
 
 
 def _faults(sheet: Sheet) -> Iterator[Fault]:
-    """In the order of the rules; of a file that has nothing to do with `leader` only that."""
+    """Run all rules in order; for a file that does not use `leader`, report only that fact."""
     for rule in RULES if sheet.is_ours else (unguarded,):
         yield from rule(sheet)
 
 
 def _told(name: str, fault: Fault, line: str, edits: list[Edit]) -> Finding:
-    """A fault with its place; the corrected line has the edits of all that is wrong with it."""
+    """Convert a problem to a finding; the suggested line includes the fixes for all its problems."""
     where = f"{name}:{fault.number}" if fault.number else name
     remedy = (
         f"{fault.remedy}write line {fault.number} as: {corrected(line, edits)}"
@@ -111,7 +113,7 @@ def _told(name: str, fault: Fault, line: str, edits: list[Edit]) -> Finding:
 
 
 def _has_users(name: str, text: str, host: CronHost) -> bool:
-    """Whether entries have a user: by where the file is, else by whether any surely begins with one."""
+    """Guess whether the crontab has a user column, from its path or else from its entries."""
     path = Path(name)
     if path.parent.name == "cron.d" or name == "/etc/crontab":
         return True
@@ -126,7 +128,7 @@ def _has_users(name: str, text: str, host: CronHost) -> bool:
 
 
 def _is_spooled(path: Path) -> bool:
-    """Whether it is where cron keeps the crontabs of users, by their names."""
+    """Return whether the path is in cron's spool directory of per-user crontabs."""
     return "crontabs" in path.parts or path.parent == Path("/var/spool/cron")
 
 
@@ -143,7 +145,7 @@ DEFAULT_GAP_MS = 45_000
 
 
 def at_boot(sheet: Sheet) -> Iterator[Fault]:
-    """What runs at boot waits to lead."""
+    """Report `@reboot` jobs that do not wait for leadership."""
     for line in sheet.calling:
         names = [call.name for _, call in line.calls if call.name in GUARDS]
         waits = "sleep" in line.entry.line or {"run", "wait"} & set(names)
@@ -157,7 +159,7 @@ def at_boot(sheet: Sheet) -> Iterator[Fault]:
 
 
 def minutes_differ(sheet: Sheet) -> Iterator[Fault]:
-    """All nodes call a guarded job in the same minute."""
+    """Report guarded jobs that may start in a different minute on each node."""
     for line in sheet.guarded:
         is_random = "~" in line.entry.line[: line.entry.user_at]
         is_late = sheet.host.cron.knows_random and line.entry.settings.get("RANDOM_DELAY", "0") != "0"
@@ -172,7 +174,7 @@ def minutes_differ(sheet: Sheet) -> Iterator[Fault]:
 
 
 def same_job(sheet: Sheet) -> Iterator[Fault]:
-    """Two lines that tick at once are two jobs; but one line may stand in several files."""
+    """Report simultaneous lines that share a job name; the same line may appear in several files."""
     known: Jobs = {} if sheet.host.jobs is None else sheet.host.jobs
     for line in sheet.lines:
         for key, gap_ms, edits in _jobs(line):
@@ -194,7 +196,7 @@ def same_job(sheet: Sheet) -> Iterator[Fault]:
 
 
 def _jobs(line: Line) -> Iterator[tuple[tuple[str, ...], int, tuple[Edit, ...]]]:
-    """What tells each job of a line from others, its gap, and the edits that give it another name."""
+    """Yield the identity and gap of each job in a line, with edits that would rename the job."""
     if line.job:
         if line.job.refusal:
             return
@@ -209,7 +211,7 @@ def _jobs(line: Line) -> Iterator[tuple[tuple[str, ...], int, tuple[Edit, ...]]]
 
 
 def unguarded(sheet: Sheet) -> Iterator[Fault]:
-    """Where some entries depend on who leads, say of the others that they do not."""
+    """Report unguarded entries in a crontab that also has guarded ones."""
     others = [line for line in sheet.lines if not line.is_guarded]
     if not others:
         return
@@ -221,7 +223,7 @@ def unguarded(sheet: Sheet) -> Iterator[Fault]:
 
 
 def mailed(sheet: Sheet) -> Iterator[Fault]:
-    """Say whose output cron mails."""
+    """Report the lines whose output cron sends by mail."""
     mailing = [
         line
         for line in sheet.calling
@@ -243,7 +245,7 @@ def _numbers(lines: list[Line]) -> str:
 
 
 def _prints(script: Script, sequel: Sequel) -> bool:
-    """Whether a command in it has the output that cron gave it."""
+    """Return whether any command's output goes to cron without redirection."""
     for step in sequel.steps:
         last = step.parts[-1]
         if any(redirect.startswith((">", "1>", "&>")) for redirect in last.redirects):
@@ -268,4 +270,4 @@ RULES = (
     *cron_call_rules.RULES,
     *(at_boot, minutes_differ, same_job, unguarded, mailed),
 )
-"""In the order in which they are told, for each line."""
+"""In the order in which each line's findings are reported."""

@@ -1,7 +1,7 @@
-"""What is wrong with the instances, each for itself and all together, and with the clocks?
+"""Rules for the Redis servers, individually and as a quorum, and for their clocks.
 
-Rules over what was found at them (`leader/instances/probe.py`), the lease and the majority. No lease
-hangs on wall clocks.
+The inputs are probe results (`leader/instances/probe.py`), the lease and the majority. Leases never depend on
+wall clocks.
 """
 
 import re
@@ -25,7 +25,7 @@ JUMP_MS = 250
 
 
 def examine_clocks(examined: Sequence[Examined]) -> Iterator[Finding]:
-    """Wall clocks that differ or jumped; if ours differs from most, it is ours that is wrong."""
+    """Report wall clocks that differ or jumped; blame the local clock if it differs from most."""
     skews = {one.name: one.clocks[-1].ahead_ms for one in examined if one.clocks}
     typical = int(median(skews.values())) if skews else 0
     if abs(typical) > MOST_SKEW_MS:
@@ -61,7 +61,7 @@ def _skewed(code: str, whose: str, ahead_ms: int, than: str) -> Finding:
 
 
 BEATS_OF_PATIENCE = 10
-"""An agent waits for a tenth of the lease: a new connection must fit into it, or two beats."""
+"""The request timeout is a tenth of the lease; a new connection or two heartbeats must fit into it."""
 NEARLY = 0.9
 OLDEST = (6, 2)
 DAY_MS = 24 * 60 * 60 * 1000
@@ -70,33 +70,33 @@ CERTIFICATE_DAYS = 14
 
 @dataclass(frozen=True, slots=True)
 class ExaminedQuorum:
-    """What all instances were found to be, and what this node's configuration makes of them."""
+    """The probe results of all Redis servers, with this node's quorum settings."""
 
     examined: Sequence[Examined]
     configuration: Configuration
     voters: Voters
     is_misspelt: bool = False
-    """The list differs from that of other nodes by a host name that has no address: that is told already."""
+    """Whether an unresolvable host name, already reported, explains why other nodes list other servers."""
 
     @property
     def votes(self) -> list[str]:
-        """Who gives one."""
+        """The Redis servers that can vote."""
         return [one.name for one in self.examined if one.problem is None]
 
     @property
     def spare(self) -> int:
-        """How many more may fail; negative: how many are too few for a majority."""
+        """The number of further servers that may fail; negative if a majority is already lost."""
         return self.voters.spare(self.votes)
 
 
 def shortest_lease_ms(one: Examined) -> int:
-    """The lease that leaves time for a new connection, and twice for the slowest beat."""
+    """Return the minimum lease that allows for a new connection and twice the slowest heartbeat."""
     slowest_ns = max(one.connect_ns, 2 * max(one.beats_ns, default=0))
     return ceil(BEATS_OF_PATIENCE * slowest_ns / NS_PER_MS)
 
 
 def speed(quorum: ExaminedQuorum) -> str:
-    """What was measured, in words; nothing is, where no instance answers."""
+    """Describe the measured latency, if any Redis server replied."""
     measured = [one for one in quorum.examined if one.beats_ns]
     lease = f"the lease is {format_duration(quorum.configuration.held_lease_ms)}"
     if not measured:
@@ -107,7 +107,7 @@ def speed(quorum: ExaminedQuorum) -> str:
 
 
 def examine(quorum: ExaminedQuorum, wall_ms: int) -> list[Finding]:
-    """All that is wrong with these instances, as of this moment by the wall clock."""
+    """Check the Redis servers; `wall_ms` is the current wall-clock time."""
     found: list[Finding] = []
     for one in quorum.examined:
         found += [*_vote(one, quorum), *_configuration(one, quorum), *_speed(one, quorum)]
@@ -117,7 +117,7 @@ def examine(quorum: ExaminedQuorum, wall_ms: int) -> list[Finding]:
 
 
 def _vote(one: Examined, quorum: ExaminedQuorum) -> Iterator[Finding]:
-    """Why it gives no vote, or what its user lacks."""
+    """Report why a server cannot vote, or which permissions its user lacks."""
     bad = Severity.WARNING if quorum.spare >= 0 else Severity.CRITICAL
     if one.missing:
         yield Finding(
@@ -134,7 +134,7 @@ def _vote(one: Examined, quorum: ExaminedQuorum) -> Iterator[Finding]:
 
 
 def _standing(quorum: ExaminedQuorum) -> str:
-    """What it means that one instance or several give no vote."""
+    """Describe the impact of the unavailable servers on the quorum."""
     spare, counted = quorum.spare, f"{len(quorum.votes)} of {len(quorum.examined)} instances vote"
     if spare < 0:
         return f"{counted}: this node cannot lead without {-spare} more"
@@ -239,7 +239,7 @@ def _persistence(one: Examined, quorum: ExaminedQuorum) -> Iterator[Finding]:
 
 
 def _company(one: Examined) -> Iterator[Finding]:
-    """Replicas behind it, and clients before it."""
+    """Check a server's replicas and clients."""
     replicas = _number(one, "connected_slaves")
     if replicas:
         yield Finding(
@@ -275,7 +275,7 @@ def _certificate(one: Examined, wall_ms: int) -> Iterator[Finding]:
 
 
 def _duplicates(quorum: ExaminedQuorum) -> Iterator[Finding]:
-    """Instances that are one server: it votes twice, so its failure counts twice."""
+    """Report addresses that reach the same server, whose failure would count twice."""
     known = [one for one in quorum.examined if one.process]
     for one, other in combinations(known, 2):
         if _run_id(one) == _run_id(other):

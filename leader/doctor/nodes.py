@@ -1,7 +1,4 @@
-"""What is wrong with the other nodes, as the instances' registries show them?
-
-Rules over what nodes registered; it knows nothing of how that was read.
-"""
+"""Rules for the other nodes, based on their registry entries on the Redis servers."""
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -13,12 +10,12 @@ from leader.instances.node_entry import Entry
 from leader.protocol.snapshot import clocks_apart
 
 YOUNG_LEASES = 3
-"""A node that registered within so many leases runs; what an older entry says may be long over."""
+"""A node that registered within this many leases is live; older entries may be stale."""
 
 
 @dataclass(frozen=True, slots=True)
 class NodeSight:
-    """One node's entry as one instance kept it, and how long ago it was written."""
+    """A node's registry entry on one Redis server, with its age."""
 
     entry: Entry
     age_ms: int
@@ -26,10 +23,10 @@ class NodeSight:
 
 @dataclass(frozen=True, slots=True)
 class ClusterFacts:
-    """This node among the others.
+    """The facts needed to compare this node with the other nodes.
 
-    `processes` maps the address of each instance to the process that answers there for this node, empty
-    where none does. `glances` has, for each instance, its registry from one moment to the next.
+    `processes` maps each Redis address to the server process that this node reaches there (empty if none).
+    `registry_samples` holds successive readings of each server's registry.
     """
 
     node: str
@@ -41,12 +38,12 @@ class ClusterFacts:
     glances: Sequence[Sequence[Sequence[NodeSight]]]
     cluster: str = ""
     other_clusters: Collection[str] = ()
-    """Those with live nodes on the same instances."""
+    """Other clusters with live nodes on the same Redis servers."""
     unresolved: Collection[str] = ()
-    """The addresses in this node's list whose host name has no address."""
+    """The addresses in this node's list whose host name does not resolve."""
 
     def latest(self) -> dict[str, NodeSight]:
-        """Each node's youngest entry."""
+        """Return each node's most recent entry."""
         found: dict[str, NodeSight] = {}
         for sight in (sight for glances in self.glances for sight in (glances[-1] if glances else ())):
             known = found.get(sight.entry.node)
@@ -55,13 +52,13 @@ class ClusterFacts:
         return dict(sorted(found.items()))
 
     def young(self) -> dict[str, NodeSight]:
-        """The youngest entries of the nodes that run."""
+        """Return the most recent entries of the live nodes."""
         most_ms = YOUNG_LEASES * self.lease_ms
         return {node: sight for node, sight in self.latest().items() if sight.age_ms <= most_ms}
 
 
 def misspelt(around: ClusterFacts) -> dict[str, list[str]]:
-    """By other node, what it lists in place of the names here that have no address; of young entries."""
+    """Map each live node to the addresses that it lists instead of this node's unresolvable ones."""
     found = {}
     for node, sight in around.young().items():
         more = sorted(set(sight.entry.processes) - set(around.processes))
@@ -71,7 +68,7 @@ def misspelt(around: ClusterFacts) -> dict[str, list[str]]:
 
 
 def examine(around: ClusterFacts) -> list[Finding]:
-    """All that is wrong with the nodes of this cluster."""
+    """Check the nodes of this cluster."""
     found, young = [*_strayed(around), *_misspelt(around), *_apart(around)], around.young()
     for node, sight in around.latest().items():
         found += _twins(node, around)
@@ -87,7 +84,7 @@ def examine(around: ClusterFacts) -> list[Finding]:
 
 
 def _strayed(around: ClusterFacts) -> Iterator[Finding]:
-    """A node without company, while another cluster has some on the same servers."""
+    """Report a node that is alone in its cluster while another cluster uses the same servers."""
     if around.other_clusters and around.young().keys() <= {around.node}:
         names = ", ".join(sorted(around.other_clusters))
         yield Finding(
@@ -100,7 +97,7 @@ def _strayed(around: ClusterFacts) -> Iterator[Finding]:
 
 
 def _misspelt(around: ClusterFacts) -> Iterator[Finding]:
-    """One finding for a name that was mistyped, whatever follows from it."""
+    """Report a mistyped host name once, instead of each of its consequences."""
     if others := misspelt(around):
         wanted = sorted({address for more in others.values() for address in more})
         yield Finding(
@@ -114,7 +111,7 @@ def _misspelt(around: ClusterFacts) -> Iterator[Finding]:
 
 
 def _apart(around: ClusterFacts) -> Iterator[Finding]:
-    """Wall clocks of live nodes by which one tick's calls are far apart."""
+    """Report clock skew that makes live nodes start a scheduled run far apart."""
     if apart := clocks_apart({node: sight.entry.ahead_s for node, sight in around.young().items()}):
         yield Finding(
             Severity.WARNING,
@@ -126,7 +123,7 @@ def _apart(around: ClusterFacts) -> Iterator[Finding]:
 
 
 def _twins(node: str, around: ClusterFacts) -> Iterator[Finding]:
-    """Two agents of one name register in turn; a restart shows the second one from then on."""
+    """Report two agents with the same name: their entries alternate, unlike after a restart."""
     for glances in around.glances:
         seen = [s.entry.incarnation for glance in glances for s in glance if s.entry.node == node]
         in_turn = [incarnation for incarnation, _ in groupby(seen)]
@@ -153,7 +150,7 @@ def _gone(node: str, sight: NodeSight) -> Finding:
 
 
 def _is_unknown(entry: Entry, around: ClusterFacts) -> bool:
-    """Whether it shares neither an election nor the address of an instance with this node."""
+    """Return whether a node shares neither an election nor a Redis address with this node."""
     return not (set(entry.priorities) & set(around.elections) or set(entry.processes) & set(around.processes))
 
 
@@ -168,7 +165,7 @@ def _unknown(node: str) -> Finding:
 
 
 def _servers(entry: Entry, around: ClusterFacts) -> Iterator[Finding]:
-    """Its step of a change, its list of instances, as far as it shows, and who answers it there."""
+    """Compare a node's generation, server list and reached server processes with this node's."""
     more = sorted(set(entry.processes) - set(around.processes))
     if entry.generation != around.generation:
         yield _other_generation(entry, around)

@@ -1,7 +1,6 @@
-"""What is wrong with this node: with its agent, and with the machine as far as an agent depends on it?
+"""Rules for this node's agent and the machine that it runs on.
 
-Does the agent run, and as the configuration file and this program say? Rules over facts that others gathered
-(`leader/cli/host_facts.py`), so that each fault can be planted.
+The facts are collected by `leader/cli/host_facts.py`, so that tests can supply any fault.
 """
 
 from collections.abc import Iterator
@@ -20,7 +19,7 @@ _RELOAD = "reload the agent (systemctl reload leader, or SIGHUP), or restart it"
 
 @dataclass(frozen=True, slots=True)
 class AgentFacts:
-    """What is known of the agent: its process, what it said, or the sentence why it said nothing."""
+    """The agent's process and status, or the reason why it did not respond."""
 
     socket: str
     silence: str = ""
@@ -31,7 +30,7 @@ class AgentFacts:
 
 
 def examine_agent(facts: AgentFacts, version: str, config: Config | None) -> list[Finding]:
-    """All that is wrong with it; without a configuration, what can be said without."""
+    """Check the agent; without a configuration, skip the checks that need one."""
     if facts.view is None:
         return [_absent(facts)]
     view = facts.view
@@ -68,7 +67,7 @@ def _version(view: AgentView, version: str) -> Iterator[Finding]:
 
 
 def _configuration(facts: AgentFacts, view: AgentView, config: Config) -> Iterator[Finding]:
-    """Whatever the agent goes by that the file says otherwise."""
+    """Report differences between the running agent's settings and the configuration file."""
     differences = list(_differences(view, config))
     if differences:
         yield Finding(
@@ -107,7 +106,7 @@ def _priorities(of: dict[str, int]) -> str:
 
 
 def _leaderless(view: AgentView) -> Iterator[Finding]:
-    """Elections that nobody leads, and what keeps each candidate from it."""
+    """Report elections without a leader, and why each candidate cannot lead."""
     for election in view.elections:
         if election.leader or election.unknown:
             continue
@@ -126,7 +125,7 @@ def _leaderless(view: AgentView) -> Iterator[Finding]:
 
 
 def _jobs(view: AgentView) -> Iterator[Finding]:
-    """As many jobs as are remembered: each further one pushes another out."""
+    """Report a full job table, in which each new job evicts another."""
     if len(view.jobs) >= MOST_JOBS:
         yield Finding(
             Severity.WARNING,
@@ -138,7 +137,7 @@ def _jobs(view: AgentView) -> Iterator[Finding]:
 
 
 def _obstacle(node: NodeView, lease_ms: int) -> str:
-    """What keeps a candidate from leading, or nothing."""
+    """Return the reason why a candidate cannot lead, or an empty string."""
     if node.seen_ms_ago >= lease_ms:
         return f"{node.name} was last seen {format_duration(node.seen_ms_ago // 1000 * 1000)} ago"
     if node.paused or not node.fit:
@@ -149,7 +148,7 @@ def _obstacle(node: NodeView, lease_ms: int) -> str:
 
 
 def _aside(view: AgentView) -> Iterator[Finding]:
-    """What keeps this node from contending on purpose."""
+    """Report why this node deliberately stays out of elections."""
     if view.pause is not None:
         yield Finding(
             Severity.WARNING,
@@ -169,7 +168,7 @@ def _aside(view: AgentView) -> Iterator[Finding]:
 
 
 def _incidents(history: HistoryView | None) -> Iterator[Finding]:
-    """What befell the machine in the last hour."""
+    """Report the incidents on this machine in the last hour."""
     for incident in history.incidents if history else ():
         if incident.ms_ago <= LATELY_MS:
             yield Finding(
@@ -184,13 +183,13 @@ def _incidents(history: HistoryView | None) -> Iterator[Finding]:
 
 SLOW_CLOCKS = frozenset({"acpi_pm", "hpet", "jiffies", "pit"})
 FEWEST_FILES = 1024
-"""An agent holds two connections per instance, and one for each that asks it or waits for it."""
+"""An agent holds two connections per Redis server and one per client."""
 BRIEF_SLEEP_MS = 1_000
 
 
 @dataclass(frozen=True, slots=True)
 class HostFacts:
-    """What the machine says; None where it does not say."""
+    """Facts about this machine's clock, limits and agent socket; None means unknown."""
 
     clock_source: str | None = None
     synchronised: bool | None = None
@@ -201,11 +200,11 @@ class HostFacts:
     may_use_socket: bool = True
     in_container: bool = False
     missing_watchdog: str = ""
-    """The device that the configuration asks for, if it is not there."""
+    """The path of the configured watchdog device, if it does not exist."""
 
 
 def examine_machine(facts: HostFacts) -> list[Finding]:
-    """All that is wrong here."""
+    """Check this machine for conditions that affect the agent."""
     return [*_clocks(facts), *_sleep(facts), *_socket(facts), *_files(facts), *_watchdog(facts)]
 
 

@@ -1,6 +1,6 @@
-"""The manual of an installation: man pages and shell completion, made of what the program says of itself.
+"""Man pages and shell completions, generated from the command declarations.
 
-`python -m leader.manual man DIRECTORY` writes the pages, `python -m leader.manual completions DIRECTORY` what
-the shells read. A page is the help of its command, then its chapter in this folder, if it has one: the
-chapters are Markdown, so that they can also be read where the source is.
+Run `python -m leader.manual man DIRECTORY` or `python -m leader.manual completions DIRECTORY`. A page
+consists of the command's help and its chapter in this directory, if any. Chapters are Markdown, so that they
+are also readable in the source tree.
 """

@@ -15,12 +15,12 @@ from leader.manual.tree import Command, read_tree
 
 
 def completions(tree: Command) -> dict[str, str]:
-    """The scripts of all shells, by the names under which the shells look for them."""
+    """Return the completion scripts, keyed by the file name that each shell expects."""
     return {"leader.bash": bash.script(tree), "_leader": zsh.script(tree), "leader.fish": fish.script(tree)}
 
 
 def front(_tree: Command) -> dict[str, str]:
-    """What `leader --help` says, written down: to say it afresh, every command would have to be loaded."""
+    """Pre-render `leader --help`, which would otherwise have to import every command."""
     with redirect_stdout(StringIO()) as said:
         run(["--help"], COMMANDS)
     return {"help.txt": said.getvalue()}
@@ -30,7 +30,7 @@ KINDS = {"man": pages, "completions": completions, "reference": reference, "help
 
 
 def main(words: list[str]) -> None:
-    """Write the kind of files that the first word names into the directory that the second one names."""
+    """Generate the kind of files named by the first argument in the directory named by the second."""
     parser = argparse.ArgumentParser(prog="python -m leader.manual", description=__doc__)
     parser.add_argument("kind", choices=KINDS)
     parser.add_argument("directory", type=Path)

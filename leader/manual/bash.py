@@ -1,4 +1,4 @@
-"""The completion for bash: one function over a table, which asks the agent only for names that it knows."""
+"""Bash completion: one table-driven function that queries the agent only to complete names."""
 
 from collections.abc import Iterator
 
@@ -70,7 +70,7 @@ complete -W -c leader-once
 
 
 def script(tree: Command) -> str:
-    """The whole file."""
+    """Render the bash completion script."""
     names = " ".join(command.name for command in tree.commands)
     own = " ".join(name for option in tree.options for name in option.names)
     lines = [f"        _leader_offer '{names} {own}' \"$word\"", "        return", "    fi"]
@@ -84,7 +84,7 @@ def script(tree: Command) -> str:
 
 
 def _case(command: Command) -> Iterator[str]:
-    """What one command takes; the value of an option is offered at once."""
+    """Yield the `case` branch that completes one command's options, values and arguments."""
     argument = command.first_argument
     options = " ".join(name for option in command.options for name in option.names)
     yield f"        '{' '.join(command.path[1:])}')"

@@ -43,7 +43,7 @@ complete -c leader -n 'contains -- -- (commandline -opc)' -a '(__leader_command)
 
 
 def script(tree: Command) -> str:
-    """The whole file."""
+    """Render the fish completion script."""
     lines = [*_names(tree, "test (count (commandline -opc)) -eq 1")]
     for group in (command for command in tree.commands if command.commands):
         lines += _names(group, f"__leader_ends {group.name}")
@@ -75,7 +75,7 @@ def _option(option: Option, condition: str) -> str:
 
 
 def _option_value(kind: WordKind) -> str:
-    """What must follow an option; where it is no file, none is offered."""
+    """Return the flags that complete an option's value, offering files only where they apply."""
     return " -r -F" if kind.is_file else f" -x{_value(kind)}"
 
 

@@ -1,4 +1,4 @@
-"""What does each man page say? One page per command, made of its help, and one for the configuration file."""
+"""Render one man page per command, and one for the configuration file."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -13,7 +13,7 @@ CHAPTERS = Path(__file__).parent
 
 
 def pages(tree: Command) -> dict[str, str]:
-    """The text of each page by the name of its file."""
+    """Return the text of each man page by file name."""
     commands = {f"{_title(command)}.1": _page(command, tree) for command in (tree, *tree.commands)}
     return {**commands, "leader.toml.5": _configuration_page()}
 
@@ -39,7 +39,7 @@ def _page(command: Command, tree: Command) -> str:
 
 
 def _head(title: str, section: int, short: str) -> Iterator[str]:
-    """The title, and the line that `whatis` shows."""
+    """Yield the title and the summary line that `whatis` shows."""
     yield f'.TH "{escaped(title.upper())}" "{section}" "" "leader {__version__}" "leader"'
     yield heading("name")
     said = short[:1].lower() + short[1:].rstrip(".")
@@ -67,7 +67,7 @@ def _argument_word(argument: Argument) -> str:
 
 
 def _split(argument: Argument) -> tuple[str, str]:
-    """The -- that stands before a command, and the word for the argument."""
+    """Split an argument's metavar into its leading `--`, if any, and its name."""
     dashes, _, word = argument.metavar.rpartition(" ")
     return dashes, word + ("…" if argument.is_many and not word.endswith("…") else "")
 
@@ -78,7 +78,7 @@ def _paragraphs(command: Command) -> Iterator[str]:
 
 
 def _words(command: Command) -> Iterator[str]:
-    """The arguments and options."""
+    """Yield the sections on arguments and options."""
     if command.arguments:
         yield heading("arguments")
     for argument in command.arguments:
@@ -112,7 +112,7 @@ def _commands(tree: Command) -> Iterator[str]:
 
 
 def _chapter(name: str) -> Iterator[str]:
-    """What is to be said beyond the help, if anything."""
+    """Yield the page's Markdown chapter as troff, if it has one."""
     file = CHAPTERS / f"{name}.md"
     if file.exists():
         yield from markdown(file.read_text(encoding="utf-8"))
@@ -146,7 +146,7 @@ def _key(key: Key) -> Iterator[str]:
 
 
 def _finished(lines: list[str]) -> str:
-    """The page; a heading begins a paragraph by itself."""
+    """Join the lines of a page, dropping redundant paragraph breaks after headings."""
     headed = (before.startswith((".SH", ".SS")) for before in ["", *lines])
     return "".join(
         f"{line}\n"

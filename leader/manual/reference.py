@@ -1,6 +1,6 @@
-"""What is every command, option, exit code and configuration key? One page in Markdown, read on the web.
+"""Render the Markdown reference of all commands, options, exit codes and configuration keys.
 
-It is made of the same declarations as the man pages, and kept in the guide: a test compares the two.
+It uses the same declarations as the man pages. A test checks that the copy in the guide is current.
 """
 
 import re
@@ -13,7 +13,7 @@ from leader.manual.tree import Command
 
 NAME = "reference.md"
 _MAN_PAGE = re.compile(r"`?(leader[\w-]*)\(1\)`?|leader\.toml\(5\)")
-"""What a text calls by its man page, and is on this page, too."""
+"""Matches a reference to a man page whose content is also on this page."""
 INTRODUCTION = f"""\
 # Reference
 
@@ -35,7 +35,7 @@ CONFIGURATION = """\
 
 
 def reference(tree: Command) -> dict[str, str]:
-    """The text of the page, by the name of its file."""
+    """Return the reference page, keyed by its file name."""
     chapter = (CHAPTERS / "leader.md").read_text(encoding="utf-8")
     parts = [
         INTRODUCTION,
@@ -50,7 +50,7 @@ def reference(tree: Command) -> dict[str, str]:
 
 
 def _link(found: re.Match[str]) -> str:
-    """To the part of this page that says the same."""
+    """Turn a man page reference into a link within this page."""
     command = found[1]
     return f"[`{command.replace('-', ' ', 1)}`](#{command})" if command else "[leader.toml](#configuration)"
 
@@ -61,7 +61,7 @@ def _table_of_commands(tree: Command) -> str:
 
 
 def _command(command: Command) -> str:
-    """Its help, its exit codes if they are not the common ones, and a link to what else there is to know."""
+    """Render a command's help, its specific exit codes and a link to its chapter."""
     name = command.name
     lines = [f"### {' '.join(command.path)}", "", *_help(command)]
     for inner in command.commands:
@@ -94,7 +94,7 @@ def _help(command: Command) -> Iterator[str]:
 
 
 def _section(chapter: str, title: str) -> str:
-    """What a chapter says under a heading."""
+    """Return the text under one heading of a chapter."""
     _, _, text = chapter.partition(f"## {title}\n\n")
     return text.partition("\n## ")[0].rstrip() + "\n"
 
@@ -111,6 +111,6 @@ def _key(key: Key) -> tuple[str, ...]:
 
 
 def _table(head: tuple[str, ...], rows: Iterable[tuple[str, ...]]) -> str:
-    """Rows in Markdown, where a bar within a cell is marked."""
+    """Render a Markdown table, escaping `|` in cells."""
     cells = [[cell.replace("|", "\\|") for cell in row] for row in rows]
     return "".join(f"| {' | '.join(row)} |\n" for row in (head, ["---"] * len(head), *cells))

@@ -1,6 +1,6 @@
-"""What does the command line offer? Its commands, their words and help, for manual and completion.
+"""The tree of commands, options and arguments, for the manual and shell completion.
 
-Read from the same declarations that `--help` is made of, so that neither can say anything else.
+It is read from the same declarations as `--help`, so they cannot disagree.
 """
 
 from collections.abc import Iterator
@@ -11,13 +11,13 @@ from leader.cli.app import build
 from leader.cli.main import COMMANDS
 
 NAMES = ("ELECTION", "NODE", "JOB")
-"""What `leader status` lists under these headings, asked when it is completed."""
+"""Metavars that are completed with the names under these headings of `leader status`."""
 FILES = ("FILE", "PATH")
 
 
 @dataclass(frozen=True, slots=True)
 class WordKind:
-    """What a word is: one of the names that the agent knows, a file, one of some words, or nobody knows."""
+    """The source of a value's completions: names from the agent, files, fixed choices, or none."""
 
     names: str = ""
     is_file: bool = False
@@ -26,7 +26,7 @@ class WordKind:
 
 @dataclass(frozen=True, slots=True)
 class Option:
-    """One option: its names, the short one first; what its value is called, empty for a flag; its default."""
+    """A command-line option: its names (short first), metavar (empty for a flag), help and default."""
 
     names: tuple[str, ...]
     metavar: str
@@ -35,12 +35,12 @@ class Option:
 
 
 HELP = Option(("-h", "--help"), "", "Show this message and exit.", "")
-"""The one that typer adds by itself."""
+"""The option that typer adds automatically."""
 
 
 @dataclass(frozen=True, slots=True)
 class Argument:
-    """One word without a name: what it is called, whether it may be left out or be many, and its default."""
+    """A positional argument: its metavar, whether it is optional or repeatable, and its default."""
 
     metavar: str
     help: str
@@ -51,7 +51,7 @@ class Argument:
 
 @dataclass(frozen=True, slots=True)
 class Command:
-    """One command, such as `leader config check`: a line on it, its help in paragraphs, and what it takes."""
+    """A command, such as `leader config check`, with its summary, help and parameters."""
 
     path: tuple[str, ...]
     short: str
@@ -62,27 +62,27 @@ class Command:
 
     @property
     def name(self) -> str:
-        """The last word."""
+        """The last word of the command, such as `check`."""
         return self.path[-1]
 
     @property
     def first_argument(self) -> Argument | None:
-        """The first that is no command behind --, which has words of its own."""
+        """The first positional argument, not counting a wrapped command after `--`."""
         return next((one for one in self.arguments if not one.metavar.startswith("-- ")), None)
 
     def leaves(self) -> Iterator["Command"]:
-        """Every command below that takes words of its own, those within others too."""
+        """Yield the leaf commands below this one, recursively."""
         for command in self.commands:
             yield from command.commands or (command,)
 
 
 def read_tree() -> Command:
-    """The whole of it, from `leader` down."""
+    """Build the tree of all `leader` commands."""
     return _command(("leader",), build(COMMANDS))
 
 
 def kind_of(metavar: str) -> WordKind:
-    """What a word that is called so is."""
+    """Return how to complete a value with this metavar."""
     word = metavar.rstrip("…")
     if word in NAMES:
         return WordKind(names=word)

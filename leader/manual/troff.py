@@ -1,4 +1,4 @@
-"""How is Markdown written for man(1)? The little of it that the chapters use, as macros of man(7).
+"""Convert the Markdown subset used by the chapters to man(7) macros.
 
 Headings, paragraphs, lists, tables of two columns, blocks of code, `code`, **emphasis** and [links](to).
 Anything else is an error, so that nothing is lost unseen.
@@ -12,12 +12,12 @@ _INLINE = re.compile(r"`([^`]+)`|\*\*([^*]+)\*\*|\[([^\]]+)\]\([^)]*\)")
 
 
 def escaped(text: str) -> str:
-    """Plain text, so that troff prints each character as it is."""
+    """Escape plain text so that troff prints it literally."""
     return "".join(_ESCAPES.get(one, one if one.isascii() else f"\\[u{ord(one):04X}]") for one in text)
 
 
 def inline(text: str) -> str:
-    """A line of Markdown: code and emphasis in bold, of a link its words."""
+    """Convert inline Markdown: code and emphasis become bold, and links keep only their text."""
     parts, at = [], 0
     for found in _INLINE.finditer(text):
         parts += [escaped(text[at : found.start()]), _inner(found)]
@@ -26,27 +26,27 @@ def inline(text: str) -> str:
 
 
 def bold(text: str) -> str:
-    """Words to be typed as they are."""
+    """Format literal text in bold."""
     return f"\\fB{escaped(text)}\\fR"
 
 
 def italic(text: str) -> str:
-    """A word that stands for another."""
+    """Format a placeholder in italics."""
     return f"\\fI{escaped(text)}\\fR"
 
 
 def heading(text: str) -> str:
-    """A section of the page."""
+    """Format a section heading."""
     return f".SH {_quoted(text.upper())}"
 
 
 def item(term: str, text: str) -> Iterator[str]:
-    """A term, in troff already, and what is said of it, in Markdown."""
+    """Yield a definition list item; `term` is troff and `text` is Markdown."""
     yield from (".TP", term, inline(text))
 
 
 def markdown(text: str) -> Iterator[str]:
-    """A whole chapter, without its title."""
+    """Convert a Markdown chapter to troff lines, omitting its title."""
     blocks = re.split(r"\n\n+(?=\S)", text.strip())
     at = 0
     while at < len(blocks):
@@ -99,5 +99,5 @@ def _quoted(text: str) -> str:
 
 
 def _guarded(line: str) -> str:
-    """A line that troff does not take for a macro."""
+    """Escape a line that troff would read as a macro."""
     return f"\\&{line}" if line[:1] in {".", "'"} else line

@@ -35,12 +35,12 @@ _leader() {
 
 
 def script(tree: Command) -> str:
-    """The whole file."""
+    """Render the zsh completion script."""
     return HEAD + "\n".join([*_level(tree, "    "), "}", "", '_leader "$@"']) + "\n"
 
 
 def _level(command: Command, indent: str) -> Iterator[str]:
-    """The completion of a command that consists of others."""
+    """Yield the completion code for a command with subcommands."""
     yield f"{indent}_arguments -C \\"
     yield from (f"{indent}    {_option(option)} \\" for option in command.options)
     yield f"{indent}    '1: :->command' '*:: :->rest' && return"
@@ -73,7 +73,7 @@ def _leaf(command: Command, indent: str) -> Iterator[str]:
 
 
 def _option(option: Option) -> str:
-    """One or two names that exclude each other, the help, and what the value is."""
+    """Render an option's `_arguments` spec: mutually exclusive names, help and value."""
     text = f"[{_plain(option.help)}]"
     if option.metavar:
         text += f":{option.metavar.lower()}:{_action(kind_of(option.metavar))}"
@@ -91,7 +91,7 @@ def _action(kind: WordKind) -> str:
 
 
 def _plain(text: str) -> str:
-    """Help without what `_arguments` takes for its own."""
+    """Make help text safe for use in an `_arguments` spec."""
     return re.sub(r"([\[\]:\\])", r"\\\1", text)
 
 

@@ -1,7 +1,7 @@
-"""The files that make a machine a node of its cluster: how are they made, written, and carried as one line?
+"""Create and write a node's configuration files, and encode them as a join token.
 
-They are the same on all machines. The token holds the quorum's secrets: it is never an argument, which `ps`
-and a shell's history would show.
+The files are identical on all machines. The token contains the quorum's secrets, so it is never passed as an
+argument, where `ps` and the shell history would show it.
 """
 
 import base64
@@ -24,11 +24,11 @@ from leader.files import read_limited, replace
 FOLDER = "/etc/leader"
 CONFIGURATION, PASSWORD, CERTIFICATE = "leader.toml", "password", "server.pem"
 NAMES = (PASSWORD, CERTIFICATE, CONFIGURATION)
-"""In the order in which they are written: with the last one, the machine is a node."""
+"""In write order: the machine counts as a node once the last file exists."""
 GROUP = "leader"
 LARGEST = 100_000
 LONGEST_TOKEN = 1_000_000
-"""More than these files can make, packed or not."""
+"""An upper bound on the size of the files, compressed or not."""
 
 TEXT = """\
 # Written by `leader setup`. It must be the same on every node.
@@ -49,7 +49,7 @@ Files = Mapping[str, str]
 
 
 def configuration(urls: Sequence[str], username: str, *, password: bool, certificate: bool) -> str:
-    """The text of a configuration for these servers."""
+    """Render a configuration file for these Redis servers."""
     text = TEXT.format(instances=json.dumps(urls))
     text += f"username = {json.dumps(username)}\n" if username else ""
     text += f'password_file = "{FOLDER}/{PASSWORD}"\n' if password else ""
@@ -57,7 +57,7 @@ def configuration(urls: Sequence[str], username: str, *, password: bool, certifi
 
 
 def new_secrets() -> Files:
-    """A password, and a certificate with its key: those that are there, if an earlier call was cut short."""
+    """Generate a password and a certificate with its key, reusing those of an interrupted setup."""
     there = present()
     if not shutil.which(OPENSSL[0]):
         raise Refused("openssl is not installed, which makes the servers' certificate: apt install openssl")
@@ -68,7 +68,7 @@ def new_secrets() -> Files:
 
 
 def present() -> Files:
-    """Those that are on this machine."""
+    """Read the setup files that exist on this machine."""
     places = {name: Path(FOLDER, name) for name in NAMES}
     return {
         name: read_limited(place, LARGEST).decode(errors="replace")
@@ -79,10 +79,10 @@ def present() -> Files:
 
 @contextmanager
 def tried(files: Files) -> Iterator[Config]:
-    """The configuration that these files say, while they stand where nobody else can read them.
+    """Write the files to a private temporary directory and yield their configuration.
 
     Raises:
-        ConfigurationError: they are no good.
+        ConfigurationError: the files are invalid.
     """
     with tempfile.TemporaryDirectory(dir="/run") as folder:
         for name, text in files.items():
@@ -91,10 +91,10 @@ def tried(files: Files) -> Iterator[Config]:
 
 
 def check_others(files: Files) -> None:
-    """Return if none of these is there with another text.
+    """Check that none of the files already exists with different content.
 
     Raises:
-        Refused: one is.
+        Refused: an existing file differs.
     """
     for name, text in present().items():
         if text != files.get(name):
@@ -105,7 +105,7 @@ def check_others(files: Files) -> None:
 
 
 def write(files: Files) -> None:
-    """Write each file whole, and change none that is there."""
+    """Write each missing file atomically, leaving existing files unchanged."""
     there = present()
     Path(FOLDER).mkdir(exist_ok=True)
     os.umask(0o077)
@@ -115,7 +115,7 @@ def write(files: Files) -> None:
 
 
 def let_service_read() -> None:
-    """Let the group of the service read those that are closed to others."""
+    """Give the service's group read access to the files that are not world-readable."""
     for place in (Path(FOLDER, name) for name in NAMES):
         if place.exists() and not place.stat().st_mode & 0o004:
             with suppress(LookupError):  # there is no package, so there is no group
@@ -124,15 +124,15 @@ def let_service_read() -> None:
 
 
 def token_of(files: Files) -> str:
-    """One line that says all files, and whether it is whole."""
+    """Encode the files as a one-line join token with an integrity check."""
     return base64.urlsafe_b64encode(zlib.compress(json.dumps(files).encode(), 9)).decode()
 
 
 def files_in(token: str) -> Files:
-    """The files that a token says; blanks and line ends within come from a terminal.
+    """Decode a join token, ignoring whitespace added by a terminal.
 
     Raises:
-        Refused: it is none, or not whole.
+        Refused: the token is invalid or truncated.
     """
     packed = zlib.decompressobj()
     try:

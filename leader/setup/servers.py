@@ -1,37 +1,37 @@
-"""What do the listed servers say to a machine that is about to be a node, and can it run its own?"""
+"""Check the listed Redis servers before this machine becomes a node."""
 
 import asyncio
 import socket
 from contextlib import suppress
 
-from leader.cli.quorum import PATIENCE_NS, each
-from leader.cli.redis import find_program, own_server
 from leader.config.model import Config
 from leader.errors import Refused
 from leader.instances.error_replies import Kind
+from leader.instances.fanout import PATIENCE_NS, each
 from leader.instances.problems import Problem
 from leader.protocol.calls import Reply
+from leader.setup.redis_server import find_program, own_server
 
 SILENT = {Kind.REFUSED, Kind.UNREACHABLE, Kind.TIMEOUT, Kind.RESOLVER_HUNG, Kind.NAME_NOT_FOUND}
-"""What is found where no server runs yet."""
+"""The errors expected from a machine whose server has not been started yet."""
 
 NAMELESS = {Kind.NAME_NOT_FOUND, Kind.RESOLVER_HUNG}
-"""What is found where no machine can be meant."""
+"""The errors for a host name that does not resolve."""
 
 
 def ask(config: Config) -> dict[str, Reply | Problem]:
-    """What each server answers, or why it does not; nothing is changed there."""
+    """Send a read-only request to each Redis server and return its reply or error."""
     return asyncio.run(
         each(config, lambda instance: instance.call([], registration="", timeout_ns=PATIENCE_NS))
     )
 
 
 def check_own(config: Config) -> None:
-    """Return if this machine can run its server, or runs it, or has none.
+    """Check that this machine's Redis server, if it has one, is running or can be started.
 
     Raises:
-        InstanceError: there is no program for it.
-        Refused: another program has its port.
+        InstanceError: neither Redis nor Valkey is installed.
+        Refused: another program uses the port.
     """
     own = own_server(config)
     if own is None:
@@ -49,10 +49,10 @@ def check_own(config: Config) -> None:
 
 
 def check_unused(config: Config) -> None:
-    """Return if no server runs yet on the machines that are to get one.
+    """Check that no server is running yet at the addresses of a new cluster.
 
     Raises:
-        Refused: one does, or there can be no such machine.
+        Refused: a server responds, or a host name does not resolve.
     """
     for name, answer in ask(config).items():
         if isinstance(answer, Problem) and answer.kind in NAMELESS:
@@ -65,10 +65,10 @@ def check_unused(config: Config) -> None:
 
 
 def check_voters(config: Config) -> None:
-    """Return if all these servers vote, and for no other nodes.
+    """Check that all Redis servers can vote and store no conflicting configuration.
 
     Raises:
-        Refused: one does not.
+        Refused: a server is unusable.
     """
     for answer in ask(config).values():
         if isinstance(answer, Problem):
@@ -77,10 +77,10 @@ def check_voters(config: Config) -> None:
 
 
 def check_cluster(config: Config) -> None:
-    """Return if a token's cluster lets this machine in, or if this is the first of its servers.
+    """Check that a join token's cluster accepts this machine, or that this is its first server.
 
     Raises:
-        Refused: the token is not of the cluster that runs there, or nobody is there.
+        Refused: the token belongs to another cluster, or no server is reachable.
     """
     found = ask(config).values()
     replies = [answer for answer in found if isinstance(answer, Reply)]

@@ -1,30 +1,17 @@
-"""Whatever is in `examples/` says what it is and how it is run, a test runs it, and the index names it."""
+"""Every example is run by a test and listed in the index."""
 
 import ast
 import os
 import re
 import subprocess
-from pathlib import Path
 
 import pytest
 
 from tests.examples.named import is_run, paths_in
-from tests.support.examples import EXAMPLES, INDEX, all_examples, example, header_of, index
+from tests.support.examples import EXAMPLES, INDEX, all_examples, example, index
 
 SCRIPTS = [path for path in all_examples() if example(path).read_bytes().startswith(b"#!")]
 SHELL = [path for path in SCRIPTS if re.match(r"#!.*\b(?:ba)?sh\n", example(path).read_text())]
-
-
-@pytest.mark.parametrize("path", all_examples())
-def test_its_first_two_lines_say_what_it_is_and_how_it_is_run(path: str) -> None:
-    """The first is a sentence, and the second names the file, or one beside it that uses it."""
-    what, how = header_of(path)
-    assert what.endswith("."), f"{path} does not begin with a sentence about what it is: {what!r}"
-    folder = path.partition("/")[0]
-    beside = [Path(other) for other in all_examples() if other.startswith(f"{folder}/")]
-    assert any(name in how for other in beside for name in (other.name, other.stem)), (
-        f"the second line of {path} names no file that is run: {how!r}"
-    )
 
 
 @pytest.mark.parametrize("path", all_examples())

@@ -9,9 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from leader.cli.crontabs import own_crontabs, this_host
+from leader.cli.crontabs import this_host
 from leader.cron.dialects import BUSYBOX as BUSYBOXS
 from leader.cron.dialects import DEBIAN, LSB_DEBIAN, Cron, Unreadable, read_schedule, takes_lsb_names
+from leader.cron.host import own_crontabs
 from leader.cron.parser import CronHost
 from leader.doctor.crontab import examine, examine_file
 from tests.support.agents import Cluster, Settings, quorum_of, short_directory

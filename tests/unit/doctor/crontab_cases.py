@@ -2,9 +2,10 @@
 
 from dataclasses import dataclass, replace
 
-from leader.cli.crontabs import objection, understand, understand_line
+from leader.cli.crontabs import objection, understand
 from leader.cron.dialects import BUSYBOX, CRONIE, DEBIAN, SYSTEMD
 from leader.cron.parser import CronHost
+from leader.cron.resolve import understand_line
 
 PROGRAM = "/opt/leader/bin/leader"
 FOLDERS = {"/usr/bin", "/usr/local/bin"}

@@ -1,0 +1,150 @@
+"""Split a crontab into entries, settings and invalid lines, as cron does.
+
+Sources: load_env and load_entry of Debian's cron and cronie, load_crontab and config_read of BusyBox.
+"""
+
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+
+from leader.cron.dialects import FIELDS, Cron, Schedule, Unreadable, read_schedule
+
+SPACE = r"[ \t\r\f\v]"
+SETTING = re.compile(
+    rf"""
+    (?: "(?P<name1>[^"=]*)" | '(?P<name2>[^'=]*)' | (?P<name3>(?!["'])[^\s=]*) )
+    {SPACE}*+ = {SPACE}*+
+    (?: "(?P<value1>[^"]*)" | '(?P<value2>[^']*)' | (?P<value3>(?!["']).*) )
+    {SPACE}*
+    """,
+    re.VERBOSE | re.ASCII,
+)
+PLAIN_SETTING = re.compile(r"(?P<name3>[^ \t=#]+)=(?P<value3>[^ \t#]*).*")
+"""BusyBox's syntax, which allows neither spaces before the = nor quotes."""
+WORD = re.compile(r"[^ \t]+[ \t]*")
+
+
+@dataclass(frozen=True)
+class Setting:
+    """A crontab line that sets a variable for the entries below it."""
+
+    number: int
+    line: str
+    name: str
+    value: str
+
+
+@dataclass(frozen=True)
+class CronEntry:
+    """A crontab line that schedules a command, found at `line[start:end]`.
+
+    The user name, if any, starts at `user_at`. `schedule` is None for `@reboot`.
+    """
+
+    number: int
+    line: str
+    schedule: Schedule | None
+    user: str
+    user_at: int
+    start: int
+    end: int
+    settings: Mapping[str, str]
+
+
+@dataclass(frozen=True)
+class UnreadLine:
+    """A line that cron cannot read."""
+
+    number: int
+    line: str
+    why: str
+    is_schedule: bool
+    """Whether the line looks like an entry with an invalid schedule."""
+
+
+@dataclass(frozen=True)
+class CrontabText:
+    """The entries, variables and invalid lines of one crontab."""
+
+    entries: tuple[CronEntry, ...]
+    settings: tuple[Setting, ...]
+    lost: tuple[UnreadLine, ...]
+
+
+def read(text: str, cron: Cron, *, has_users: bool) -> CrontabText:
+    """Classify the lines of a crontab, skipping blank lines and comments."""
+    found = list(_lines(text, cron, has_users=has_users))
+    return CrontabText(
+        tuple(line for line in found if isinstance(line, CronEntry)),
+        tuple(line for line in found if isinstance(line, Setting)),
+        tuple(line for line in found if isinstance(line, UnreadLine)),
+    )
+
+
+def _lines(text: str, cron: Cron, *, has_users: bool) -> Iterator[CronEntry | Setting | UnreadLine]:
+    in_force: dict[str, str] = {}
+    for number, line in _numbered(text, cron):
+        begin = len(line) - len(line.lstrip(" \t"))
+        if begin == len(line) or line[begin] == "#":
+            continue
+        if setting := _setting(number, line, begin, cron):
+            in_force = {**in_force, setting.name: setting.value}
+            yield setting
+            continue
+        try:
+            yield _entry(number, line, begin, in_force, cron, has_user=has_users)
+        except Unreadable as why:
+            is_schedule = line[begin] in "@*0123456789"
+            yield UnreadLine(number, line, str(why), is_schedule)
+
+
+def _numbered(text: str, cron: Cron) -> Iterator[tuple[int, str]]:
+    """Yield numbered lines; for BusyBox, join lines that end with a backslash to the next."""
+    begun, first = "", 0
+    for number, line in enumerate(text.split("\n"), 1):
+        if cron.turns_ranges and line.endswith("\\"):
+            begun, first = begun + line[:-1], first or number
+            continue
+        yield first or number, begun + line
+        begun, first = "", 0
+
+
+def _setting(number: int, line: str, begin: int, cron: Cron) -> Setting | None:
+    """Parse a variable assignment; return None if the line is not one."""
+    form = SETTING if cron.takes_settings else PLAIN_SETTING
+    found = form.fullmatch(line, begin)
+    if found is None:
+        return None
+    said = found.groupdict()
+    name = said.get("name1") or said.get("name2") or said["name3"] or ""
+    value = said.get("value1") or said.get("value2") or (said["value3"] or "").rstrip(" \t\r\f\v")
+    is_quoted = said["value3"] is None
+    return Setting(number, line, name, value) if value or is_quoted or cron.takes_empty_values else None
+
+
+def _entry(
+    number: int, line: str, begin: int, settings: Mapping[str, str], cron: Cron, *, has_user: bool
+) -> CronEntry:
+    """Parse a line as a schedule, an optional user and a command.
+
+    Raises:
+        CronSyntaxError: the line is not a valid entry.
+    """
+    at = begin + (cron.knows_random and line[begin] == "-")  # cronie: it is not to be logged
+    words = 1 if line.startswith("@", at) else len(FIELDS)
+    start = at
+    for _ in range(words):
+        start = found.end() if (found := WORD.match(line, start)) else start
+    schedule = read_schedule(line[at:start].rstrip(" \t"), cron)
+    user_at = start
+    user = WORD.match(line, start) if has_user else None
+    start = user.end() if user else start
+    end = len(line) if cron.takes_percent or "#" not in line[start:] else line.index("#", start)
+    is_taken_empty = line[-1] in " \t" if user else cron.takes_empty_commands and not has_user
+    if start >= end and not is_taken_empty:
+        raise Unreadable("no command stands in it")
+    if line[user_at : user_at + 1] == "*":
+        raise Unreadable("a sixth * stands behind the schedule")
+    return CronEntry(
+        number, line, schedule, user[0].rstrip(" \t") if user else "", user_at, start, end, settings
+    )

@@ -1,0 +1,30 @@
+"""The result type of the crontab rules."""
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+from leader.cron.shell_parser import Edit
+from leader.doctor import Severity
+
+
+@dataclass(frozen=True)
+class Fault:
+    """A problem in a crontab line (0 for the whole file), with a fix as text, edits or both."""
+
+    severity: Severity
+    code: str
+    number: int
+    what: str
+    why: str
+    remedy: str = ""
+    edits: tuple[Edit, ...] = ()
+
+
+def corrected(line: str, edits: Iterable[Edit]) -> str:
+    """Apply edits to a line, skipping any that overlaps an earlier one."""
+    pieces, at = [], 0
+    for edit in sorted(set(edits), key=lambda edit: (edit.start, edit.end > edit.start, -edit.end)):
+        if edit.start >= at:
+            pieces += [line[at : edit.start], edit.text]
+            at = edit.end
+    return "".join([*pieces, line[at:]])

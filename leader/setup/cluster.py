@@ -1,0 +1,86 @@
+"""Create the configuration of a new cluster, or install that of an existing one."""
+
+from collections.abc import Callable, Sequence
+
+from leader.config.address import parse_address
+from leader.config.load import from_document, load
+from leader.config.model import Config, InstanceConfig
+from leader.errors import ConfigurationError, Refused, UsageError
+from leader.setup import files
+from leader.setup.servers import check_own, check_unused, check_voters
+
+COUNTS = (1, 3, 5)
+PORT = 7380
+USER = "agent"
+HERE = f"{files.FOLDER}/{files.CONFIGURATION}"
+
+
+def here() -> Config:
+    """Load this machine's configuration."""
+    if files.CONFIGURATION not in files.present():
+        raise ConfigurationError(
+            f"{HERE} is not there: begin with `leader setup ADDRESS…` on one machine, and join it from the "
+            "others with `leader setup --join`"
+        )
+    return load(HERE, {})
+
+
+def shared() -> files.Files:
+    """Return the files to include in a join token."""
+    config = here()
+    if config.origins.get("node.name") == HERE:
+        raise Refused(f"{HERE} names this node, and a token is for others: remove name under [node]")
+    quorum, tls = config.quorum, config.quorum.tls
+    named = {quorum.password_file, tls.ca_file, tls.cert_file, tls.key_file, tls.pinned_file, HERE} - {""}
+    there = {f"{files.FOLDER}/{name}": (name, text) for name, text in files.present().items()}
+    if missing := named - set(there):
+        raise Refused(f"a token does not carry {min(missing)}: copy that and {files.FOLDER} by hand")
+    return dict(there[path] for path in named)
+
+
+def begin(addresses: Sequence[str], read_password: Callable[[], str]) -> None:
+    """Write the files of a new cluster, unless they already exist."""
+    if len(addresses) not in COUNTS:
+        raise UsageError(
+            f"{len(addresses)} servers survive no more failures than one fewer: list 1, 3 or 5; beside two "
+            "machines, a small third one without jobs is enough"
+        )
+    are_there = any("://" in address for address in addresses)
+    urls = list(addresses) if are_there else [url_of(address) for address in addresses]
+    listed = from_document({"cluster": "new", "quorum": {"instances": urls}}, "leader setup").quorum
+    if any(parse_address(url).on_this_machine for url in urls):
+        raise UsageError("other machines cannot reach an address such as 127.0.0.1: give that of the network")
+    if files.CONFIGURATION in files.present():
+        if here().quorum.fingerprint != listed.fingerprint:
+            raise Refused(f"{HERE} lists other servers: to change them, see `man leader-quorum`")
+        return
+    if are_there:
+        adopt(for_servers_there(listed.instances, read_password), check_voters)
+    else:
+        text = files.configuration(urls, USER, password=True, certificate=True)
+        adopt({**files.new_secrets(), files.CONFIGURATION: text}, check_unused)
+
+
+def adopt(made: files.Files, check: Callable[[Config], None]) -> None:
+    """Validate the files against this machine and with `check`, then write them."""
+    files.check_others(made)
+    with files.tried(made) as config:
+        check_own(config)
+        check(config)
+    files.write(made)
+
+
+def url_of(address: str) -> str:
+    """Return the URL of the Redis server that setup runs at this address."""
+    return f"rediss://[{address}]:{PORT}" if ":" in address else f"rediss://{address}:{PORT}"
+
+
+def for_servers_there(listed: Sequence[InstanceConfig], read_password: Callable[[], str]) -> files.Files:
+    """Build the configuration files for externally managed Redis servers."""
+    users = {instance.username for instance in listed}
+    if len(users) > 1 or any(instance.has_own_password for instance in listed):
+        raise UsageError("write the same user into each URL, or none, and no password: that is asked for")
+    password = read_password()
+    urls = [instance.url for instance in listed]
+    text = files.configuration(urls, *users, password=bool(password), certificate=False)
+    return {files.CONFIGURATION: text} | ({files.PASSWORD: password} if password else {})

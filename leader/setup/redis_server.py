@@ -1,0 +1,101 @@
+"""Find and configure this machine's own Redis server."""
+
+import shutil
+import socket
+from hashlib import sha256
+from ipaddress import ip_address
+
+from leader.config.model import Config, InstanceConfig
+from leader.errors import ConfigurationError, InstanceError
+from leader.instances.error_replies import MINIMAL_ACL
+
+SETTINGS = """\
+port 0
+tls-port {port}
+bind {address}
+protected-mode no
+tls-cert-file "{certificate}"
+tls-key-file "{certificate}"
+tls-ca-cert-file "{certificate}"
+tls-auth-clients no
+save ""
+appendonly no
+maxmemory 256mb
+maxmemory-policy noeviction
+user default off
+user {user} on #{digest} {rights}
+"""
+EVERYWHERE = "* -::*"
+PROGRAMS = ("redis-server", "valkey-server")
+
+
+def find_program() -> tuple[str, str]:
+    """Return the path of the server binary and the argv[0] that makes it act as a server.
+
+    Debian's tools packages ship the same binary as `redis-check-rdb`; its name selects its behaviour.
+
+    Raises:
+        InstanceError: neither Redis nor Valkey is installed.
+    """
+    for name in PROGRAMS:
+        for program in (name, name.replace("server", "check-rdb")):
+            if found := shutil.which(program):
+                return found, name
+    raise InstanceError(
+        "no Redis or Valkey server was found on this machine: apt install redis-tools, or dnf install valkey"
+    )
+
+
+def settings(config: Config) -> str:
+    """Render the Redis server's configuration.
+
+    Raises:
+        ConfigurationError: the configuration lists externally managed servers.
+    """
+    quorum = config.quorum
+    listed = quorum.instances[0]
+    if not (runs_servers(config) and listed.username and listed.password):
+        raise ConfigurationError(
+            f"{config.source} lists servers that others run: `leader redis` needs username, password_file "
+            "and tls.pinned_file under [quorum], as `leader setup` writes them"
+        )
+    own, address = own_server(config) or (listed, EVERYWHERE)
+    return SETTINGS.format(
+        port=own.port,
+        address=address,
+        certificate=quorum.tls.pinned_file,
+        user=listed.username,
+        digest=sha256(listed.password.encode()).hexdigest(),
+        rights=MINIMAL_ACL.format(cluster=config.cluster),
+    )
+
+
+def runs_servers(config: Config) -> bool:
+    """Return whether the nodes run their own Redis servers, with a shared certificate."""
+    return bool(config.quorum.tls.pinned_file)
+
+
+def own_server(config: Config) -> tuple[InstanceConfig, str] | None:
+    """Return the listed Redis server that has a local address, and that address, if any."""
+    listed = config.quorum.all_instances if runs_servers(config) else ()
+    return next(((one, address) for one in listed for address in _addresses(one) if _is_ours(address)), None)
+
+
+def _addresses(instance: InstanceConfig) -> list[str]:
+    """Resolve a server's host to its non-loopback addresses; return none if the lookup fails."""
+    try:
+        found = socket.getaddrinfo(instance.host, None, type=socket.SOCK_STREAM)
+    except OSError:
+        return []
+    addresses = [str(place[0]) for *_, place in found]
+    return [address for address in addresses if not ip_address(address).is_loopback]
+
+
+def _is_ours(address: str) -> bool:
+    """Return whether this machine can bind to the address."""
+    with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET) as trial:
+        try:
+            trial.bind((address, 0))
+        except OSError:
+            return False
+    return True
