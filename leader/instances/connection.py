@@ -1,340 +1,299 @@
-"""One connection to one instance, which waits for nothing that its caller does not bound.
+"""A single-use redis-py connection that never retries and limits the size of replies.
 
-Callers bound every use from outside with `asyncio.timeout` and then `abort`: what is late is never read as
-the answer to something else. The loop hears at once that a server has closed an idle connection, so nobody
-asks there: a call that was sent may have been carried out, and is never sent again.
+Callers wrap every use in `asyncio.timeout` and call `abort` afterwards, so a late reply is never mistaken for
+the reply to another command. A command that was sent may have been executed, so it is never sent again
+(rule R8). That rules out redis-py's `Redis`, pools and `PubSub`, which reconnect on their own.
 
-Each instance looks up its name on a thread of its own, at most one at a time: the loop's executor is a shared
-pool, where one dead resolver delays every other lookup. The last good answer is kept.
+All subclasses of redis-py are in this module. They use these protected names, and
+tests/unit/instances/test_connection.py checks them: the connection's `_connect`, `_reader` and `_writer`,
+and the parsers' `_reader` and `_sock`.
 """
 
 import asyncio
 import contextlib
+import re
 import socket
-import threading
-from collections.abc import Callable
-from mmap import mmap
-from typing import Any
+from collections.abc import Iterator, Sequence
+from typing import Any, NoReturn
 
-from hiredis import pack_command
+import redis
+from redis.asyncio.connection import Connection, DefaultParser
+from redis.asyncio.retry import Retry
+from redis.backoff import NoBackoff
+from redis.exceptions import InvalidResponse, RedisError, ResponseError
 
-from leader.instances.endpoint import Endpoint
-from leader.instances.problems import UnusableFile
-from leader.instances.resp import (
-    LARGEST_REPLY,
-    NOT_ENOUGH,
-    BoundedReader,
-    ErrorReply,
-    LinkError,
-    LostError,
-    ProtocolError,
-)
-from leader.threads import start_deaf
+from leader.instances.endpoint import Credentials, Endpoint
+from leader.instances.resolver import Resolver as Resolver  # noqa: PLC0414
 
-Address = str
+MAX_REPLY_BYTES = 4_194_304
+"""Twice the size of all job runs that a server can store."""
 
-_NUMERIC = socket.AI_NUMERICHOST | socket.AI_NUMERICSERV
+MAX_MESSAGE_BYTES = 65_536
+"""Limit for one Pub/Sub message. A record or a run takes less than 1,000 bytes."""
 
+_READ_BYTES = 262_144
+_PREFIX_BYTES = 4096
+_MAX_HEADER_BYTES = 24
+_HUGE_ARRAY = re.compile(rb"\n[*~%>|]\d{6,}")
+"""Header of an array of 100,000 or more elements. No value that we store has such a line."""
 
-class Resolver:
-    """The addresses of one host; `resolve` within what the caller allows, or as they last were."""
-
-    def __init__(self, host: str, port: int) -> None:
-        self._host = host
-        self._port = port
-        self._last_good: tuple[Address, ...] = _numeric(host, port)
-        self._is_numeric = bool(self._last_good)
-        self._lookup: asyncio.Future[tuple[Address, ...]] | None = None
-
-    async def resolve(self, patience_s: float) -> tuple[Address, ...]:
-        """The host's addresses: as looked up within `patience_s`, else the last good ones.
-
-        Without any it goes on waiting; the caller bounds that.
-
-        Raises:
-            OSError: the name has no address, and never had one.
-        """
-        if self._is_numeric:
-            return self._last_good
-        lookup = self._look_up()
-        try:
-            async with asyncio.timeout(patience_s if self._last_good else None):
-                self._last_good = await asyncio.shield(lookup)
-        except OSError:  # a TimeoutError is one
-            if not self._last_good:
-                raise
-        return self._last_good
-
-    def prefer(self, address: Address) -> None:
-        """Put the address that worked first."""
-        others = tuple(other for other in self._last_good if other != address)
-        self._last_good = (address, *others)
-
-    def _look_up(self) -> "asyncio.Future[tuple[Address, ...]]":
-        if self._lookup is None or self._lookup.done():
-            loop = asyncio.get_running_loop()
-            self._lookup = loop.create_future()
-            # a daemon, so that one that hangs does not keep the process from ending
-            asking = threading.Thread(
-                target=self._ask, args=(loop, self._lookup), name=f"resolve {self._host}", daemon=True
-            )
-            try:
-                start_deaf(asking)
-            except OSError as error:
-                _settle(self._lookup, error)
-        return self._lookup
-
-    def _ask(self, loop: asyncio.AbstractEventLoop, lookup: "asyncio.Future[tuple[Address, ...]]") -> None:
-        answer: tuple[Address, ...] | OSError
-        try:
-            answer = _addresses(self._host, self._port)
-        except (OSError, UnicodeError) as error:
-            answer = error if isinstance(error, OSError) else socket.gaierror(socket.EAI_NONAME, str(error))
-        try:
-            loop.call_soon_threadsafe(_settle, lookup, answer)
-        except RuntimeError:
-            return  # the loop is closed: nobody asks any more
+_NO_HANDSHAKE: dict[str, Any] = {"protocol": 2, "driver_info": None, "health_check_interval": 0}
+"""Turn off HELLO, CLIENT SETINFO and the like, which the minimal ACL does not allow, and extra PINGs."""
 
 
-def _settle(lookup: "asyncio.Future[tuple[Address, ...]]", answer: tuple[Address, ...] | OSError) -> None:
-    if lookup.cancelled():
-        return
-    if isinstance(answer, OSError):
-        lookup.set_exception(answer)
-        lookup.exception()  # it may be that nobody waits any more
-    else:
-        lookup.set_result(answer)
+class _SizeLimitedStream(asyncio.StreamReader):
+    """A stream that rejects oversized replies before the parser sees them.
 
+    hiredis allocates an array as soon as it reads the length, so a broken server could exhaust memory.
+    The connection resets `reply_bytes` after each reply, and `prefix` after each exchange.
+    """
 
-def _numeric(host: str, port: int) -> tuple[Address, ...]:
-    try:
-        return _addresses(host, port, flags=_NUMERIC)
-    except (OSError, UnicodeError):
-        return ()
-
-
-def _addresses(host: str, port: int, *, flags: int = 0) -> tuple[Address, ...]:
-    found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=flags)
-    return tuple(dict.fromkeys(str(entry[4][0]) for entry in found))
-
-
-ROOM = 262_144
-"""Bytes that are taken in at once, at most; memory is used only as far as they came."""
-
-
-class Hearer(asyncio.BufferedProtocol):
-    """Hears what arrives by way of room that it keeps: a new piece of memory for each answer costs more."""
-
-    def __init__(self) -> None:
-        self._room = memoryview(mmap(-1, ROOM))
-
-    def get_buffer(self, _sizehint: int) -> memoryview:
-        """Where the loop puts what arrives."""
-        return self._room
-
-    def buffer_updated(self, nbytes: int) -> None:
-        """Take it from there."""
-        self.data_received(bytes(self._room[:nbytes]))
-
-    def data_received(self, data: bytes) -> None:
-        """Take in what has arrived."""
-        raise NotImplementedError
-
-
-class Link(Hearer):
-    """A connection that can be opened once; `phase` says what it is waiting for."""
-
-    def __init__(self, endpoint: Endpoint, resolver: Resolver, patience_s: float) -> None:
-        """`patience_s` is what resolving or one of several addresses may take, before the next is tried."""
+    def __init__(self, max_bytes: int) -> None:
         super().__init__()
+        self.max_bytes = max_bytes
+        self.reply_bytes = 0
+        self.prefix = b""
+        self._tail = b"\n"
+
+    def feed_data(self, data: Any) -> None:  # noqa: ANN401  any bytes-like object
+        """Buffer data and copy its first bytes, because a connection reset makes the buffer unreadable."""
+        self.prefix += data[: _PREFIX_BYTES - len(self.prefix)]
+        super().feed_data(data)
+
+    async def read(self, n: int = -1) -> bytes:
+        """Read more of a reply, or raise `InvalidResponse` if it is too large."""
+        if self.reply_bytes > self.max_bytes:
+            raise InvalidResponse("reply too large")
+        data = await super().read(n)
+        window = self._tail + data
+        if _HUGE_ARRAY.search(window):
+            raise InvalidResponse("array too large")
+        self.reply_bytes += len(data)
+        self._tail = window[-_MAX_HEADER_BYTES:]
+        return data
+
+
+class _StrictReplyParser(DefaultParser):  # type: ignore[misc,valid-type]
+    """A parser that keeps error replies verbatim and rejects RESP3 pushes."""
+
+    @classmethod
+    def parse_error(cls, response: str) -> ResponseError:
+        """Wrap an error reply with its code, which redis-py would strip."""
+        return ResponseError(response)
+
+    def on_disconnect(self) -> None:
+        """Free a partial reply now instead of at the next garbage collection."""
+        super().on_disconnect()
+        self._reader = None
+
+    async def handle_push_response(self, *_: object, **__: object) -> NoReturn:
+        """Reject a push message, which RESP2 does not have."""
+        raise InvalidResponse("unexpected push message")
+
+
+class _RotatingCredentialProvider(redis.CredentialProvider):
+    """Reads the password file on every connect."""
+
+    def __init__(self, credentials: Credentials) -> None:
+        self._credentials = credentials
+
+    async def get_credentials_async(self) -> Any:  # noqa: ANN401  redis-py's type lacks the empty tuple
+        """Return the arguments of AUTH, or none to skip it."""
+        user, password = self._credentials.username, self._credentials.newest_password()
+        if user:
+            return user, password
+        return (password,) if password else ()
+
+
+class Link(Connection):
+    """A connection to one Redis server that can be opened only once.
+
+    `phase` names the current step, for timeout messages. Every failure is raised as a `RedisError`.
+    """
+
+    def __init__(
+        self, endpoint: Endpoint, resolver: Resolver, step_timeout_s: float, max_bytes: int = MAX_REPLY_BYTES
+    ) -> None:
+        """Prepare to connect. `step_timeout_s` limits the DNS lookup and each address but the last."""
+        super().__init__(
+            host=endpoint.address.host,
+            port=endpoint.address.port,
+            db=endpoint.address.db,
+            credential_provider=_RotatingCredentialProvider(endpoint.credentials),
+            retry=Retry(NoBackoff(), 0),
+            socket_timeout=None,  # the caller sets one deadline for everything
+            socket_connect_timeout=None,
+            socket_read_size=_READ_BYTES,
+            parser_class=_StrictReplyParser,
+            decode_responses=True,
+            encoding_errors="replace",
+            **_NO_HANDSHAKE,
+        )
+        self.phase = "connecting"
+        self.transport: asyncio.Transport | None = None
         self._endpoint = endpoint
         self._resolver = resolver
-        self._patience_s = patience_s
-        self.phase = "connecting"
-        self._transport: asyncio.Transport | None = None
-        self._reader = BoundedReader(LARGEST_REPLY)
-        self._is_idle = False
-        """Whether all that was asked is answered."""
-        self._arrival: asyncio.Future[None] | None = None
-        """Done when more has arrived, or nothing more will."""
-        self._end: LinkError | None = None
+        self._step_timeout_s = step_timeout_s
+        self._stream = _SizeLimitedStream(max_bytes)
+        self._is_aborted = False
 
     async def open(self) -> None:
-        """Connect, authenticate, select the database.
+        """Connect, authenticate and select the database."""
+        with self._translate_errors():
+            await self.connect()  # type: ignore[no-untyped-call]
+        self._stream.prefix = self._stream.prefix.replace(b"+OK\r\n", b"")  # from AUTH and SELECT
 
-        Raises:
-            LinkError: the server's own error, or what kept it from being reached.
-        """
+    async def is_reusable(self) -> bool:
+        """Check, without waiting, that the connection is open and has no unsolicited data."""
         try:
-            await self._connect()
-        except (OSError, UnusableFile) as error:  # a TimeoutError is one
-            raise LostError(str(error)) from error
-        self.phase = "answering"
-        user, password = self._endpoint.credentials.username, self._endpoint.credentials.newest_password()
-        if user or password:
-            await self.ask("AUTH", *([user] if user else []), password)
-        if self._endpoint.address.db:
-            await self.ask("SELECT", str(self._endpoint.address.db))
+            return self.is_connected and not await self.can_read()
+        except redis.ConnectionError:
+            return False
 
-    @property
-    def is_sound(self) -> bool:
-        """Whether the server holds it open, and has said nothing unasked."""
-        return self._transport is not None and self._end is None
-
-    async def ask(self, *command: str) -> Any:  # noqa: ANN401  a reply is whatever the server says
-        """The reply to one command.
-
-        Raises:
-            LinkError: the server's own error, or the connection's.
-        """
-        return (await self.ask_together(command))[0]
-
-    async def ask_together(self, *commands: tuple[str, ...]) -> list[Any]:
-        """The replies to several commands that travel together.
-
-        Raises:
-            LinkError: the first of the server's own errors, or the connection's.
-        """
-        return without_error(await self.exchange(*commands))
+    async def ask(self, *command: str) -> Any:  # noqa: ANN401  any Redis value
+        """Send one command and return its reply. Raise `ResponseError` for an error reply."""
+        return without_error(await self.exchange(command))[0]
 
     async def exchange(self, *commands: tuple[str, ...]) -> list[Any]:
-        """The same, where a server's error is a reply as any other, unless it is its last word.
-
-        Raises:
-            LinkError: the connection's error.
-        """
-        self._is_idle = False
-        if self._transport is not None and self._end is None:
-            self._transport.write(b"".join(map(_packed, commands)))
-        replies: list[Any] = []
-        while len(replies) < len(commands):
-            try:
-                replies.append(await self._next())
-            except LostError:
-                if replies and isinstance(replies[-1], ErrorReply):
-                    raise replies[-1] from None
-                raise
-        self._is_idle = True
+        """Pipeline commands and return their replies, including error replies."""
+        with self._translate_errors():
+            await self.send_packed_command(self.pack_commands(commands))
+        replies = [await self.read_reply() for _ in commands]
+        self._stream.prefix = b""
         return replies
 
-    async def _next(self) -> Any:  # noqa: ANN401  a reply is whatever the server says
-        while (value := self._reader.gets()) is NOT_ENOUGH:
-            if self._end is not None:
-                raise self._end
-            self._arrival = asyncio.get_running_loop().create_future()
-            await self._arrival
-        return value
-
-    def hand_over_to(self, protocol: Hearer) -> tuple[asyncio.ReadTransport, Callable[..., None]]:
-        """Let this protocol hear all that comes from now on: whence it comes, and what sends a command."""
-        transport = self._transport
-        assert transport is not None
-        transport.set_protocol(protocol)
-
-        def send(*command: str) -> None:
-            transport.write(_packed(command))
-
-        return transport, send
+    async def read_reply(self) -> Any:  # noqa: ANN401  any Redis value
+        """Return the next reply, which may be a `ResponseError`. Cancellation closes the connection."""
+        with self._translate_errors():
+            try:
+                return await self.read_response()
+            except ResponseError as error:
+                return error
+            finally:
+                self._stream.reply_bytes = 0
 
     @property
     def certificate_ends(self) -> str:
-        """When the server's certificate expires, as TLS says it; empty without TLS, or if it is pinned."""
+        """The `notAfter` date of the server's certificate; empty without TLS or if it is pinned."""
         if self._endpoint.credentials.pinned_file:
             return ""
-        secured = self._transport.get_extra_info("ssl_object") if self._transport else None
-        return str(secured.getpeercert().get("notAfter", "")) if secured else ""
+        tls = self.transport.get_extra_info("ssl_object") if self.transport else None
+        return str(tls.getpeercert().get("notAfter", "")) if tls else ""
 
     def abort(self) -> None:
-        """Close at once: unsent bytes are dropped, late ones are never read."""
-        if self._transport is not None:
-            self._transport.abort()
-        self._transport = None
-        self._stop(LostError("closed by this node"))
+        """Close the connection for good, and discard unsent data."""
+        if self.transport is not None:
+            self.transport.abort()
+        self._is_aborted = True
+        self.transport = self._reader = self._writer = None
 
-    # What the loop tells.
+    async def disconnect(self, *args: Any, **kwargs: Any) -> None:  # noqa: ANN401  passed through
+        """Abort when redis-py closes the connection, because it would keep sending buffered commands."""
+        self.abort()
+        await super().disconnect(*args, **kwargs)
 
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """It is open."""
-        assert isinstance(transport, asyncio.Transport)
-        self._transport = transport
-
-    def data_received(self, data: bytes) -> None:
-        """Take in an answer; of a server that speaks when nothing is asked, none is understood."""
-        if self._is_idle:
-            self.abort()
-            return
+    @contextlib.contextmanager
+    def _translate_errors(self) -> Iterator[None]:
+        """Raise only `RedisError`, and prefer a server's error reply to the disconnect that follows it."""
         try:
-            self._reader.feed(data)
-        except ProtocolError as error:
-            self._stop(error)
-        self._wake()
-
-    def connection_lost(self, error: Exception | None) -> None:
-        """The server is gone, or has closed the connection."""
-        lost = LostError(str(error or "closed by the server"))
-        lost.__cause__ = error
-        self._stop(lost)
-
-    def _stop(self, why: LinkError) -> None:
-        self._end = self._end or why
-        self._wake()
-
-    def _wake(self) -> None:
-        if self._arrival is not None and not self._arrival.done():
-            self._arrival.set_result(None)
-
-    # How it comes to be.
+            yield
+        except (TypeError, ValueError, OverflowError, AttributeError) as error:
+            raise InvalidResponse(str(error)) from error
+        except redis.ConnectionError as error:
+            line, newline, _ = self._stream.prefix.partition(b"\r\n")
+            if line.startswith(b"-") and newline:
+                raise ResponseError(line[1:].decode(errors="replace")) from None
+            if self.phase != "answering":  # the stream may belong to an earlier address
+                raise
+            raise error from self._stream.exception() or error.__cause__
 
     async def _connect(self) -> None:
-        if self._endpoint.address.path:
-            loop = asyncio.get_running_loop()
-            await loop.create_unix_connection(lambda: self, self._endpoint.address.path)
-            await asyncio.sleep(0)  # hear whoever hung up at once: after a write that fails nothing is read
-            return
-        self.phase = "resolving"
-        *others, last = await self._resolver.resolve(self._patience_s)
-        for address in others:
-            with contextlib.suppress(OSError):  # a TimeoutError is one
-                async with asyncio.timeout(self._patience_s):
-                    await self._connect_to(address)
-                    return
-        await self._connect_to(last)
-
-    async def _connect_to(self, address: str) -> None:
-        connection = socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET)
-        try:
-            # asyncio sets TCP_NODELAY; keepalive ends what a peer that vanished leaves behind
-            connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-            connection.setblocking(False)
-            self.phase = "connecting"
-            await asyncio.get_running_loop().sock_connect(connection, (address, self._endpoint.address.port))
-            self._resolver.prefer(address)
-            await self._secure(connection)
-        except BaseException:
-            connection.close()
-            raise
-
-    async def _secure(self, connection: socket.socket) -> None:
-        context = name = None
-        if self._endpoint.tls:
-            self.phase = "handshaking"
-            context, name = self._endpoint.credentials.tls_context(), self._endpoint.address.host
+        self._raise_if_aborted()  # redis-py reconnects when it is asked to send
         loop = asyncio.get_running_loop()
-        await loop.create_connection(lambda: self, sock=connection, ssl=context, server_hostname=name)
+        if path := self._endpoint.address.path:
+            transport, _ = await loop.create_unix_connection(self._new_protocol, path)
+        else:
+            transport = await self._connect_by_name()
+        self.transport = transport
+        self._reader = self._stream
+        self._writer = asyncio.StreamWriter(transport, transport.get_protocol(), self._stream, loop)
+        self.phase = "answering"
+        if path:
+            await asyncio.sleep(0)  # receive an immediate rejection: nothing is read after a failed write
+        self._raise_if_aborted()
+
+    def _raise_if_aborted(self) -> None:
+        if self._is_aborted:
+            self.abort()
+            raise RedisError("closed by this node")
+
+    def _new_protocol(self) -> asyncio.Protocol:
+        """Use a new stream, because a failed handshake with another address may have closed the last."""
+        self._stream = _SizeLimitedStream(self._stream.max_bytes)
+        return asyncio.StreamReaderProtocol(self._stream)
+
+    async def _connect_by_name(self) -> asyncio.Transport:
+        self.phase = "resolving"
+        *others, last = await self._resolver.resolve(self._step_timeout_s)
+        for address in others:
+            with contextlib.suppress(OSError):  # includes TimeoutError
+                async with asyncio.timeout(self._step_timeout_s):
+                    return await self._connect_to(address)
+        return await self._connect_to(last)
+
+    async def _connect_to(self, address: str) -> asyncio.Transport:
+        loop = asyncio.get_running_loop()
+        sock = socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET)
+        try:
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)  # detects a vanished peer
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            sock.setblocking(False)
+            self.phase = "connecting"
+            await loop.sock_connect(sock, (address, self._endpoint.address.port))
+            self._resolver.prefer(address)
+            tls = name = None
+            if self._endpoint.tls:
+                self.phase = "handshaking"
+                tls, name = self._endpoint.credentials.tls_context(), self._endpoint.address.host
+        except BaseException:
+            sock.close()
+            raise
+        # From here on only asyncio may close the socket, or the loop keeps watching a reused descriptor.
+        transport, _ = await loop.create_connection(
+            self._new_protocol, sock=sock, ssl=tls, server_hostname=name
+        )
+        return transport
 
 
 def without_error(replies: list[Any]) -> list[Any]:
-    """These replies.
-
-    Raises:
-        ErrorReply: the first of them that is one.
-    """
+    """Return the replies, or raise the first `ResponseError` among them."""
     for reply in replies:
-        if isinstance(reply, ErrorReply):
+        if isinstance(reply, ResponseError):
             raise reply
     return replies
 
 
-def _packed(command: tuple[str, ...]) -> bytes:
-    packed: bytes = pack_command(command)  # type: ignore[arg-type]  # its stub allows one length only
-    return packed
+class _RawReplyParser(redis.connection.DefaultParser):  # type: ignore[misc,valid-type]
+    """A blocking parser that leaves replies in their wire format."""
+
+    def read_response(self, *_: object, **__: object) -> bytes:
+        return bytes(self._sock.recv(_PREFIX_BYTES))
+
+
+def execute_blocking(address: str | tuple[str, int], command: Sequence[str], timeout_s: float) -> bytes:
+    """Send one command to a socket path or a host and port, and return the start of the raw reply.
+
+    Raises:
+        OSError: the server did not reply.
+    """
+    options = {**_NO_HANDSHAKE, "socket_timeout": timeout_s, "parser_class": _RawReplyParser}
+    kind: Any = redis.UnixDomainSocketConnection if isinstance(address, str) else redis.Connection
+    connection = kind(address, **options) if isinstance(address, str) else kind(*address, **options)
+    try:
+        connection.send_command(*command)
+        return bytes(connection.read_response())
+    except RedisError as error:
+        cause = error.__cause__ or error.__context__
+        raise (cause if isinstance(cause, OSError) else OSError(str(error))) from None
+    finally:
+        connection.disconnect()

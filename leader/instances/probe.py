@@ -13,14 +13,16 @@ import ssl
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 
+from redis.exceptions import RedisError, ResponseError
+
 from leader import clock
-from leader.instances.connection import Link, Resolver
+from leader.instances.connection import Link
 from leader.instances.endpoint import Credentials, Endpoint
 from leader.instances.error_replies import Kind
 from leader.instances.instance import Instance
 from leader.instances.problems import NoAnswer, NoVote, Problem, Subject, explain_answer
 from leader.instances.registry import other_clusters, read_index, wall_ms
-from leader.instances.resp import ErrorReply, LinkError
+from leader.instances.resolver import Resolver
 from leader.instances.wire import Caller, texts
 from leader.protocol.calls import Configuration, Registration
 from leader.sanitize import printable
@@ -53,7 +55,7 @@ async def missing_rights(link: Link, caller: Caller, elections: list[str]) -> Mi
     """All that is refused on this connection, which subscribes at the end and is of no more use.
 
     Raises:
-        LinkError: the connection failed meanwhile.
+        RedisError: the connection failed meanwhile.
     """
     commands: list[str] = []
     keys = channels = ""
@@ -101,7 +103,7 @@ async def _refusal(link: Link, command: list[str]) -> str:
     """The server's error to this command, if it is one of permissions; else an empty text."""
     try:
         await link.ask(*command)
-    except ErrorReply as error:
+    except ResponseError as error:
         text = str(error)
         return text if "NOPERM" in text or "permission" in text else ""
     return ""
@@ -239,12 +241,12 @@ class Examiner:
         """A server says that it is full, or cannot save, before it looks at the arguments."""
         try:
             await link.ask("HSET", self._caller.jobs_key, "field", "value", "odd")
-        except ErrorReply as error:
+        except ResponseError as error:
             self._notice(str(error), _REFUSALS_OF_WRITES)
         try:
             sha = str(await link.ask("SCRIPT", "LOAD", _READS_THE_CLOCK_AND_WRITES))
             await link.ask("EVALSHA", sha, "1", f"{self._caller.nodes_key}:nothing")
-        except ErrorReply as error:
+        except ResponseError as error:
             self._notice(str(error), {Kind.SCRIPT_WRITES})
 
     async def _look_for_strangers(self, link: Link) -> None:
@@ -252,7 +254,7 @@ class Examiner:
         for key in [*self._caller.keys(self._elections), self._caller.jobs_key]:
             try:
                 await link.ask("HMGET", key, "format")
-            except ErrorReply as error:
+            except ResponseError as error:
                 if "WRONGTYPE" in str(error):
                     self._notice(f"LEADERKEY wrongtype {key}", {Kind.KEY})
 
@@ -269,7 +271,7 @@ class Examiner:
             async with asyncio.timeout(self._timeout_ns / _NS_PER_S + more_s):
                 await link.open()
                 await ask(link)
-        except (LinkError, OSError, ValueError):  # a TimeoutError is one; the beat tells what is wrong
+        except (RedisError, OSError, ValueError):  # a TimeoutError is one; the beat tells what is wrong
             pass
         finally:
             link.abort()

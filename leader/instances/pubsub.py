@@ -1,7 +1,7 @@
 """How does an agent hear of records the moment they are written? Pub/Sub, on a connection of its own.
 
 A notice only saves time (a lost one costs some), so nothing here is ever an error for the voting: what
-fails is tried again, at a bounded pace. Each message is handed over as it arrives, by no task: after a
+fails is tried again, at a bounded pace. Each message is handed over as it arrives: after a
 release every agent hears from every instance at once, so what one message costs is what a hand-over among
 many candidates costs.
 """
@@ -11,20 +11,14 @@ import contextlib
 import json
 from collections.abc import Callable, Mapping
 
+from redis.exceptions import InvalidResponse, RedisError, ResponseError
+
 from leader import clock
 from leader.instances import jobs_wire
-from leader.instances.connection import Hearer, Link, Resolver
+from leader.instances.connection import MAX_MESSAGE_BYTES, Link
 from leader.instances.endpoint import Endpoint
 from leader.instances.problems import Problem, Subject, explain_answer
-from leader.instances.resp import (
-    LARGEST_MESSAGE,
-    NOT_ENOUGH,
-    BoundedReader,
-    ErrorReply,
-    LinkError,
-    LostError,
-    ProtocolError,
-)
+from leader.instances.resolver import Resolver
 from leader.instances.wire import Caller, decode_announcement, decode_notice
 from leader.protocol.calls import Announcement, Notice
 from leader.protocol.runs import Run
@@ -41,78 +35,51 @@ _REST_S = 0.005
 that publishes without end takes half of the agent's time at most, and delays nothing by more than a turn."""
 
 
-class Subscription(Hearer):
+class Subscription:
     """A connection that does nothing but listen; `takers` has a function for each channel.
 
-    `begun` is done once the server has taken the subscription, `over` when the connection is good for nothing
-    any more; either may raise the LinkError that says why. `malformed` is called for what no taker
-    understands.
+    `malformed` is called for what no taker understands.
     """
 
     def __init__(self, link: Link, takers: Mapping[str, Taker], malformed: Callable[[], None]) -> None:
-        """The connection is open, and no longer anybody else's."""
-        super().__init__()
-        loop = asyncio.get_running_loop()
-        self.begun: asyncio.Future[None] = loop.create_future()
-        self.over: asyncio.Future[None] = loop.create_future()
+        """The connection is open, and has subscribed."""
+        self._link = link
         self._takers = takers
         self._malformed = malformed
-        self._reader = BoundedReader(LARGEST_MESSAGE)
-        self._heard = False
-        self._is_probed = False
-        self._rest: asyncio.TimerHandle | None = None
-        self._transport, self._write = link.hand_over_to(self)
-        self._write("SUBSCRIBE", *takers)
-        self._timer = loop.call_later(_QUIET_S, self._look)
-
-    def close(self) -> None:
-        """Look at it no more; whoever waits for its beginning or end waits no more."""
-        self._timer.cancel()
-        if self._rest is not None:
-            self._rest.cancel()
-        self.begun.cancel()
-        self.over.cancel()
-
-    def data_received(self, data: bytes) -> None:
-        """Hand over the messages that are complete."""
         self._heard = True
-        try:
-            self._reader.feed(data)
-            if self._rest is None:
-                self._take_some()
-        except ProtocolError as error:
-            self._end(error)
+        self._rest: asyncio.TimerHandle | None = None
 
-    def _take_some(self) -> None:
-        """Hand over what is complete for one turn; the rest waits, and the server with it.
+    async def run(self) -> None:
+        """Hand over messages; what is buffered is read without a pause, so the time spent is counted.
 
         Raises:
-            ProtocolError: this is not the Redis protocol.
+            RedisError: what ended the connection.
         """
-        until = clock.now_ns() + _TURN_NS
-        while (message := self._reader.gets()) is not NOT_ENOUGH:
-            self._take(message)
-            if clock.now_ns() > until:
-                self.rest(_REST_S)
-                return
+        probing, busy_ns = asyncio.create_task(self._probe()), 0
+        try:
+            while True:
+                is_buffered, since = await self._link.can_read(), clock.now_ns()
+                message = await self._link.read_reply()
+                self._heard = True
+                self._take(message)
+                busy_ns = busy_ns + clock.now_ns() - since if is_buffered else 0
+                if busy_ns > _TURN_NS:
+                    busy_ns = 0
+                    await asyncio.sleep(_REST_S)
+        finally:
+            probing.cancel()
+            if self._rest is not None:
+                self._rest.cancel()
 
     def rest(self, duration_s: float) -> None:
         """Let what arrives wait for so long; what has arrived is handed over all the same."""
-        if self._rest is None:
-            self._transport.pause_reading()
-            self._rest = asyncio.get_running_loop().call_later(duration_s, self._go_on)
+        if self._rest is None and (transport := self._link.transport) and transport.is_reading():
+            transport.pause_reading()
+            self._rest = asyncio.get_running_loop().call_later(duration_s, self._go_on, transport)
 
-    def _go_on(self) -> None:
+    def _go_on(self, transport: asyncio.Transport) -> None:
         self._rest = None
-        self._transport.resume_reading()
-        try:
-            self._take_some()
-        except ProtocolError as error:
-            self._end(error)
-
-    def connection_lost(self, error: Exception | None) -> None:
-        """The server is gone, or has closed the connection."""
-        self._end(LostError(str(error or "closed")))
+        transport.resume_reading()
 
     def _take(self, message: object) -> None:
         match message:
@@ -121,27 +88,17 @@ class Subscription(Hearer):
                     self._takers[channel](payload)
                 except (ValueError, RecursionError):
                     self._malformed()
-            case ["subscribe", *_] if not self.begun.done():
-                self.begun.set_result(None)
-            case ErrorReply() if not self.begun.done():
-                self._end(message)
 
-    def _end(self, error: LinkError) -> None:
-        if not self.begun.done():
-            self.begun.set_exception(error)
-        elif not self.over.done():
-            self.over.set_exception(error)
-
-    def _look(self) -> None:
+    async def _probe(self) -> None:
         """Probe a connection on which nothing is heard; any answer is a sign of life, a refusal too."""
-        if not self._heard and self._is_probed:
-            self._end(LostError("silent"))
-            return
-        self._is_probed = not self._heard
-        if self._is_probed:
-            self._write("PING")
-        self._heard = False
-        self._timer = asyncio.get_running_loop().call_later(_QUIET_S, self._look)
+        is_probed = False
+        with contextlib.suppress(RedisError):
+            while self._heard or not is_probed:
+                is_probed, self._heard = not self._heard, False
+                if is_probed:
+                    await self._link.send_command("PING")
+                await asyncio.sleep(_QUIET_S)
+        self._link.abort()
 
 
 _CONNECT_S = 5.0
@@ -184,7 +141,7 @@ class NoticeListener:
         while True:
             try:
                 await self._listen_once(takers)
-            except (LinkError, TimeoutError) as error:
+            except (RedisError, TimeoutError) as error:
                 self._note(error)
             finally:
                 self._subscription = None
@@ -195,27 +152,30 @@ class NoticeListener:
         """Listen on one connection, until it ends.
 
         Raises:
-            LinkError: what ended it, or what the server refused.
+            RedisError: what ended it, or what the server refused.
             TimeoutError: there was no connection in time.
         """
-        link = Link(self._endpoint, self._resolver, _CONNECT_S / 2)
-        with contextlib.ExitStack() as ending:
-            ending.callback(link.abort)
+        link = Link(self._endpoint, self._resolver, _CONNECT_S / 2, MAX_MESSAGE_BYTES)
+        try:
             async with asyncio.timeout(_CONNECT_S):
                 await link.open()
-                subscription = Subscription(link, takers, self._count_malformed)
-                ending.callback(subscription.close)
-                self._subscription = subscription
-                await subscription.begun
+                match await link.ask("SUBSCRIBE", *takers):
+                    case ["subscribe", *_]:
+                        self._subscription = Subscription(link, takers, self._count_malformed)
+                    case _:
+                        raise InvalidResponse("no subscription")
             self.problem = None
             self._pause_s = _FIRST_PAUSE_S
-            await subscription.over
+            with contextlib.suppress(RedisError):  # only a refusal to subscribe is reported
+                await self._subscription.run()
+        finally:
+            link.abort()
 
     def _count_malformed(self) -> None:
         self.malformed += 1
 
     def _note(self, error: Exception) -> None:
         """Keep what the server refused; that it cannot be reached is told by the calls."""
-        if isinstance(error, ErrorReply):
+        if isinstance(error, ResponseError):
             found = explain_answer(self._subject, str(error))
             self.problem = Problem(found.kind, found.sentence, votes=True)
