@@ -1,14 +1,13 @@
-"""How long nobody leads: after a crash of the leader, and at a planned hand-over; beside what peers do.
+"""Time from a signal to the leader's process until the next leader, for agents, etcd and a Redis lock.
 
     python -m tests.benchmarks.failover crashes --lease 2 [--candidates 3] [--times 100]
     python -m tests.benchmarks.failover hand-overs --candidates 3 [--times 100]
 
-Real agents and embedded servers, `etcdctl lock` and `etcdctl elect` on three etcd nodes, and the lock of
-redis-py. A crash is `kill -9` of the leader's process, at any moment of a beat; the time runs until another
-candidate says that it leads. Crashes of all contenders, in some clusters of each, are waited for side by
-side, since waiting is all that they do; hand-overs, which take milliseconds, come in turns, one at a time,
-and who observes them goes before all that is observed. Goals: a crash costs at most the lease and 100 ms
-(p99); a hand-over 4 ms with 3 candidates (p50), and 20 ms with 20 (p99).
+The peers are `etcdctl lock` and `etcdctl elect` on three etcd servers, and redis-py's lock. A crash is
+SIGKILL at a random point between renewals; the clusters run in parallel, since they mostly wait. Leases
+start at 2 s because etcd raises shorter ones to that. A hand-over is a graceful shutdown; it takes
+milliseconds, so the systems are timed in rotation. Goals: a crash costs at most the lease plus 100 ms (p99),
+and a hand-over 1.5 times etcd's (median).
 """
 
 import argparse
@@ -22,25 +21,24 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
+from statistics import median
 
 from leader.instances.embedded import EmbeddedQuorum
 from tests.benchmarks import etcd
-from tests.benchmarks.own import HandOver, handed_over, own_cluster, replaced
+from tests.benchmarks.own import own_cluster, replaced
 from tests.benchmarks.peers import Peers
 from tests.benchmarks.precedence import how_observed
-from tests.benchmarks.rows import OWN, exit_code, spread, tell
+from tests.benchmarks.rows import OWN, Figure, exit_code, spread, tell
 
 HAND_OVER_LEASE_S = 2
-BEFORE_OWN_S, BEFORE_PEERS_S = (0.4, 0.4 + HAND_OVER_LEASE_S / 3), (0.4, 0.6)
-"""How long nothing is done before a hand-over: what was started is there, and a beat has come or not."""
+PAUSE_RANGE_S = (0.3, 0.3 + HAND_OVER_LEASE_S / 3)
+"""The pause before a hand-over, which puts it at a random point between renewals."""
 SET_NX = "SET NX PX"
 TOLERATED_MS = 100
 INSTANCES = 3
-GOALS = {3: {"p50": 4.0}, 20: {"p99": 20.0}}
-"""Of a hand-over, by the number of candidates."""
-PLANNED = {1: (100, 3), 2: (100, 3), 5: (30, 5), 10: (30, 5)}
+MAX_RATIO_TO_ETCD = 1.5
+PLANNED = {2: (100, 3), 10: (30, 5)}
 """By lease: how many crashes, in how many clusters of each contender."""
-CROWD_TIMES = 30
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,12 +56,12 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("what", choices=["crashes", "hand-overs"])
     parser.add_argument("--lease", type=int, default=2, choices=PLANNED)
-    parser.add_argument("--candidates", type=int, default=3, choices=GOALS)
+    parser.add_argument("--candidates", type=int, default=3)
     parser.add_argument("--times", type=int)
     options = parser.parse_args()
     with peers() as (endpoints, url):
         if options.what == "crashes":
-            times, clusters = PLANNED[options.lease] if options.candidates == 3 else (CROWD_TIMES, 1)
+            times, clusters = PLANNED[options.lease]
             times = options.times or times
             crashes = Crashes(options.lease, options.candidates, times, min(times, clusters))
             compare_crashes(crashes, endpoints, url)
@@ -164,10 +162,8 @@ def set_nx(url: str, name: str, lease_s: float) -> list[str]:
 
 
 def compare_hand_overs(candidates: int, times: int, endpoints: str, url: str) -> None:
-    """One case: a step-down, and the ordered end of the leader's process, which is all that peers have."""
+    """Time the graceful shutdown of each system's leader, from the signal until the next leader."""
     case = f"planned hand-over, {candidates} candidates"
-    goals = GOALS[candidates]
-    overs: list[HandOver] = []
     ends: dict[str, list[float]] = {"own": [], "etcd": [], "loop": []}
     with ExitStack() as stack:
         cluster = stack.enter_context(own_cluster(HAND_OVER_LEASE_S, candidates, INSTANCES))
@@ -175,20 +171,20 @@ def compare_hand_overs(candidates: int, times: int, endpoints: str, url: str) ->
         electing = stack.enter_context(Peers(elect, candidates)) if endpoints else None
         looping = stack.enter_context(Peers(set_nx(url, f"end{candidates}", HAND_OVER_LEASE_S), candidates))
         for _ in range(times):
-            overs.append(handed_over(cluster, random.uniform(*BEFORE_OWN_S)))
             if electing:
-                ends["etcd"].append(electing.replaced(signal.SIGINT, random.uniform(*BEFORE_PEERS_S)))
-            ends["own"].append(replaced(cluster, signal.SIGTERM, random.uniform(*BEFORE_OWN_S)))
-            ends["loop"].append(looping.replaced(signal.SIGINT, random.uniform(*BEFORE_PEERS_S)))
-    orders = f"`leader step-down --to NODE`, {how_observed()}, in turns with the peers"
-    tell(case, OWN, spread([over.leaderless_ms for over in overs], **goals), f"{orders}; without a leader")
-    tell(case, f"{OWN}, from the order", spread([over.ordered_ms for over in overs]), orders)
-    tell(case, f"{OWN}, at its end", spread(ends["own"]), "SIGTERM to `leader agent`")
+                ends["etcd"].append(electing.replaced(signal.SIGTERM, random.uniform(*PAUSE_RANGE_S)))
+            ends["own"].append(replaced(cluster, signal.SIGTERM, random.uniform(*PAUSE_RANGE_S)))
+            ends["loop"].append(looping.replaced(signal.SIGTERM, random.uniform(*PAUSE_RANGE_S)))
+    figures = list(spread(ends["own"]))
     if electing:
-        tell(case, etcd.version(), spread(ends["etcd"]), "SIGINT to `etcdctl elect NAME VALUE`")
+        ratio = median(ends["own"]) / median(ends["etcd"])
+        figures.append(Figure("ratio", ratio, "times etcd", most=MAX_RATIO_TO_ETCD))
+    tell(case, OWN, figures, f"SIGTERM to `leader agent`, {how_observed()}")
+    if electing:
+        tell(case, etcd.version(), spread(ends["etcd"]), "SIGTERM to `etcdctl elect NAME VALUE`")
     else:
         tell(case, "etcd", (), etcd.ABSENT)
-    released = "SIGINT to the loop, which then calls `lock.release()`"
+    released = "SIGTERM to the loop, which then calls `lock.release()`"
     tell(case, SET_NX, spread(ends["loop"]), released)
 
 

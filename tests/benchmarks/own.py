@@ -1,38 +1,22 @@
-"""One cluster of real agents whose leader is killed, ended or told to step down: how long does nobody lead?
+"""A cluster of real agents, and the time it takes to replace a leader that receives a signal.
 
 What happens is read from the agents' events; that a node leads counts from the first yes of its socket.
 """
 
 import os
-import random
 import signal
 import tempfile
-import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
 from pathlib import Path
 
-from leader.api.client import Client
 from leader.clock import now_ns
 from leader.instances.embedded import EmbeddedQuorum
-from leader.tui.decode import read_agent
 from tests.benchmarks.nodes import Cluster, Node
 from tests.benchmarks.precedence import precedence
-from tests.support.polling import until
 
 NS_PER_MS = 1_000_000
 PATIENCE_S = 30.0
-FRESH_MS = 1_500
-"""Two beats of the lease that hand-overs are measured at, and a little."""
-
-
-@dataclass(frozen=True, slots=True)
-class HandOver:
-    """How long a step-down took, in milliseconds: from the order on, and without anybody leading."""
-
-    ordered_ms: float
-    leaderless_ms: float
 
 
 @contextmanager
@@ -79,37 +63,6 @@ def follower(cluster: Cluster) -> bool:
     except TimeoutError:
         return False
     return True
-
-
-def handed_over(cluster: Cluster, settling_s: float) -> HandOver:
-    """What `step-down --to` some other node takes, until that one answers that it leads."""
-    settle(cluster, settling_s)
-    leader = cluster.wait_for_leader()
-    until(lambda: knows_all(leader, cluster), f"{leader.name} knows all that could lead")
-    successor = random.choice([node for node in cluster.nodes.values() if node is not leader])
-    cluster.drain()
-    order = threading.Thread(target=step_down, args=(leader, successor))
-    with precedence():
-        began = now_ns()
-        order.start()
-        lost = cluster.next_loss(leader, 60)
-        assert cluster.next_gain(60) is successor
-        wait_for_yes(successor)
-        led = now_ns()
-    order.join()
-    return HandOver((led - began) / NS_PER_MS, (led - lost) / NS_PER_MS)
-
-
-def knows_all(leader: Node, cluster: Cluster) -> bool:
-    """Whether each other node has told it lately that it could lead."""
-    told = read_agent(leader.client.status()).nodes
-    fresh = {node.name for node in told if node.sees_majority and node.seen_ms_ago < FRESH_MS}
-    return fresh >= cluster.nodes.keys()
-
-
-def step_down(leader: Node, successor: Node) -> None:
-    """Ask one node to hand over to another."""
-    Client(leader.socket_path, timeout=10).step_down(to=successor.name, timeout=10)
 
 
 def wait_for_yes(node: Node) -> None:

@@ -1,101 +1,121 @@
-"""The page of the results: what peers reach in the same cases, each goal, and on what it was measured.
+"""Rendering of RESULTS.md from the recorded figures; `published` selects the rows."""
 
-All other figures, and the command line of each, stay in the rows that it is made of.
-"""
+import re
+from collections.abc import Iterator, Sequence
 
-from collections.abc import Iterable, Iterator, Sequence
-
-from tests.benchmarks.reasons import why
+from tests.benchmarks.published import COMPARISONS, OTHERS, PublishedRow
 from tests.benchmarks.rows import OWN, Figure, Row, number
 from tests.benchmarks.runs import Run
-from tests.benchmarks.table import together
 
-INTRODUCTION = """\
+TEMPLATE = """\
 # Benchmarks
 
-`make bench` measures all of this in an hour and a half, and writes this page. Every figure, with its
-command line, is in `data/`; [other measurements](../../leader/manual/guide/measurements.md) are in the guide.
+`make bench` takes about an hour and writes this page. All figures are in `data/`, and the guide has
+[other measurements](../../leader/manual/guide/measurements.md). Unless a row says otherwise, times are
+medians, memory is resident size, and CPU is a share of one core at a 10 s lease.
 
-![bars of the main figures](results.svg)
+![Bar charts of the main comparisons](results.svg)
+
+## Compared with etcd and a Redis lock
+
+| Measurement | leader | Others | Goal | Measured on |
+| --- | --- | --- | --- | --- |
+{comparisons}
+
+- Each row comes from one run on one machine, over loopback. `leader` and etcd have three servers each. etcd
+  writes to disk; the Redis servers do not. `SET NX PX` is redis-py's lock on one server, polled every 100 ms.
+- Failover and hand-over are timed from the signal to the leader's process until another node reports that it
+  leads. For `leader` this includes one request to confirm it. etcd's clients are `etcdctl lock` and `elect`.
+- `is-leader` is a shell script that reads local files on the leader, and starts Python on a follower. The
+  other commands query a server.
+- An agent is compared with `etcdctl lock`, and a Redis server with an etcd server. Each figure is the
+  highest of the three processes.
+
+## Reliability, scale and response times
+
+| Measurement | Result | Goal | Measured on |
+| --- | --- | --- | --- |
+{others}
+
+{notes}
 """
-PEERS = """\
-## Beside others
-
-Each row is one case on the same machine: the median (p50) and the 99th percentile (p99). etcd is asked by
-`etcdctl lock` and `elect`; `SET NX PX` is the lock of redis-py on one server.
-
-| case | leader | others |
-| --- | --- | --- |"""
-GOALS = """
-## Goals
-
-If several cases have one goal, the worst is shown.
-
-| case | measured | goal | |
-| --- | --- | --- | --- |"""
-SHOWN = 3
-"""How many figures of a row there is room for."""
-WORST = "worst"
-"""The one among them that chance makes, and that is left out."""
 
 
 def page(runs: Sequence[Run], rows: Sequence[Row]) -> str:
-    """The whole page."""
-    return "\n".join([INTRODUCTION, *surroundings(runs), PEERS, *beside(rows), GOALS, *goals(rows), ""])
+    """Render the whole page."""
+    return TEMPLATE.format(
+        comparisons="\n".join(_table(COMPARISONS, runs, rows, with_peers=True)),
+        others="\n".join(_table(OTHERS, runs, rows, with_peers=False)),
+        notes="\n".join(_notes(runs, rows)),
+    )
 
 
-def surroundings(runs: Sequence[Run]) -> list[str]:
-    """Machine and versions, each once, and what is to be known of the runs."""
-    versions = together_with_commits(part for run in runs for part in run.versions.split(", "))
-    quick = [run.step for run in runs if run.quick]
-    failed = [run.step for run in runs if not run.is_complete]
-    return [
-        *(f"- Machine: {machine}" for machine in dict.fromkeys(run.machine for run in runs)),
-        f"- Versions: {', '.join(sorted(versions, key=lambda version: not version.startswith(OWN)))}",
-        *([f"- Measured with few repetitions (`QUICK=1`): {', '.join(quick)}"] if quick else []),
-        *([f"- Failed, so that figures are missing: {', '.join(failed)}"] if failed else []),
-        "",
-    ]
+def _table(
+    entries: Sequence[PublishedRow], runs: Sequence[Run], rows: Sequence[Row], *, with_peers: bool
+) -> Iterator[str]:
+    labels = _machine_numbers(runs)
+    versions = {
+        run.step: f"{_versions(run)[0].removeprefix(OWN).strip()}, machine {labels[run.machine]}"
+        for run in runs
+    }
+    for entry in entries:
+        matches = [row for row in rows if row.case == entry.case]
+        own = next((row for row in matches if row.who == OWN), None)
+        if own is None or entry.step not in versions:
+            continue
+        peers = "; ".join(f"{row.who}: {_values(entry, row)}" for row in matches if row is not own)
+        goals = "; ".join(_goal(figure) for figure in _figures(entry, own) if figure.reached is not None)
+        cells = [
+            entry.label,
+            _values(entry, own),
+            *([peers] if with_peers else []),
+            goals,
+            versions[entry.step],
+        ]
+        yield "| " + " | ".join(cell.replace("|", r"\|") for cell in cells) + " |"
 
 
-def together_with_commits(versions: Iterable[str]) -> list[str]:
-    """Each version once, with all commits of it that were measured."""
-    commits: dict[str, list[str]] = {}
-    for version in dict.fromkeys(versions):
-        name, _, commit = version.partition(" (")
-        commits.setdefault(name, []).extend(filter(None, [commit.rstrip(")")]))
-    return [f"{name} ({' '.join(found)})" if found else name for name, found in commits.items()]
+def _figures(entry: PublishedRow, row: Row) -> list[Figure]:
+    return [figure for figure in row.figures if figure.name in entry.figures]
 
 
-def beside(rows: Sequence[Row]) -> Iterator[str]:
-    """A line for each case that peers took part in."""
-    cases: dict[tuple[str, str], list[Row]] = {}
-    for row in together(rows):
-        cases.setdefault((row.part, row.case), []).append(row)
-    for (_, case), found in cases.items():
-        own = [_figures(row) for row in found if row.who == OWN]
-        peers = [f"{row.who}: {_figures(row)}" for row in found if not row.who.startswith(OWN)]
-        if own and peers:
-            yield _line(case, "; ".join(own), "; ".join(peers))
+def _values(entry: PublishedRow, row: Row) -> str:
+    return ", ".join(map(_value, _figures(entry, row))) or row.how
 
 
-def _figures(row: Row) -> str:
-    return ", ".join(str(figure) for figure in row.figures[:SHOWN] if figure.name != WORST) or row.how
+def _value(figure: Figure) -> str:
+    return f"{_prefix(figure)}{number(figure.value)} {figure.unit}".strip()
 
 
-def goals(rows: Sequence[Row]) -> Iterator[str]:
-    """A line for each goal: the case that is farthest from it, and if it is missed, why."""
-    found: dict[tuple[str, str, str], list[tuple[Row, Figure]]] = {}
-    for row in rows:
-        for figure in row.figures:
-            if figure.reached is not None:
-                found.setdefault((row.part, figure.name, figure.bound), []).append((row, figure))
-    for (part, name, bound), cases in found.items():
-        row, worst = max(cases, key=lambda case: case[1].value * (1 if case[1].least is None else -1))
-        verdict = "reached" if worst.reached else f"**missed**: {why(row, worst)}"
-        case = f"{part.replace('_', ' ')}: {row.case}{', ' * bool(name)}{name}"
-        yield _line(case, f"{number(worst.value)} {worst.unit}".strip(), bound, verdict)
+def _goal(figure: Figure) -> str:
+    return f"{_prefix(figure)}{figure.bound}: {'met' if figure.reached else '**missed**'}"
 
 
-def _line(*words: str) -> str:
-    return f"| {' | '.join(word.replace('|', chr(92) + '|') for word in words)} |"
+def _prefix(figure: Figure) -> str:
+    return "p99 " if figure.name == "p99" else ""
+
+
+def _versions(run: Run) -> list[str]:
+    """Split the versions at commas outside parentheses; leader's comes first."""
+    return re.split(r", (?![^(]*\))", run.versions)
+
+
+def _machine_numbers(runs: Sequence[Run]) -> dict[str, int]:
+    return {machine: index for index, machine in enumerate(dict.fromkeys(run.machine for run in runs), 1)}
+
+
+def _notes(runs: Sequence[Run], rows: Sequence[Row]) -> Iterator[str]:
+    published = {(entry.case, name) for entry in (*COMPARISONS, *OTHERS) for name in entry.figures}
+    notes = {
+        "Other missed goals": [
+            f"{row.part}, {row.case}: {_value(figure)} (goal {figure.bound})"
+            for row in rows
+            for figure in row.figures
+            if figure.reached is False and (row.case, figure.name) not in published
+        ],
+        **{f"Machine {index}": [machine] for machine, index in _machine_numbers(runs).items()},
+        "Software": sorted(version for run in runs for version in _versions(run)[1:]),
+        "Measured with few repetitions (`QUICK=1`)": [run.step for run in runs if run.quick],
+        "Failed, so figures are missing": [run.step for run in runs if not run.is_complete],
+    }
+    return (f"- {title}: {'; '.join(dict.fromkeys(items))}" for title, items in notes.items() if items)

@@ -1,12 +1,13 @@
 """The picture of the results: for some cases, a bar for each contender, as SVG; readable on light and dark.
 
-A panel shows one figure of cases that belong together; what was not measured has no bar, and no panel.
+Cases that were not measured are left out.
 """
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from html import escape
 
+from tests.benchmarks.published import CRASH, HAND_OVER
 from tests.benchmarks.rows import OWN, Row, number
 
 WIDTH, LABELS, VALUES = 760, 250, 125
@@ -15,38 +16,20 @@ BAR, GAP, TITLE = 16, 6, 34
 
 @dataclass(frozen=True, slots=True)
 class Panel:
-    """One figure, by its name, of all cases of a part that begin with these words."""
+    """A bar chart of one figure in one case."""
 
     title: str
     part: str
-    begins: str
+    case: str
     figure: str = "p50"
 
-    def shows(self, case: str) -> bool:
-        """Whether the case is one of them; more words may follow after a comma alone."""
-        rest = case.removeprefix(self.begins)
-        return case.startswith(self.begins) and (not rest or rest.startswith(", "))
-
-
-CRASH, HAND_OVER, SMALL = (
-    "crash of the leader, lease {} s, 3 candidates",
-    "planned hand-over",
-    "1 election, 3 instances",
-)
 
 PANELS = (
-    *(
-        Panel(
-            f"without a leader after its crash, lease {lease_s} s, median", "failover", CRASH.format(lease_s)
-        )
-        for lease_s in (1, 2, 5, 10)
-    ),
-    Panel("planned hand-over, median", "failover", HAND_OVER),
-    Panel(f"memory of one process (PSS), {SMALL}", "footprint", SMALL, "PSS"),
-    Panel(f"processor, {SMALL}, lease 10 s", "footprint", SMALL, "CPU"),
-    Panel("whole process of a question, median", "question", "a question, as a whole process"),
-    Panel("start of a server until it answers, median", "start", "start of a server"),
-    Panel("answers to GET /leader, and to GET /health of etcd", "api", "GET /leader", "rate"),
+    Panel("Failover after a crash, 2 s lease, median", "failover", CRASH.format(2)),
+    Panel("Planned hand-over, from signal to next leader, median", "failover", HAND_OVER.format(3)),
+    Panel("Leadership check on the leader, median", "is_leader", "on the leader"),
+    Panel("Leadership check on a follower, median", "is_leader", "on a follower"),
+    Panel("Resident memory on each node", "footprint", "1 election, 3 instances", "RSS"),
 )
 
 
@@ -91,19 +74,13 @@ def drawn(rows: Sequence[Row]) -> str:
 
 def bars_of(panel: Panel, rows: Iterable[Row]) -> list[Bar]:
     """The bars of a panel, in the order of the rows."""
-    chosen = [row for row in rows if row.part == panel.part and panel.shows(row.case)]
+    chosen = [row for row in rows if row.part == panel.part and row.case == panel.case]
     return [
-        Bar(label_of(panel, row), figure.value, figure.unit, row.who.startswith(OWN))
+        Bar(row.who.strip("`"), figure.value, figure.unit, row.who.startswith(OWN))
         for row in chosen
         for figure in row.figures
         if figure.name == panel.figure
     ]
-
-
-def label_of(panel: Panel, row: Row) -> str:
-    """What a bar is about, without the words that all of its panel have in common."""
-    case = row.case.removeprefix(panel.begins).strip(" ,:")
-    return f"{case}: {row.who}" if case else row.who
 
 
 def panel_at(y: int, title: str, bars: Sequence[Bar]) -> list[str]:

@@ -15,7 +15,7 @@ GRACE_S = 180.0
 class Step:
     """One program, its words in full and when it is to be quick, and the minutes that both take.
 
-    Without quick words it is left out of a quick run. What yields has the processor when no other wants it.
+    Without quick words it is left out of a quick run.
     """
 
     program: str
@@ -24,7 +24,6 @@ class Step:
     quick: tuple[str, ...] | None = None
     minutes: float = 1.0
     quick_minutes: float = 1.0
-    yields: bool = False
 
     @property
     def name(self) -> str:
@@ -62,15 +61,9 @@ def hand_over(candidates: int, minutes: float, *quick: str) -> Step:
     return Step("failover", label, words, (*words, *quick) if quick else None, minutes, 1.5)
 
 
-def footprint(instances: int, minutes: float, *quick: str) -> Step:
-    """What agents cost on so many instances."""
-    words = ("--instances", str(instances))
-    return Step("footprint", f"{instances} instances", words, (*words, *quick) if quick else None, minutes)
-
-
-def scale(label: str, words: str, minutes: float, quick: str | None = None) -> Step:
-    """Some sizes of a crowd."""
-    return Step("scale", label, tuple(words.split()), tuple(quick.split()) if quick else None, minutes)
+def footprint(label: str, *arguments: str) -> Step:
+    """Return the step that measures idle agents in a cluster of one size."""
+    return Step("footprint", label, arguments, (*arguments, "--quick"), 1.2, 0.5)
 
 
 def burden(label: str, word: str) -> Step:
@@ -79,33 +72,18 @@ def burden(label: str, word: str) -> Step:
 
 
 PLAN: tuple[Group, ...] = (
-    (Step("hot_path", "", (), (), 1.0, 1.5),),
-    (Step("question", "", (), ("--quick",), 0.8, 0.5),),
-    (Step("start", "", (), ("--quick",), 2.7, 0.6),),
-    (Step("api", "", (), ("--quick",), 1.2, 0.5),),
-    (failover(1, 1.9, "--times", "4"),),
+    (Step("is_leader", "", (), ("--quick",), 0.7, 0.4),),
     (failover(2, 2.3, "--times", "4"),),
-    (failover(5, 1.0), failover(10, 1.6, "--times", "5")),
+    (failover(10, 1.6, "--times", "5"),),
+    (hand_over(3, 4.0, "--times", "4"),),
+    (hand_over(20, 4.5),),
     (
-        Step("failover", "20 candidates", ("crashes", "--lease", "2", "--candidates", "20"), None, 2.4),
-        Step("simulated", "", (), ("--quick",), 3.0, 0.3, yields=True),
+        footprint("3 instances"),
+        footprint("7 instances", "--instances", "7"),
+        footprint("100 elections", "--elections", "100"),
     ),
-    (hand_over(3, 5.0, "--times", "4"),),
-    (hand_over(20, 5.5),),
-    (footprint(3, 3.9, "--quick"), footprint(5, 2.9), footprint(7, 2.9)),
-    (
-        scale("3 nodes", "--nodes 3", 2.5, "--nodes 3 --quick"),
-        scale("30 nodes", "--nodes 30", 2.5, "--nodes 30 --quick"),
-    ),
-    (scale("100 and 300 nodes", "--nodes 100 300", 5.4),),
-    (
-        scale("1 election", "--nodes 10 --elections 1", 1.1),
-        scale("10 elections", "--nodes 10 --elections 10", 1.1),
-        scale("100 elections", "--nodes 10 --elections 100", 1.2),
-    ),
-    (scale("by instances", "--nodes 100 --instances 3 7", 2.2),),
+    (Step("scale", "100 and 300 nodes", ("--nodes", "100", "300"), ("--nodes", "30", "--quick"), 5.4),),
     (Step("served", "", (), ("--seconds", "10"), 1.6, 0.7),),
-    (scale("1000 nodes", "--nodes 1000 --lease 60 --ends 1", 11.0),),
     (
         burden("cores busy", "cores"),
         burden("disk busy", "disk"),
@@ -114,7 +92,7 @@ PLAN: tuple[Group, ...] = (
     ),
     (Step("faults", "", (), (), 1.5, 1.5),),
     (Step("once", "", (), ("--starts", "10", "--leaves", "5", "--jobs", "30"), 2.0, 0.5),),
-    (Step("commands", "", (), ("--quick",), 1.5, 0.3),),
+    (Step("commands", "", (), ("--quick",), 0.8, 0.3),),
     (Step("status", "", (), ("--times", "5"), 0.6, 0.3),),
     (Step("probes", "", (), ("--requests", "3000"), 1.0, 0.3),),
     (Step("deadline", "", (), ("--times", "5"), 2.5, 0.4),),

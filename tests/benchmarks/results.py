@@ -1,7 +1,7 @@
 """What a run leaves behind: a file of rows for each step, and made from these alone, page and picture.
 
 A step that is run again replaces what was known of it. Nothing is written by hand: a test makes page and
-picture anew and compares.
+picture anew and compares. `python -m tests.benchmarks.results` regenerates both without measuring.
 """
 
 import json
@@ -66,3 +66,7 @@ def save(directory: Path) -> None:
 def as_lines(rows: tuple[Row, ...]) -> str:
     """Rows as a program records them."""
     return "".join(map(to_line, rows))
+
+
+if __name__ == "__main__":
+    save(HERE)

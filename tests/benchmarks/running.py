@@ -22,7 +22,6 @@ from tests.benchmarks.rows import OWN, RECORD, Row, say
 from tests.benchmarks.runs import Run
 
 TOLD_EACH_S, LOOKS_EACH_S, UNWINDS_WITHIN_S = 120.0, 0.2, 60.0
-NICE = ("nice", "-n", "19")
 
 
 @dataclass(slots=True)
@@ -56,7 +55,7 @@ class Running:
         command = [sys.executable, "-m", f"tests.benchmarks.{step.program}", *words]
         with self._complaints.open("wb") as complaints:
             self.process = subprocess.Popen(
-                [*NICE, *command] if step.yields else command,
+                command,
                 env={**os.environ, RECORD: str(self._rows)},
                 stderr=complaints,
                 process_group=0,

@@ -5,6 +5,7 @@
 The lock is the one that comes with redis-py, asked for ten times a second, which is that lock's own default.
 """
 
+import signal
 import sys
 import time
 
@@ -13,7 +14,8 @@ from redis.lock import Lock
 
 
 def main() -> int:
-    """Wait for the lock, say so, and keep it until ended; Ctrl-C gives it back."""
+    """Acquire the lock, print a line, and renew it until SIGTERM or SIGINT releases it."""
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
     url, name, lease_s = sys.argv[1], sys.argv[2], float(sys.argv[3])
     lock = Lock(Redis.from_url(url), name, timeout=lease_s, sleep=0.1)
     lock.acquire()

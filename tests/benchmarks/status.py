@@ -3,7 +3,7 @@
     python -m tests.benchmarks.status --times 15
 
 A server answers as an agent would that knows so many elections and nodes; the installed command is run piped
-and on a terminal of 100 columns. Goals: 150 ms for 2 elections x 5 nodes, 400 ms for 50 x 200, and a loop
+and on a terminal of 100 columns. Goals: 400 ms for 50 elections x 200 nodes, and a loop
 that is held for 20 ms at most. Beside the time on the wall stands that of the processor, which the load of
 other programs changes little.
 """
@@ -39,7 +39,7 @@ from tests.benchmarks.goals import exit_code, judge
 from tests.unit.api.fakes import HandmadeSource
 from tests.unit.tui.examples import large
 
-SIZES = ((2, 5, 150), (50, 200, 400))
+SIZES = ((50, 200, 400),)
 """Elections, nodes, and the most milliseconds."""
 LOOP_GOAL_MS = 20
 NS_PER_MS = 1_000_000

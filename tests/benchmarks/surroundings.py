@@ -14,7 +14,7 @@ from leader.instances.embedded import find_server
 from tests.benchmarks import etcd
 
 PROJECT = Path(__file__).resolve().parents[2]
-DEPENDENCIES = ("redis", "hiredis", "typer")
+DEPENDENCIES = ("redis", "rich", "typer")
 PROGRAM = ("leader", "packaging", "pyproject.toml", ":!*.md")
 """What is measured: a change of anything else in the repository makes no other figures."""
 

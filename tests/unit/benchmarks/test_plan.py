@@ -54,17 +54,7 @@ def test_all_burdens_at_once_and_all_that_peers_have_too_come_first_and_within_7
     assert len(load) == 4
     assert minutes_of(load, quick=False) >= 15
     fit = {step.program for group in fitting(PLAN, 70, quick=False) for step in group}
-    assert fit >= {
-        "hot_path",
-        "question",
-        "start",
-        "api",
-        "failover",
-        "footprint",
-        "scale",
-        "simulated",
-        "load",
-    }
+    assert fit >= {"is_leader", "failover", "footprint", "scale", "load"}
     assert fitting(PLAN, 10_000, quick=False) == list(PLAN)
     assert fitting(PLAN, 0.5, quick=False) == []
 
@@ -73,9 +63,9 @@ def test_steps_are_chosen_by_program_or_by_name_and_a_quick_run_leaves_out_the_l
     """Those of a group stay side by side."""
     assert [step for group in chosen([], quick=False) for step in group] == list(STEPS)
     assert {step.program for group in chosen(["failover"], quick=False) for step in group} == {"failover"}
-    ((step,),) = chosen(["failover-lease-5-s"], quick=False)
-    assert step.command(quick=False) == ("crashes", "--lease", "5")
-    assert chosen(["failover-lease-5-s"], quick=True) == []
+    ((step,),) = chosen(["failover-among-20"], quick=False)
+    assert step.command(quick=False) == ("hand-overs", "--candidates", "20")
+    assert chosen(["failover-among-20"], quick=True) == []
 
 
 def test_the_timetable_says_when_each_group_begins_and_what_it_takes_in_all() -> None:
@@ -95,7 +85,7 @@ def test_rows_of_steps_side_by_side_are_kept_whether_they_reach_their_goals_or_f
     """One that fails keeps the rows that it has measured, and a row says why it failed."""
     (programs / "good.py").write_text(f"{RECORDS}; raise SystemExit({MISSED})")
     (programs / "bad.py").write_text(f"{RECORDS}; raise OSError('no room')")
-    run_together(tmp_path, "Step('good'), Step('bad', yields=True)")
+    run_together(tmp_path, "Step('good'), Step('bad')")
     run, rows = kept(tmp_path, "good")
     assert (run.code, run.beside, [row.case for row in rows]) == (MISSED, ("bad",), ["c"])
     run, rows = kept(tmp_path, "bad")

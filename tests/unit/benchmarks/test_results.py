@@ -1,23 +1,24 @@
 """Tests of what `make bench` makes of what it measured: the table, the page, the picture."""
 
+from dataclasses import replace
 from pathlib import Path
 
 from tests.benchmarks.page import page
 from tests.benchmarks.plan import STEPS
-from tests.benchmarks.reasons import REASONS, UNKNOWN, Reason, why
+from tests.benchmarks.published import COMPARISONS, OTHERS
 from tests.benchmarks.results import DATA, HERE, PAGE, PICTURE, Results, as_lines, keep, known, load, save
 from tests.benchmarks.rows import MISSED, OWN, Figure, Row, exit_code, spread
 from tests.benchmarks.runs import Run
 from tests.benchmarks.stable import lowest_lease
 from tests.benchmarks.table import plain, ratios, together
 
-CASE = "crash of the leader, lease 1 s, 3 candidates"
+CASE = "crash of the leader, lease 2 s, 3 candidates"
 HOW = "`kill -9 a | b`"
 OURS = Row("failover", CASE, OWN, (Figure("p50", 800.0, "ms", most=1100.0), Figure("of", 4, "times")), HOW)
 THEIRS = Row("failover", CASE, "etcd 3.4", (Figure("p50", 2000.0, "ms"),), "`etcdctl lock`")
 ABSENT = Row("failover", CASE, "another", (), "absent: apt install another")
-SLOW = Row("start", "`status`", OWN, (Figure("p50", 210.5, "ms", most=150.0),))
-CRASHES, START = "failover-lease-1-s", "start"
+SLOW = Row("is_leader", "unpublished", OWN, (Figure("p50", 210.5, "ms", most=150.0),))
+CRASHES, IS_LEADER = "failover-lease-2-s", "is-leader"
 
 
 def run_of(step: str, *, whole: str = "2026-01-02 03:04", quick: bool = False, code: int = 0) -> Run:
@@ -25,13 +26,13 @@ def run_of(step: str, *, whole: str = "2026-01-02 03:04", quick: bool = False, c
     return Run(step, whole, "2026-01-02 03:05", 90.0, 0.25, quick, code, (), "a machine", "versions")
 
 
-SOME = Results((run_of(START), run_of(CRASHES)), (SLOW, OURS, THEIRS, ABSENT))
+SOME = Results((run_of(IS_LEADER), run_of(CRASHES)), (SLOW, OURS, THEIRS, ABSENT))
 
 
 def kept(directory: Path) -> Path:
     """A directory that these were kept in."""
     keep(directory, run_of(CRASHES), as_lines((OURS, THEIRS, ABSENT)))
-    keep(directory, run_of(START), as_lines((SLOW,)))
+    keep(directory, run_of(IS_LEADER), as_lines((SLOW,)))
     return directory
 
 
@@ -40,42 +41,37 @@ def test_a_peer_is_shown_as_a_multiple_of_the_own_figure_in_the_same_case() -> N
     assert ratios(SOME.rows) == ["", "", "2.50 x", ""]
 
 
-def test_the_page_shows_each_case_of_peers_and_each_goal() -> None:
-    """What is absent is named so; of several cases with one goal, the worst stands for all."""
-    worse = Row("failover", "of | another", OWN, (Figure("p50", 900.0, "ms", most=1100.0),))
-    lines = page(SOME.runs, (*SOME.rows, worse)).splitlines()
-    peers = "etcd 3.4: p50 2,000 ms; another: absent: apt install another"
-    assert f"| {CASE} | p50 800 ms, of 4 times | {peers} |" in lines
-    assert f"| failover: of {chr(92)}| another, p50 | 900 ms | ≤ 1,100 ms | reached |" in lines
-    assert not [line for line in lines if line.startswith(f"| failover: {CASE}")]
+def test_a_row_shows_peers_goal_and_the_version_it_was_measured_on() -> None:
+    """The version comes from the row's own step, and an absent peer is named."""
+    older = replace(run_of(CRASHES), versions="leader 0.1.0 (abc, changed), etcd 3.4")
+    text = page((run_of(IS_LEADER), older), SOME.rows)
+    peers = "etcd 3.4: 2,000 ms; another: absent: apt install another"
+    assert f"| 800 ms | {peers} | ≤ 1,100 ms: met | 0.1.0 (abc, changed), machine 1 |" in text
+    assert "- Machine 1: a machine\n- Software: etcd 3.4\n" in text
 
 
-def test_the_page_says_on_which_machine_with_which_versions_and_how_it_was_measured() -> None:
-    """Each once; and what was quick, and what failed."""
-    one = page(SOME.runs, SOME.rows)
-    assert "- Machine: a machine\n- Versions: versions\n" in one
-    assert "QUICK" not in one
-    lines = page((run_of(CRASHES), run_of(START, quick=True, code=1)), SOME.rows).splitlines()
-    assert "- Measured with few repetitions (`QUICK=1`): start" in lines
-    assert "- Failed, so that figures are missing: start" in lines
+def test_the_page_names_quick_and_failed_steps() -> None:
+    """Their figures are less reliable, or missing."""
+    assert "QUICK" not in page(SOME.runs, SOME.rows)
+    lines = page((run_of(CRASHES), run_of(IS_LEADER, quick=True, code=1)), SOME.rows).splitlines()
+    assert "- Measured with few repetitions (`QUICK=1`): is-leader" in lines
+    assert "- Failed, so figures are missing: is-leader" in lines
 
 
-def test_the_page_says_why_a_goal_is_missed() -> None:
-    """A reason that nobody knows is said to be unknown."""
-    known_reason = Reason("start", "`status`", "p50", "It cannot be faster.")
-    figure = SLOW.figures[0]
-    assert known_reason.fits(SLOW, figure)
-    assert not known_reason.fits(OURS, figure)
-    assert why(SLOW, figure) == UNKNOWN
-    missed = f"| start: `status`, p50 | 210 ms | ≤ 150 ms | **missed**: {UNKNOWN} |"
-    assert missed in page((), SOME.rows).splitlines()
+def test_a_missed_goal_is_listed_even_without_a_published_row() -> None:
+    """The selection of rows cannot hide a bad result."""
+    assert "- Other missed goals: is_leader, unpublished: 210 ms (goal ≤ 150 ms)" in page(
+        SOME.runs, SOME.rows
+    )
 
 
-def test_each_reason_is_a_sentence_without_a_figure() -> None:
-    """A figure that was copied by hand would grow old."""
-    for reason in REASONS:
-        assert reason.sentence.endswith(".")
-        assert not any(letter.isdigit() for letter in reason.sentence), reason.sentence
+def test_every_published_row_has_data() -> None:
+    """A renamed step, case or figure would otherwise drop out of the page unnoticed."""
+    results = load()
+    for entry in (*COMPARISONS, *OTHERS):
+        assert entry.step in {run.step for run in results.runs}
+        (row,) = (row for row in results.rows if (row.case, row.who) == (entry.case, OWN))
+        assert entry.figures[0] in {figure.name for figure in row.figures}
 
 
 def test_rows_of_one_case_stand_together_wherever_they_were_told() -> None:
@@ -93,8 +89,8 @@ def test_the_table_for_a_terminal_is_aligned_part_by_part() -> None:
 def test_results_come_back_as_they_were_kept_and_a_step_that_is_run_again_is_replaced(tmp_path: Path) -> None:
     """The rows of other steps stay, in the order of the plan."""
     assert load(kept(tmp_path)) == SOME
-    faster = Row("start", "`status`", OWN, (Figure("p50", 100.0, "ms", most=150.0),))
-    keep(tmp_path, run_of(START), as_lines((faster,)))
+    faster = Row("is_leader", "unpublished", OWN, (Figure("p50", 100.0, "ms", most=150.0),))
+    keep(tmp_path, run_of(IS_LEADER), as_lines((faster,)))
     assert load(tmp_path).rows == (faster, OURS, THEIRS, ABSENT)
     assert load(tmp_path / "nowhere") == Results()
 
@@ -103,12 +99,12 @@ def test_a_step_need_not_be_run_again_by_the_same_versions_on_the_same_machine(t
     """A missed goal is a result; a failure is none, and neither is a quick run for a full one."""
     here = {"machine": "a machine", "versions": "versions"}
     for code, serves in ((0, True), (MISSED, True), (1, False), (-2, False)):
-        keep(tmp_path, run_of(START, code=code), "")
-        found = known(tmp_path, START)
+        keep(tmp_path, run_of(IS_LEADER, code=code), "")
+        found = known(tmp_path, IS_LEADER)
         assert found is not None
         assert found[0].serves(quick=False, **here) is serves
-    assert not run_of(START, quick=True).serves(quick=False, **here)
-    assert not run_of(START).serves(quick=False, machine="a machine", versions="newer")
+    assert not run_of(IS_LEADER, quick=True).serves(quick=False, **here)
+    assert not run_of(IS_LEADER).serves(quick=False, machine="a machine", versions="newer")
     assert known(tmp_path, CRASHES) is None
 
 

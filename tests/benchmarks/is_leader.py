@@ -1,0 +1,123 @@
+"""Wall time of `leader is-leader` on the leader and on a follower, as a whole process.
+
+    python -m tests.benchmarks.is_leader [--quick]
+
+The package is installed from a wheel. The peers read the leader's name from one key over loopback TCP, which
+costs the same on every node. Goals: on the leader at most 1.25 times `sh -c true`, in Python at most 1.2
+times the bare interpreter, and no wrong answer to a thousand concurrent calls.
+"""
+
+import argparse
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+from collections.abc import Mapping
+from contextlib import ExitStack
+from dataclasses import dataclass
+from pathlib import Path
+from statistics import median
+
+from leader.clock import now_ns
+from leader.instances.embedded import EmbeddedQuorum
+from tests.benchmarks import etcd
+from tests.benchmarks.own import own_cluster
+from tests.benchmarks.rows import OWN, Figure, exit_code, spread, tell
+from tests.e2e.installed import install, run
+
+LEADER, FOLLOWER, IN_PYTHON = "on the leader", "on a follower", "on the leader, in Python"
+SHELL, PYTHON = "`sh -c true`", "bare Python"
+BASELINES = {LEADER: (SHELL, 1.25), FOLLOWER: (PYTHON, None), IN_PYTHON: (PYTHON, 1.2)}
+"""The baseline of each case, and the maximum ratio to it."""
+WARM_UP_RUNS = 5
+DISCARD_OUTPUT = (os.POSIX_SPAWN_OPEN, 1, os.devnull, os.O_WRONLY, 0)
+
+
+@dataclass(frozen=True, slots=True)
+class Command:
+    """A command line, the agent's socket if it needs one, and the expected exit code."""
+
+    argv: list[str]
+    socket: Path | None = None
+    code: int = 0
+
+    @property
+    def environment(self) -> dict[str, str]:
+        """A minimal environment, like cron's."""
+        return {"PATH": os.defpath, "LEADER_SOCKET": str(self.socket or "")}
+
+
+def main() -> int:
+    """Run the benchmark; return 3 if a goal was missed."""
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
+    parser.add_argument("--quick", action="store_true")
+    runs = 10 if parser.parse_args().quick else 200
+    with ExitStack() as stack:
+        directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="lb-")))
+        programs = install(directory)
+        cluster = stack.enter_context(own_cluster(10, 2, 3))
+        leader = cluster.wait_for_leader()
+        (follower,) = (node for node in cluster.nodes.values() if node is not leader)
+        argv = [str(programs / "leader"), "is-leader"]
+        # Timed separately: a shell that runs right after a large program finds the CPU caches cold.
+        shells = {SHELL: Command(["/bin/sh", "-c", "true"]), LEADER: Command(argv, leader.socket_path)}
+        times = time_interleaved(shells, 5 * runs)
+        pythons = {
+            PYTHON: Command([str(programs / "python"), "-I", "-c", "pass"]),
+            IN_PYTHON: Command([str(programs / "leader-python"), "is-leader"], leader.socket_path),
+            FOLLOWER: Command(argv, follower.socket_path, code=1),
+        }
+        peers = start_peers(stack, directory)
+        times |= time_interleaved(pythons | peers, runs)
+        for case, (baseline, limit) in BASELINES.items():
+            ratio = Figure("ratio", median(times[case]) / median(times[baseline]), f"times {baseline}", limit)
+            tell(case, OWN, [*spread(times[case]), ratio])
+            for peer in peers:
+                tell(case, peer, spread(times[peer]))
+        report_concurrent_calls(shells[LEADER], 5 * runs)
+    return exit_code()
+
+
+def start_peers(stack: ExitStack, directory: Path) -> dict[str, Command]:
+    """Store a key in each installed peer, and return the commands that read it."""
+    peers = {}
+    if etcd.is_here():
+        endpoint = stack.enter_context(etcd.etcd_of(directory)).endpoints.split(",")[0]
+        client = ["etcdctl", f"--endpoints={endpoint}"]
+        run([*client, "put", "leader", "n0"])
+        peers["`etcdctl get`"] = Command([*client, "get", "leader"])
+    if shutil.which("redis-cli"):
+        client = ["redis-cli", "-u", stack.enter_context(EmbeddedQuorum(directory / "q", 1, "tcp")).urls[0]]
+        run([*client, "set", "leader", "n0"])
+        peers["`redis-cli get`"] = Command([*client, "get", "leader"])
+    return peers
+
+
+def time_interleaved(commands: Mapping[str, Command], runs: int) -> dict[str, list[float]]:
+    """Time the commands in rotation, so that background load affects all of them equally."""
+    rounds = [{name: time_ms(each) for name, each in commands.items()} for _ in range(WARM_UP_RUNS + runs)]
+    return {name: [times[name] for times in rounds[WARM_UP_RUNS:]] for name in commands}
+
+
+def time_ms(command: Command) -> float:
+    """Time one process, without the overhead of `subprocess`."""
+    start = now_ns()
+    pid = os.posix_spawnp(command.argv[0], command.argv, command.environment, file_actions=[DISCARD_OUTPUT])
+    _, status = os.waitpid(pid, 0)
+    elapsed_ms = (now_ns() - start) / 1e6
+    assert os.waitstatus_to_exitcode(status) == command.code, command
+    return elapsed_ms
+
+
+def report_concurrent_calls(command: Command, count: int) -> None:
+    """Count wrong answers to calls that start together in a separate session, like cron jobs."""
+    script = f'for i in $(seq {count}); do "$@" & p="$p $!"; done; for i in $p; do wait $i; echo $?; done'
+    codes = subprocess.check_output(
+        ["/bin/sh", "-c", script, "sh", *command.argv], env=command.environment, start_new_session=True
+    )
+    tell(f"{count} concurrent calls", OWN, [Figure("wrong", count - codes.split().count(b"0"), "", most=0)])
+
+
+if __name__ == "__main__":
+    sys.exit(main())
