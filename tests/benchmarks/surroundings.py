@@ -10,11 +10,11 @@ from pathlib import Path
 import psutil
 
 from leader import __version__
-from leader.instances.embedded import find_server
+from leader.instances.executable import find_server, server_name
 from tests.benchmarks import etcd
 
 PROJECT = Path(__file__).resolve().parents[2]
-DEPENDENCIES = ("redis", "rich", "typer")
+DEPENDENCIES = ("redis", "hiredis", "rich", "typer")
 PROGRAM = ("leader", "packaging", "pyproject.toml", ":!*.md")
 """What is measured: a change of anything else in the repository makes no other figures."""
 
@@ -36,7 +36,8 @@ def machine() -> str:
 
 def versions() -> str:
     """Such as `leader 0.1.0 (1a2b3c4), CPython 3.11.7, Valkey 9.1.2, redis 8.1.0, …`."""
-    server = _said([str(find_server()), "--version"])
+    path = find_server()
+    server = _said([server_name(path), "--version"], executable=path)
     found = re.search(r"(\w+) server v=(\S+)", server)
     commit = _commit()
     return ", ".join(
@@ -70,9 +71,9 @@ def _text(path: str) -> str:
         return ""
 
 
-def _said(command: list[str]) -> str:
+def _said(command: list[str], executable: Path | None = None) -> str:
     try:
-        done = subprocess.run(command, capture_output=True, text=True, check=False)
+        done = subprocess.run(command, executable=executable, capture_output=True, text=True, check=False)
     except OSError:
         return ""
     return done.stdout.strip()
