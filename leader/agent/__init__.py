@@ -1,1 +1,1 @@
-"""The agent: the shell around the protocol. Read `agent.py` first, then `conductor.py`."""
+"""The agent, which performs the protocol's I/O. Start with `agent.py`, then `election_driver.py`."""

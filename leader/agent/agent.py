@@ -1,7 +1,7 @@
-"""The agent: one node's part in all elections, from the first call to the hand-over at its end.
+"""The agent runs one node's elections, from startup to the final handover.
 
-Joins what the other files of this folder do: electors in a conductor, a lane per instance, the
-registry, the local API's view. One task group holds every task; when one breaks, the agent ends.
+It wires together the election driver, one worker per Redis server, the node registry and the API backend.
+All tasks share one task group, so the agent exits if any of them fails.
 """
 
 import asyncio
@@ -19,19 +19,26 @@ from leader import clock
 from leader.agent.api_backend import Answers, Parts
 from leader.agent.control import Steered, Steering
 from leader.agent.election_driver import Conductor
-from leader.agent.fitness import Contention, Fitness
-from leader.agent.history import History, HistoryFile, HistoryWriter
-from leader.agent.hooks import Hooks, Messages
+from leader.agent.eligibility import Contention
+from leader.agent.event_bus import Changes
+from leader.agent.fitness import Fitness
+from leader.agent.history import History
+from leader.agent.history_file import HistoryFile
+from leader.agent.history_recorder import HistoryWriter
+from leader.agent.hooks import Hooks
 from leader.agent.instance_worker import Lane, ReadingTurns, SharedByLanes, answering
 from leader.agent.lease_files import Leases
-from leader.agent.logs import Changes, log
+from leader.agent.logs import log
 from leader.agent.membership import OtherClusters, OwnEntry, Registry, Succession
 from leader.agent.notices import TOGETHER_S, HandOverNotices, Received, RecordNotices
-from leader.agent.runs import JobLane, Jobs, Quorum, Sight
+from leader.agent.notifications import Messages
+from leader.agent.pause import PauseStore
+from leader.agent.run_reports import JobLane
+from leader.agent.runs import Jobs, Quorum, Sight
 from leader.agent.scheduling import Beats
 from leader.agent.shutdown import Departure, Guards, Leaving, leave
 from leader.agent.stalls import Stall, Stalls
-from leader.agent.store import HolderStore, PauseStore, TermStore, boot_id, directory_id, machine_id
+from leader.agent.store import HolderStore, TermStore, boot_id, directory_id, machine_id
 from leader.agent.watchdog import Guarded, Watchdog, device_of
 from leader.config.model import Config
 from leader.errors import ConfigurationError
@@ -49,28 +56,28 @@ from leader.protocol.events import (
 from leader.protocol.resume import Place
 
 LONGEST_SILENCE_LEASES, LEAST_SILENCE_NS = 3, 8_000_000_000
-"""How long a job may run on at a node that nobody hears of: an agent that died alone is started again."""
+"""How long a job may still be running on a silent node: a crashed agent is usually restarted."""
 
 
 async def _nobody() -> None:
-    """There are no clients to see off."""
+    """Do nothing: an agent without an API server has no clients to disconnect."""
 
 
 @dataclass(frozen=True, slots=True)
 class Directories:
-    """Where the agent keeps what: both are locked by the caller."""
+    """The agent's runtime and state directories. The caller holds their locks."""
 
     runtime: Path
     state: Path
 
 
 class Agent:
-    """One running agent; `run` returns when it was stopped, with everything handed over."""
+    """The daemon that takes part in elections and claims job runs on behalf of one node."""
 
     def __init__(
         self, config: Config, directories: Directories, socket: Path, instances: Sequence[Instance]
     ) -> None:
-        """`socket` is where the agent is asked, for what its hooks start."""
+        """Build the components. `socket` is the API socket's path, which is passed on to hooks."""
         self.config = config
         self.changes = Changes(config.node.name)
         self._incarnation = secrets.token_hex(16)
@@ -234,16 +241,16 @@ class Agent:
             configuration=self.config.configuration(),
         )
 
-    # The life of the agent.
+    # Lifecycle.
 
     async def run(self, see_off: Callable[[], Awaitable[None]] = _nobody, *, goes_on: bool = False) -> None:
-        """Take part until `departure` begins.
+        """Take part in elections until `shutdown_signal` is triggered, then hand over.
 
-        `see_off` returns when clients have had their last answers; what is held is renewed meanwhile.
-        `goes_on`: this process has taken the place of one that did so.
+        `drain_clients` returns once API clients have their last responses; leases are renewed meanwhile.
+        `is_reloaded` is true if this process replaced a running agent.
 
         Raises:
-            ExceptionGroup: a part of the agent broke.
+            ExceptionGroup: a component of the agent failed.
         """
         self._goes_on = goes_on
         async with asyncio.TaskGroup() as group:
@@ -282,10 +289,10 @@ class Agent:
         await self._close(leaving)
 
     async def _leave(self, leaving: Leaving, see_off: Callable[[], Awaitable[None]]) -> None:
-        """Hand over what is not kept, while all parts still run."""
+        """Hand over the elections that no new process will resume, while all tasks still run."""
 
         async def see_clients_off() -> None:
-            self._jobs.stop()  # who goes on leading claims ticks until now: nobody else would
+            self._jobs.stop()  # a reloading leader claims ticks up to here, since no other node would
             await see_off()
 
         self.conductor.save_seen_terms()
@@ -301,7 +308,7 @@ class Agent:
             await self._leave_registry(holds=holds)
 
     async def _close(self, leaving: Leaving) -> None:
-        """Leave nothing open behind."""
+        """Close all timers, files and connections."""
         if self._watchdog is not None:
             self._watchdog.close(hands_on=bool(leaving.keeps), is_followed=leaving.is_followed)
         self.conductor.close()
@@ -314,7 +321,7 @@ class Agent:
             await lane.instance.close()
 
     async def _leave_registry(self, *, holds: bool) -> None:
-        """Take this node out of it; `holds`: it held something when it began to leave."""
+        """Remove this node from the registry. `was_leader` refers to the start of the shutdown."""
         for lane in self.lanes.values():
             lane.leave()
         await self._answered()
@@ -326,7 +333,7 @@ class Agent:
             )
 
     async def _answered(self) -> None:
-        """Return when no instance has a call to answer, or a quarter of a lease later."""
+        """Wait until no Redis request is pending, for a quarter of a lease at most."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(self._lease_ns / 1e9 / 4):
                 while waiting := [lane for lane in self.lanes.values() if not lane.is_idle]:
@@ -338,7 +345,7 @@ class Agent:
             self._history_writer.notice(notice.election, notice.record)
 
     def _rest(self) -> None:
-        """Listen to nobody for a moment: what follows is what another node does."""
+        """Pause all Pub/Sub subscriptions briefly while another node takes over."""
         for lane in self.lanes.values():
             lane.instance.rest(TOGETHER_S)
 
@@ -349,7 +356,7 @@ class Agent:
         self.conductor.feed_each((election, RegistrySeen(seen)) for election, seen in candidates.items())
 
     def _happened(self, happening: Stall) -> None:
-        """Tell what befell this agent, and give up what may be over already."""
+        """Log a stall and step down if the lease may have expired during it."""
         self.changes.tell(
             happening.kind, happening.sentence, level=logging.WARNING, duration_ms=happening.duration_ms
         )
@@ -359,9 +366,9 @@ class Agent:
             self.conductor.feed_all(StepDownAsked(reason, cause=happening.cause, rests=False))
 
     def _check_distinct(self, lane: Lane) -> None:
-        """One server listed twice has one vote; at the start it is refused (rule R7).
+        """Reject a Redis server that is listed twice, since it has only one vote (rule R7).
 
-        An agent that takes its own place goes on: one instance that speaks as another must not end it.
+        After a reload, only warn: a server that reports another's identity must not stop a running agent.
         """
         if clock.now_ns() >= self._tells_twins_until:
             return
@@ -380,7 +387,7 @@ class Agent:
         log.warning("%s: they have one vote together, so list each server once", sentence)
 
     async def _forget(self, node: str) -> dict[str, str]:
-        """Have every instance drop a node; why not, by the name of each that did not."""
+        """Remove a node from every Redis server's registry; return error messages by server name."""
         patience_ns = self._lease_ns // 10
         failures = {}
         for name, lane in self.lanes.items():
@@ -390,10 +397,10 @@ class Agent:
                 failures[name] = error.problem.sentence
         return failures
 
-    # What the jobs' desk sees.
+    # Cluster state for the job coordinator.
 
     def _holder(self, election: str) -> Holder | None:
-        """This node's leadership, computed now (rule R6)."""
+        """Return this node's holder identity if it leads the election right now (rule R6)."""
         elector = self.conductor.electors.get(election)
         leads = elector is not None and elector.leads(clock.now_ns())
         return elector.tenure.holder if leads and elector and elector.tenure else None

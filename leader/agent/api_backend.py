@@ -1,6 +1,7 @@
-"""What the local API is told of one agent: every answer is computed from its parts at the moment of asking.
+"""The agent's implementation of the backend protocol in `leader.server.source`.
 
-It is the `leader.server.source.Source` of the agent, and changes nothing but what a call of `once` asks for.
+Each response is computed from the agent's components at request time. Only requests from `once` change
+state here.
 """
 
 import asyncio
@@ -12,12 +13,12 @@ from leader import __version__, clock
 from leader.agent import view
 from leader.agent.control import Steering
 from leader.agent.election_driver import Conductor
-from leader.agent.fitness import Contention
+from leader.agent.eligibility import Contention
+from leader.agent.event_bus import Change, Changes, Listener
 from leader.agent.history import History
-from leader.agent.hooks import Messages
 from leader.agent.instance_worker import Lane, answering
-from leader.agent.logs import Change, Changes, Listener
 from leader.agent.membership import OtherClusters, Registry
+from leader.agent.notifications import Messages
 from leader.agent.runs import Jobs
 from leader.config.model import Config
 from leader.protocol.events import NS_PER_MS, Instant
@@ -31,7 +32,7 @@ from leader.server.source import INCIDENTS, About, Control, Figures
 
 @dataclass(frozen=True, slots=True)
 class Parts:
-    """What an agent is made of."""
+    """The agent components that the API backend reads from."""
 
     config: Config
     conductor: Conductor
@@ -47,7 +48,7 @@ class Parts:
 
 
 class Answers:
-    """One agent, as the local API sees it."""
+    """Serve API requests from the current state of the agent."""
 
     def __init__(self, parts: Parts) -> None:
         self._config = parts.config
@@ -66,68 +67,69 @@ class Answers:
         self._counts = ChangeCounts(parts.changes)
 
     def about(self) -> About:
-        """What never changes."""
+        """Return the cluster name, node name and lease duration."""
         return About(self._config.cluster, self._config.node.name, self._lease_ms)
 
     def forbids(self, peer: Peer | None) -> str:
-        """Why that process may not change anything; empty for root, this agent's user, and `[api] group`."""
+        """Return why a client may not control the agent; empty for root, our user and `[api] group`."""
         return why_forbidden(peer, self._config.api.group)
 
     def forbids_claims(self, peer: Peer | None) -> str:
-        """Why that process may not claim ticks; empty for those above, and `[jobs] users`."""
+        """Return why a client may not claim ticks; empty for administrators and `[jobs] users`."""
         return why_not_claim(peer, self._config.api.group, self._config.jobs.users)
 
     def control(self) -> Control:
-        """What an operator may ask of this agent."""
+        """Return the handler for step-down, pause, resume and forget requests."""
         return self._steering
 
     async def claim(self, wish: Wish) -> Tick | None:
-        """A tick, once it is decided; None if this agent ends before.
+        """Try to claim a tick and return the decided claim, or None if the agent stops first.
 
-        While it is open whether this node goes on leading, a call that would not wait has some patience, too.
+        While this node is resuming its leadership after a restart, even a non-blocking request waits
+        briefly.
         """
         if not self.is_known(wish.election):
             wish = replace(wish, wait_ms=max(wish.wait_ms, min(self._lease_ms // 5, LATE_MS // 2)))
         return await self._jobs.claim(wish)
 
     def why_not_claimed(self, election: str) -> str:
-        """Why a tick of this election found nobody to claim it."""
+        """Explain why no node claimed a tick of this election."""
         now = clock.now_ns()
         elector = self._conductor.electors[election]
         answer = view.leadership(elector, now)
         return view.why_not(elector, answer, now) if not answer.leader else "no majority took the claim"
 
     def run_connected(self, run: Run) -> Callable[[], None]:
-        """Note that the `once` of a run is there, until the returned function is called."""
+        """Mark a run's `once` client as connected until the returned function is called."""
         return self._jobs.connect(run)
 
     def run_ended(self, run: Run) -> asyncio.Event:
-        """Write down how a run has ended; the event is set once a majority has it."""
+        """Report a run's result; return an event that is set once a majority has stored it."""
         return self._jobs.ended(run)
 
     async def jobs(self, only: str = "") -> tuple[JobView, ...]:
-        """All jobs, or one, as the instances keep them now."""
+        """Fetch the recent runs of all jobs, or of the named job, from Redis."""
         await self._jobs.look(only)
         return self._jobs.views(only)
 
     def elections(self) -> Collection[str]:
-        """The names of the elections that this node takes part in."""
+        """Return the names of the elections that this node takes part in."""
         return self._conductor.electors.keys()
 
     def is_known(self, election: str) -> bool:
-        """Whether it is decided if this node goes on with what it held before a restart."""
+        """Return False while the agent is still trying to resume leadership after a restart."""
         return not self._conductor.resumes(election)
 
     async def known(self, election: str) -> None:
-        """Return once that is decided; it takes a lease at most."""
+        """Wait until resuming after a restart has succeeded or failed, which takes one lease at most."""
         await self._conductor.resumed(election)
 
     def leadership(self, election: str) -> Leadership:
-        """Whether this node leads, computed now (rule R6)."""
+        """Return this node's leadership status, computed now (rule R6)."""
         return view.leadership(self._conductor.electors[election], clock.now_ns())
 
     def view(self) -> AgentView:
-        """All that this node knows."""
+        """Return a snapshot of elections, Redis servers, nodes and jobs."""
         now = clock.now_ns()
         quorum, pause = self._config.quorum, self._steering.pause_now
         spare = self._spare(now)
@@ -153,11 +155,11 @@ class Answers:
         )
 
     def history(self) -> HistoryView:
-        """What this node remembers."""
+        """Return the past leaderships and incidents that this node recorded."""
         return HistoryView(self._history.leaderships(clock.now_ns()), self._history.incidents())
 
     def figures(self) -> Figures:
-        """What was counted since this agent started."""
+        """Return the metrics collected since the agent started."""
         counts, runs = self._counts, self._jobs.ledger.counts
         return Figures(
             gained=counts.gained,
@@ -170,7 +172,7 @@ class Answers:
         )
 
     def unready(self) -> list[str]:
-        """Why this agent is not ready; empty when a majority answers and accepts its configuration."""
+        """List reasons for not being ready; empty if a majority responds and accepts the configuration."""
         now = clock.now_ns()
         reasons = []
         if (spare := self._spare(now)) < 0:
@@ -183,24 +185,24 @@ class Answers:
         return reasons
 
     def _spare(self, now: Instant) -> int:
-        """How many more instances may fail; negative: how many are too few for a majority."""
+        """Return how many more Redis servers may fail; negative if the majority is already lost."""
         return self._voters.spare([lane.name for lane in answering(self._lanes, now)])
 
     def alive(self) -> bool:
-        """Whether the loops turn: no elector is long overdue."""
+        """Return whether the agent is making progress: no elector's timer is a lease overdue."""
         return clock.now_ns() - self._conductor.wake_at < self._lease_ms * NS_PER_MS
 
     def guard(self, election: str, listener: Listener) -> Callable[[], None]:
-        """Wait for this job at a hand-over, until the returned function is called."""
+        """Make handovers wait for a job until the returned function is called."""
         return self._conductor.guards.join(election, listener)
 
     def subscribe(self, listener: Listener) -> Callable[[], None]:
-        """Call the listener at each change until the returned function is called."""
+        """Pass each agent event to the listener until the returned function is called."""
         return self._changes.subscribe(listener)
 
 
 def verdict(answering: int, instances: int, spare: int) -> str:
-    """One line: whether there is a majority, and how many more instances may fail."""
+    """Summarize in one line whether there is a majority and how many more servers may fail."""
     if spare < 0:
         return (
             f"no majority: {answering} of {instances} instances answer, and this node cannot lead without "
@@ -211,7 +213,7 @@ def verdict(answering: int, instances: int, spare: int) -> str:
 
 
 class ChangeCounts:
-    """Counts since the start of this process."""
+    """Counters of leadership changes, failed claims and incidents since the process started."""
 
     def __init__(self, changes: Changes) -> None:
         self.gained: Counter[str] = Counter()

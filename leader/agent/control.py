@@ -1,8 +1,7 @@
-"""What an operator asks of this agent: to step down, to pause, to resume, to forget a node.
+"""Operator commands: step down, pause, resume and forget a node.
 
-It is the `leader.server.source.Control` of the agent. Whom a step-down would name is the protocol's to say;
-what runs under a leadership, and when it has ended, that of guards and jobs. Each use is logged with uid and
-pid.
+The protocol chooses the successor; the guard registry and the job coordinator know which jobs still run.
+Each command is logged with the client's uid and pid.
 """
 
 import asyncio
@@ -14,13 +13,14 @@ from typing import Any, TypeVar
 
 from leader import clock
 from leader.agent.election_driver import Conductor
-from leader.agent.fitness import Contention
-from leader.agent.logs import Changes, log
+from leader.agent.eligibility import Contention
+from leader.agent.event_bus import Changes
+from leader.agent.logs import log
 from leader.agent.membership import Registry
+from leader.agent.pause import Pause, PauseStore
 from leader.agent.runs import Jobs
 from leader.agent.scheduling import happens, on_a_thread
 from leader.agent.shutdown import Departure, drain
-from leader.agent.store import Pause, PauseStore
 from leader.durations import format_duration
 from leader.errors import Refused
 from leader.protocol import successors
@@ -30,25 +30,25 @@ from leader.server.peers import Peer
 from leader.server.source import HandedOver, Paused, StepDown, Work
 
 LOOK_S = 0.05
-"""How often a drain looks whether the jobs have ended."""
+"""How often a drain checks whether the jobs have finished."""
 
 LONGEST_SLEEP_S = 60.0
-"""So often at least a pause looks at the wall clock, which may have been set."""
+"""The maximum interval between checks of a pause's expiry, since the wall clock may be set."""
 
 MS_PER_S = 1000
 
 Done = TypeVar("Done")
 
 Forget = Callable[[str], Awaitable[dict[str, str]]]
-"""Drops a node from the registry of each instance; why not, by the names of those that did not."""
+"""Removes a node from every Redis server's registry and returns error messages by server name."""
 
 Announce = Callable[[Mapping[str, str]], Awaitable[None]]
-"""Lets those who are to follow prepare for it, by election."""
+"""Notifies the successors, given by election, so that they can prepare for a handover."""
 
 
 @dataclass(frozen=True, slots=True)
 class Steered:
-    """The parts of the agent that are steered; nodes that were seen within `lease_ns` are alive."""
+    """The components that operator commands act on. A node seen within `lease_ns` is alive."""
 
     node: str
     conductor: Conductor
@@ -63,31 +63,31 @@ class Steered:
 
 
 class Steering:
-    """Carries out what operators ask of one agent."""
+    """Execute step-down, pause, resume and forget commands on the agent."""
 
     def __init__(self, steered: Steered, store: PauseStore) -> None:
-        """Takes up the pause that is kept.
+        """Load the saved pause, if any.
 
         Raises:
-            ConfigurationError: it cannot be read.
+            ConfigurationError: the pause file cannot be read.
         """
         self._steered = steered
         self._store = store
         self._changed = asyncio.Event()
         self._turn = asyncio.Lock()
-        """One change of the pause after the other: file and memory say the same."""
+        """Serializes changes to the pause, so that file and memory agree."""
         self._working: set[asyncio.Task[Any]] = set()
         self.pause_now = store.load()
 
-    # Its life.
+    # Lifecycle.
 
     def begin(self) -> None:
-        """Let this node not contend, if it was paused before the agent started."""
+        """Apply a pause that was saved before the agent started."""
         if self.pause_now is not None and not self.pause_now.is_over:
             self._steered.contention.forbid(Cause.PAUSED, self.pause_now.sentence)
 
     async def run(self) -> None:
-        """End each pause when its time has come, until cancelled."""
+        """End each pause when it expires, until cancelled."""
         while True:
             self._changed.clear()
             pause = self.pause_now
@@ -99,7 +99,7 @@ class Steering:
             await happens(self._changed, sleep_s)
 
     async def _time_is_over(self, pause: Pause) -> None:
-        """End this pause, if no other has come since; a file that cannot be removed does no harm any more."""
+        """End an expired pause unless it was replaced. A leftover file is harmless by now."""
         async with self._turn:
             if self.pause_now is not pause:
                 return
@@ -112,10 +112,10 @@ class Steering:
     # Stepping down.
 
     async def step_down(self, order: StepDown, peer: Peer) -> HandedOver:
-        """Hand over, after what runs here has ended if it is to be waited for; cancelled before, it stays.
+        """Hand over leadership, draining jobs first if requested. Cancelling a drain keeps leadership.
 
         Raises:
-            Refused: everything stays as it is.
+            Refused: the step-down is not possible; nothing has changed.
         """
         await self._look_round(order.election)
         try:
@@ -133,10 +133,10 @@ class Steering:
         return HandedOver(order.election, self._steered.node, holder.term, successor)
 
     def _hand_over(self, order: StepDown, peer: Peer) -> tuple[Holder, str]:
-        """Begin to; return what is given up, and who was named.
+        """Start the handover; return the outgoing holder and the successor's name.
 
         Raises:
-            Refused: this node does not lead, or nobody could follow.
+            Refused: this node does not lead, or there is no successor.
         """
         successor = self._heir(order)
         tenure = self._steered.conductor.electors[order.election].tenure
@@ -155,17 +155,17 @@ class Steering:
         return tenure.holder, successor
 
     async def _look_round(self, election: str) -> None:
-        """Return when an agent that was just restarted knows what it leads, and who else there is."""
+        """Wait until a restarted agent has resumed its leadership and read the node registry."""
         await self._steered.conductor.resumed(election)
-        with contextlib.suppress(TimeoutError):  # no instance may show who there is
+        with contextlib.suppress(TimeoutError):  # the registry may be unreadable everywhere
             async with asyncio.timeout(self._steered.lease_ns / 1e9):
                 await self._steered.conductor.until(lambda: bool(self._steered.registry.nodes()))
 
     def _heir(self, order: StepDown) -> str:
-        """Whom to name; nobody, if that is forced.
+        """Return the successor's name, which may be empty for a forced step-down.
 
         Raises:
-            Refused: this node does not lead, or nobody could follow.
+            Refused: this node does not lead, or there is no successor.
         """
         elector = self._steered.conductor.electors[order.election]
         now = clock.now_ns()
@@ -184,10 +184,10 @@ class Steering:
         return order.to or ""
 
     async def _drain(self, order: StepDown, peer: Peer) -> tuple[Holder, str]:
-        """Hand over once nothing runs here under this leadership; meanwhile nothing new begins.
+        """Block new jobs, wait for the running ones to finish, then hand over.
 
         Raises:
-            Refused: it took too long, the agent goes, or nobody could follow any more.
+            Refused: the drain timed out, the agent is shutting down, or no successor is left.
         """
         election, departure = order.election, self._steered.departure
         fields = {"fields": {"election": election, "uid": peer.uid, "pid": peer.pid}}
@@ -214,12 +214,12 @@ class Steering:
         return handed_over
 
     async def _wait(self, order: StepDown, holds: Callable[[], bool], fields: Mapping[str, object]) -> None:
-        """Return when this holds; guards, runs and claims end in many places, so look again and again.
+        """Poll until the condition is true, because guards, runs and claims end in many places.
 
         Raises:
-            Refused: it took too long.
+            Refused: the drain timed out.
         """
-        await self._steered.jobs.look()  # runs that the process before this one knew
+        await self._steered.jobs.look()  # includes runs from before a restart
         log.info("drains: nothing new begins here, until what runs has ended", extra=fields)
         try:
             async with asyncio.timeout(order.timeout_ms / MS_PER_S):
@@ -234,7 +234,7 @@ class Steering:
             ) from None
 
     def _other_work(self, order: StepDown) -> Work:
-        """What a drain waits for: not for the command that asks for it."""
+        """Return the jobs that a drain waits for, excluding the one that requested the drain."""
         work, tenure = self.work(order.election), self._steered.conductor.electors[order.election].tenure
         if tenure is None or tenure.holder.term != order.within_term:
             return work
@@ -243,23 +243,23 @@ class Steering:
         return replace(work, guarded=max(0, work.guarded - 1))
 
     def work(self, election: str) -> Work:
-        """What runs on this node under its leadership of an election."""
+        """Return the jobs running on this node under its leadership of an election."""
         guards = self._steered.conductor.guards
         count = guards.count(election)
         is_returning = count == 0 and not guards.are_gone(election)
         return Work(election, count, self._steered.jobs.running(election), is_returning)
 
     def drains(self, election: str) -> bool:
-        """Whether nothing new may begin here."""
+        """Return whether a drain currently blocks new jobs in the election."""
         return self._steered.conductor.member.drains(election)
 
     # Pausing.
 
     async def pause(self, reason: str, for_ms: int | None, peer: Peer) -> Paused:
-        """Let this node lead nothing from now on; a pause that there is is replaced.
+        """Withdraw this node from all elections, replacing any existing pause.
 
         Raises:
-            Refused: it cannot be kept over a restart.
+            Refused: the pause cannot be saved to disk.
         """
         return await self._carried_through(self._pause(reason, for_ms, peer))
 
@@ -286,10 +286,10 @@ class Steering:
         return Paused(pause.view(), warning)
 
     async def resume(self, peer: Peer) -> bool:
-        """End the pause; False if there was none.
+        """End the pause; return False if there was none.
 
         Raises:
-            Refused: it cannot be removed, and goes on.
+            Refused: the pause file cannot be removed, so the pause continues.
         """
         return await self._carried_through(self._resume(peer))
 
@@ -305,21 +305,21 @@ class Steering:
             return True
 
     async def _carried_through(self, work: Coroutine[Any, Any, Done]) -> Done:
-        """What this work comes to; whoever asked for it may go away, and it is done all the same."""
+        """Run a coroutine to completion even if the caller is cancelled, and return its result."""
         task = asyncio.create_task(work)
         self._working.add(task)
         task.add_done_callback(self._working.discard)
         return await asyncio.shield(task)
 
     def _contend(self, why: str, **by: int) -> None:
-        """Let this node contend again."""
+        """Clear the pause and rejoin the elections."""
         self.pause_now = None
         self._changed.set()
         self._steered.contention.allow(Cause.PAUSED)
         self._steered.changes.tell("resumed", "this node is no longer paused", reason=why, **by)
 
     def _nobody_else(self) -> str:
-        """A warning, if without this node some election has no candidate, and it is known who there is."""
+        """Return a warning if an election is known to have no other candidate, else an empty string."""
         if not self._steered.registry.nodes():
             return ""
         now = clock.now_ns()
@@ -334,10 +334,10 @@ class Steering:
     # Forgetting.
 
     async def forget(self, node: str, peer: Peer) -> None:
-        """Drop a node that is gone from the registry.
+        """Remove a dead node from the registry.
 
         Raises:
-            Refused: it is alive or unknown, or not every instance has dropped it.
+            Refused: the node is alive or unknown, or some Redis server did not remove it.
         """
         nodes = self._steered.registry.nodes()
         try:
@@ -365,7 +365,7 @@ class Steering:
             raise Refused(f"{node} could not be removed from every Redis server, so try again later: {why}")
 
     def deny(self, what: str, why: str, peer: Peer | None) -> None:
-        """Tell the log that somebody asked in vain."""
+        """Log a refused command with the client's uid and pid."""
         log.warning(
             "refused %s: %s",
             what,

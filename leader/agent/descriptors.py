@@ -1,7 +1,7 @@
-"""How many files may this process have open, and who has them: clients of its API, or the agent itself?
+"""The open-file limit and its division between API clients and the agent.
 
-A limit of the system is shared out at the start, so that no number of clients takes what the instances, the
-files and the hooks need. What the agent starts gets back the limit that the agent was started with.
+The limit is divided at startup, so that clients can never use up the descriptors needed for Redis, files
+and hooks. Child processes get the agent's original limit.
 """
 
 import contextlib
@@ -16,18 +16,18 @@ from pathlib import Path
 from leader.server.limits import REMOTE, Limits
 
 AT_FIRST = resource.getrlimit(resource.RLIMIT_NOFILE)
-"""The limit that this process was started with: what may be had now, and at most."""
+"""The soft and hard limits that this process started with."""
 
 KEPT_BACK = 128
-"""For the agent itself, and for what it starts."""
+"""Descriptors reserved for the agent and its child processes."""
 FOR_AN_INSTANCE = 8
-"""Two connections to each, those that take their place, and looking up its name."""
+"""Per Redis server: two connections, their replacements, and DNS lookups."""
 USEFUL = 16_384
-"""More than that the agent never needs, and some systems allow a thousand million."""
+"""The agent never needs more, and some systems allow a billion."""
 
 
 def raise_limit() -> None:
-    """Have as many files as the system allows."""
+    """Raise the soft open-file limit as far as the system allows."""
     now, most = AT_FIRST
     wanted = most if most != resource.RLIM_INFINITY else max(now, USEFUL)
     with contextlib.suppress(OSError, ValueError):
@@ -35,21 +35,21 @@ def raise_limit() -> None:
 
 
 def open_files() -> int:
-    """How many this process may have."""
+    """Return the current soft open-file limit."""
     return resource.getrlimit(resource.RLIMIT_NOFILE)[0]
 
 
 def restore_limit() -> None:
-    """Give back the limit of the start, for the process that takes this one's place."""
+    """Restore the original open-file limit before re-executing."""
     with contextlib.suppress(OSError, ValueError):
         resource.setrlimit(resource.RLIMIT_NOFILE, AT_FIRST)
 
 
 def with_first_limit(command: Sequence[str]) -> list[str]:
-    """The command, to be run with the limit of our own start: some programs try every number there is.
+    """Wrap a command to run with the original open-file limit: some programs loop over all descriptors.
 
     Raises:
-        OSError: there is no such command, or it cannot be run.
+        OSError: the command does not exist or is not executable.
     """
     if shutil.which(command[0]) is None:
         code = errno.EACCES if Path(command[0]).is_file() else errno.ENOENT
@@ -62,7 +62,7 @@ def _said(limit: int) -> str:
 
 
 def shared_out(files: int, instances: int) -> tuple[Limits, Limits]:
-    """The bounds of the API on the Unix socket and on TCP, where so many files may be open."""
+    """Return the API connection limits for the Unix socket and TCP that fit an open-file limit."""
     room = max(files // 4, files - KEPT_BACK - FOR_AN_INSTANCE * instances)
     local, remote = Limits(), REMOTE
     if room >= local.connections + remote.connections:
@@ -71,7 +71,7 @@ def shared_out(files: int, instances: int) -> tuple[Limits, Limits]:
 
 
 def _cut(limits: Limits, connections: int) -> Limits:
-    """The same bounds in proportion, for so many connections."""
+    """Scale all limits proportionally to the given number of connections."""
     share = connections / limits.connections
     return replace(
         limits,

@@ -1,7 +1,7 @@
-"""The shell around a node's elections: events go in, effects are carried out in order.
+"""The I/O around a node's elections: events go in, and effects are executed in order.
 
-Drives one `Member` and does what it says: sends calls, saves terms and holders, runs hooks, tells who
-follows the changes. It decides nothing; an `if` that does belongs in `leader/protocol/member.py`.
+Effects send requests, save terms and holders, run hooks and publish events. This module makes no decisions;
+they belong in `leader/protocol/member.py`.
 """
 
 import asyncio
@@ -12,10 +12,11 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import assert_never
 
 from leader import clock
+from leader.agent.event_bus import Changes
 from leader.agent.hooks import Hooks
 from leader.agent.instance_worker import Lane
 from leader.agent.lease_files import Leases, SureUntil
-from leader.agent.logs import Changes, log
+from leader.agent.logs import log
 from leader.agent.shutdown import Guards
 from leader.agent.store import HolderStore, TermStore, TermWriter
 from leader.agent.view import bar_sentence
@@ -45,7 +46,7 @@ from leader.protocol.member import HooksEnded, Member, MemberEffect, MemberEvent
 
 
 class Conductor:
-    """Feeds the elections of one agent and carries out what they ask."""
+    """Feed events to the election state machines and execute the resulting effects."""
 
     def __init__(
         self,
@@ -62,7 +63,7 @@ class Conductor:
         self.electors = electors
         self.lanes: dict[str, Lane] = {}
         self.changed: Callable[[], None] | None = None
-        """Called when all that followed from some events is done."""
+        """Called after each batch of events has been fully processed."""
         self._holders = holders
         self._changes = changes
         self._events: deque[tuple[str, MemberEvent]] = deque()
@@ -75,7 +76,7 @@ class Conductor:
         self._disk_fails = False
 
     def start(self, lanes: Mapping[str, Lane]) -> None:
-        """Let the electors begin, over these lanes."""
+        """Start the electors, sending their requests through the given workers."""
         self.lanes = dict(lanes)
         self._writer.start()
         for election in self.electors:
@@ -83,11 +84,11 @@ class Conductor:
         self._drain()
 
     def feed(self, election: str, event: MemberEvent) -> None:
-        """Give one elector an event; all that follows from it is done when this returns."""
+        """Pass an event to one elector and execute all resulting effects."""
         self.feed_each([(election, event)])
 
     def feed_each(self, events: Iterable[tuple[str, MemberEvent]]) -> None:
-        """Give electors these events, in this order; all that follows from them is done when this returns."""
+        """Pass (election, event) pairs to the electors in order and execute all resulting effects."""
         self._events.extend(events)
         self._drain()
 
@@ -96,7 +97,7 @@ class Conductor:
         self.feed_each((election, event) for election in self.electors)
 
     def _soon(self, election: str, event: MemberEvent) -> None:
-        """Let an elector have this event in a moment: who says so may be in the middle of something."""
+        """Queue an event for a later loop iteration, since the caller may not be reentrant."""
         self._events.append((election, event))
         self._due.set()
 
@@ -120,7 +121,7 @@ class Conductor:
         self._arm()
 
     def _arm(self) -> None:
-        """Set the timer to the earliest moment that any elector waits for; most events do not change that."""
+        """Set the timer to the earliest elector deadline, which most events leave unchanged."""
         wake_at = self.wake_at
         if self._timer is not None:
             if wake_at == self._armed_for:
@@ -136,55 +137,55 @@ class Conductor:
 
     @property
     def wake_at(self) -> Instant:
-        """The earliest moment that any elector waits for."""
+        """The earliest time at which an elector needs a timer event."""
         return self.member.wake_at
 
     async def keep_time(self) -> None:
-        """Wake each elector when it wants to be, until cancelled."""
+        """Deliver timer events to the electors when due, until cancelled."""
         while True:
             await self._due.wait()
             self._due.clear()
             self.feed_each((election, Ticked()) for election in self.member.due(clock.now_ns()))
 
     async def until(self, holds: Callable[[], bool]) -> None:
-        """Return when this holds; that is looked at whenever something has happened."""
+        """Wait until the condition is true, checking it after each batch of events."""
         while not holds():
             self._progress.clear()
             await self._progress.wait()
 
     async def resumed(self, election: str) -> None:
-        """Return when it is known whether this node goes on with what it held before a restart."""
+        """Wait until resuming leadership after a restart has succeeded or failed."""
         await self.until(lambda: not self.resumes(election))
 
     def resumes(self, election: str) -> bool:
-        """Whether that is still open."""
+        """Return whether this node is still trying to resume its leadership after a restart."""
         return self.electors[election].resumes
 
     async def over(self, election: str, holder: Holder) -> None:
-        """Return when this leadership is released here, or given up otherwise."""
+        """Wait until this node has released or lost the given leadership."""
         elector = self.electors[election]
         await self.until(lambda: elector.tenure is None or elector.tenure.holder != holder)
 
     def save_seen_terms(self) -> None:
-        """Let no term that was seen wait any longer to be written."""
+        """Queue all deferred terms for writing now."""
         self._writer.hurry()
 
     def close(self) -> None:
-        """Set no timer any more, and write no term but the one that is being written."""
+        """Cancel the timer and stop the term writer without waiting for it."""
         if self._timer is not None:
             self._timer.cancel()
         self._writer.close()
 
     def file_again(self, directory: str) -> None:
-        """Write down what is held in a runtime directory that was made again.
+        """Rewrite the holders file after the runtime directory was recreated.
 
         Raises:
-            OSError: it cannot be written there.
+            OSError: the file cannot be written.
         """
         self._holders.move(directory)
 
     def take_leases_away(self) -> None:
-        """Leave no lease file behind."""
+        """Remove all lease files."""
         self._leases.close()
 
     def _carry_out(self, election: str, effects: list[MemberEffect]) -> None:
@@ -199,9 +200,7 @@ class Conductor:
                 case EndJobs():
                     self.guards.end(election, effect.term)
                 case RunHooks():
-                    with contextlib.suppress(
-                        OSError
-                    ):  # each write of holders tells that this file cannot be written
+                    with contextlib.suppress(OSError):  # `_save_holder` logs write errors for the same file
                         self._holders.save_hooks(election, effect.set_up)
                     self.hooks.begin(election, effect)
                 case Gained() | Lost() | ClaimFailed() | Barred() | Unbarred():
@@ -282,7 +281,7 @@ class Conductor:
 
 
 def sure(elector: Elector, now: Instant) -> SureUntil | None:
-    """What a lease file may say of an election, computed now (rule R6)."""
+    """Return the term and deadline for the lease file, or None if this node does not lead (rule R6)."""
     tenure = elector.tenure
     until = tenure.told_until(now) if tenure is not None else None
     return SureUntil(tenure.holder.term, until) if tenure is not None and until is not None else None

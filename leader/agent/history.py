@@ -1,150 +1,31 @@
-"""Who led when, and why each leadership ended: kept on every node, for people.
+"""The record of which node led when, and why each leadership ended.
 
-What this node led it knows. Of others it sees the records, and it is told the causes: each node registers how
-the last leaderships that it had have ended. All times are this node's own wall clock, at the moment of sight,
-or as a term says where that was later; how long something lasted is counted on the boot clock. No decision
-about an election reads any of it.
-
-The file has a line of JSON for each thing, the last of a kind counts. It is written a moment after the event
-and without fsync, since nothing depends on it: a crash may cost the last lines, and a torn one itself; once
-most of it is outdated, it is written anew. A disk that is full costs the history, and one line in the log.
+Every node keeps its own, for display only: no election decision reads it. Other nodes' leaderships are
+observed in the lease records, and their end reasons come from the node registry. Timestamps are the local
+wall clock at observation, or derived from the term if observed late. Durations use the boot clock.
 """
 
-import asyncio
 import contextlib
-import json
-import os
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Iterable
 from dataclasses import asdict, dataclass, fields
-from functools import partial
-from pathlib import Path
 
 from leader import clock
-from leader.agent.logs import Change, Changes, log
-from leader.agent.membership import Registry
-from leader.agent.scheduling import Soon, on_a_thread
-from leader.files import MOST_KEPT_BYTES, open_own, read_limited, replace
-from leader.instances.node_entry import LARGEST_NUMBER, EndTold, Entry, as_many_as_are_read
-from leader.protocol.calls import Holder, Record, State
-from leader.protocol.elector import Elector
+from leader.agent.history_file import HistoryFile, Line
+from leader.instances.node_entry import LARGEST_NUMBER, EndTold, as_many_as_are_read
+from leader.protocol.calls import Holder
 from leader.protocol.events import NS_PER_MS, Cause, Instant
 from leader.protocol.snapshot import IncidentView, LeadershipView
-
-FILE = "history.jsonl"
-WRITING_WAITS_S = 0.5
-"""So long after an event its line is written, with those of others."""
-
-Line = Mapping[str, object]
-
-
-class HistoryFile:
-    """The file in one directory, whose lock the caller has."""
-
-    def __init__(self, directory: Path) -> None:
-        self._path = directory / FILE
-        self._waiting: list[Line] = []
-        self._whole: Callable[[], list[Line]] | None = None
-        """Says all lines that are to take the place of those that there are."""
-        self.length = 0
-        """How many lines the file has, with those that wait."""
-        self._wanted = asyncio.Event()
-        self._fails = False
-
-    def read(self) -> list[Line]:
-        """All lines that can be read, in order."""
-        try:
-            texts = read_limited(self._path, MOST_KEPT_BYTES).decode(errors="replace").splitlines()
-        except FileNotFoundError:
-            return []
-        except OSError as error:
-            self._complain(error)
-            return []
-        self.length = len(texts)
-        return [line for text in texts if (line := _parsed(text)) is not None]
-
-    def add(self, line: Line) -> None:
-        """Have one more line written, soon."""
-        self._waiting.append(line)
-        self.length += 1
-        self._wanted.set()
-
-    def renew(self, whole: Callable[[], list[Line]]) -> None:
-        """Have the file written anew, soon, with the lines that there are by then."""
-        self._whole = whole
-        self._wanted.set()
-
-    async def run(self) -> None:
-        """Write what waits, until cancelled."""
-        while True:
-            await self._wanted.wait()
-            await asyncio.sleep(WRITING_WAITS_S)
-            self._wanted.clear()
-            try:
-                await on_a_thread(self._task())
-            except OSError as error:
-                self._complain(error)
-            else:
-                self._fails = False
-
-    def close(self) -> None:
-        """Write what still waits, now."""
-        try:
-            self._task()()
-        except OSError as error:
-            self._complain(error)
-
-    def _task(self) -> Callable[[], None]:
-        """What writes all that waits."""
-        lines, whole = self._waiting, self._whole
-        self._waiting, self._whole = [], None
-        if whole is None:
-            return partial(self._append, lines)
-        lines = whole()
-        self.length = len(lines)
-        return lambda: replace(self._path, _text(lines), durably=True)
-
-    def _append(self, lines: Iterable[Line]) -> None:
-        text = _text(lines)
-        if not text:
-            return
-        descriptor = open_own(self._path, os.O_RDWR | os.O_CREAT | os.O_APPEND)
-        with os.fdopen(descriptor, "a+b") as file:
-            size = file.tell()
-            is_torn = size > 0 and os.pread(file.fileno(), 1, size - 1) != b"\n"
-            file.write((b"\n" if is_torn else b"") + text.encode())
-
-    def _complain(self, error: OSError) -> None:
-        if not self._fails:
-            log.warning(
-                "the history in %s cannot be kept (%s): make room, or make it writable",
-                self._path,
-                error.strerror,
-            )
-        self._fails = True
-
-
-def _text(lines: Iterable[Line]) -> str:
-    return "".join(f"{json.dumps(line, separators=(',', ':'))}\n" for line in lines)
-
-
-def _parsed(text: str) -> Line | None:
-    try:
-        line = json.loads(text)
-    except (ValueError, RecursionError):
-        return None
-    return line if isinstance(line, dict) else None
-
 
 MOST_LEADERSHIPS = 1000
 MOST_INCIDENTS = 200
 SLACK = 100
-"""So many lines more than twice what is kept may stand in the file."""
+"""The file is compacted when it exceeds twice the live entries by this many lines."""
 LONGEST_MS = 10 * 366 * 24 * 3600 * 1000
-"""No leadership lasts for longer: a term that is older is no time."""
+"""No leadership lasts longer, so an older term is not a timestamp."""
 TOLD = 5
 FRESH_MS = 120_000
-"""The last ended leaderships of this node are told to the others, and all that ended lately: one that leads
-many elections loses them at one moment."""
+"""A node publishes its last few ended leaderships plus all recent ones, because the leader of many elections
+loses them all at once."""
 
 RELEASED = "it was released"
 EXPIRED = "it was neither renewed nor released, and its node has not said why"
@@ -156,9 +37,10 @@ _OF_THIS_PROCESS = ("since", "renewed", "released")
 
 @dataclass(slots=True)
 class KeptLeadership:
-    """One leadership: times on the wall clock, but for two that stand on the boot clock of this process.
+    """One node's period of leadership, as stored in the history.
 
-    `since` is when it began, `renewed` when it was last seen to be renewed.
+    `since` (the start) and `renewed` (the last observed renewal) use the boot clock and are not saved. The
+    other timestamps use the wall clock.
     """
 
     election: str
@@ -172,12 +54,12 @@ class KeptLeadership:
     since: Instant | None = None
     renewed: Instant | None = None
     released: bool = False
-    """Whether one of its records was seen to be released."""
+    """Whether a release was observed on any Redis server."""
     unseen: bool = False
-    """This node was blind when it ended or the next one began, so nobody here knows how long nobody led."""
+    """Whether this node missed its end or the next start, which leaves the leaderless gap unknown."""
 
     def line(self) -> Line:
-        """What is written down of it."""
+        """Return the fields that are saved in the history file."""
         return {"line": "leadership", **{name: getattr(self, name) for name in _WRITTEN}}
 
 
@@ -186,7 +68,7 @@ _WRITTEN = tuple(field.name for field in fields(KeptLeadership) if field.name no
 
 @dataclass(frozen=True, slots=True)
 class Incident:
-    """One incident, as it is written down."""
+    """A freeze, suspend or clock jump of this node, as stored in the history."""
 
     kind: str
     at_ms: int
@@ -196,9 +78,9 @@ class Incident:
 
 @dataclass(frozen=True, slots=True)
 class Evidence:
-    """How well this node sees the records: when they were last seen to be renewed.
+    """When a lease renewal was last observed, and whether observation was interrupted.
 
-    `blind`: for longer than a lease, up to now or up to this very look, it saw too few of them.
+    `blind` means that no majority was reachable for more than a lease, up to this observation.
     """
 
     renewed: Instant | None = None
@@ -209,23 +91,23 @@ CLEAR = Evidence()
 
 
 class History:
-    """The leaderships of all elections of a cluster and the incidents of this node, the oldest first."""
+    """The cluster's past and current leaderships and this node's incidents, oldest first."""
 
     def __init__(self, history_file: HistoryFile, node: str, cluster: str) -> None:
         self._history_file = history_file
         self._node = node
         self._cluster = cluster
         self._says_cluster = False
-        """Whether the file says last that what follows is of this cluster."""
+        """Whether the file's last cluster header names this cluster."""
         self._kept: dict[tuple[str, int], KeptLeadership] = {}
         self._open: dict[str, KeptLeadership] = {}
-        """The last leadership of each election, while it lasts."""
+        """The ongoing leadership of each election."""
         self._incidents: list[Incident] = []
         self._told: dict[tuple[str, int], EndTold] = {}
         self._load(history_file.read())
 
     def _load(self, lines: list[Line]) -> None:
-        """Take in what is of this cluster: a node may have had another one's name for a while."""
+        """Load the lines, skipping leaderships recorded under a different cluster name."""
         names = [line.get("name") for line in lines if line.get("line") == "cluster"]
         current = names[0] if names else self._cluster
         self._says_cluster = bool(names) and names[-1] == self._cluster
@@ -241,7 +123,7 @@ class History:
         self._forget_the_oldest()
 
     def _take_line(self, line: Line) -> None:
-        """Raise a KeyError, TypeError or ValueError at one that somebody would stumble over later."""
+        """Load one line; raise KeyError, TypeError or ValueError if it is malformed."""
         values = {key: value for key, value in line.items() if key not in ("line", *_OF_THIS_PROCESS)}
         if line["line"] == "leadership":
             kept = KeptLeadership(**values)  # type: ignore[arg-type]
@@ -255,7 +137,7 @@ class History:
             self._incidents.append(incident)
 
     def _write(self, line: Line) -> None:
-        """Have it written, and the file anew once most of it is outdated."""
+        """Append a line, and compact the file once most of it is outdated."""
         if not self._says_cluster:
             self._says_cluster = True
             self._history_file.add(self._cluster_line())
@@ -268,13 +150,13 @@ class History:
         return [self._cluster_line(), *map(_incident_line, self._incidents), *leaderships]
 
     def _cluster_line(self) -> Line:
-        """What says whose the leaderships below it are."""
+        """Return the header that assigns the following leaderships to this cluster."""
         return {"line": "cluster", "name": self._cluster}
 
-    # What is taken in.
+    # Recording.
 
     def began(self, election: str, term: int, node: str, now: Instant, *, blind: bool = False) -> bool:
-        """Note that a node leads; False if that is known. `blind`: nothing was seen until a moment ago."""
+        """Record a leadership's start; return False if already known. `blind` means observed late."""
         known = self._open.get(election)
         if known is not None and known.term >= term:
             return False
@@ -297,14 +179,14 @@ class History:
         return True
 
     def _lose_the_gap(self, election: str) -> None:
-        """Note that it is unknown for how long nobody led after the last leadership."""
+        """Mark the leaderless gap after the election's last leadership as unknown."""
         last = next((kept for kept in reversed(self._all()) if kept.election == election), None)
         if last is not None:
             last.unseen = True
             self._write(last.line())
 
     def ended(self, end: EndTold, at: Instant) -> None:
-        """Note when and why a leadership was over, or what is better known about the reason now."""
+        """Record when and why a leadership ended, or update the reason."""
         kept = self._kept.get((end.election, end.term))
         if kept is None or (kept.cause, kept.reason) == (end.cause, end.reason):
             return
@@ -318,7 +200,7 @@ class History:
         self._write(kept.line())
 
     def seen(self, election: str, holder: Holder | None, now: Instant, sight: Evidence = CLEAR) -> bool:
-        """Take in which holder a majority of the instances names; True if another node is seen to lead."""
+        """Record the holder that a majority names; return True if another node has become leader."""
         known = self._open.get(election) or self._back(election, holder)
         if known is not None and holder is not None and known.term == holder.term:
             known.renewed = sight.renewed
@@ -331,7 +213,7 @@ class History:
         return False
 
     def _back(self, election: str, holder: Holder | None) -> KeptLeadership | None:
-        """The last leadership, if it was lost sight of and is seen again: it has never ended."""
+        """Reopen and return the last leadership if it was presumed over but is observed again."""
         last = self._kept.get((election, holder.term)) if holder else None
         if last is None or holder is None or last.node != holder.node or last.node == self._node:
             return None
@@ -344,17 +226,17 @@ class History:
         return last
 
     def knows(self, election: str, term: int) -> bool:
-        """Whether there is such a leadership."""
+        """Return whether the history contains a leadership with this term."""
         return (election, term) in self._kept
 
     def saw_release(self, election: str, term: int) -> None:
-        """Note that a record of that term was released."""
+        """Record that a Redis server reported this term as released."""
         known = self._open.get(election)
         if known is not None and known.term == term:
             known.released = True
 
     def told(self, node: str, end: EndTold, now: Instant) -> None:
-        """Take in what another node says about the end of one of its own leaderships."""
+        """Record another node's report of why one of its own leaderships ended."""
         kept = self._kept.get((end.election, end.term))
         if kept is None:
             self._told[end.election, end.term] = end
@@ -364,14 +246,14 @@ class History:
             self.ended(end, now)
 
     def happened(self, kind: str, duration_ms: int, sentence: str) -> None:
-        """Note an incident of this node."""
+        """Record an incident of this node."""
         incident = Incident(kind, clock.wall_ms(), duration_ms, sentence)
         self._incidents.append(incident)
         self._write(_incident_line(incident))
         self._forget_the_oldest()
 
     def _end_unseen(self, kept: KeptLeadership, now: Instant, *, blind: bool) -> None:
-        """End one of which nothing more is seen; unless it was released, it was last renewed then."""
+        """End a leadership that is no longer observed: now if released, else at its last renewal."""
         cause, reason, at = Cause.EXPIRED, EXPIRED, max(kept.renewed or now, kept.since or 0)
         if kept.released:
             cause, reason, at = Cause.RELEASED, RELEASED, now
@@ -386,17 +268,17 @@ class History:
             del self._kept[key]
         del self._incidents[:-MOST_INCIDENTS]
 
-    # What is told.
+    # Queries.
 
     def own_ends(self) -> tuple[EndTold, ...]:
-        """How the last leaderships of this node have ended, for the others."""
+        """Return how this node's recent leaderships ended, for its registry entry."""
         own = [kept for kept in self._all() if kept.node == self._node and kept.cause]
         fresh_ms = clock.wall_ms() - FRESH_MS
         worth = [kept for kept in own[:-TOLD] if (kept.ended_ms or 0) > fresh_ms] + own[-TOLD:]
         return as_many_as_are_read([EndTold(k.election, k.term, k.cause, k.reason) for k in worth])
 
     def leaderships(self, now: Instant) -> tuple[LeadershipView, ...]:
-        """All leaderships, the newest first."""
+        """Return all leaderships, newest first."""
         views = []
         next_began: dict[str, int] = {}
         for kept in reversed(self._all()):
@@ -405,7 +287,7 @@ class History:
         return tuple(views)
 
     def incidents(self) -> tuple[IncidentView, ...]:
-        """All incidents, the newest first."""
+        """Return all incidents, newest first."""
         now_ms = clock.wall_ms()
         return tuple(
             IncidentView(
@@ -423,9 +305,9 @@ class History:
 
 
 def _earlier_ms(term: int) -> int:
-    """How long ago a leadership began that is first seen in the middle: a term is mostly a time.
+    """Estimate a leadership's age in milliseconds from its term, or return 0 if implausible.
 
-    Source: rule R2, which takes it from the instances' clocks; one that is ahead of them says nothing.
+    Terms usually come from the Redis servers' clocks (rule R2), but may run ahead of them.
     """
     ago_ms = clock.wall_ms() - term
     return ago_ms if 0 < ago_ms < LONGEST_MS else 0
@@ -450,7 +332,7 @@ def _view(kept: KeptLeadership, next_began_ms: int | None, now: Instant) -> Lead
 
 
 def _check(texts: Iterable[object], numbers: Iterable[object]) -> None:
-    """Raise a ValueError if one of them is not what it should be."""
+    """Raise ValueError unless all texts are strings and all numbers are integers in range."""
     are_texts = all(isinstance(text, str) for text in texts)
     if not are_texts or not all(isinstance(n, int) and 0 <= n <= LARGEST_NUMBER for n in numbers):
         raise ValueError("a damaged line")
@@ -458,111 +340,3 @@ def _check(texts: Iterable[object], numbers: Iterable[object]) -> None:
 
 def _incident_line(incident: Incident) -> Line:
     return {"line": "incident", **asdict(incident)}
-
-
-LOOKING_WAITS_S = 0.05
-"""So long after a notice the records are looked at."""
-
-
-class HistoryWriter:
-    """Keeps the history of one agent up to date."""
-
-    def __init__(
-        self, history: History, electors: Mapping[str, Elector], registry: Registry, changes: Changes
-    ) -> None:
-        self._history = history
-        self._electors = electors
-        self._registry = registry
-        self._changes = changes
-        self._noticed: dict[str, tuple[State, int]] = {}
-        self._read: dict[str, Entry] = {}
-        self._saw_at: dict[str, Instant] = {}
-        """When a majority was last seen, by election."""
-        self._look_soon = Soon(self.look)
-        changes.subscribe(self._hear)
-
-    def notice(self, election: str, record: Record) -> None:
-        """Take in a record that an instance has published; most renew what is known."""
-        term = record.holder.term if record.holder else record.term
-        sight = record.state, term
-        if self._noticed.get(election) == sight:
-            return
-        self._noticed[election] = sight
-        if record.state is State.RELEASED:
-            self._hear_of_release(election, term)
-        self._look_soon.ask(LOOKING_WAITS_S)
-
-    def look(self) -> None:
-        """Write down who leads, if a majority of the records says it, and how other leaderships ended."""
-        self._look_soon.cancel()
-        now = clock.now_ns()
-        for election, elector in self._electors.items():
-            holder = elector.electorate.standing_holder(now)
-            sight = self._sight(elector, holder, now)
-            if sight and self._history.seen(election, holder, now, sight) and holder:
-                self._changes.tell(
-                    "leader-changed",
-                    f"{holder.node} leads",
-                    election=election,
-                    term=holder.term,
-                    holder=holder.node,
-                )
-        for node, (_, entry) in self._registry.nodes().items():
-            if self._read.get(node) is not entry:
-                self._read[node] = entry
-                for end in entry.ended:
-                    self._history.told(node, end, now)
-
-    def _sight(self, elector: Elector, holder: Holder | None, now: Instant) -> Evidence | None:
-        """How well the records are seen; None if that says nothing: before they ever were, or in a stall."""
-        election = elector.identity.election
-        saw_at = self._saw_at.get(election)
-        is_blind = saw_at is None or now - saw_at > elector.lease_ns
-        if holder is not None or _sees_majority(elector, now):
-            self._saw_at[election] = now
-        elif saw_at is None or not is_blind:
-            return None
-        return Evidence(_renewed(elector, holder) if holder else None, is_blind)
-
-    def _hear_of_release(self, election: str, term: int) -> None:
-        """The first instance says so; if its holder was not seen to lead yet, others may still name it."""
-        if not self._history.knows(election, term):
-            self.look()
-        self._history.saw_release(election, term)
-
-    def close(self) -> None:
-        """Look no more of itself."""
-        self._look_soon.cancel()
-
-    def _hear(self, change: Change) -> None:
-        """Write down what this node has led, and why no longer."""
-        match change:
-            case {"event": "gained", "election": str(election), "term": int(term), "node": str(node)}:
-                self._history.began(election, term, node, clock.now_ns())
-            case {
-                "event": "lost",
-                "election": str(election),
-                "term": int(term),
-                "cause": str(cause),
-                "reason": str(reason),
-            }:
-                self._history.ended(EndTold(election, term, cause, reason), clock.now_ns())
-
-
-def _sees_majority(elector: Elector, now: Instant) -> bool:
-    """Whether so many instances have answered within half of a lease: they are asked three times in one.
-
-    A record that nobody could ask for has not expired; it takes a whole lease to.
-    """
-    electorate, latest_ns = elector.electorate, elector.lease_ns // 2
-    seen = [
-        witness.name
-        for witness in electorate.witnesses.values()
-        if witness.answered_at is not None and now - witness.answered_at <= latest_ns
-    ]
-    return electorate.voters.spare(seen) >= 0
-
-
-def _renewed(elector: Elector, holder: Holder) -> Instant:
-    """When a record that names this holder was last seen to change."""
-    return max(w.standing_since for w in elector.electorate.witnesses.values() if w.names(holder))

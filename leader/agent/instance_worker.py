@@ -1,44 +1,43 @@
-"""The way to one instance: its calls wait here, and go out together, one script call at a time.
+"""The request queue of one Redis server.
 
-Each instance has a lane and a task of its own, so a hung one never delays another. Calls of all elections
-that fall due at one moment travel in one script call. Whatever happens, each call is answered with
-`Replied` or `CallUnanswered`: what that means is the elector's business.
+Each server has its own worker task, so a hung one never delays another. Requests of all elections that are
+due together share one script call. Every request produces exactly one event, a reply or a failure, which
+the elector interprets.
 """
 
 import asyncio
 import logging
-from bisect import bisect_left
-from collections import Counter, deque
+from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
-from itertools import accumulate
 from random import SystemRandom
 from typing import Protocol
 
 from leader import clock
-from leader.agent.logs import Changes, log
+from leader.agent.event_bus import Changes
+from leader.agent.latency import RoundTrips
+from leader.agent.logs import log
 from leader.instances.instance import Instance
 from leader.instances.problems import Ineligible, NoAnswer, Problem
 from leader.protocol.calls import Call, Registration, Release, Reply, Take
 from leader.protocol.events import NS_PER_MS, CallUnanswered, Event, Instant, Replied
-from leader.server.source import Histogram
 
 
 class Reader(Protocol):
-    """What reads an instance's registry; `problem` is why the instance does not answer, if it does not."""
+    """A worker that can read the node registry. `problem` is its server's current error, if any."""
 
     problem: Problem | None
 
     def wake(self) -> None:
-        """Ask whether it is its turn."""
+        """Wake the worker so that it checks whether it is its turn to read."""
 
 
 class ReadingTurns:
-    """At which instance the registry is read now: at one a beat, each in turn, those that answer first.
+    """Choose one Redis server per heartbeat to read the node registry from, preferring healthy ones.
 
-    Every node registers at every instance that it reaches, so each of them shows all but those that have
-    trouble; a node that reaches few is seen when the turn comes to one of those. To read all of them at every
-    beat would cost an instance more than a core for a thousand nodes.
+    Nodes register on every server they reach, so any one shows all well-connected nodes, and the round
+    robin finds the rest. Reading all servers at every heartbeat would cost each more than a core at a
+    thousand nodes.
     """
 
     def __init__(self, readers: Mapping[str, Reader], beat_ns: int) -> None:
@@ -47,10 +46,10 @@ class ReadingTurns:
         self._turn = ""
         self._began: Instant | None = None
         self._waits = False
-        """Whether nobody has begun with this turn."""
+        """Whether the current turn has not been taken yet."""
 
     def takes(self, name: str) -> bool:
-        """Whether this one is to read now; true once each turn."""
+        """Return whether the named server should be read now; true only once per turn."""
         now = clock.now_ns()
         if self._began is None or now - self._began > self._shortest_ns:
             self._pass_on(now)
@@ -60,7 +59,7 @@ class ReadingTurns:
         return True
 
     def failed(self, name: str) -> None:
-        """Give the turn to another one that answers, if any."""
+        """Pass the turn to a healthy server, if any, after a failed read."""
         if name == self._turn and any(reader.problem is None for reader in self._readers.values()):
             self._pass_on(clock.now_ns())
 
@@ -73,53 +72,6 @@ class ReadingTurns:
         self._readers[self._turn].wake()
 
 
-REMEMBERED = 200
-BOUNDS_S = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5)
-"""From a server next door to the patience of a lease of 25 s."""
-NS_PER_S = 1_000_000_000
-
-
-class RoundTrips:
-    """The last round trips, nanoseconds each."""
-
-    def __init__(self) -> None:
-        self._last: deque[int] = deque(maxlen=REMEMBERED)
-        self._counts = [0] * (len(BOUNDS_S) + 1)
-        self._total_ns = 0
-
-    def add(self, round_trip_ns: int) -> None:
-        """Take in one more."""
-        self._last.append(round_trip_ns)
-        self._counts[bisect_left(BOUNDS_S, round_trip_ns / NS_PER_S)] += 1
-        self._total_ns += round_trip_ns
-
-    @property
-    def histogram(self) -> Histogram:
-        """All of them since the start."""
-        *sums, count = accumulate(self._counts)
-        return Histogram(tuple(zip(BOUNDS_S, sums, strict=True)), count, self._total_ns / NS_PER_S)
-
-    def last_ns(self, most: int) -> list[int]:
-        """At most so many of the last ones, the newest last."""
-        return list(self._last)[-most:]
-
-    @property
-    def median_ns(self) -> int | None:
-        """What half of them took at most; None before the first."""
-        return self._at_most(50)
-
-    @property
-    def p99_ns(self) -> int | None:
-        """What all but one of a hundred took at most; None before the first."""
-        return self._at_most(99)
-
-    def _at_most(self, percent: int) -> int | None:
-        if not self._last:
-            return None
-        in_order = sorted(self._last)
-        return in_order[(len(in_order) * percent - 1) // 100]
-
-
 Feed = Callable[[Iterable[tuple[str, Event]]], None]
 FAREWELL = "-"
 """The registration that removes this node's entry."""
@@ -127,10 +79,11 @@ FAREWELL = "-"
 
 @dataclass(frozen=True, slots=True)
 class SharedByLanes:
-    """What every lane of one agent shares.
+    """The callbacks and settings shared by all instance workers of an agent.
 
-    `feed` takes events, each with its election; `registration` gives this node's entry; `heard` is called at
-    every reply, `learned` with the registry of an instance, by its name; `rota` says when that is read.
+    `feed` takes (election, event) pairs. `registration` returns this node's registry entry. `on_reply` is
+    called after each reply, and `on_registry` with a server's name and registry whenever `rotation` has it
+    read.
     """
 
     feed: Feed
@@ -143,17 +96,17 @@ class SharedByLanes:
 
     @property
     def patience_ns(self) -> int:
-        """How long an answer is waited for (rule R3)."""
+        """The timeout of a Redis request (rule R3)."""
         return self.lease_ns // 10
 
     @property
     def beat_ns(self) -> int:
-        """How often each instance is called (rule R3)."""
+        """The interval between heartbeats to each Redis server (rule R3)."""
         return self.lease_ns // 3
 
 
 class Lane:
-    """The calls to one instance, and how it last answered."""
+    """Batch and send election requests to one Redis server, and track its health."""
 
     def __init__(self, instance: Instance, around: SharedByLanes) -> None:
         self.instance = instance
@@ -162,7 +115,7 @@ class Lane:
         self.answered_at: Instant | None = None
         self.round_trips = RoundTrips()
         self.errors: Counter[str] = Counter()
-        """Calls without a vote since the start, by the kind of their problem."""
+        """Failed requests since startup, by kind of error."""
         self._around = around
         self._queue: list[Call] = []
         self._wanted = asyncio.Event()
@@ -173,46 +126,46 @@ class Lane:
         self._has_left = False
         self._failing_since: Instant | None = None
         self._unread = ""
-        """Why the registry could not be read, if it could not the last time."""
+        """The error of the last registry read, or empty if it succeeded."""
 
     @property
     def name(self) -> str:
-        """The instance's name."""
+        """The Redis server's name."""
         return self.instance.name
 
     def answers(self, now: Instant) -> bool:
-        """Whether the instance voted within the last lease and has no problem now."""
+        """Return whether the server voted within the last lease and has no current error."""
         if self.problem is not None or self.answered_at is None:
             return False
         return now - self.answered_at < self._around.lease_ns
 
     def put(self, call: Call) -> None:
-        """Send this call with the next script call."""
+        """Queue a request for the next batch."""
         self._queue.append(call)
         self._idle.clear()
         self._wanted.set()
 
     def leave(self) -> None:
-        """Take this node out of the registry, with the next call or by one of its own."""
+        """Queue the removal of this node from the server's registry."""
         self._leaving = self._has_left = True
         self._idle.clear()
         self._wanted.set()
 
     @property
     def is_idle(self) -> bool:
-        """Whether nothing waits to be sent or answered."""
+        """Whether no request is queued or in flight."""
         return self._idle.is_set()
 
     def wake(self) -> None:
-        """Read the registry, if it is this one's turn."""
+        """Wake the worker so that it reads the registry if it is its turn."""
         self._wanted.set()
 
     async def drained(self) -> None:
-        """Return when nothing waits to be sent or answered."""
+        """Wait until no request is queued or in flight."""
         await self._idle.wait()
 
     async def run(self) -> None:
-        """Carry calls until cancelled."""
+        """Send queued requests until cancelled."""
         while True:
             await self._wanted.wait()
             self._wanted.clear()
@@ -249,7 +202,7 @@ class Lane:
                 await self._read_registry()
 
     async def _read_registry(self) -> None:
-        """Learn who is there; what keeps an instance from showing it is told once, and costs no vote."""
+        """Read the node registry. A failure is logged once and does not affect the server's vote."""
         try:
             found = await self.instance.read_registry(timeout_ns=self._around.patience_ns)
         except (NoAnswer, Ineligible) as error:
@@ -262,9 +215,9 @@ class Lane:
             self._around.learned(self.name, found)
 
     def _registers(self, calls: Iterable[Call]) -> bool:
-        """Whether it is time to register again: about once a beat, and never after the farewell.
+        """Return whether to refresh this node's entry: about once per heartbeat, until it deregisters.
 
-        Nor while a claim or a hand-over waits for the answer: the registry may be read after a registration.
+        Claims and handovers never include it, because the registry read that may follow would delay them.
         """
         if self._has_left or any(map(_is_waited_for, calls)):
             return False
@@ -322,11 +275,11 @@ class Lane:
 
 
 def _is_waited_for(call: Call) -> bool:
-    """Whether nobody leads until it is answered: it is of a claim, or hands a leadership over."""
+    """Return whether the request is a claim or release, during which the election has no leader."""
     operation = call.operation
     return isinstance(operation, Release) or (isinstance(operation, Take) and not operation.sitting)
 
 
 def answering(lanes: Mapping[str, Lane], now: Instant) -> list[Lane]:
-    """The lanes whose instances answer at this moment."""
+    """Return the workers whose Redis servers are currently responding."""
     return [lane for lane in lanes.values() if lane.answers(now)]

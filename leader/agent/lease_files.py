@@ -1,14 +1,14 @@
-"""Until when does this node surely lead? Names of files tell those who ask faster than a socket answers.
+"""Lease files, whose names show how long this node is certain to lead, faster than a socket can.
 
-The command `leader is-leader` (`packaging/bin/leader`) looks at them in the shell, and says yes, or asks the
-agent; it never says no by them. There is one for each election that this node leads, and its name is all that
-it says, since a shell reads what stands in a file byte by byte, each with a call to the kernel:
+The shell command `leader is-leader` (`packaging/bin/leader`) either answers yes from them or queries the
+agent; it never answers no from them. There is one file per election that this node leads. All data is in
+the name, because a shell reads file contents with one system call per byte:
 
     <socket>.leases/ELECTION:TERM:NODE:SINCE:UNTIL:THREAD:SIGN
 
-SINCE is when it was named so, and UNTIL the deadline less 10 ms: hundredths of a second on the boot clock, as
-`/proc/uptime` has it. THREAD is one of the agent's that does nothing but bear the name SIGN, which no other
-has. It is a yes if all this holds:
+SINCE is the time of the last rename and UNTIL the deadline minus 10 ms, both in hundredths of a second on
+the boot clock, as in `/proc/uptime`. THREAD is the id of an idle agent thread with the unique name SIGN.
+The answer is yes if all of these hold:
 
 - There is one such name for the election, of seven parts.
 - `/proc/THREAD/comm` is SIGN. So the agent that wrote it runs, since no thread outlasts its process, and the
@@ -41,45 +41,45 @@ from leader.threads import start_deaf
 SUFFIX = ".leases"
 DIRECTORY_MODE = 0o755
 SEPARATOR = ":"
-"""Stands in no name of an election or node."""
+"""Never occurs in an election or node name."""
 
 TICK_NS = 10 * NS_PER_MS
-"""The step of `/proc/uptime`."""
+"""The resolution of `/proc/uptime`."""
 MARGIN_NS = 10 * NS_PER_MS
-"""What a reader must have left at least when it looks at the clock."""
+"""The minimum lease time that must remain when a reader checks the clock."""
 DRIFT_NS = 20 * NS_PER_MS
-"""How far `/proc/uptime` may be from the boot clock: its step, and how long it takes to read both."""
+"""The allowed difference of `/proc/uptime` from the boot clock: its resolution plus read time."""
 SPARED_SHARE = 10
-"""A deadline that is later by less than this part of the lease is not worth a file."""
+"""A file is not renamed for an extension shorter than the lease divided by this."""
 
 
 @dataclass(frozen=True, slots=True)
 class SureUntil:
-    """This node leads with this term, surely until then."""
+    """A term and the time until which this node is certain to lead in it."""
 
     term: int
     until: Instant
 
 
 class Leases:
-    """The lease files of the agent that listens at one socket, and has its lock.
+    """Maintain the lease files next to the agent's socket. The caller holds the socket's lock.
 
-    With `open_to_all` False there are none: whom the socket is closed to is told nothing in another way.
+    If `open_to_all` is false, no files are written, so that they cannot bypass the socket's permissions.
     """
 
     def __init__(self, socket: Path, node: str, lease_ns: int, *, open_to_all: bool = True) -> None:
-        """Make their directory, and remove what another process left there.
+        """Create the directory and remove files left by an earlier process.
 
         Raises:
-            ConfigurationError: others decide what stands in the directory.
+            ConfigurationError: other users control the directory.
         """
         self._directory = directory_of(socket)
         self._node = node
         self._spared_ns = lease_ns // SPARED_SHARE
         self._names: dict[str, str] = {}
-        """What the files are called, by election; they may be empty, or not there."""
+        """File names by election. A file may be empty or missing."""
         self._shown: dict[str, SureUntil] = {}
-        """What they say for sure, or may say because they could be neither removed nor emptied."""
+        """The deadlines that readers may see, including those of files that could not be withdrawn."""
         self._sign = own_sign() if open_to_all else ""
         self._fails = False
         try:
@@ -99,9 +99,9 @@ class Leases:
             path.unlink(missing_ok=True)
 
     def show(self, sure: Mapping[str, SureUntil | None]) -> None:
-        """Let the files say this of these elections, None is that this node does not lead.
+        """Update the lease files of the given elections; None means that this node does not lead.
 
-        What is hardly news is not written. A file that cannot be written says what it said, or is gone.
+        Small extensions are skipped. A file that cannot be updated keeps its old deadline or is removed.
         """
         due = {election: news for election, news in sure.items() if self._is_due(election, news)}
         if due and not clocks_agree():
@@ -121,10 +121,10 @@ class Leases:
         return news.until < shown.until or news.until - shown.until >= self._spared_ns
 
     def withdraw(self, election: str) -> None:
-        """Return when no file says that this node leads that election.
+        """Remove the election's lease file, or empty it if it cannot be removed.
 
         Raises:
-            OSError: it is still there, and may be believed until the deadline that it tells.
+            OSError: the file remains, and readers may trust it until its deadline.
         """
         if election not in self._names:
             return
@@ -138,14 +138,14 @@ class Leases:
         self._shown.pop(election, None)
 
     def close(self) -> None:
-        """Leave nothing behind."""
+        """Remove all lease files and their directory."""
         for election in tuple(self._names):
             self._withdraw_if_possible(election)
         with contextlib.suppress(OSError):
             self._directory.rmdir()
 
     def _withdraw_if_possible(self, election: str) -> None:
-        """Withdraw it; if that fails, it is tried again before anything is released."""
+        """Withdraw the lease file, logging a failure. It is retried before any release."""
         try:
             self.withdraw(election)
         except OSError as error:
@@ -169,11 +169,11 @@ class Leases:
         if election in self._names:
             try:
                 os.rename(f"{self._directory}/{self._names[election]}", f"{self._directory}/{name}")
-            except FileNotFoundError:  # somebody has removed it
+            except FileNotFoundError:  # removed by another process
                 self._shown.pop(election, None)
         self._names[election] = name
         if election not in self._shown:
-            with contextlib.suppress(FileExistsError):  # it is there, unless somebody has removed it
+            with contextlib.suppress(FileExistsError):  # recreate the directory if it was removed
                 self._directory.mkdir(DIRECTORY_MODE)
                 self._directory.chmod(DIRECTORY_MODE)
             (self._directory / name).write_bytes(b"\n")
@@ -190,13 +190,13 @@ class Leases:
 
 
 def directory_of(socket: Path) -> Path:
-    """Where the lease files of the agent at that socket are."""
+    """Return the lease file directory that belongs to an agent's socket."""
     return socket.with_name(f"{socket.name}{SUFFIX}")
 
 
 @cache
 def own_sign() -> str:
-    """A thread of this process and the name that it alone has, `THREAD:SIGN`; empty where there is none."""
+    """Start the uniquely named marker thread and return `THREAD:SIGN`; empty if unsupported."""
     if not clock.is_the_machines():
         return ""
     sign = f"lease-{secrets.token_hex(4)}"
@@ -210,7 +210,7 @@ def own_sign() -> str:
 
 
 def clocks_agree() -> bool:
-    """Whether a shell's clock shows here what the agent's shows: it may be made up, in a container."""
+    """Return whether `/proc/uptime` matches the boot clock; a container may virtualize it."""
     before = clock.now_ns()
     try:
         shown = clock.uptime_ns()

@@ -1,13 +1,10 @@
-"""The agent's log: one line for each transition, as text or as JSON, on standard error.
+"""The agent's log: one text or JSON line per event on standard error.
 
-systemd and cron add the time themselves; on a terminal or in JSON it is part of the line. What others wrote
-is made harmless here, and what they cause again and again is left out: nobody fills a disk by that.
+Lines have a timestamp unless the journal adds one. Untrusted text is sanitized, and repeated lines are
+rate-limited so that no client can fill a disk.
 
-A thread of its own waits until the log is read: a terminal after Ctrl-S, or a pipe whose reader hangs, takes
-nothing for as long as that lasts. So many lines wait meanwhile; those that come after them are lost, and in
-their place a line says how many.
-
-A transition of the agent is also an event for who follows `/v1/events`.
+A separate thread does the writing, because a terminal after Ctrl-S or a stalled pipe blocks indefinitely.
+When its queue is full, lines are dropped and replaced by a count.
 """
 
 import io
@@ -27,30 +24,30 @@ from leader.threads import start_deaf
 
 MOST_WAITING = 1000
 PATIENCE_S = 2.0
-"""How long the end of the process waits for a line, from when it was the next to be written."""
+"""How long process exit waits for a line, counted from when it reached the head of the queue."""
 
 
 class LogWriter(io.BufferedIOBase):
-    """Takes each line at once, and writes them to another stream, in order, as fast as that goes."""
+    """A non-blocking stream that queues lines and writes them in order on a background thread."""
 
     name = "<stderr>"
 
     def __init__(self, to: TextIO, tell_lost: Callable[[int], str]) -> None:
-        """`tell_lost` makes the line that says how many were lost."""
+        """Start the thread. `format_dropped` builds the line that reports a number of dropped lines."""
         self._to = to
         self._tell_lost = tell_lost
         self._waiting: deque[bytes | int] = deque()
-        """Lines, and how many were lost between them; the first is being written."""
+        """Lines, and counts of lines dropped between them. The first item is being written."""
         self._first_since = 0
         self._changed = threading.Condition()
         start_deaf(threading.Thread(target=self._work, name="log", daemon=True))
 
     def writable(self) -> bool:
-        """Whether it takes lines: always."""
+        """Return True: the stream always accepts lines."""
         return True
 
     def write(self, line: bytes, /) -> int:  # type: ignore[override]  # nothing else comes from a text stream
-        """Have this line written, unless too many wait already."""
+        """Queue a line, or drop and count it if the queue is full."""
         with self._changed:
             if not self._waiting:
                 self._first_since = clock.now_ns()
@@ -64,7 +61,7 @@ class LogWriter(io.BufferedIOBase):
         return len(line)
 
     def finish(self) -> None:
-        """Return when all is written, or a line has waited for too long."""
+        """Wait until the queue is empty or the flush timeout expires."""
         with self._changed:
             waited_s = (clock.now_ns() - self._first_since) / 1e9
             self._changed.wait_for(lambda: not self._waiting, PATIENCE_S - waited_s)
@@ -82,7 +79,7 @@ class LogWriter(io.BufferedIOBase):
                 self._changed.notify_all()
 
     def _put(self, line: bytes, lost: int) -> int:
-        """Write a line, after how many were lost before it; return how many are lost and not told now."""
+        """Write the count of dropped lines, then this line; return the count still unreported."""
         text = (self._tell_lost(lost).encode() if lost else b"") + line
         try:
             while text:
@@ -94,7 +91,7 @@ class LogWriter(io.BufferedIOBase):
 
 MOST_AT_ONCE = 20
 PACE_NS = 10_000_000_000
-"""So many lines of one kind are logged at once, and after that one in so long."""
+"""The rate limit for similar lines: an initial burst, then one per interval."""
 
 MOST_KINDS = 256
 
@@ -102,24 +99,24 @@ log = logging.getLogger("leader")
 
 
 class TextFormatter(logging.Formatter):
-    """`TIME LEVEL message key=value …`; without the time where the journal adds it."""
+    """Format log records as `TIME LEVEL message key=value …`, optionally without the time."""
 
     def __init__(self, *, with_time: bool) -> None:
         super().__init__()
         self._with_time = with_time
 
     def format(self, record: logging.LogRecord) -> str:
-        """Return the line."""
+        """Format the record as one line of printable text."""
         fields = "".join(f" {key}={_quoted(value)}" for key, value in fields_of(record).items())
         stamp = f"{clock.utc_iso(int(record.created * 1000))} " if self._with_time else ""
         return printable(f"{stamp}{record.levelname.lower():<7} {record.getMessage()}{fields}")
 
 
 class JsonFormatter(logging.Formatter):
-    """One JSON object a line: time, level, message, and the fields."""
+    """Format log records as JSON objects with time, level, message and fields."""
 
     def format(self, record: logging.LogRecord) -> str:
-        """Return the object as one line."""
+        """Format the record as one line of JSON."""
         stamp = clock.utc_iso(int(record.created * 1000))
         line = {
             "time": stamp,
@@ -131,9 +128,9 @@ class JsonFormatter(logging.Formatter):
 
 
 class Restraint(logging.Filter):
-    """Lets pass so many lines of one kind at once, then a few; the next that passes says how many did not.
+    """Rate-limit similar log records, and add the number dropped to the next one that passes.
 
-    Lines are of one kind if one place of the program tells one event, of one instance, election or user.
+    Records are similar if they share the source line, event, Redis server, election and user.
     """
 
     def __init__(self) -> None:
@@ -141,7 +138,7 @@ class Restraint(logging.Filter):
         self._kinds: dict[tuple[object, ...], _Kind] = {}
 
     def filter(self, record: logging.LogRecord) -> bool:
-        """Whether this line is logged."""
+        """Return whether the record is within the rate limit."""
         now, fields = clock.now_ns(), fields_of(record)
         about = (
             getattr(record, "event", ""),
@@ -151,7 +148,7 @@ class Restraint(logging.Filter):
         )
         key = (record.pathname, record.lineno, *about)
         kind = self._kinds.pop(key, None) or _Kind(now)
-        self._kinds[key] = kind  # the one that was silent for the longest time comes first
+        self._kinds[key] = kind  # keeps the least recently used bucket first
         if len(self._kinds) > MOST_KINDS:
             del self._kinds[next(iter(self._kinds))]
         left_out = kind.left_out
@@ -163,7 +160,7 @@ class Restraint(logging.Filter):
 
 
 class _Kind:
-    """How many lines of one kind may be logged now: they come back one by one."""
+    """The token bucket that enforces the rate limit for one kind of log record."""
 
     def __init__(self, now: int) -> None:
         self.left_out = 0
@@ -181,7 +178,7 @@ class _Kind:
 
 
 def fields_of(record: logging.LogRecord) -> dict[str, object]:
-    """The fields that `log.info(..., extra={"fields": {...}})` gave a record."""
+    """Return the fields attached by `log.info(..., extra={"fields": {...}})`."""
     fields: dict[str, object] = getattr(record, "fields", {})
     return fields
 
@@ -192,7 +189,7 @@ def _quoted(value: object) -> str:
 
 
 class Handler(logging.StreamHandler[TextIO]):
-    """Writes on a thread; `logging.shutdown`, which the end of the process calls, waits for that a moment."""
+    """A log handler that writes on a thread. `logging.shutdown` waits briefly for it at exit."""
 
     def __init__(self, to: TextIO, formatter: logging.Formatter) -> None:
         def tell_lost(count: int) -> str:
@@ -206,15 +203,15 @@ class Handler(logging.StreamHandler[TextIO]):
         self.setFormatter(formatter)
 
     def close(self) -> None:
-        """Wait for what is not written yet, but not for long."""
+        """Flush the queued lines, with a timeout, and close the handler."""
         self._writer.finish()
         super().close()
 
 
 def set_up(style: str) -> None:
-    """Log to standard error from now on; `style` is `text` or `json`.
+    """Configure logging to standard error; `style` is `text` or `json`.
 
-    Whatever else this process says there goes the same way, so that it waits for no reader either.
+    `sys.stderr` is redirected through the same queue, so that other output cannot block either.
     """
     to = sys.stderr
     under_journal = "JOURNAL_STREAM" in os.environ and not to.isatty()
@@ -222,34 +219,7 @@ def set_up(style: str) -> None:
     sys.stderr = handler.stream
     restraint = Restraint()
     handler.addFilter(restraint)
-    logging.getLogger("asyncio").addFilter(restraint)  # it warns at every step of a client that is gone
+    logging.getLogger("asyncio").addFilter(restraint)  # it warns at each write to a closed client
     log.handlers[:] = [handler]
     log.setLevel(logging.INFO)
     log.propagate = False
-
-
-Change = dict[str, object]
-Listener = Callable[[Change], None]
-REMEMBERED_CHANGES = 200
-
-
-class Changes:
-    """The agent's transitions: logged, remembered for a while, and passed on to listeners."""
-
-    def __init__(self, node: str) -> None:
-        self._node = node
-        self._listeners: list[Listener] = []
-        self.recent: deque[Change] = deque(maxlen=REMEMBERED_CHANGES)
-
-    def subscribe(self, listener: Listener) -> Callable[[], None]:
-        """Call the listener at each change until the returned function is called."""
-        self._listeners.append(listener)
-        return lambda: self._listeners.remove(listener)
-
-    def tell(self, event: str, message: str, *, level: int = logging.INFO, **fields: object) -> None:
-        """Note one transition: its name for programs, a message for people, and its facts."""
-        log.log(level, message, extra={"event": event, "fields": fields})
-        change: Change = {"event": event, "node": self._node, **fields, "at": clock.utc_iso(clock.wall_ms())}
-        self.recent.append(change)
-        for listener in tuple(self._listeners):
-            listener(change)

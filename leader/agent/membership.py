@@ -1,6 +1,6 @@
-"""The nodes of the cluster, as they tell each other through the quorum of themselves.
+"""Cluster membership, which nodes share through a registry on the Redis servers.
 
-A courtesy between agents and a source for status; no decision that safety hangs on reads it.
+It serves status displays and the choice of successors. No safety decision depends on it.
 """
 
 import asyncio
@@ -9,7 +9,8 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from leader import __version__, clock
-from leader.agent.fitness import Contention, Fitness
+from leader.agent.eligibility import Contention
+from leader.agent.fitness import Fitness
 from leader.agent.instance_worker import Lane, answering
 from leader.agent.logs import log
 from leader.agent.scheduling import Beats
@@ -31,7 +32,7 @@ from leader.protocol.snapshot import NodeView, VitalsView
 
 
 class _Read(NamedTuple):
-    """What one node says, if that is understood, and which process it sees at each of our instances."""
+    """A registry entry's text, its decoded form if valid, and the Redis processes that it reports."""
 
     text: str
     entry: Entry | None
@@ -39,21 +40,21 @@ class _Read(NamedTuple):
 
 
 class Registry:
-    """The nodes as the instances showed them, the youngest sight of each."""
+    """The cluster's nodes, merged from all Redis servers by keeping each node's newest entry."""
 
     def __init__(self, names: Mapping[str, str] | None = None) -> None:
-        """`names` maps addresses to our instances' names: an address is what two nodes have in common."""
+        """Start empty. `names` maps server addresses, which all nodes share, to local server names."""
         self._names = names or {}
         self._seen: dict[str, dict[str, tuple[Instant, str]]] = {}
-        """What each instance kept of each node when it was last asked: when it was registered, and what."""
+        """The registration time and text of each node, by the server that they were last read from."""
         self._read: dict[str, _Read] = {}
-        """What each node says: instances show the same again and again."""
+        """Decoded entries by node, cached because they rarely change."""
         self._nodes: dict[str, tuple[Instant, Entry]] = {}
         self._seen_at: dict[str, Instant] = {}
-        """When each node was last heard of, be it that it has left."""
+        """When each node was last seen, including nodes that have left."""
 
     def learn(self, instance: str, registrations: Iterable[Registration], now: Instant) -> None:
-        """Take in what one instance keeps; what it kept before is forgotten."""
+        """Replace the registrations known from one Redis server."""
         self._seen[instance] = {r.node: (now - r.age_ms * NS_PER_MS, r.text) for r in registrations}
         self._put_together()
 
@@ -64,15 +65,15 @@ class Registry:
         self._put_together()
 
     def nodes(self) -> Mapping[str, tuple[Instant, Entry]]:
-        """Each node with the moment it was last seen at any instance."""
+        """Return each node's last-seen time and entry, by name."""
         return self._nodes
 
     def seen_since(self, moment: Instant) -> frozenset[str]:
-        """Every node that was there later than this moment, though it may have left since."""
+        """Return the nodes seen after the given time, including those that have left since."""
         return frozenset(node for node, at in self._seen_at.items() if at > moment)
 
     def _put_together(self) -> None:
-        """Go by the youngest sight of each node, be it that it has left."""
+        """Rebuild the node list from each node's newest registration or deregistration."""
         youngest: dict[str, tuple[Instant, str]] = {}
         for kept in self._seen.values():
             for node, sight in kept.items():
@@ -98,7 +99,7 @@ class Registry:
         )
 
     def candidates(self, election: str, this_node: str) -> tuple[Candidate, ...]:
-        """The other nodes as candidates of one election."""
+        """Return the other nodes that take part in an election."""
         return tuple(
             Candidate(
                 node=node,
@@ -119,7 +120,7 @@ class Registry:
         )
 
     def views(self, now: Instant) -> tuple[NodeView, ...]:
-        """The nodes for display, sorted by name."""
+        """Return the nodes for display, sorted by name."""
         return tuple(
             NodeView(
                 name=node,
@@ -140,11 +141,14 @@ class Registry:
 
 
 MOST_LEASES = 4
-"""So long it is waited for: with several leaders, one begins anew before the others do."""
+"""The timeout for finding a successor, in leases: with several leaders, one must restart first."""
 
 
 class Succession:
-    """Waits for who could follow; `waits` is registered, so that two leaders do not leave to each other."""
+    """Delay a quorum change until another node can take over this node's leaderships.
+
+    `is_waiting` is published in the registry, so that two departing leaders do not choose each other.
+    """
 
     def __init__(self, node: str, electors: Mapping[str, Elector], registry: Registry, lease_ns: int) -> None:
         self.waits = False
@@ -154,9 +158,10 @@ class Succession:
         self._lease_ns = lease_ns
 
     async def wait(self, watch_ns: int) -> None:
-        """Return once somebody could lead each election that this node leads, or nobody will.
+        """Wait until each election led here has a possible successor, or none can be expected.
 
-        `watch_ns` is how long records are watched. Who was not seen since may be about to begin anew itself.
+        `watch_ns` is how long a candidate must observe the lease records. A node not seen since the wait
+        began does not count, because it may be about to restart too.
         """
         asked_at, self.waits = clock.now_ns(), True
         since = asked_at + self._lease_ns // 3
@@ -171,7 +176,7 @@ class Succession:
             await asyncio.sleep(self._lease_ns / 1e9 / 50)
 
     def _may_be_followed(self, since: Instant, now: Instant) -> bool:
-        """Whether another node contends, or has left lately and may be back."""
+        """Return whether another node is a candidate, or left recently and may return."""
         there = self._registry.nodes()
         others = self._registry.seen_since(now - MOST_LEASES * self._lease_ns) - {self._node}
         hopeful = [node for node in others if node not in there or there[node][1].contends]
@@ -179,22 +184,22 @@ class Succession:
 
 
 FRESH_NS = 20 * NS_PER_MS
-"""So long a text is good for the other instances: a beat calls them all at one moment."""
+"""How long an encoded entry is reused: a heartbeat goes to all servers at once."""
 
 LEAST_SECONDS = 60
 
 
 def told_each_ns(nodes: int) -> int:
-    """How long a figure that changes all the time is good for, among so many nodes.
+    """Return the interval for republishing vitals in a cluster of this size, in nanoseconds.
 
-    Every node reads every text that differs: this way, that is one a second at most.
+    Every node reads every changed entry, so this limits each node to one such read per second.
     """
     return max(LEAST_SECONDS, nodes) * SECOND_NS
 
 
 @dataclass(slots=True)
 class OwnEntry:
-    """Puts together what the parts of the agent know; `addresses` has each instance's, by its name."""
+    """Build this node's registry entry. `addresses` maps Redis server names to addresses."""
 
     config: Config
     incarnation: str
@@ -214,7 +219,7 @@ class OwnEntry:
     _vitals_at: Instant = 0
 
     def text(self) -> str:
-        """The text to register now."""
+        """Return this node's current registry entry, encoded."""
         now = clock.now_ns()
         if not self._text or now - self._made_at > FRESH_NS:
             entry, self._made_at = self._entry(now), now
@@ -252,7 +257,7 @@ class OwnEntry:
         )
 
     def _ahead_s(self) -> int | None:
-        """Whole seconds, cut towards 0, so that clocks that are well do not change the text all the time."""
+        """Return the clock's offset from Redis, truncated to seconds so that jitter changes no entry."""
         clocks = [shown for lane in self.lanes.values() if (shown := lane.instance.wall_ms())]
         return int((clock.wall_ms() - lower_median(clocks)) / 1000) if clocks else None
 
@@ -263,7 +268,7 @@ class OwnEntry:
 
 
 class OtherClusters:
-    """Looks once a lease, while no other node is there; `names` are those with live nodes."""
+    """Warn if this node is alone while other clusters use its Redis servers, as after a name typo."""
 
     def __init__(
         self,
@@ -273,7 +278,7 @@ class OtherClusters:
         beats: Beats,
         lease_ns: int,
     ) -> None:
-        """`alive` gives the live nodes of this cluster, this one among them."""
+        """Set up the detector. `alive` returns this cluster's live nodes, including this one."""
         self.names: tuple[str, ...] = ()
         self._cluster = cluster
         self._askable = list(instances)
@@ -282,7 +287,7 @@ class OtherClusters:
         self._lease_ns = lease_ns
 
     async def run(self) -> None:
-        """Look until cancelled; the others have had a lease to register by then."""
+        """Check once per lease, which gives other nodes time to register, until cancelled."""
         while True:
             await self._beats.next(self._lease_ns)
             names = await self._look() if len(self._alive()) == 1 else ()
@@ -296,7 +301,7 @@ class OtherClusters:
             self.names = names
 
     async def _look(self) -> tuple[str, ...]:
-        """What the first instance says that answers; one that refuses is not asked again."""
+        """Fetch other cluster names from the first server that replies; never retry one that refuses."""
         for instance in tuple(self._askable):
             try:
                 names = await instance.other_clusters(self._lease_ns // 10)

@@ -1,11 +1,10 @@
-"""What agents tell each other at once: that a record has changed, and that one is about to hand over.
+"""Pub/Sub notifications between agents about changed lease records and upcoming handovers.
 
-After a release every agent hears from every instance at once, and again when the successor takes the
-records. Only the successor is in a hurry; on a machine that runs many agents, or has little to spare, what
-the others make of all that would delay it. So notices that need no action wait and are taken in together,
-and a leader says beforehand whom it will hand over to: that one has its next term saved while somebody
-still leads, and the others stop listening for a moment. Nothing is decided by that: one that is lost or
-untrue costs milliseconds.
+After a release, every server notifies every agent, and again when the successor takes over. On a busy
+machine, the other agents' work would delay the successor. Non-urgent notifications are therefore batched,
+and a leader announces its successor in advance: the successor saves its next term early, and the others
+briefly pause their subscriptions. No decision depends on this; a lost or false notification costs
+milliseconds.
 """
 
 import asyncio
@@ -21,16 +20,16 @@ from leader.protocol.elector import Elector
 from leader.protocol.events import NS_PER_MS, Announced, Event, Instant
 
 TOGETHER_S = 0.02
-"""How long a notice may wait for those of other instances: little beside the shortest lease."""
+"""How long a notification may wait to be batched; small compared with the shortest lease."""
 MOST_WAITING = 1000
-"""An instance that publishes without end fills no memory."""
+"""Bounds memory use if a server publishes without end."""
 
 Received = tuple[str, Notice]
-"""By which instance, and what."""
+"""A Redis server's name and the notification that it published."""
 
 
 class RecordNotices:
-    """Keeps notices in their order until they are taken in."""
+    """Batch notifications about lease records and deliver them in order."""
 
     def __init__(
         self,
@@ -39,20 +38,20 @@ class RecordNotices:
         take_in: Callable[[Sequence[Received]], None],
         passed_on: Callable[[], None],
     ) -> None:
-        """`passed_on` is called when the first instance tells of a release to another node."""
+        """Set up the batch. `on_other_successor` is called at the first sign of a release to another node."""
         self._node = node
         self._electors = electors
         self._take_in = take_in
         self._passed_on = passed_on
         self._waiting: list[Received] = []
         self._released: dict[str, Holder | None] = {}
-        """Whose release to another node was told last, by election."""
+        """The last holder seen releasing to another node, by election."""
         self._soon = Soon(self._empty)
 
     def put(self, instance: str, notice: Notice) -> None:
-        """Take it in, after those that came before, if there is an elector for it.
+        """Queue a notification, unless this node is not in its election.
 
-        What others do waits for a moment; not renewals, which take less than waking up once more for them.
+        Other nodes' changes are delayed briefly. Renewals are not: they cost less than an extra wakeup.
         """
         if notice.election not in self._electors:
             return
@@ -73,9 +72,9 @@ class RecordNotices:
                 self._passed_on()
 
     def _gives_up_more(self, instance: str, notice: Notice) -> bool:
-        """Whether the node that released one election was last seen to hold another there.
+        """Return whether the releasing node also holds another election on that server.
 
-        It may be giving up that one as well, and to this node.
+        It may be about to hand that one over to this node.
         """
         holder = notice.record.holder
         others = (elector for election, elector in self._electors.items() if election != notice.election)
@@ -84,15 +83,15 @@ class RecordNotices:
         )
 
     def close(self) -> None:
-        """Take in nothing more."""
+        """Cancel the pending delivery."""
         self._soon.cancel()
 
     def _is_urgent(self, record: Record) -> bool:
-        """Whether it is released, and not to another node: whoever is named goes first anyway."""
+        """Return whether the record was released to this node or to no node in particular."""
         return record.state is State.RELEASED and (not record.successor or record.successor == self._node)
 
     def _renews(self, instance: str, notice: Notice) -> bool:
-        """Whether the instance names the holder that it named."""
+        """Return whether the notification names the same holder as the server's previous record."""
         record, elector = notice.record, self._electors[notice.election]
         if record.state is not State.HELD or record.holder is None:
             return False
@@ -104,17 +103,17 @@ class RecordNotices:
 
 
 HEADS_UP_S = 0.004
-"""So long before a hand-over it is announced: a message, and a flush of a disk."""
+"""How early a handover is announced: enough for one message and one disk flush."""
 
 ALL_TELL_NS = 500 * NS_PER_MS
-"""What is heard so soon after an announcement is the same one, from another instance."""
+"""Announcements within this window are duplicates from other servers."""
 
 NEAR_NS = 3 * NS_PER_MS
-"""An instance that takes longer to answer would be busy with the announcement when the release comes."""
+"""A slower server would still be busy with the announcement when the release arrives."""
 
 
 class HandOverNotices:
-    """Announces what one agent hands over, and hears what others do."""
+    """Announce this node's upcoming handovers and react to those of other nodes."""
 
     def __init__(
         self,
@@ -124,7 +123,7 @@ class HandOverNotices:
         passed_on: Callable[[], None],
         patience_ns: int,
     ) -> None:
-        """`lanes` may be filled later; `passed_on` is called when what is announced is not for this node."""
+        """Set up; `workers` may be filled later. Handovers to other nodes call `on_other_successor`."""
         self._node = node
         self._lanes = lanes
         self._feed = feed
@@ -134,7 +133,7 @@ class HandOverNotices:
         self._passed_on_at: Instant | None = None
 
     async def announce(self, heirs: Mapping[str, str]) -> None:
-        """Return a moment after those who are to follow could hear of it; at once if nobody is."""
+        """Notify the successors, given by election, and wait briefly so that they can prepare."""
         near = [lane for lane in self._lanes.values() if _is_near(lane)]
         if not heirs or not near:
             return
@@ -145,7 +144,7 @@ class HandOverNotices:
         await asyncio.sleep(HEADS_UP_S)
 
     def hear(self, elections: Iterable[str], announcement: Announcement) -> None:
-        """Prepare to follow in those of these elections that are announced to this node."""
+        """Prepare to take over the elections in which the announcement names this node as successor."""
         ours = [election for election in elections if announcement.heirs.get(election) == self._node]
         if ours:
             self._feed([(election, Announced()) for election in ours])
@@ -153,7 +152,7 @@ class HandOverNotices:
             self._pass_on(clock.now_ns())
 
     def _pass_on(self, now: Instant) -> None:
-        """Every instance tells of it, and the last ones are read when the moment is over."""
+        """Call `on_other_successor` once per announcement, although every server delivers a copy."""
         if self._passed_on_at is None or now - self._passed_on_at > ALL_TELL_NS:
             self._passed_on_at = now
             self._passed_on()
@@ -164,6 +163,6 @@ class HandOverNotices:
 
 
 def _is_near(lane: Lane) -> bool:
-    """Whether it answers at all, and at once."""
+    """Return whether the server is healthy and has low latency."""
     round_trip_ns = lane.round_trips.median_ns
     return lane.problem is None and round_trip_ns is not None and round_trip_ns <= NEAR_NS

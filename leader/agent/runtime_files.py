@@ -1,7 +1,7 @@
-"""Where does an agent listen and keep its files, who may ask there, and what if that is removed?
+"""The agent's socket, directories and locks.
 
-A cleaner of temporary files takes a live socket for rubbish. The agent would lead on, and nobody could ask
-it: so what is gone is made again. Whoever had a connection keeps it.
+A temporary-file cleaner may delete a live socket, leaving a leader that no client can reach. Missing files
+are therefore recreated. Existing connections stay open.
 """
 
 import socket
@@ -20,7 +20,7 @@ OTHERS_MAY_ASK = 0o002
 
 
 def renew(path: Path, api: ApiConfig) -> None:
-    """Give the socket the rights that the file asks for now."""
+    """Apply the configured mode and group to the socket, logging any failure."""
     try:
         set_rights(path, api.socket_mode, api.group)
     except OSError as error:
@@ -28,7 +28,7 @@ def renew(path: Path, api: ApiConfig) -> None:
 
 
 def warn_of_closed(path: Path, api: ApiConfig) -> None:
-    """Tell if the mode leaves the socket to a group that this user could not give it to."""
+    """Warn if access to the socket depends on a group that the agent could not assign to it."""
     wanted, given = group_id(api.group), _group_of(path)
     if api.socket_mode & OTHERS_MAY_ASK or wanted is None or given in {None, wanted}:
         return
@@ -42,7 +42,7 @@ def warn_of_closed(path: Path, api: ApiConfig) -> None:
 
 
 def _group_of(path: Path) -> int | None:
-    """The file's group; None if the file is gone, as has been told by then."""
+    """Return the file's group id, or None if the file is missing, which is logged elsewhere."""
     try:
         return path.stat().st_gid
     except OSError:
@@ -54,18 +54,18 @@ RUNTIME_MODE = STATE_MODE = 0o755
 
 @dataclass(frozen=True, slots=True)
 class Places:
-    """Where the agent listens and keeps its files."""
+    """The paths of the agent's socket and directories."""
 
     socket: Path
     directories: Directories
 
     @property
     def locked(self) -> tuple[Path, Path, Path]:
-        """What no two agents may share."""
+        """The paths that an agent locks for its exclusive use."""
         return self.directories.runtime, self.directories.state, self.socket
 
     def make(self) -> None:
-        """Make the directories that are missing.
+        """Create any missing directories.
 
         Raises:
             Refused: the system does not allow it.
@@ -77,20 +77,20 @@ class Places:
 
 @dataclass(slots=True)
 class Held:
-    """What this process holds open for its whole life, and hands on at a re-execution."""
+    """The listening sockets and locks that the agent keeps open, even across a reload."""
 
     listening: socket.socket
     door: Door
     locks: tuple[Lock, ...]
     is_inherited: bool = False
-    """Whether it comes from the process before, whose place this one took."""
+    """Whether they were inherited through a reload."""
 
     def descriptors(self) -> tuple[int, ...]:
-        """The open files, in the order in which `INHERITED` names them."""
+        """Return the file descriptors in the order used by `LEADER_INHERITED`."""
         return self.listening.fileno(), *(lock.descriptor for lock in self.locks)
 
     def release(self) -> None:
-        """Close all of it."""
+        """Close the sockets and release the locks."""
         self.listening.close()
         self.door.close()
         for lock in self.locks:
@@ -98,7 +98,7 @@ class Held:
 
 
 class Upkeep:
-    """Looks whether all is where it was, and makes again what is not."""
+    """Detect and recreate a deleted socket, lock file or directory."""
 
     def __init__(self, places: Places, held: Held, api: ApiConfig) -> None:
         self._places = places
@@ -107,16 +107,16 @@ class Upkeep:
         self._socket = _inode(places.socket)
 
     def is_due(self) -> bool:
-        """Whether something is gone."""
+        """Return whether the socket or a lock file was deleted or replaced."""
         return _inode(self._places.socket) != self._socket or not all(
             lock.stands() for lock in self._held.locks
         )
 
     def mend(self) -> None:
-        """Take all of it again; clients that are connected stay.
+        """Recreate the missing directories, locks and socket without disconnecting clients.
 
         Raises:
-            AlreadyRunning: another agent has taken the place.
+            AlreadyRunning: another agent has acquired a lock.
             Refused: the system does not allow it.
         """
         self._places.make()
@@ -127,7 +127,7 @@ class Upkeep:
 
 
 def _taken_again(place: Path, lock: Lock) -> Lock:
-    """The lock itself, or another one where its file is gone."""
+    """Return the lock, or a newly acquired one if its file was deleted."""
     if lock.stands():
         return lock
     taken = Lock(place)
@@ -136,7 +136,7 @@ def _taken_again(place: Path, lock: Lock) -> Lock:
 
 
 def _inode(path: Path) -> int | None:
-    """Which file stands there; None if there is none."""
+    """Return the file's inode number, or None if it is missing."""
     try:
         return path.stat().st_ino
     except OSError:

@@ -1,4 +1,4 @@
-"""Work that need not be done now: on a thread, after an event, a moment later and then once, now and then."""
+"""Scheduling helpers: background threads, timeouts, heartbeats and coalesced callbacks."""
 
 import asyncio
 import contextlib
@@ -16,7 +16,7 @@ Found = TypeVar("Found")
 
 
 def on_a_thread(work: Callable[[], Found]) -> asyncio.Future[Found]:
-    """What the work finds, or the OSError that it raises; the end of the process does not wait for it."""
+    """Run a function on a daemon thread; return a future for its result or OSError."""
     loop = asyncio.get_running_loop()
     future: asyncio.Future[Found] = loop.create_future()
 
@@ -40,7 +40,7 @@ def on_a_thread(work: Callable[[], Found]) -> asyncio.Future[Found]:
 
 
 async def happens(event: asyncio.Event, within_s: float | None) -> None:
-    """Return when the event is set, or after so long; None is for ever."""
+    """Wait until the event is set or the timeout, in seconds, expires. None waits forever."""
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(within_s):
             await event.wait()
@@ -48,18 +48,18 @@ async def happens(event: asyncio.Event, within_s: float | None) -> None:
 
 @dataclass(frozen=True, slots=True)
 class Beats:
-    """When an agent calls its instances; what else it does now and then, it does at the same moments.
+    """The heartbeat schedule, to which the agent aligns all of its periodic work.
 
-    Waking up is most of what an idle agent costs.
+    Wakeups are most of an idle agent's cost.
     """
 
     began: Instant
     length_ns: int
 
     async def next(self, most_ns: int) -> int:
-        """Return at the next of those moments that are at most so far apart; how long that was to take.
+        """Sleep until the next heartbeat-aligned wakeup; return the planned sleep in nanoseconds.
 
-        They are a number of beats apart, or else a part of one.
+        Wakeups are a multiple or a fraction of a heartbeat apart, and at most `max_interval_ns`.
         """
         apart_ns = most_ns - most_ns % self.length_ns or self.length_ns // -(-self.length_ns // most_ns)
         pause_ns = apart_ns - (clock.now_ns() - self.began) % apart_ns
@@ -68,24 +68,24 @@ class Beats:
 
 
 class Soon:
-    """What five instances occasion at one beat is so done once."""
+    """Merge repeated requests into one delayed callback."""
 
     def __init__(self, call: Callable[[], None]) -> None:
         self._call = call
         self._timer: asyncio.TimerHandle | None = None
 
     def ask(self, within_s: float) -> None:
-        """Have it called within a moment; with 0 once all that has arrived by now is read."""
+        """Schedule the callback unless it is pending. With no delay, it runs after ready input is read."""
         if self._timer is None:
             self._timer = asyncio.get_running_loop().call_later(within_s, self.now)
 
     def now(self) -> None:
-        """Call it, and not once more for what was asked before."""
+        """Run the callback now and cancel the pending call."""
         self.cancel()
         self._call()
 
     def cancel(self) -> None:
-        """Call it no more for what was asked before."""
+        """Cancel the pending call, if any."""
         if self._timer is not None:
             self._timer.cancel()
         self._timer = None

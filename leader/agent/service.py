@@ -1,12 +1,11 @@
-"""The agent as a process: locks, socket, signals, service manager, and taking its own place at SIGHUP.
+"""The agent process: locks, sockets, signals and reload.
 
-SIGTERM and SIGINT hand over and end; a second one ends at once. SIGHUP checks the configuration and, if
-it is good, re-executes with the listening socket and the locks kept, and without a release: the new
-process resumes what the old one held (rule R5). What systemd is told: sd_notify(3).
+SIGTERM or SIGINT hands over and exits; a second one exits immediately. SIGHUP validates the configuration
+and re-executes, keeping the sockets and locks and releasing no lease: the new process resumes the old one's
+leaderships (rule R5).
 """
 
 import asyncio
-import contextlib
 import gc
 import logging
 import os
@@ -17,7 +16,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import NoReturn
 
-from leader import __version__, clock
+from leader import __version__
 from leader.agent import runtime_files
 from leader.agent.agent import Agent
 from leader.agent.descriptors import open_files, raise_limit, restore_limit, shared_out
@@ -25,6 +24,7 @@ from leader.agent.logs import log
 from leader.agent.runtime_files import Held, Places, Upkeep
 from leader.agent.shutdown import Leaving
 from leader.agent.store import directory_id
+from leader.agent.systemd import ServiceManager
 from leader.config.model import Config
 from leader.errors import ConfigurationError, LeaderError, Refused
 from leader.files import Lock
@@ -33,61 +33,27 @@ from leader.protocol.events import NS_PER_MS
 from leader.server.binding import Door, bind_socket, remove_socket
 from leader.server.server import Server
 
-WATCHDOG_PARTS = 3
-
-
-class ServiceManager:
-    """The service manager that started this process, if there is one."""
-
-    def __init__(self) -> None:
-        self._address = os.environ.get("NOTIFY_SOCKET", "")
-
-    def tell(self, *assignments: str) -> None:
-        """Send assignments such as `READY=1`; one that cannot be told is no error of ours."""
-        if not self._address:
-            return
-        address = "\0" + self._address[1:] if self._address.startswith("@") else self._address
-        with (
-            contextlib.suppress(OSError),
-            socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_CLOEXEC) as channel,
-        ):
-            channel.settimeout(0)
-            channel.sendto("\n".join(assignments).encode(), address)
-
-    def tell_reloading(self) -> None:
-        """Announce a re-execution, with the monotonic stamp that systemd wants for `notify-reload`."""
-        self.tell("RELOADING=1", f"MONOTONIC_USEC={clock.monotonic_us()}")
-
-    @staticmethod
-    def watchdog_seconds() -> float | None:
-        """How often to send `WATCHDOG=1`: a third of what systemd waits; None if it does not watch us."""
-        microseconds = os.environ.get("WATCHDOG_USEC", "")
-        if not microseconds.isdigit() or os.environ.get("WATCHDOG_PID", str(os.getpid())) != str(os.getpid()):
-            return None
-        return int(microseconds) / 1_000_000 / WATCHDOG_PARTS
-
-
 INHERITED = "LEADER_INHERITED"
-"""The descriptors that a re-executed agent finds open: the socket, and the locks of `Places.locked`."""
+"""Lists the descriptors inherited at a reload: the socket, then the locks of `AgentPaths.locked`."""
 
 INHERITED_DOOR = "LEADER_INHERITED_TCP"
-"""The TCP socket, if there is one, and its address, for the same purpose."""
+"""Holds the TCP socket inherited at a reload, if any, and its address."""
 
 LONGEST_LOOK_UP_S = 5.0
 SWITCH_S = 0.0001
 WITHOUT_WATCHDOG_S = 5.0
-"""How often the service manager is told that a stop goes on, if no watchdog of its asks more often."""
+"""How often to notify systemd during shutdown if its watchdog is disabled."""
 MORE_TIME_US = 30_000_000
-"""What it is asked for each time, while hooks and jobs are waited for. Source: sd_notify(3)."""
+"""The timeout extension requested while waiting for hooks and jobs. Source: sd_notify(3)."""
 SIGNALS = frozenset({signal.SIGTERM, signal.SIGINT, signal.SIGHUP})
-"""Those that the agent acts on; while it takes its own place they wait for the new process."""
+"""The signals that the agent handles. During a reload they stay pending for the new process."""
 
 UPKEEP_NS = 5_000_000_000
-"""How often it is looked whether the socket is still there."""
+"""How often to check that the socket still exists."""
 
 
 class Service:
-    """Runs one agent in this process; `reload` loads the configuration again, None forbids it."""
+    """Run an agent in this process. `reload` rereads the configuration; None disables reloading."""
 
     def __init__(
         self,
@@ -105,7 +71,7 @@ class Service:
         self._leaving: Leaving | None = None
         self._left_over: set[signal.Signals] = set()
         self._succession: asyncio.Task[None] | None = None
-        """Waits for a node that could follow this one, once the quorum is to change."""
+        """The task that waits for a successor before a quorum change."""
 
     def run(self) -> int:
         """Run until stopped; return the exit code.
@@ -151,9 +117,9 @@ class Service:
         return Held(bind_socket(self._places.socket, api.socket_mode, api.group), door, locks)
 
     def _inherited_door(self) -> Door:
-        """The TCP socket that the process before has opened, at the address that the file says now.
+        """Return the inherited TCP listener, rebound if the configured address has changed.
 
-        The file may have changed since; an address that cannot be had leaves the agent where it listens.
+        If the new address is unavailable, keep the old one.
         """
         door = Door.inherited(os.environ.pop(INHERITED_DOOR, ""))
         try:
@@ -167,7 +133,7 @@ class Service:
 
     @property
     def _resolver_patience_s(self) -> float:
-        """How long a host name may hold up a reload: nothing is renewed meanwhile, and nobody answered."""
+        """The DNS timeout during a reload, short because the lookup blocks renewals and requests."""
         return min(self._config.quorum.held_lease_ms / 10_000, LONGEST_LOOK_UP_S)
 
     async def _serve(self, held: Held) -> None:
@@ -211,7 +177,7 @@ class Service:
         log.info("agent re-executes" if is_followed else "agent stopped")
 
     async def _watch(self, agent: Agent) -> None:
-        """Tell the service manager as long as the agent's loops turn, and ask for more time at a stop."""
+        """Ping systemd's watchdog while the agent is live, and extend the timeout during shutdown."""
         watched_s = self._manager.watchdog_seconds()
         while True:
             if agent.answers.alive():
@@ -222,7 +188,7 @@ class Service:
             await agent.beats.next(int((watched_s or WITHOUT_WATCHDOG_S) * 1e9))
 
     async def _keep(self, agent: Agent, held: Held, server: Server) -> None:
-        """Make again what somebody removes of the socket and the directories, and tell it."""
+        """Recreate the socket and directories whenever they are deleted, and log it."""
         upkeep = Upkeep(self._places, held, self._config.api)
         told = ""
         while True:
@@ -264,7 +230,7 @@ class Service:
         self._leave(agent, Leaving("this node's agent is stopping"))
 
     def _restart(self, agent: Agent, held: Held, *, may_leave: bool = False) -> None:
-        """Take this process's own place; if the quorum changes, only once another node can lead."""
+        """Start a reload. If the quorum changes, first wait until another node can lead."""
         if self._leaving is not None:
             if self._leaving.is_followed:
                 self._left_over.add(signal.SIGHUP)
@@ -296,7 +262,7 @@ class Service:
         agent.departure.begin(leaving)
 
     def _wait_for_successors(self, agent: Agent, held: Held, config: Config) -> None:
-        """Go on until another node could lead what this one does, and read the file again then."""
+        """Keep leading until a successor is available, then reload the configuration again."""
 
         async def restart_later() -> None:
             await agent.succession.wait(config.configuration().watched_lease_ms * NS_PER_MS)
@@ -306,10 +272,10 @@ class Service:
             self._succession = asyncio.create_task(restart_later())
 
     def _take_own_place(self, held: Held) -> NoReturn:
-        """Execute this program again, with its socket and locks; never returns.
+        """Re-execute this program, passing on its sockets and locks.
 
         Raises:
-            LeaderError: the program is not there any more.
+            LeaderError: the executable cannot be started.
         """
         for descriptor in held.descriptors():
             os.set_inheritable(descriptor, True)
@@ -329,9 +295,10 @@ class Service:
 
 
 async def _keep_signals() -> None:
-    """Let signals wait for the next process; no command is started any more, which would be deaf to them.
+    """Block signals so that they stay pending for the next process.
 
-    One that came just before is still handled: the loop reads of it, finds its handler, and calls that.
+    No command starts after this, so none inherits the mask. A signal that just arrived is still handled:
+    the loop needs three iterations to read it, find its handler and call it.
     """
     signal.pthread_sigmask(signal.SIG_BLOCK, SIGNALS)
     for _ in range(3):
@@ -339,15 +306,14 @@ async def _keep_signals() -> None:
 
 
 def _is_the_same_part(new: Config, old: Config) -> bool:
-    """Whether what is held under one configuration may be resumed under the other (rule R5)."""
+    """Return whether leaderships can be resumed across this configuration change (rule R5)."""
     return (new.cluster, new.node, new.configuration()) == (old.cluster, old.node, old.configuration())
 
 
 def make_prompt() -> None:
-    """Let nothing of Python's own hold up a hand-over.
+    """Tune the interpreter so that it does not delay a handover.
 
-    What is loaded by now is never searched for garbage again, and a thread that waits for another one gets
-    its turn fifty times sooner than by default.
+    Exclude existing objects from garbage collection, and switch threads fifty times sooner than by default.
     """
     gc.freeze()
     gc.enable()
@@ -355,7 +321,7 @@ def make_prompt() -> None:
 
 
 def _told(group: BaseExceptionGroup[BaseException]) -> BaseException:
-    """The one error that ended the agent, if it was raised for people; else what broke, in one sentence."""
+    """Return the group's first error if it is user-facing, else a one-sentence crash report."""
     first: BaseException = group
     while isinstance(first, BaseExceptionGroup):
         first = first.exceptions[0]

@@ -1,17 +1,16 @@
-"""How does an agent's process end its part? One value, and whoever has to know asks for it.
+"""The steps of an orderly shutdown or reload, described by one `ShutdownPlan`.
 
-    asked by                              keeps                                 is_followed
-    SIGTERM, SIGINT                       nothing                               no
-    SIGHUP                                the elections of both configurations  yes
-    SIGHUP, with another quorum, cluster  nothing                               yes
-    or name of the node
+    trigger                          kept_elections                is_reload
+    SIGTERM, SIGINT                  none                          no
+    SIGHUP                           those in both configurations  yes
+    SIGHUP with a different quorum,  none                          yes
+    cluster or node name
 
-What is not kept is handed over; what is kept is renewed until the very end, and resumed by the process that
-takes this one's place (rule R5). `leave` has the steps, for the agent and for a simulation of it; so has
-`drain` for a single leadership that is to end once its jobs have.
+Kept elections are renewed until exit and resumed by the next process (rule R5); the others are handed over.
+The agent and the simulation share `shut_down`, and `drain`, which ends one leadership after its jobs.
 
-A planned hand-over waits for the guards of an election (rule R4): connections of `leader run`, each of which
-is told when its job must end, and leaves when nothing of it is left.
+A planned handover waits for the election's guards (rule R4). A guard is a connection from `leader run` that
+is notified when its job must stop, and closes once the job is gone.
 """
 
 import asyncio
@@ -21,7 +20,7 @@ from dataclasses import dataclass
 from typing import Protocol, TypeVar
 
 from leader import clock
-from leader.agent.logs import Listener
+from leader.agent.event_bus import Listener
 from leader.protocol.events import Instant
 from leader.protocol.member import Member, MemberEvent, Withdrawn
 
@@ -30,7 +29,7 @@ HandedOver = TypeVar("HandedOver")
 
 @dataclass(frozen=True, slots=True)
 class Leaving:
-    """Why this process goes, which elections the next one resumes, whether that one comes at once."""
+    """The reason for a shutdown, the elections to resume afterwards, and whether it is a reload."""
 
     why: str
     keeps: frozenset[str] = frozenset()
@@ -38,36 +37,36 @@ class Leaving:
 
 
 class Departure:
-    """Whether this agent leaves, and how: `leaving` is None until it does."""
+    """An awaitable signal that the agent is shutting down. `plan` is None until then."""
 
     def __init__(self) -> None:
         self.leaving: Leaving | None = None
         self._begun = asyncio.Event()
 
     def begin(self, leaving: Leaving) -> None:
-        """Let all who wait know."""
+        """Start the shutdown and wake all waiters."""
         self.leaving = leaving
         self._begun.set()
 
     async def wait(self) -> Leaving:
-        """Return once this agent leaves."""
+        """Wait until shutdown starts and return its plan."""
         await self._begun.wait()
         assert self.leaving is not None
         return self.leaving
 
 
 class Elections(Protocol):
-    """The elections of the process that goes, and whoever drives them."""
+    """The part of the election driver that a shutdown needs."""
 
     @property
     def member(self) -> Member:
-        """All of them."""
+        """The state machine for all of this node's elections."""
 
     def feed_each(self, events: Iterable[tuple[str, MemberEvent]]) -> None:
-        """Give them these events."""
+        """Pass (election, event) pairs to the electors in order."""
 
     async def until(self, holds: Callable[[], bool]) -> None:
-        """Return when this holds."""
+        """Wait until the condition is true."""
 
 
 async def leave(
@@ -76,9 +75,10 @@ async def leave(
     answered: Callable[[], Awaitable[None]],
     see_off: Callable[[], Awaitable[None]],
 ) -> None:
-    """Let a process go: the steps, in the order of time.
+    """Withdraw from the elections that are not kept, wait for the handovers, and drain the clients.
 
-    `answered` returns when no instance has a call to answer, `see_off` when clients had their last answers.
+    `wait_for_replies` returns once no Redis request is pending, and `drain_clients` once API clients have
+    their last responses.
     """
     member = elections.member
 
@@ -104,10 +104,10 @@ async def drain(
     until: Callable[[Callable[[], bool]], Awaitable[None]],
     hand_over: Callable[[], HandedOver],
 ) -> HandedOver | None:
-    """Let nothing new begin in an election, and hand it over as soon as nothing `runs` there.
+    """Block new jobs in an election and hand it over once none is running.
 
-    None if the process `leaves` before: the next one knows nothing of it. A drain that is given up, by an
-    error of `until` or `hand_over` or by whoever waits, leaves no trace.
+    Return None if shutdown starts first; the next process does not continue the drain. A drain that fails
+    or is cancelled has no lasting effect.
     """
     member.begin_drain(election)
     try:
@@ -118,18 +118,21 @@ async def drain(
 
 
 class Guards:
-    """All guards of one agent; `ended` is called with election and term when all that must end are gone."""
+    """Track the running jobs that a handover must wait for.
+
+    `on_finished` is called with the election and term once all jobs that had to stop are gone.
+    """
 
     def __init__(self, *, returning_until: Instant = 0) -> None:
-        """Until that instant, guards of the process before this one may still be on their way back."""
+        """Start empty. Guards from before a restart may reconnect until `reconnect_deadline`."""
         self.ended: Callable[[str, int], None] = lambda _election, _term: None
         self._returning_until = returning_until
         self._guards: defaultdict[str, list[Listener]] = defaultdict(list)
         self._terms: dict[str, int] = {}
-        """The leaderships whose jobs must end."""
+        """The term whose jobs must stop, by election."""
 
     def join(self, election: str, listener: Listener) -> Callable[[], None]:
-        """Wait for this guard at a hand-over, until what is returned is called."""
+        """Make handovers wait for this guard until the returned function is called."""
         self._guards[election].append(listener)
         if election in self._terms:
             listener(_must_end(election, self._terms[election]))
@@ -141,11 +144,11 @@ class Guards:
         return leave
 
     def begin(self, election: str) -> None:
-        """A new leadership begins: nobody waits for the jobs of the last one any more."""
+        """Stop waiting for the previous term's jobs, because a new leadership has begun."""
         self._terms.pop(election, None)
 
     def end(self, election: str, term: int) -> None:
-        """Tell all guards of an election that their jobs must end."""
+        """Notify all guards of an election that their jobs must stop."""
         self._terms[election] = term
         for listener in tuple(self._guards[election]):
             listener(_must_end(election, term))
@@ -155,16 +158,16 @@ class Guards:
         self._look(election)
 
     def _look(self, election: str) -> None:
-        """Say so, if the jobs of a leadership had to end and have."""
+        """Call `on_finished` if the election's jobs had to stop and are all gone."""
         if election in self._terms and self.are_gone(election):
             self.ended(election, self._terms[election])
 
     def count(self, election: str) -> int:
-        """How many there are."""
+        """Return the number of guards registered for an election."""
         return len(self._guards[election])
 
     def are_gone(self, election: str) -> bool:
-        """Whether no guard of this election is left, nor may still come back."""
+        """Return whether the election has no guard left and none can still reconnect."""
         return not self._guards[election] and clock.now_ns() >= self._returning_until
 
 

@@ -1,9 +1,8 @@
-"""Notices that this agent stood still, that its machine slept, or that its wall clock jumped, and how far.
+"""Detection of process freezes, machine suspends and wall clock jumps.
 
-A timer that comes late says that the agent was stopped or starved; the suspend-proof clock, ahead of the one
-that stops in suspend, that the machine slept; the wall clock, moved against both, that it was set. Who stood
-still for most of a lease, or whose wall clock was set, cannot know how long its machine was frozen: its
-clocks may have stood still as well. So it gives up what it leads, and wins it anew. Decides nothing else.
+A late timer means that the agent was stopped or starved. A boot clock ahead of the monotonic clock means a
+suspend. A wall clock that moved against both was set. After a long freeze or a jump, the agent cannot know
+how much time passed, since its clocks may have stopped too, so it steps down and must be elected again.
 """
 
 from collections.abc import Callable
@@ -15,14 +14,14 @@ from leader.protocol.events import NS_PER_MS, Cause, Instant
 
 LONGEST_PAUSE_NS = 5_000_000_000
 SHORTEST_FREEZE_NS = 1_000_000_000
-"""Ordinary trouble on a loaded machine is shorter."""
+"""Ordinary scheduling delays on a loaded machine are shorter."""
 QUICK_NS = 2_000_000
 TRIES = 10
 
 
 @dataclass(frozen=True, slots=True)
 class Clocks:
-    """What the clocks show at one moment, nanoseconds: suspend-proof, stopping in suspend, wall."""
+    """Simultaneous readings of the boot, monotonic and wall clocks, in nanoseconds."""
 
     boot: Instant
     monotonic: int
@@ -31,9 +30,9 @@ class Clocks:
 
 @dataclass(frozen=True, slots=True)
 class Stall:
-    """`kind` is frozen, suspended or clock-jumped; how long it lasted, or how far the clock jumped.
+    """A detected freeze, suspend or clock jump, with its length.
 
-    `unseats`: whoever leads when it happens gives that up, whatever is left of the lease.
+    If `forces_step_down` is true, a leader steps down however much of its lease remains.
     """
 
     kind: str
@@ -42,7 +41,7 @@ class Stall:
 
     @property
     def sentence(self) -> str:
-        """It in words."""
+        """A description of the stall for the log."""
         seconds = f"{abs(self.duration_ms) / 1000:.1f} s"
         match self.kind:
             case "frozen":
@@ -54,12 +53,12 @@ class Stall:
 
     @property
     def cause(self) -> Cause:
-        """What a leadership ends by, if this ends it."""
+        """The cause to record if this stall ends a leadership."""
         return Cause.CLOCK_JUMPED if self.kind == "clock-jumped" else Cause.FROZEN
 
 
 def read_clocks() -> Clocks:
-    """All three, read so quickly that nothing came between; else the last try."""
+    """Read all three clocks, retrying a few times if the reads were not close together."""
     for _ in range(TRIES):
         clocks = _read()
         if clock.now_ns() - clocks.boot < QUICK_NS:
@@ -72,12 +71,12 @@ def _read() -> Clocks:
 
 
 def compare(before: Clocks, after: Clocks, pause_ns: int, lease_ns: int) -> list[Stall]:
-    """What happened between two looks, of which the second was due after a pause.
+    """Return the stalls between two clock readings that should have been `sleep_ns` apart.
 
-    A freeze counts from a quarter of the lease on, at least a second, and unseats a leader from five twelfths
-    of it on: so does each of three quarters, and a beat that is lost, a third, never does. A jump counts, and
-    unseats, from a tenth of the lease on, which is what the deadline leaves to the clocks; slewing moves a
-    clock by less than a tenth of what passes (chrony, the boldest, by 8.3 %), however long that was.
+    A freeze is reported above a quarter of the lease, but at least a second. It forces a step-down above
+    five twelfths, so a freeze of three quarters always does and one lost heartbeat (a third) never does. A
+    jump is reported and forces a step-down above a tenth of the lease, the deadline's margin for clock
+    error. Slewing stays below a tenth of the elapsed time (chrony, the fastest, slews by 8.3 %).
     """
     happenings = []
     passed = after.boot - before.boot
@@ -96,7 +95,7 @@ def compare(before: Clocks, after: Clocks, pause_ns: int, lease_ns: int) -> list
 
 
 class Stalls:
-    """Looks at the clocks at each beat; `happened` is told what it finds, `beat` called each time."""
+    """Compare the clocks at each heartbeat, calling `on_stall` per stall and then `on_heartbeat`."""
 
     def __init__(
         self, beats: Beats, lease_ns: int, beat: Callable[[], None], happened: Callable[[Stall], None]
@@ -107,7 +106,7 @@ class Stalls:
         self._happened = happened
 
     async def run(self) -> None:
-        """Look until cancelled."""
+        """Check for stalls until cancelled."""
         before = read_clocks()
         while True:
             pause_ns = await self._beats.next(min(LONGEST_PAUSE_NS, self._beats.length_ns))

@@ -1,6 +1,6 @@
-"""Commands that the agent runs for an operator: each in a process group of its own, within its time.
+"""Execution of operator commands, each in its own process group and with a timeout.
 
-What runs longer is ended with all that it started in its group. Knows nothing of hooks or fitness.
+On timeout the whole group is terminated.
 """
 
 import asyncio
@@ -15,7 +15,7 @@ from leader.agent.descriptors import with_first_limit
 from leader.sanitize import printable
 
 PATIENCE_S = 1.0
-"""Between SIGTERM and SIGKILL."""
+"""The grace period between SIGTERM and SIGKILL."""
 
 REMEMBERED_BYTES = 1024
 LONGEST_LINE = 200
@@ -30,20 +30,20 @@ exec 3<&0
 exec "$0" "$@" </dev/null 3<&-
 """,
 )
-"""Before a command: what waits for the end of the pipe from the agent, and then kills all of the group. The
-kernel's death signal would need code between fork and exec, which threads make unsafe."""
+"""A command prefix that kills the process group when the pipe from the agent closes. The kernel's
+parent-death signal would need code between fork and exec, which threads make unsafe."""
 
 
 @dataclass(frozen=True, slots=True)
 class Ended:
-    """How a command ended: `code` is below 0 for a signal, None if its time was up; `said` its last line."""
+    """A command's exit code (negative for a signal, None on timeout) and last line of output."""
 
     code: int | None
     said: str = ""
 
     @property
     def outcome(self) -> str:
-        """The end in words, of one that had the time for it."""
+        """A description of the exit status of a command that did not time out."""
         code = self.code or 0
         return f"exited with {code}" if code >= 0 else f"was ended by signal {-code}"
 
@@ -51,13 +51,13 @@ class Ended:
 async def run(
     command: Sequence[str], timeout_s: float, environment: Mapping[str, str], *, leaves_nothing: bool = False
 ) -> Ended:
-    """Run a command to its end, or to the end of its time; `environment` is added to the agent's own.
+    """Run a command with a timeout, adding `environment` to the agent's own.
 
-    URLs with passwords are kept from it. One that `leaves_nothing` is listened to, and what is left of its
-    group at its end is killed, or at the agent's end, if that comes first, by `kill -9` too.
+    Redis URLs with passwords are not passed on. If `contained` is true, output is captured and the process
+    group is killed when the command or the agent exits, even by `kill -9`.
 
     Raises:
-        OSError: it cannot be started.
+        OSError: the command cannot be started.
     """
     with contextlib.ExitStack() as ending:
         ear = ending.enter_context(contextlib.closing(_Ear())) if leaves_nothing else None
@@ -71,7 +71,7 @@ async def run(
                 env=_own_environment() | {name: _encodable(text) for name, text in environment.items()},
                 process_group=0,
             )
-        except RuntimeError as error:  # no thread is left that would wait for its end
+        except RuntimeError as error:  # no thread could be started to wait for the child
             raise BlockingIOError(errno.EAGAIN, str(error)) from error
         code: int | None = None
         try:
@@ -88,13 +88,13 @@ async def run(
 
 
 def _own_environment() -> dict[str, str]:
-    """The agent's own environment, without the URLs of the instances if a password may stand in them."""
+    """Return the agent's environment, without the Redis URLs if they may contain a password."""
     has_password = "@" in os.environ.get(_URLS, "")
     return {name: value for name, value in os.environ.items() if name != _URLS or not has_password}
 
 
 def _encodable(text: str) -> str:
-    """The text as this process can hand it on: in UTF-8 where its locale lacks a letter."""
+    """Make text safe to pass to a child, using UTF-8 if the locale cannot encode it."""
     try:
         os.fsencode(text)
     except UnicodeEncodeError:
@@ -103,7 +103,7 @@ def _encodable(text: str) -> str:
 
 
 async def _end_group(process: asyncio.subprocess.Process) -> None:
-    """End all of a process group: first as asked, then for good."""
+    """Terminate a process group with SIGTERM, then SIGKILL."""
     for number in (signal.SIGTERM, signal.SIGKILL):
         try:
             os.killpg(process.pid, number)
@@ -115,14 +115,14 @@ async def _end_group(process: asyncio.subprocess.Process) -> None:
 
 
 async def _kill_group(process: asyncio.subprocess.Process) -> None:
-    """End all of a process group at once."""
+    """Kill a process group immediately."""
     with contextlib.suppress(ProcessLookupError, PermissionError):
         os.killpg(process.pid, signal.SIGKILL)
     await process.wait()
 
 
 class _Ear:
-    """The reading end of a pipe, of which only the last bytes are kept; `descriptor` is the other end."""
+    """A pipe that keeps only the last bytes written to it. `descriptor` is the write end."""
 
     def __init__(self) -> None:
         self._reading, self.descriptor = os.pipe()
@@ -131,7 +131,7 @@ class _Ear:
         asyncio.get_running_loop().add_reader(self._reading, self._hear)
 
     def last_line(self) -> str:
-        """What was said last, as far as it was said before the end."""
+        """Return the last line of output so far, sanitized."""
         self._hear()
         lines = self._tail.decode(errors="replace").strip().splitlines()
         return printable(lines[-1], LONGEST_LINE) if lines else ""

@@ -1,4 +1,4 @@
-"""The read model of one agent, built at the moment of asking from electors, lanes, registry and runs."""
+"""Status snapshots, built on request from the electors, workers, node registry and runs."""
 
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
@@ -26,11 +26,11 @@ from leader.protocol.snapshot import (
 )
 
 ROUND_TRIPS = 10
-"""So many of the last ones are told one by one."""
+"""The number of recent round-trip times included in a snapshot."""
 
 
 def leadership(elector: Elector, now: Instant) -> Leadership:
-    """Whether this node leads, and for how long that is sure (rule R6)."""
+    """Return whether this node leads and for how long that is guaranteed (rule R6)."""
     remaining_ms = elector.remaining_ns(now) // NS_PER_MS
     leads = remaining_ms > 0 and elector.tenure is not None
     holder = elector.tenure.holder if leads and elector.tenure else None
@@ -47,7 +47,7 @@ def leadership(elector: Elector, now: Instant) -> Leadership:
 
 
 def election_view(elector: Elector, now: Instant) -> ElectionView:
-    """One election in detail, with the reason why this node does not lead it."""
+    """Return an election's detailed status, including why this node does not lead it."""
     answer = leadership(elector, now)
     opens = elector.electorate.opens_at()
     barred = elector.electorate.bar(now)
@@ -81,7 +81,7 @@ def _vote(elector: Elector, witness: Witness, now: Instant) -> VoteView:
 
 
 def why_not(elector: Elector, answer: Leadership, now: Instant) -> str:
-    """Why this node does not lead, in words; the first thing that stands in its way."""
+    """Describe the first obstacle that keeps this node from leading."""
     obstacle = _own_obstacle(elector, now) or _quorum_obstacle(elector.electorate, now)
     if obstacle or answer.holder or answer.unknown:
         return obstacle or answer.who("leads")
@@ -89,7 +89,7 @@ def why_not(elector: Elector, answer: Leadership, now: Instant) -> str:
 
 
 def _own_obstacle(elector: Elector, now: Instant) -> str:
-    """What keeps this node from leading whatever the quorum says, or nothing."""
+    """Return the local reason why this node cannot lead, or an empty string."""
     if elector.role(now) is Role.OBSERVER:
         return "this node only observes: its priority is 0"
     if not elector.allowed:
@@ -100,7 +100,7 @@ def _own_obstacle(elector: Elector, now: Instant) -> str:
 
 
 def _quorum_obstacle(electorate: Electorate, now: Instant) -> str:
-    """What is wrong between this node and the instances, or nothing."""
+    """Return the problem with the Redis servers that prevents leading, or an empty string."""
     answering = [witness.name for witness in electorate.witnesses.values() if not witness.silent]
     if (spare := electorate.voters.spare(answering)) < 0:
         return (
@@ -111,7 +111,7 @@ def _quorum_obstacle(electorate: Electorate, now: Instant) -> str:
 
 
 def bar_sentence(barred: Barred) -> str:
-    """What forbids this node to claim, and what to do about it."""
+    """Describe the configuration conflict that blocks this node's claims, and its fix."""
     match barred.bar:
         case Bar.OTHER_CONFIGURATION:
             return (
@@ -125,7 +125,7 @@ def bar_sentence(barred: Barred) -> str:
 
 
 def instance_view(lane: Lane, now: Instant) -> InstanceView:
-    """One instance as this node sees it."""
+    """Return a Redis server's status as seen from this node."""
     instance = lane.instance
     return InstanceView(
         name=instance.name,
@@ -143,7 +143,7 @@ def instance_view(lane: Lane, now: Instant) -> InstanceView:
 
 
 def job_view(job: Job, runs: Sequence[KnownRun], now: Instant, most: int) -> JobView:
-    """One job with its last runs, the newest first, at most so many."""
+    """Return a job's status with up to `limit` recent runs, newest first."""
     states = [known.run.state for known in runs]
     missed, interrupted = states.count(RunState.MISSED), states.count(RunState.INTERRUPTED)
     views = tuple(_run_view(known, now) for known in runs[:most])
@@ -164,7 +164,7 @@ def _run_view(known: KnownRun, now: Instant) -> RunView:
 
 
 def with_roles_now(nodes: Iterable[NodeView], elections: Iterable[ElectionView]) -> tuple[NodeView, ...]:
-    """The nodes with their roles as of who leads, for what each has registered is up to a beat old."""
+    """Correct the nodes' roles from the current leaders, since entries may be a heartbeat old."""
     leaders = {election.election: election.leader for election in elections}
 
     def role_now(node: str, election: str, registered: str) -> str:

@@ -7,8 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from leader.agent.history import HistoryFile
-from leader.agent.store import Pause, PauseStore, TermStore, make_directory
+from leader.agent.history_file import HistoryFile
+from leader.agent.pause import Pause, PauseStore
+from leader.agent.store import TermStore, make_directory
 from leader.errors import ConfigurationError, LeaderError, Refused
 from leader.files import Lock, check_place, open_own, replace
 from leader.instances.dev import locked

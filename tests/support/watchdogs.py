@@ -16,25 +16,25 @@ from tests.support.polling import NS_PER_S
 
 STAND_IN = """
 import errno, os, struct, sys
-from leader.agent import watchdog
+from leader.agent import watchdog_device
 path = sys.argv.pop(1)
 kept = 60
 def ioctl(descriptor, request, buffer):
     global kept
     with open(path + ".calls") as file:
         says = file.read().split()
-    if request == watchdog.GETSUPPORT:
+    if request == watchdog_device.GETSUPPORT:
         struct.pack_into("II32s", buffer, 0, 0x8180, 0, b"Stand-in")
-    elif request == watchdog.SETTIMEOUT:
+    elif request == watchdog_device.SETTIMEOUT:
         kept = struct.unpack("i", buffer)[0]
         with open(path + ".new", "w") as file:
             file.write(str(kept))
         os.replace(path + ".new", path + ".timeout")  # its clock reads it meanwhile
-    elif request == watchdog.GETTIMEOUT:
+    elif request == watchdog_device.GETTIMEOUT:
         struct.pack_into("i", buffer, 0, kept)
     elif "nowayout" in says:
         raise OSError(errno.EBUSY, "busy")
-watchdog.ioctl = ioctl
+watchdog_device.ioctl = ioctl
 from leader.__main__ import main
 main()
 """

@@ -7,10 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from leader.agent.history import FILE as HISTORY
-from leader.agent.history import HistoryFile
-from leader.agent.store import FILE as PAUSE
-from leader.agent.store import TERMS_FILE, PauseStore, TermStore
+from leader.agent.history_file import FILE as HISTORY
+from leader.agent.history_file import HistoryFile
+from leader.agent.pause import FILE as PAUSE
+from leader.agent.pause import PauseStore
+from leader.agent.store import TERMS_FILE, TermStore
 from leader.doctor.crontab import examine_file
 from leader.errors import ConfigurationError, UsageError
 from leader.files import read_limited

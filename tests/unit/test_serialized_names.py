@@ -5,7 +5,7 @@ from dataclasses import fields
 import pytest
 
 from leader.agent.history import Incident, KeptLeadership
-from leader.agent.store import Pause
+from leader.agent.pause import Pause
 from leader.config.model import JobsConfig, TlsConfig, WatchdogMode
 from leader.doctor import Finding, Severity
 from leader.instances.error_replies import Kind

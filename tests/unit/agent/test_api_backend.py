@@ -1,7 +1,7 @@
 """What the agent counts of its own transitions."""
 
 from leader.agent.api_backend import ChangeCounts
-from leader.agent.logs import Changes
+from leader.agent.event_bus import Changes
 
 
 def test_transitions_are_counted_by_election_and_cause() -> None:

@@ -9,15 +9,16 @@ import pytest
 from leader import clock
 from leader.agent.control import Steered, Steering
 from leader.agent.election_driver import Conductor
-from leader.agent.fitness import Contention
+from leader.agent.eligibility import Contention
+from leader.agent.event_bus import Changes
 from leader.agent.hooks import Hooks
 from leader.agent.lease_files import Leases
-from leader.agent.logs import Changes
 from leader.agent.membership import Registry
+from leader.agent.pause import Pause, PauseStore
 from leader.agent.runs import Jobs, Quorum, Sight
 from leader.agent.scheduling import Beats
 from leader.agent.shutdown import Departure, Guards
-from leader.agent.store import HolderStore, Pause, PauseStore, TermStore, directory_id
+from leader.agent.store import HolderStore, TermStore, directory_id
 from leader.errors import Refused
 from leader.protocol.calls import Configuration
 from leader.protocol.events import Cause, ContentionChanged

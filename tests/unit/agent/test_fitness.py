@@ -9,9 +9,11 @@ from pathlib import Path
 import psutil
 import pytest
 
-from leader.agent import fitness, subprocesses
-from leader.agent.fitness import Contention, Fitness, Judgement, Load
-from leader.agent.logs import Changes
+from leader.agent import fitness, subprocesses, vitals
+from leader.agent.eligibility import Contention
+from leader.agent.event_bus import Changes
+from leader.agent.fitness import Fitness, Judgement
+from leader.agent.vitals import Load
 from leader.config.model import FitnessConfig
 from leader.protocol.events import Cause
 from tests.support.polling import PATIENCE_S, eventually
@@ -81,7 +83,7 @@ async def test_a_disk_that_hangs_is_told_and_holds_up_neither_the_loop_nor_more_
     """As a dead NFS server does it: five checks wait for one reading; once it is back, they are good."""
     back, readings, read = threading.Event(), [], fitness.read_vitals
 
-    def hang(paths: list[str], load: Load) -> fitness.Found:
+    def hang(paths: list[str], load: Load) -> vitals.Found:
         readings.append(paths)
         back.wait()
         return read(paths, load)

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from leader.agent import fitness
+from leader.agent import vitals
 from tests.support.polling import until
 from tests.support.processes import running
 
@@ -34,7 +34,7 @@ def put(cgroup: Path, files: dict[str, str], monkeypatch: pytest.MonkeyPatch) ->
     for name, text in files.items():
         (cgroup / name).parent.mkdir(exist_ok=True)
         (cgroup / name).write_text(f"{text}\n")
-    monkeypatch.setattr(fitness, "CGROUP", cgroup)
+    monkeypatch.setattr(vitals, "CGROUP", cgroup)
 
 
 @pytest.mark.parametrize("files", [SECOND, FIRST], ids=["version 2", "version 1"])
@@ -43,9 +43,9 @@ def test_limits_of_a_container_count_instead_of_its_host(
 ) -> None:
     """Files that the kernel can drop at any time are not in use."""
     put(tmp_path, files, monkeypatch)
-    assert fitness.memory_percent(HOST_BYTES) == 50.0
-    assert fitness.processors() == 0.5
-    assert fitness.read_vitals([]).memory_percent == 50.0
+    assert vitals.memory_percent(HOST_BYTES) == 50.0
+    assert vitals.processors() == 0.5
+    assert vitals.read_vitals([]).memory_percent == 50.0
 
 
 @pytest.mark.parametrize("files", UNLIMITED, ids=["host", "version 2", "version 1"])
@@ -54,8 +54,8 @@ def test_without_a_limit_the_figures_of_the_host_count(
 ) -> None:
     """As on a host, whose first cgroup has none."""
     put(tmp_path, files, monkeypatch)
-    assert fitness.memory_percent(HOST_BYTES) is None
-    assert fitness.processors() is None
+    assert vitals.memory_percent(HOST_BYTES) is None
+    assert vitals.processors() is None
 
 
 def test_the_load_of_a_container_is_that_of_its_threads(
@@ -67,10 +67,10 @@ def test_the_load_of_a_container_is_that_of_its_threads(
         proc = tmp_path / "proc"
         proc.mkdir()
         (proc / str(busy.pid)).symlink_to(f"/proc/{busy.pid}")
-        monkeypatch.setattr(fitness, "PROC", proc)
-        until(lambda: fitness.read_vitals([]).load_per_cpu == 2.0, "it runs")
-        load = fitness.Load()
+        monkeypatch.setattr(vitals, "PROC", proc)
+        until(lambda: vitals.read_vitals([]).load_per_cpu == 2.0, "it runs")
+        load = vitals.Load()
         assert load.average() == 1.0
         busy.kill()
-        until(lambda: fitness.read_vitals([]).load_per_cpu == 0.0, "it has ended")
+        until(lambda: vitals.read_vitals([]).load_per_cpu == 0.0, "it has ended")
         assert 0.5 < load.average() < 1.0

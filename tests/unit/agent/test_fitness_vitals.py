@@ -7,8 +7,8 @@ from pathlib import Path
 import psutil
 import pytest
 
-from leader.agent import fitness
-from leader.agent.fitness import Found
+from leader.agent import vitals
+from leader.agent.vitals import Found
 from leader.config.model import FitnessConfig
 from tests.support.polling import until
 from tests.support.processes import running
@@ -30,7 +30,7 @@ HIDDEN = Found(None, None, free_disk_percent={"/": 40.0}, failures={"/gone": "St
 )
 def test_a_limit_that_is_broken_is_told_with_both_numbers(limits: FitnessConfig, complaint: str) -> None:
     """Who reads it knows which key to change, or what to mend."""
-    assert fitness.broken_limits(limits, WELL) == [complaint]
+    assert vitals.broken_limits(limits, WELL) == [complaint]
 
 
 def test_vitals_within_the_limits_are_no_complaint() -> None:
@@ -38,7 +38,7 @@ def test_vitals_within_the_limits_are_no_complaint() -> None:
     limits = FitnessConfig(
         max_load_per_cpu=0.5, max_memory_percent=60.0, min_free_disk_percent={"/": 40.0, "/srv": 3.0}
     )
-    assert fitness.broken_limits(limits, WELL) == []
+    assert vitals.broken_limits(limits, WELL) == []
 
 
 @pytest.mark.parametrize(
@@ -57,34 +57,34 @@ def test_vitals_within_the_limits_are_no_complaint() -> None:
 )
 def test_what_is_limited_and_cannot_be_read_is_a_complaint(limits: FitnessConfig, complaint: str) -> None:
     """Whether it is within the limit, nobody knows."""
-    (told,) = fitness.broken_limits(limits, HIDDEN)
+    (told,) = vitals.broken_limits(limits, HIDDEN)
     assert told.startswith(complaint)
 
 
 def test_what_cannot_be_read_and_is_not_limited_is_no_complaint() -> None:
     """It is not shown either."""
-    assert fitness.broken_limits(FitnessConfig(min_free_disk_percent={"/": 1.0}), HIDDEN) == []
+    assert vitals.broken_limits(FitnessConfig(min_free_disk_percent={"/": 1.0}), HIDDEN) == []
     assert HIDDEN.view() is None
 
 
 def test_a_disk_that_is_not_there_is_a_failure_and_not_a_full_one() -> None:
     """The others are read all the same."""
-    found = fitness.read_vitals(["/no/such/disk"])
+    found = vitals.read_vitals(["/no/such/disk"])
     assert found.failures == {"/no/such/disk": "No such file or directory"}
     assert found.free_disk_percent.keys() == {"/"}
 
 
 def test_a_proc_without_the_memory_hides_it(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     """As a service with ProcSubset=pid sees it."""
-    assert fitness.read_vitals([]).view()
+    assert vitals.read_vitals([]).view()
     monkeypatch.setattr(psutil, "PROCFS_PATH", str(tmp_path))
-    assert fitness.read_vitals([]).memory_percent is None
+    assert vitals.read_vitals([]).memory_percent is None
 
 
 def test_mounts_and_processes_that_are_required_and_absent_are_named() -> None:
     """What is there is not."""
     limits = FitnessConfig(required_mounts=("/", "/no/such/mount"), required_processes=("no-such-process",))
-    assert fitness.missing(limits) == [
+    assert vitals.missing(limits) == [
         "nothing is mounted at /no/such/mount, which required_mounts names",
         "no process is called no-such-process, which required_processes names",
     ]
@@ -92,7 +92,7 @@ def test_mounts_and_processes_that_are_required_and_absent_are_named() -> None:
 
 def is_missed(name: str) -> bool:
     """Whether this required process is said not to be there."""
-    return fitness.missing(FitnessConfig(required_processes=(name,))) != []
+    return vitals.missing(FitnessConfig(required_processes=(name,))) != []
 
 
 def test_a_process_that_has_ended_and_is_waited_for_does_not_run(tmp_path: Path) -> None:

@@ -7,7 +7,8 @@ import pytest
 
 from leader import clock
 from leader.agent import history
-from leader.agent.history import FILE, Evidence, History, HistoryFile
+from leader.agent.history import Evidence, History
+from leader.agent.history_file import FILE, HistoryFile
 from leader.instances.node_entry import EndTold, encode, read_ends
 from leader.instances.registry import LONGEST_REGISTRATION
 from leader.protocol.calls import Holder

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from leader.agent.hooks import line, summary, text
+from leader.agent.notifications import line, summary, text
 from leader.protocol.notification_policy import News
 from leader.protocol.runs import MOST_JOBS, Run, RunState
 from leader.sanitize import LONGEST_NAME

@@ -5,8 +5,8 @@ from collections.abc import Sequence
 
 import pytest
 
+from leader.agent.event_bus import Changes
 from leader.agent.instance_worker import FAREWELL, Lane, ReadingTurns, SharedByLanes
-from leader.agent.logs import Changes
 from leader.instances.instance import Instance
 from leader.instances.problems import NoAnswer, Subject, explain_timeout
 from leader.protocol.calls import (

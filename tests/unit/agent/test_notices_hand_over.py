@@ -7,8 +7,8 @@ import pytest
 
 from leader import clock
 from leader.agent import notices
+from leader.agent.event_bus import Changes
 from leader.agent.instance_worker import Lane, ReadingTurns, SharedByLanes
-from leader.agent.logs import Changes
 from leader.agent.notices import HEADS_UP_S, NEAR_NS, HandOverNotices
 from leader.instances.instance import Instance
 from leader.instances.problems import NoAnswer, Subject, explain_timeout

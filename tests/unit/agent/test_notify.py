@@ -8,7 +8,7 @@ from typing import NoReturn
 
 import pytest
 
-from leader.agent.service import ServiceManager
+from leader.agent.systemd import ServiceManager
 
 
 @pytest.fixture

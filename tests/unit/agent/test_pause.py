@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from leader import clock
-from leader.agent.store import FILE, Pause, PauseStore
+from leader.agent.pause import FILE, Pause, PauseStore
 from leader.errors import ConfigurationError
 
 

@@ -1,6 +1,6 @@
 """The median and the 99th percentile of the last calls to one instance."""
 
-from leader.agent.instance_worker import REMEMBERED, RoundTrips
+from leader.agent.latency import REMEMBERED, RoundTrips
 
 
 def taken(*durations: int) -> RoundTrips:

@@ -6,8 +6,9 @@ from dataclasses import replace
 import pytest
 
 from leader.agent import runs as desk
-from leader.agent.logs import Changes
-from leader.agent.runs import Heard, JobLane, Jobs, Quorum, Sight
+from leader.agent.event_bus import Changes
+from leader.agent.run_reports import Heard, JobLane
+from leader.agent.runs import Jobs, Quorum, Sight
 from leader.agent.scheduling import Beats
 from leader.agent.shutdown import Guards
 from leader.protocol.calls import Holder

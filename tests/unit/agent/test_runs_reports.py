@@ -6,8 +6,8 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from leader.agent import runs as module
-from leader.agent.runs import Heard, JobLane, Reports
+from leader.agent import run_reports as module
+from leader.agent.run_reports import Heard, JobLane, Reports
 from leader.clock import now_ns
 from leader.protocol.quorum import Voters
 from leader.protocol.runs import Report, Run, RunState, TickAnswer, TickCall, TickVerdict

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 
-from leader.agent.runs import COUNTED, RunsShown
+from leader.agent.run_ledger import COUNTED, RunsShown
 from leader.clock import now_ns
 from leader.protocol.events import NS_PER_MS
 from leader.protocol.runs import LONGEST_LEDGER, MOST_JOBS, Memory, Run, RunState

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from leader.agent.store import BLOCK, TwoSlots
+from leader.agent.slot_file import BLOCK, TwoSlots
 
 
 @pytest.fixture

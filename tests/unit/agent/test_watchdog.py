@@ -10,17 +10,10 @@ import pytest
 
 from leader import clock
 from leader.agent.election_driver import Conductor
-from leader.agent.fitness import Contention
+from leader.agent.eligibility import Contention
 from leader.agent.shutdown import Guards
-from leader.agent.watchdog import (
-    INHERITED,
-    TOO_LATE,
-    Guarded,
-    UnusableError,
-    Watchdog,
-    WatchdogDevice,
-    device_of,
-)
+from leader.agent.watchdog import INHERITED, TOO_LATE, Guarded, Watchdog, device_of
+from leader.agent.watchdog_device import UnusableError, WatchdogDevice
 from leader.config.model import WatchdogConfig, WatchdogMode
 from leader.protocol.calls import Configuration, Holder
 from leader.protocol.events import Cause, ContentionChanged, Event, Instant, StepDownAsked

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from leader.agent import watchdog
-from leader.agent.watchdog import UnusableError, WatchdogDevice
+from leader.agent import watchdog_device
+from leader.agent.watchdog_device import UnusableError, WatchdogDevice
 
 
 class Kernel:
@@ -27,15 +27,15 @@ class Kernel:
         """One call."""
         self.calls.append(request)
         match request:
-            case watchdog.GETSUPPORT:
+            case watchdog_device.GETSUPPORT:
                 struct.pack_into("II32s", buffer, 0, self.options, 0, b"Soft Watchdog")
-            case watchdog.SETTIMEOUT if self.refuses:
+            case watchdog_device.SETTIMEOUT if self.refuses:
                 raise OSError(errno.EINVAL, os.strerror(errno.EINVAL))
-            case watchdog.SETTIMEOUT:
+            case watchdog_device.SETTIMEOUT:
                 self.timeout_s = min(struct.unpack("i", buffer)[0], self.longest_s)
-            case watchdog.GETTIMEOUT:
+            case watchdog_device.GETTIMEOUT:
                 struct.pack_into("i", buffer, 0, self.timeout_s)
-            case watchdog.SETOPTIONS if self.cannot_stop:
+            case watchdog_device.SETOPTIONS if self.cannot_stop:
                 raise OSError(self.cannot_stop, os.strerror(self.cannot_stop))
 
 
@@ -43,7 +43,7 @@ class Kernel:
 def kernel(monkeypatch: pytest.MonkeyPatch) -> Kernel:
     """The calls of one test."""
     kernel = Kernel()
-    monkeypatch.setattr(watchdog, "ioctl", kernel.ioctl)
+    monkeypatch.setattr(watchdog_device, "ioctl", kernel.ioctl)
     return kernel
 
 
@@ -66,7 +66,7 @@ def test_it_is_started_kept_alive_and_stopped_by_the_magic_close(kernel: Kernel,
     assert device.stop()
     assert not device.is_open
     assert path.read_bytes() == b"1V"
-    assert watchdog.SETOPTIONS in kernel.calls
+    assert watchdog_device.SETOPTIONS in kernel.calls
 
 
 def test_one_that_cannot_be_stopped_stays_open(kernel: Kernel, path: Path) -> None:
@@ -192,7 +192,7 @@ def test_the_numbers_of_the_calls_are_the_kernels() -> None:
     def number(direction: int, of: int, size: int) -> int:
         return direction << 30 | size << 16 | ord("W") << 8 | of
 
-    assert number(2, 0, struct.calcsize("II32s")) == watchdog.GETSUPPORT
-    assert number(2, 4, 4) == watchdog.SETOPTIONS
-    assert number(3, 6, 4) == watchdog.SETTIMEOUT
-    assert number(2, 7, 4) == watchdog.GETTIMEOUT
+    assert number(2, 0, struct.calcsize("II32s")) == watchdog_device.GETSUPPORT
+    assert number(2, 4, 4) == watchdog_device.SETOPTIONS
+    assert number(3, 6, 4) == watchdog_device.SETTIMEOUT
+    assert number(2, 7, 4) == watchdog_device.GETTIMEOUT

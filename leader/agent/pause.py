@@ -1,0 +1,88 @@
+"""An operator's pause of this node, saved so that it survives restarts."""
+
+import json
+from dataclasses import asdict, dataclass
+from pathlib import Path
+
+from leader import clock
+from leader.errors import ConfigurationError
+from leader.files import MOST_KEPT_BYTES, read_limited, remove_durably, replace
+from leader.protocol.snapshot import PauseView
+
+FILE = "pause.json"
+
+
+@dataclass(frozen=True, slots=True)
+class Pause:
+    """An operator's pause of this node. Times are wall-clock milliseconds; None means no expiry."""
+
+    reason: str
+    by: str
+    since_ms: int
+    until_ms: int | None
+
+    @property
+    def left_ms(self) -> int | None:
+        """The remaining milliseconds, or None if the pause does not expire."""
+        return None if self.until_ms is None else max(0, self.until_ms - clock.wall_ms())
+
+    @property
+    def is_over(self) -> bool:
+        """Whether the pause has expired."""
+        return self.left_ms == 0
+
+    @property
+    def sentence(self) -> str:
+        """The pause's author, expiry and reason, phrased to follow the word `paused`."""
+        until = "" if self.until_ms is None else f" until {clock.utc_iso(self.until_ms)}"
+        return f"by {self.by}{until}" + (f": {self.reason}" if self.reason else "")
+
+    def view(self) -> PauseView:
+        """Return the pause for display."""
+        return PauseView(self.reason, self.by, clock.utc_iso(self.since_ms), self.left_ms)
+
+
+class PauseStore:
+    """Store this node's pause in the state directory. The caller holds the directory's lock."""
+
+    def __init__(self, directory: Path) -> None:
+        self._path = directory / FILE
+
+    def load(self) -> Pause | None:
+        """Return the saved pause, which may have expired, or None.
+
+        Raises:
+            ConfigurationError: the file exists but cannot be read.
+        """
+        try:
+            values = json.loads(read_limited(self._path, MOST_KEPT_BYTES))
+            until_ms = values["until_ms"]
+            return Pause(
+                str(values["reason"]),
+                str(values["by"]),
+                int(values["since_ms"]),
+                None if until_ms is None else int(until_ms),
+            )
+        except FileNotFoundError:
+            return None
+        except (OSError, ValueError, KeyError, TypeError, RecursionError) as error:
+            raise ConfigurationError(
+                f"{self._path} cannot be read ({error}): it keeps this node from leading; remove it, and "
+                "pause the node anew with `leader pause` if it is not to lead"
+            ) from error
+
+    def save(self, pause: Pause) -> None:
+        """Save the pause durably.
+
+        Raises:
+            OSError: the write failed; the previous pause remains saved.
+        """
+        replace(self._path, json.dumps(asdict(pause)), durably=True)
+
+    def remove(self) -> None:
+        """Delete the saved pause durably.
+
+        Raises:
+            OSError: the file cannot be removed.
+        """
+        remove_durably(self._path)

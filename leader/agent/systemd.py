@@ -1,0 +1,40 @@
+"""Readiness, reload and watchdog notifications for systemd. Source: sd_notify(3)."""
+
+import contextlib
+import os
+import socket
+
+from leader import clock
+
+WATCHDOG_PARTS = 3
+
+
+class ServiceManager:
+    """Send status notifications to systemd, if it started this process."""
+
+    def __init__(self) -> None:
+        self._address = os.environ.get("NOTIFY_SOCKET", "")
+
+    def tell(self, *assignments: str) -> None:
+        """Send assignments such as `READY=1`, ignoring delivery errors."""
+        if not self._address:
+            return
+        address = "\0" + self._address[1:] if self._address.startswith("@") else self._address
+        with (
+            contextlib.suppress(OSError),
+            socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_CLOEXEC) as channel,
+        ):
+            channel.settimeout(0)
+            channel.sendto("\n".join(assignments).encode(), address)
+
+    def tell_reloading(self) -> None:
+        """Announce a re-execution, with the monotonic stamp that systemd wants for `notify-reload`."""
+        self.tell("RELOADING=1", f"MONOTONIC_USEC={clock.monotonic_us()}")
+
+    @staticmethod
+    def watchdog_seconds() -> float | None:
+        """Return the `WATCHDOG=1` interval, a third of systemd's timeout, or None if it is disabled."""
+        microseconds = os.environ.get("WATCHDOG_USEC", "")
+        if not microseconds.isdigit() or os.environ.get("WATCHDOG_PID", str(os.getpid())) != str(os.getpid()):
+            return None
+        return int(microseconds) / 1_000_000 / WATCHDOG_PARTS

@@ -1,0 +1,224 @@
+"""Load, memory, disk, mount and process checks for this machine or container.
+
+A container's limits are in the root cgroup that it sees. Without limits there, the host's figures apply.
+Source: the kernel's cgroup-v2.rst, memory.rst and sched-bwc.rst.
+"""
+
+import contextlib
+import math
+import os
+import threading
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+
+import psutil
+
+from leader.clock import MINUTE_NS, now_ns
+from leader.config.model import FitnessConfig
+from leader.protocol.snapshot import VitalsView
+
+CGROUP = Path("/sys/fs/cgroup")
+PROC = Path("/proc")
+_MEMORY = (
+    ("memory.max", "memory.current", "memory.stat", "inactive_file"),
+    (
+        "memory/memory.limit_in_bytes",
+        "memory/memory.usage_in_bytes",
+        "memory/memory.stat",
+        "total_inactive_file",
+    ),
+)
+"""The limit, usage and statistics files and the key of reclaimable cache, for cgroup v2 and v1."""
+
+
+def memory_percent(host_bytes: int) -> float | None:
+    """Return memory usage in percent of the cgroup's limit; None if only the host limits it."""
+    for limit_file, used_file, details_file, droppable in _MEMORY:
+        limit = _number(limit_file)
+        if limit is not None and 0 < limit < host_bytes:
+            details = dict(line.split() for line in _read(details_file).splitlines())
+            used = (_number(used_file) or 0) - int(details.get(droppable, 0))
+            return round(100 * max(0, used) / limit, 1)
+    return None
+
+
+def processors() -> float | None:
+    """Return the cgroup's CPU quota in cores, such as 0.5, or None if it has none."""
+    quota, _, period = _read("cpu.max").partition(" ")
+    if not quota:
+        quota, period = _read("cpu/cpu.cfs_quota_us"), _read("cpu/cpu.cfs_period_us")
+    return int(quota) / int(period) if quota.isdigit() and period.isdigit() else None
+
+
+class Load:
+    """A one-minute load average computed from the container's own runnable threads."""
+
+    def __init__(self) -> None:
+        self._average = 0.0
+        self._at_ns: int | None = None
+
+    def average(self) -> float:
+        """Sample the runnable threads and return the updated moving average."""
+        now, running = now_ns(), _running()
+        weight = 1.0 if self._at_ns is None else 1 - math.exp((self._at_ns - now) / MINUTE_NS)
+        self._average += weight * (running - self._average)
+        self._at_ns = now
+        return self._average
+
+
+def _running() -> int:
+    """Count the threads that run or wait for a CPU or disk, excluding the calling thread."""
+    found = 0
+    for task in PROC.glob("[0-9]*/task/[0-9]*"):
+        with contextlib.suppress(OSError):  # the thread has exited
+            state = (task / "stat").read_text(errors="replace").rpartition(") ")[2][:1]
+            found += state in ("R", "D") and task.name != str(threading.get_native_id())
+    return found
+
+
+def _number(file: str) -> int | None:
+    text = _read(file)
+    return int(text) if text.isdigit() else None
+
+
+def _read(file: str) -> str:
+    """Return the content of a cgroup file, or an empty string if it cannot be read."""
+    try:
+        return (CGROUP / file).read_text().strip()
+    except OSError:
+        return ""
+
+
+ROOT = "/"
+"""This disk is always reported, whatever the configuration."""
+
+KEPT_CHARACTERS = 15
+"""The kernel truncates process names to this length. Source: proc(5), /proc/pid/comm."""
+
+ENDED = frozenset({psutil.STATUS_ZOMBIE, psutil.STATUS_DEAD})
+
+
+@dataclass(frozen=True, slots=True)
+class Found:
+    """One sample of load, memory and disk space. None marks a value hidden from this process."""
+
+    load_per_cpu: float | None
+    memory_percent: float | None
+    free_disk_percent: Mapping[str, float]
+    failures: Mapping[str, str]
+    """Error messages for the disks that could not be read, by path."""
+
+    def view(self) -> VitalsView | None:
+        """Return the sample for display, or None if load or memory is unknown."""
+        if self.load_per_cpu is None or self.memory_percent is None:
+            return None
+        return VitalsView(self.load_per_cpu, self.memory_percent, dict(self.free_disk_percent))
+
+
+def read_vitals(paths: Iterable[str], load: Load | None = None) -> Found:
+    """Sample the load, memory usage, and free disk space at `/` and the given paths.
+
+    `load` carries a container's load average from one sample to the next.
+    """
+    free: dict[str, float] = {}
+    failures: dict[str, str] = {}
+    for path in dict.fromkeys((ROOT, *paths)):
+        try:
+            free[path] = round(100 - psutil.disk_usage(path).percent, 1)
+        except OSError as error:
+            failures[path] = error.strerror or str(error)
+    load_per_cpu = partial(_load_per_cpu, load or Load())
+    return Found(_perhaps(load_per_cpu), _perhaps(_memory_percent), free, failures)
+
+
+def _load_per_cpu(load: Load) -> float:
+    """Return the load average divided by the container's CPU quota or the host's CPU count."""
+    allowed = processors()
+    if allowed:
+        return round(load.average() / allowed, 2)
+    return round(os.getloadavg()[0] / (os.cpu_count() or 1), 2)
+
+
+def _memory_percent() -> float:
+    memory = psutil.virtual_memory()
+    of_container = memory_percent(memory.total)
+    return float(memory.percent) if of_container is None else of_container
+
+
+def _perhaps(ask: Callable[[], float]) -> float | None:
+    """Return the measurement, or None if /proc hides everything but processes."""
+    try:
+        return ask()
+    except OSError:
+        return None
+
+
+def broken_limits(limits: FitnessConfig, found: Found) -> list[str]:
+    """Return a message for each configured limit that is exceeded or cannot be checked."""
+    load, most_load = found.load_per_cpu, limits.max_load_per_cpu
+    memory, most_memory = found.memory_percent, limits.max_memory_percent
+    complaints = []
+    if most_load is not None and load is None:
+        complaints.append(_unseen("load", "max_load_per_cpu", "/proc/loadavg"))
+    elif most_load is not None and load is not None and load > most_load:
+        complaints.append(f"the load per CPU is {load:g}, more than max_load_per_cpu {most_load:g}")
+    if most_memory is not None and memory is None:
+        complaints.append(_unseen("memory in use", "max_memory", "/proc/meminfo"))
+    elif most_memory is not None and memory is not None and memory > most_memory:
+        complaints.append(f"{memory:g}% of the memory is in use, more than max_memory {most_memory:g}%")
+    return complaints + list(_too_full(limits.min_free_disk_percent, found))
+
+
+def _unseen(what: str, key: str, file: str) -> str:
+    return (
+        f"the {what}, which {key} limits, cannot be read: let the agent see {file} (does its service "
+        "set ProcSubset=pid?)"
+    )
+
+
+def _too_full(least_free: Mapping[str, float], found: Found) -> Iterator[str]:
+    for path, least in least_free.items():
+        if path in found.failures:
+            yield f"the disk at {path} cannot be examined: {found.failures[path]}"
+        elif (free := found.free_disk_percent[path]) < least:
+            yield f"{free:g}% of the disk at {path} is free, less than min_free_disk {least:g}%"
+
+
+def missing(limits: FitnessConfig) -> list[str]:
+    """Return a message for each required mount or process that is missing."""
+    found = []
+    if limits.required_mounts:
+        mounted = {partition.mountpoint for partition in psutil.disk_partitions(all=True)}
+        found += [
+            f"nothing is mounted at {mount}, which required_mounts names"
+            for mount in limits.required_mounts
+            if os.path.normpath(mount) not in mounted
+        ]
+    if limits.required_processes:
+        shown = _names_of_processes()
+        found += [
+            f"no process is called {name}, which required_processes names"
+            for name in limits.required_processes
+            if not is_called(name, shown)
+        ]
+    return found
+
+
+def _names_of_processes() -> set[str]:
+    """Return the names of all processes except zombies."""
+    processes = (process.info for process in psutil.process_iter(["name", "status"]))
+    return {about["name"] for about in processes if about["name"] and about["status"] not in ENDED}
+
+
+def is_called(name: str, shown: Iterable[str]) -> bool:
+    """Return whether the name is among the process names, allowing for the kernel's truncation."""
+    return any(
+        name == one or (name[:KEPT_CHARACTERS] == one[:KEPT_CHARACTERS] and _is_cut(name, one))
+        for one in shown
+    )
+
+
+def _is_cut(*names: str) -> bool:
+    return min(map(len, names)) == KEPT_CHARACTERS

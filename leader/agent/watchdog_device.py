@@ -1,0 +1,142 @@
+"""Access to a Linux watchdog device. Source: the kernel's Documentation/watchdog/watchdog-api.rst."""
+
+import errno
+import os
+import struct
+from fcntl import ioctl
+
+GETSUPPORT = 0x80285700
+SETOPTIONS = 0x80045704
+SETTIMEOUT = 0xC0045706
+GETTIMEOUT = 0x80045707
+"""From <linux/watchdog.h>. MIPS, PowerPC and SPARC encode the direction bits differently."""
+CAN_SET_TIMEOUT = 0x0080
+DISABLE_CARD = 0x0001
+MAGIC_CLOSE = b"V"
+"""Writing this just before closing stops the device; otherwise it keeps running."""
+SIGN_OF_LIFE = b"1"
+
+_SUPPORT = struct.Struct("II32s")
+"""struct watchdog_info: options, firmware version, identity."""
+_INT = struct.Struct("i")
+
+
+class UnusableError(Exception):
+    """The watchdog device cannot be opened, configured or kept alive."""
+
+
+class WatchdogDevice:
+    """A Linux watchdog device. Once opened, it resets the machine unless it is kept alive."""
+
+    def __init__(self, path: str, inherited: int | None = None) -> None:
+        """Wrap a device path. `inherited` is the descriptor of a running device after a reload."""
+        self.path = path
+        self.identity = ""
+        self._descriptor = inherited
+        if inherited is not None:
+            os.set_inheritable(inherited, False)
+
+    @property
+    def is_open(self) -> bool:
+        """Whether this process has the device open."""
+        return self._descriptor is not None
+
+    def complaint(self) -> str:
+        """Return why this user cannot open the device, or an empty string, without opening it."""
+        if self.is_open or os.access(self.path, os.W_OK):
+            return ""
+        what = "this user may not write to it" if os.path.exists(self.path) else "it is not there"  # noqa: PTH110
+        return f"the watchdog {self.path} cannot be opened: {what}"
+
+    def open(self, timeout_s: int) -> None:
+        """Start the device with exactly this timeout in seconds, stopping it again on failure.
+
+        Raises:
+            UnusableError: the device cannot be opened or rejects the timeout.
+        """
+        if self._descriptor is None:
+            try:
+                self._descriptor = os.open(self.path, os.O_WRONLY | os.O_CLOEXEC)
+            except OSError as error:
+                raise UnusableError(f"the watchdog {self.path} cannot be opened: {_why(error)}") from error
+        try:
+            self._set_up(timeout_s)
+        except OSError as error:
+            self.stop()
+            raise UnusableError(f"{self.path} is no watchdog: {_why(error)}") from error
+        except UnusableError:
+            self.stop()
+            raise
+
+    def _set_up(self, timeout_s: int) -> None:
+        support = bytearray(_SUPPORT.size)
+        ioctl(self._open, GETSUPPORT, support)
+        options, _, identity = _SUPPORT.unpack(support)
+        self.identity = identity.split(b"\0")[0].decode(errors="replace")
+        if options & CAN_SET_TIMEOUT:
+            self._set_timeout(timeout_s)
+        kept = bytearray(_INT.size)
+        ioctl(self._open, GETTIMEOUT, kept)
+        (kept_s,) = _INT.unpack(kept)
+        if kept_s != timeout_s:
+            raise UnusableError(
+                f"the watchdog {self.path} waits {kept_s} s, and {timeout_s} s are needed: use another "
+                "one, or another quorum.lease"
+            )
+
+    def _set_timeout(self, timeout_s: int) -> None:
+        """Request a timeout. The driver may choose another or reject one that is out of range."""
+        try:
+            ioctl(self._open, SETTIMEOUT, bytearray(_INT.pack(timeout_s)))
+        except OSError as error:
+            if error.errno != errno.EINVAL:
+                raise
+            raise UnusableError(
+                f"the watchdog {self.path} cannot wait for {timeout_s} s, which are needed: use another "
+                "one, or another quorum.lease"
+            ) from error
+
+    def keep_alive(self) -> None:
+        """Restart the device's countdown.
+
+        Raises:
+            UnusableError: the write to the device failed.
+        """
+        try:
+            os.write(self._open, SIGN_OF_LIFE)
+        except OSError as error:
+            raise UnusableError(f"the watchdog {self.path} cannot be kept alive: {_why(error)}") from error
+
+    def stop(self) -> bool:
+        """Stop and close the device; return False, leaving it running, if it is in nowayout mode."""
+        try:
+            ioctl(self._open, SETOPTIONS, bytearray(_INT.pack(DISABLE_CARD)))
+        except OSError as error:
+            if error.errno == errno.EBUSY:
+                return False  # other errors are fine: many drivers support only the magic close
+        try:
+            os.write(self._open, MAGIC_CLOSE)
+        except OSError:
+            pass  # closing it is all that is left to do
+        finally:
+            os.close(self._open)
+            self._descriptor = None
+        return True
+
+    def hand_on(self) -> str:
+        """Make the descriptor survive exec and return it as text; empty if the device is closed."""
+        if self._descriptor is None:
+            return ""
+        os.set_inheritable(self._descriptor, True)
+        return str(self._descriptor)
+
+    @property
+    def _open(self) -> int:
+        assert self._descriptor is not None, "it is not open"
+        return self._descriptor
+
+
+def _why(error: OSError) -> str:
+    if error.errno == errno.EBUSY:
+        return "another program has it open"
+    return error.strerror or str(error)
