@@ -255,7 +255,7 @@ class Agent:
         self._goes_on = goes_on
         async with asyncio.TaskGroup() as group:
             lanes = self.lanes.values()
-            tasks = [group.create_task(lane.run(), name=f"lane {lane.name}") for lane in lanes]
+            tasks = [group.create_task(lane.run(), name=f"worker {lane.name}") for lane in lanes]
             tasks += [
                 group.create_task(
                     lane.instance.listen(
@@ -270,11 +270,11 @@ class Agent:
             tasks.append(group.create_task(self._jobs.run(), name="jobs"))
             tasks.append(group.create_task(self.conductor.keep_time(), name="time"))
             tasks.append(group.create_task(self.hooks.run(), name="hooks"))
-            tasks.append(group.create_task(self._messages.run(), name="messages"))
+            tasks.append(group.create_task(self._messages.run(), name="notifications"))
             tasks.append(group.create_task(self.fitness.run(), name="fitness"))
-            tasks.append(group.create_task(self._steering.run(), name="steering"))
-            tasks.append(group.create_task(self._stalls.run(), name="pulse"))
-            tasks.append(group.create_task(self._history_file.run(), name="annals"))
+            tasks.append(group.create_task(self._steering.run(), name="control"))
+            tasks.append(group.create_task(self._stalls.run(), name="stalls"))
+            tasks.append(group.create_task(self._history_file.run(), name="history"))
             tasks.append(group.create_task(self._other_clusters.run(), name="other clusters"))
             self.conductor.start(self.lanes)
             if self._watchdog is not None:
@@ -328,7 +328,7 @@ class Agent:
         silent = [lane.name for lane in self.lanes.values() if lane.problem or not lane.is_idle]
         if holds and silent:
             log.warning(
-                "%s did not answer at the end: what this agent held there ends within one lease",
+                "%s did not respond during shutdown: this agent's lease there expires within one lease",
                 ", ".join(silent),
             )
 
@@ -362,7 +362,7 @@ class Agent:
         )
         self.history.happened(happening.kind, happening.duration_ms, happening.sentence)
         if happening.unseats:
-            reason = f"{happening.sentence}, and its lease may be over by the clocks of others"
+            reason = f"{happening.sentence}, and its lease may have expired on the other nodes' clocks"
             self.conductor.feed_all(StepDownAsked(reason, cause=happening.cause, rests=False))
 
     def _check_distinct(self, lane: Lane) -> None:

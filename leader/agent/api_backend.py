@@ -97,7 +97,7 @@ class Answers:
         now = clock.now_ns()
         elector = self._conductor.electors[election]
         answer = view.leadership(elector, now)
-        return view.why_not(elector, answer, now) if not answer.leader else "no majority took the claim"
+        return view.why_not(elector, answer, now) if not answer.leader else "no majority accepted the claim"
 
     def run_connected(self, run: Run) -> Callable[[], None]:
         """Mark a run's `once` client as connected until the returned function is called."""
@@ -178,7 +178,8 @@ class Answers:
         if (spare := self._spare(now)) < 0:
             voting = len(answering(self._lanes, now))
             reasons.append(
-                f"{voting} of {len(self._lanes)} instances answered within the last lease, {-spare} too few"
+                f"{voting} of {len(self._lanes)} Redis servers responded within the last lease, "
+                f"{-spare} too few"
             )
         barred = (elector.electorate.bar(now) for elector in self._conductor.electors.values())
         reasons += {view.bar_sentence(bar): None for bar in barred if bar}
@@ -205,11 +206,12 @@ def verdict(answering: int, instances: int, spare: int) -> str:
     """Summarize in one line whether there is a majority and how many more servers may fail."""
     if spare < 0:
         return (
-            f"no majority: {answering} of {instances} instances answer, and this node cannot lead without "
+            f"no majority: {answering} of {instances} Redis servers respond, "
+            "and this node cannot lead without "
             f"{-spare} more"
         )
     more = "none may fail" if spare == 0 else f"{spare} more may fail"
-    return f"{answering} of {instances} instances answer; {more}"
+    return f"{answering} of {instances} Redis servers respond; {more}"
 
 
 class ChangeCounts:

@@ -106,8 +106,8 @@ class Steering:
             try:
                 await on_a_thread(self._store.remove)
             except OSError as error:
-                log.warning("%s, which is over: it has no effect", _not_kept("ended", error))
-            self._contend("its time was over")
+                log.warning("%s; the pause has expired and has no effect", _not_kept("ended", error))
+            self._contend("the pause expired")
 
     # Stepping down.
 
@@ -180,7 +180,7 @@ class Steering:
         if order.to is not None and order.to not in others:
             raise Refused(heir.refusal)
         if not order.is_forced:
-            raise Refused(f"{heir.refusal}; --force steps down all the same")
+            raise Refused(f"{heir.refusal}; --force steps down anyway")
         return order.to or ""
 
     async def _drain(self, order: StepDown, peer: Peer) -> tuple[Holder, str]:
@@ -201,7 +201,7 @@ class Steering:
                 hand_over=lambda: self._hand_over(order, peer),
             )
         except asyncio.CancelledError:
-            log.warning("the drain is cancelled: the command that asked for it has ended", extra=fields)
+            log.warning("the drain is cancelled: the command that requested it has exited", extra=fields)
             raise
         finally:
             self._steered.jobs.look_again()
@@ -209,7 +209,7 @@ class Steering:
             assert departure.leaving is not None
             raise Refused(
                 f"{departure.leaving.why}, and no longer waits for jobs of {election}: "
-                "see `leader status` who leads, and ask again if need be"
+                "check the leader with `leader status`, and retry if necessary"
             )
         return handed_over
 
@@ -220,7 +220,7 @@ class Steering:
             Refused: the drain timed out.
         """
         await self._steered.jobs.look()  # includes runs from before a restart
-        log.info("drains: nothing new begins here, until what runs has ended", extra=fields)
+        log.info("draining: no new jobs start here until the running ones finish", extra=fields)
         try:
             async with asyncio.timeout(order.timeout_ms / MS_PER_S):
                 while not holds():
@@ -229,8 +229,10 @@ class Steering:
                             await self._steered.departure.wait()
         except TimeoutError:
             raise Refused(
-                f"after {format_duration(order.timeout_ms)} there still runs {self._other_work(order)}; "
-                f"{self._steered.node} goes on leading {order.election}; end it, or use a longer --timeout"
+                f"after {format_duration(order.timeout_ms)} the drain is still waiting for "
+                f"{self._other_work(order)}; "
+                f"{self._steered.node} remains the leader of {order.election}; end it, "
+                "or use a longer --timeout"
             ) from None
 
     def _other_work(self, order: StepDown) -> Work:
@@ -270,7 +272,7 @@ class Steering:
             try:
                 await on_a_thread(lambda: self._store.save(pause))
             except OSError as error:
-                raise Refused(_not_kept("kept", error)) from error
+                raise Refused(_not_kept("saved", error)) from error
             self.pause_now = pause
             self._changed.set()
             self._steered.changes.tell(
@@ -348,12 +350,14 @@ class Steering:
             raise
         self._steered.registry.drop(node)
         self._steered.changes.tell(
-            "forgotten", f"{node} is dropped from the registry", dropped=node, uid=peer.uid, pid=peer.pid
+            "forgotten", f"{node} was removed from the registry", dropped=node, uid=peer.uid, pid=peer.pid
         )
 
     def _check_gone(self, node: str, nodes: Mapping[str, tuple[Instant, object]], now: Instant) -> None:
         if node not in nodes:
-            raise Refused(f"no node is called {node}: there is {', '.join(sorted(nodes)) or 'none'}")
+            raise Refused(
+                f"no node is called {node}: the known nodes are {', '.join(sorted(nodes)) or 'none'}"
+            )
         unseen_ns = now - nodes[node][0]
         if unseen_ns < self._steered.lease_ns or node == self._steered.node:
             raise Refused(f"{node} is alive, and would reappear at once: stop its agent first")

@@ -217,7 +217,7 @@ class Conductor:
             self._leases.withdraw(election)
         except OSError as error:
             log.error(
-                "the lease file of %s cannot be removed (%s): what this node held runs out instead of being "
+                "the lease file of %s cannot be removed (%s): this node's lease expires instead of being "
                 "released; let this agent's user write beside its socket",
                 election,
                 error.strerror,
@@ -227,8 +227,8 @@ class Conductor:
             self._holders.save(election, effect.holders)
         except OSError as error:
             log.error(
-                "the file of holders cannot be written (%s): a restart of this agent will not resume, and "
-                "what it held runs out instead of being released; make room in the runtime directory",
+                "the holders file cannot be written (%s): a restart of this agent will not resume, and "
+                "its lease expires instead of being released; free up space in the runtime directory",
                 error.strerror,
             )
             return HolderNotSaved()
@@ -260,7 +260,7 @@ class Conductor:
             case ClaimFailed(term, granted, refused, unknown):
                 self._changes.tell(
                     "claim-failed",
-                    "a claim found no majority, and is tried again",
+                    "a claim did not reach a majority and will be retried",
                     election=election,
                     term=term,
                     granted=granted,
@@ -270,14 +270,14 @@ class Conductor:
             case Barred(bar, instance):
                 self._changes.tell(
                     "barred",
-                    f"this node claims nothing: {bar_sentence(effect)}",
+                    f"this node cannot become leader: {bar_sentence(effect)}",
                     level=logging.WARNING,
                     election=election,
                     why=str(bar),
                     instance=instance,
                 )
             case Unbarred():
-                self._changes.tell("unbarred", "this node may claim again", election=election)
+                self._changes.tell("unbarred", "this node can become leader again", election=election)
 
 
 def sure(elector: Elector, now: Instant) -> SureUntil | None:

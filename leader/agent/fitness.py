@@ -26,7 +26,7 @@ from leader.protocol.snapshot import VitalsView
 MS_PER_S = 1000
 ONLY_SHOWN_MS = 60_000
 """The minimum interval between samples if vitals are only displayed."""
-NOT_YET = "its first fitness check has not ended yet"
+NOT_YET = "its first health check has not finished yet"
 
 
 class Judgement:
@@ -102,9 +102,9 @@ class Fitness:
         elif complaint:
             self._contention.forbid(Cause.UNFIT, complaint)
         if was_fit is False and self._judgement.fit:
-            self._changes.tell("fit", "this node is fit to lead again")
+            self._changes.tell("fit", "this node is healthy again")
         elif was_fit is not False and not self._judgement.fit:
-            self._changes.tell("unfit", f"this node is unfit to lead: {complaint}", reason=complaint)
+            self._changes.tell("unfit", f"this node is unhealthy: {complaint}", reason=complaint)
 
     async def _complaints(self) -> list[str]:
         """Run the command and check the vitals concurrently; return a message per failure."""
@@ -122,16 +122,16 @@ class Fitness:
             )
         await asyncio.wait([self._asking], timeout=self._timeout_s + subprocesses.PATIENCE_S)
         if not self._asking.done():
-            return [f"the fitness command {command[0]} took longer than timeout, and cannot be killed"]
+            return [f"the health check {command[0]} timed out, and cannot be killed"]
         asking, self._asking = self._asking, None
         try:
             ended = asking.result()
         except OSError as error:
-            return [f"the fitness command {command[0]} cannot be started ({error.strerror})"]
+            return [f"the health check {command[0]} cannot be started ({error.strerror})"]
         if ended.code == 0:
             return []
-        how = "took longer than timeout" if ended.code is None else ended.outcome
-        return [f"the fitness command {command[0]} {how}" + (f": {ended.said}" if ended.said else "")]
+        how = "timed out" if ended.code is None else ended.outcome
+        return [f"the health check {command[0]} {how}" + (f": {ended.said}" if ended.said else "")]
 
     async def _read_vitals(self) -> list[str]:
         """Check the vitals on a thread, unless the last one is still blocked on a hung disk."""
@@ -139,7 +139,7 @@ class Fitness:
             self._reading = on_a_thread(self._examine)
         await asyncio.wait([self._reading], timeout=self._timeout_s)
         if not self._reading.done():
-            return ["the vitals cannot be read within timeout: a disk may hang"]
+            return ["reading the vitals timed out: a disk may be hung"]
         reading, self._reading = self._reading, None
         try:
             return reading.result()

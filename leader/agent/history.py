@@ -28,9 +28,9 @@ FRESH_MS = 120_000
 loses them all at once."""
 
 RELEASED = "it was released"
-EXPIRED = "it was neither renewed nor released, and its node has not said why"
+EXPIRED = "it was neither renewed nor released, and its node has not reported why"
 DOWN = "its agent was down, and did not come back in time"
-UNSEEN = "nothing more was seen of it: this node's agent was down, stood still, or had no majority"
+UNSEEN = "its end was not observed: this node's agent was down, frozen, or had no majority"
 
 _OF_THIS_PROCESS = ("since", "renewed", "released")
 

@@ -102,7 +102,7 @@ class HistoryFile:
     def _complain(self, error: OSError) -> None:
         if not self._fails:
             log.warning(
-                "the history in %s cannot be kept (%s): make room, or make it writable",
+                "the history in %s cannot be saved (%s): free up space, or make it writable",
                 self._path,
                 error.strerror,
             )

@@ -83,7 +83,7 @@ async def carry_out(
         log.error("the hook %s cannot be started (%s)", command, error.strerror, extra=about)
         return False
     if ended.code is None:
-        log.error("the hook %s was ended: it ran longer than %s", command, limit, extra=about)
+        log.error("the hook %s was killed: it ran longer than %s", command, limit, extra=about)
     elif ended.code != 0:
         said = f": {ended.said}" if ended.said else ""
         log.warning("the hook %s %s%s", command, ended.outcome, said, extra=about)

@@ -270,7 +270,7 @@ class Lane:
         silent_ms = (clock.now_ns() - (self._failing_since or clock.now_ns())) // NS_PER_MS
         self._failing_since = None
         self._around.changes.tell(
-            "instance-back", f"instance {self.name} votes again", instance=self.name, after_ms=silent_ms
+            "instance-back", f"Redis server {self.name} votes again", instance=self.name, after_ms=silent_ms
         )
 
 

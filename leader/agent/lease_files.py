@@ -181,8 +181,8 @@ class Leases:
     def _complain(self, error: OSError) -> None:
         if not self._fails:
             log.warning(
-                "the lease files in %s cannot be kept (%s), so `leader is-leader` takes longer: "
-                "see that this agent's user may write there",
+                "the lease files in %s cannot be updated (%s), so `leader is-leader` takes longer: "
+                "give this agent's user write permission there",
                 self._directory,
                 error.strerror,
             )

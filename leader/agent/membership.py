@@ -172,7 +172,7 @@ class Succession:
             if not self._may_be_followed(since, now):
                 return
             if now - asked_at < self._lease_ns // 50:
-                log.info("the quorum changes: this node leads on until another one can")
+                log.info("the quorum changes: this node remains the leader until another one can take over")
             await asyncio.sleep(self._lease_ns / 1e9 / 50)
 
     def _may_be_followed(self, since: Instant, now: Instant) -> bool:

@@ -25,7 +25,7 @@ WENT = {
     RunState.STOPPED: "was stopped",
     RunState.INTERRUPTED: "was interrupted",
     RunState.MISSED: "was missed",
-    RunState.DONE: "runs well again",
+    RunState.DONE: "has recovered",
 }
 
 
@@ -47,7 +47,7 @@ class Messages:
     def problem(self) -> str:
         """A warning if notifications cannot be delivered, or an empty string."""
         is_away = any(teller.failures for _, teller in self._tellers)
-        return "messages about jobs in trouble do not get out: see the agent's log" if is_away else ""
+        return "alerts about failing jobs cannot be delivered: see the agent's log" if is_away else ""
 
     async def run(self) -> None:
         """Send due notifications until cancelled."""
@@ -74,7 +74,7 @@ def summary(news: Sequence[News]) -> str:
         return what(news[0])
     wrong = [one.run.job for one in news if one.run.state is not RunState.DONE]
     well = [one.run.job for one in news if one.run.state is RunState.DONE]
-    said = (("jobs went wrong", wrong), ("run well again", well))
+    said = (("jobs failing", wrong), ("jobs recovered", well))
     return "; ".join(f"{how}: {_some(names)}" for how, names in said if names)
 
 
@@ -88,13 +88,13 @@ def what(one: News) -> str:
     run = one.run
     where = "" if run.state is RunState.MISSED else f" on {run.node}"
     code = f" with exit code {run.code}" if run.code else ""
-    since = ", and runs well again" if one.is_well and run.state is not RunState.DONE else ""
+    since = ", and has recovered" if one.is_well and run.state is not RunState.DONE else ""
     return f"{run.job} {WENT[run.state]}{where}{code}, called at {clock.utc_iso(run.tick_ms)}{since}"
 
 
 def line(one: News) -> str:
     """Describe a run's outcome, the job's recent failure count and the command that shows details."""
-    often = f" ({one.wrong} of its last {one.runs} runs went wrong)" if one.runs > 1 else ""
+    often = f" ({one.wrong} of its last {one.runs} runs did not succeed)" if one.runs > 1 else ""
     return f"{what(one)}{often}: leader jobs {one.run.job}"
 
 

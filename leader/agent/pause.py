@@ -68,7 +68,7 @@ class PauseStore:
         except (OSError, ValueError, KeyError, TypeError, RecursionError) as error:
             raise ConfigurationError(
                 f"{self._path} cannot be read ({error}): it keeps this node from leading; remove it, and "
-                "pause the node anew with `leader pause` if it is not to lead"
+                "pause the node again with `leader pause` if it is not to lead"
             ) from error
 
     def save(self, pause: Pause) -> None:

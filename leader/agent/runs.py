@@ -226,7 +226,7 @@ class Jobs:
         self._memory.keep(run, tick.called_at)
         self._changes.tell(
             "tick-claimed",
-            "a tick is claimed",
+            "a scheduled run was claimed",
             election=run.election,
             job=run.job,
             term=term,

@@ -24,7 +24,7 @@ def renew(path: Path, api: ApiConfig) -> None:
     try:
         set_rights(path, api.socket_mode, api.group)
     except OSError as error:
-        log.error("the rights of %s stay as they were (%s)", path, error.strerror)
+        log.error("the permissions of %s cannot be changed (%s)", path, error.strerror)
 
 
 def warn_of_closed(path: Path, api: ApiConfig) -> None:
@@ -34,7 +34,7 @@ def warn_of_closed(path: Path, api: ApiConfig) -> None:
         return
     log.warning(
         "the socket %s stays closed to the group %s, which the agent's user is not in: make it a member, or "
-        "say SupplementaryGroups=%s in its unit",
+        "set SupplementaryGroups=%s in its unit",
         path,
         api.group,
         api.group,

@@ -201,12 +201,12 @@ class Service:
                 agent.conductor.file_again(directory_id(self._places.directories.runtime))
             except (LeaderError, OSError) as error:
                 if str(error) != told:
-                    log.error("what was removed of %s cannot be made again: %s", self._places.socket, error)
+                    log.error("%s or its directory cannot be recreated: %s", self._places.socket, error)
                 told = str(error)
                 continue
             if held.listening is not before:
                 server.serve(held.listening)
-            log.warning("somebody removed %s or its directory: it is made again", self._places.socket)
+            log.warning("%s or its directory was removed and has been recreated", self._places.socket)
 
     # Signals.
 
@@ -220,7 +220,9 @@ class Service:
     def _stop(self, agent: Agent, number: signal.Signals) -> None:
         is_second = self._leaving is not None and not self._leaving.is_followed
         if is_second or self._left_over & {signal.SIGTERM, signal.SIGINT}:
-            log.warning("second signal: the agent ends at once, and its leaderships end within one lease")
+            log.warning(
+                "second signal: the agent exits immediately, and its leaderships end within one lease"
+            )
             logging.shutdown()
             os._exit(128 + number)
         if self._leaving is not None:
@@ -246,9 +248,9 @@ class Service:
             return
         if _is_the_same_part(config, self._config):
             keeps = frozenset(config.elections) & self._config.elections.keys()
-            leaving = Leaving("this node's agent takes its own place", keeps, is_followed=True)
+            leaving = Leaving("this node's agent is reloading", keeps, is_followed=True)
         elif may_leave:
-            leaving = Leaving("this node's part in the quorum changes", is_followed=True)
+            leaving = Leaving("this node's quorum configuration is changing", is_followed=True)
         else:
             self._wait_for_successors(agent, held, config)
             return
@@ -290,7 +292,7 @@ class Service:
         except OSError as error:
             raise LeaderError(
                 f"the agent cannot restart itself, {sys.executable} does not start ({error.strerror}): "
-                "install it again and start the agent, which resumes what it held"
+                "install it again and start the agent, which resumes its leadership"
             ) from error
 
 
@@ -334,6 +336,6 @@ def _told(group: BaseExceptionGroup[BaseException]) -> BaseException:
         f"{Path(where.tb_frame.f_code.co_filename).name}:{where.tb_lineno}" if where else "an unknown place"
     )
     return LeaderError(
-        f"the agent broke at {place} ({type(first).__name__}: {first}): start it again, it resumes what it "
-        "held; please report this line"
+        f"the agent crashed at {place} ({type(first).__name__}: {first}): start it again to resume its "
+        "leadership; please report this line"
     )

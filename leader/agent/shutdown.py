@@ -86,7 +86,7 @@ async def leave(
         elections.feed_each([(name, Withdrawn(reason)) for name in names])
 
     dropped = [name for name in member.electors if name not in leaving.keeps]
-    withdraw(dropped, "it was taken out of this node's configuration" if leaving.keeps else leaving.why)
+    withdraw(dropped, "it was removed from this node's configuration" if leaving.keeps else leaving.why)
     await answered()
     while not member.is_at_rest:
         await elections.until(lambda: member.is_at_rest)

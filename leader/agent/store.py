@@ -38,7 +38,9 @@ def make_directory(path: Path, mode: int) -> None:
             path.mkdir(parents=True, exist_ok=True)
             path.chmod(mode)
     except OSError as error:
-        message = f"the directory {path} cannot be made ({error.strerror}): make it, or choose another one"
+        message = (
+            f"the directory {path} cannot be created ({error.strerror}): create it, or choose another one"
+        )
         raise ConfigurationError(message) from error
     check_place(path)
 
@@ -60,8 +62,8 @@ class TermStore:
             return {}
         except (OSError, ValueError, AttributeError, TypeError, RecursionError) as error:
             message = (
-                f"{self._path} cannot be read ({error}): it keeps the highest terms, so put it back from a "
-                "backup, or, if every instance still has its data, remove it"
+                f"{self._path} cannot be read ({error}): it keeps the highest terms, so restore it from a "
+                "backup, or, if every Redis server still has its data, remove it"
             )
             raise ConfigurationError(message) from error
 
@@ -84,7 +86,7 @@ class TermStore:
         except OSError as error:
             message = (
                 f"{self._path} cannot be written ({error.strerror}), so this node claims no leadership: "
-                "make room or make it writable"
+                "free up space or make it writable"
             )
             raise UnsavedTerm(message) from error
         self._all = terms
@@ -119,7 +121,7 @@ class HolderStore:
             return self._load()
         except OSError as error:
             raise ConfigurationError(
-                f"{self._path} cannot be read ({error.strerror}): it names what this node held; "
+                f"{self._path} cannot be read ({error.strerror}): it lists this node's leaderships; "
                 "run the agent as the user that owns it, or remove it"
             ) from error
 

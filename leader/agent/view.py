@@ -85,7 +85,7 @@ def why_not(elector: Elector, answer: Leadership, now: Instant) -> str:
     obstacle = _own_obstacle(elector, now) or _quorum_obstacle(elector.electorate, now)
     if obstacle or answer.holder or answer.unknown:
         return obstacle or answer.who("leads")
-    return f"{NOT_YET}the records must stand for one lease before they may be taken"
+    return f"{NOT_YET}the lease records must stay unchanged for one lease before a takeover"
 
 
 def _own_obstacle(elector: Elector, now: Instant) -> str:
@@ -95,7 +95,7 @@ def _own_obstacle(elector: Elector, now: Instant) -> str:
     if not elector.allowed:
         return elector.reason
     if elector.disk_fails(now):
-        return "the state directory cannot be written, so this node claims nothing: see its log"
+        return "the state directory cannot be written, so this node cannot become leader: see its log"
     return ""
 
 
@@ -103,9 +103,8 @@ def _quorum_obstacle(electorate: Electorate, now: Instant) -> str:
     """Return the problem with the Redis servers that prevents leading, or an empty string."""
     answering = [witness.name for witness in electorate.witnesses.values() if not witness.silent]
     if (spare := electorate.voters.spare(answering)) < 0:
-        return (
-            f"{len(answering)} of {len(electorate.witnesses)} instances answer, at least {-spare} more must"
-        )
+        return f"{len(answering)} of {len(electorate.witnesses)} Redis servers respond, "
+        f"at least {-spare} more must"
     barred = electorate.bar(now)
     return bar_sentence(barred) if barred else ""
 
@@ -115,11 +114,12 @@ def bar_sentence(barred: Barred) -> str:
     match barred.bar:
         case Bar.OTHER_CONFIGURATION:
             return (
-                f"instance {barred.instance} keeps another list, lease or generation, written by node "
+                f"Redis server {barred.instance} has a different server list, lease or generation, "
+                "written by node "
                 f"{barred.node}: give all nodes the same [quorum]; a change needs [quorum.previous]"
             )
         case Bar.TWO_SERVERS:
-            return f"instance {barred.instance} is another server for another node: check its address on both"
+            return f"{barred.instance} is a different Redis server on another node: check its address on both"
         case _:
             assert_never(barred.bar)
 

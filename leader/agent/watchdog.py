@@ -105,7 +105,7 @@ class Watchdog:
             os.environ[INHERITED] = f"{self._device.hand_on()} {self._device.path}"
         else:
             log.error(
-                "the watchdog %s runs on, and resets this machine within %d s: %s",
+                "the watchdog %s keeps running, and resets this machine within %d s: %s",
                 self._device.path,
                 self._timeout_s,
                 "jobs of the last leadership still run"
@@ -167,7 +167,7 @@ class Watchdog:
             return
         self._complain("")
         self._feed(now, 0)
-        log.info("the watchdog %s (%s) guards what this node leads", self._device.path, self._device.identity)
+        log.info("the watchdog %s (%s) is armed", self._device.path, self._device.identity)
         self._watch_the_end(now)
 
     def _keep_alive(self, now: Instant) -> None:
@@ -234,7 +234,7 @@ class Watchdog:
 
     def _complain(self, complaint: str) -> None:
         if complaint and complaint != self._complaint:
-            log.warning("%s%s", complaint, "" if self._required else "; this node leads without")
+            log.warning("%s%s", complaint, "" if self._required else "; this node leads without a watchdog")
         self._complaint = complaint
         if complaint and self._required:
             self._guarded.contention.forbid(Cause.UNGUARDED, complaint)

@@ -63,7 +63,7 @@ class WatchdogDevice:
             self._set_up(timeout_s)
         except OSError as error:
             self.stop()
-            raise UnusableError(f"{self.path} is no watchdog: {_why(error)}") from error
+            raise UnusableError(f"{self.path} is not a watchdog device: {_why(error)}") from error
         except UnusableError:
             self.stop()
             raise

@@ -20,7 +20,7 @@ async def test_a_node_that_becomes_fit_contends_for_no_election_that_a_reload_dr
     agent = Agent(config, Directories(tmp_path, tmp_path), tmp_path / "socket", make_instances(config))
     agent.conductor.start(agent.lanes)
     agent.contention.forbid(Cause.UNFIT, "no disk")
-    agent.conductor.feed("dropped", Withdrawn("it was taken out of this node's configuration"))
+    agent.conductor.feed("dropped", Withdrawn("it was removed from this node's configuration"))
     agent.contention.allow(Cause.UNFIT)
     allowed = {name for name, elector in agent.conductor.electors.items() if elector.allowed}
     agent.conductor.close()

@@ -93,7 +93,7 @@ async def test_a_disk_that_hangs_is_told_and_holds_up_neither_the_loop_nor_more_
     checked, threads = Checked(limits, leads=True), threading.active_count()
     async with checked.running():
         try:
-            await eventually(lambda: "cannot be read within timeout" in checked.reason)
+            await eventually(lambda: "reading the vitals timed out" in checked.reason)
             assert len(readings) == 1
             assert threading.active_count() == threads + 1
         finally:
@@ -119,7 +119,7 @@ async def test_a_command_that_nothing_ends_is_told_and_holds_up_neither_the_chec
     monkeypatch.setattr(subprocesses, "PATIENCE_S", 0.01)
     checked = Checked(FitnessConfig(command=("/fit",), interval_ms=1, timeout_ms=1, fall=5), leads=True)
     async with asyncio.timeout(PATIENCE_S), checked.running():
-        await eventually(lambda: "/fit took longer than timeout, and cannot be killed" in checked.reason)
+        await eventually(lambda: "/fit timed out, and cannot be killed" in checked.reason)
     assert len(started) == 1
 
 

@@ -120,10 +120,10 @@ async def test_a_restart_remembers_and_invents_nothing(history_file: HistoryFile
     kept = History(history_file, "a", "prod")
     kept.seen("default", held("b", 5), 0)
     kept.began("reports", 9, "a", 0)
-    kept.happened("frozen", 1500, "this agent stood still for 1.5 s")
+    kept.happened("frozen", 1500, "this agent was frozen for 1.5 s")
     history_file.close()
     again = of(tmp_path)
-    assert again.incidents()[0].sentence == "this agent stood still for 1.5 s"
+    assert again.incidents()[0].sentence == "this agent was frozen for 1.5 s"
     again.began("reports", 9, "a", SECOND)
     again.seen("default", held("c", 6), SECOND, BLIND)
     assert causes(again.leaderships(SECOND)) == [(6, "c", ""), (9, "a", ""), (5, "b", "unseen")]
@@ -138,7 +138,7 @@ async def test_how_long_nobody_led_is_unknown_to_an_agent_that_restarted_meanwhi
     """It sees the next leader when it is back, and not when that one began."""
     kept = History(history_file, "a", "prod")
     kept.began("default", 5, "a", 0)
-    kept.ended(EndTold("default", 5, "released", "this node's part in the quorum changes"), SECOND)
+    kept.ended(EndTold("default", 5, "released", "this node's quorum configuration is changing"), SECOND)
     history_file.close()
     again = of(tmp_path)
     again.seen("default", held("b", 6), 2 * SECOND, BLIND)
@@ -315,5 +315,5 @@ async def test_a_disk_that_cannot_be_written_costs_the_history_alone(
         history_file.close()
     assert len(kept.leaderships(0)) == 3
     assert [record.getMessage().partition(" (")[0] for record in caplog.records] == [
-        f"the history in {tmp_path}/not/there/{FILE} cannot be kept"
+        f"the history in {tmp_path}/not/there/{FILE} cannot be saved"
     ]

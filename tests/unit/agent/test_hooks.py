@@ -20,7 +20,7 @@ AT = "called at 1970-01-01T00:00:00Z"
         (News(FAILED, 0, 1, 1, False), f"failed on web-1 with exit code 3, {AT}"),
         (
             News(FAILED, 0, 4, 10, True),
-            f"failed on web-1 with exit code 3, {AT}, and runs well again (4 of its last 10 runs went wrong)",
+            f"failed on web-1 with exit code 3, {AT}, and has recovered (4 of its last 10 runs did not succeed)",
         ),
         (
             News(replace(FAILED, state=RunState.MISSED, code=0), 0, 1, 1, False),
@@ -28,7 +28,7 @@ AT = "called at 1970-01-01T00:00:00Z"
         ),
         (
             News(replace(FAILED, state=RunState.DONE, code=0), 0, 1, 2, True),
-            f"runs well again on web-1, {AT} (1 of its last 2 runs went wrong)",
+            f"has recovered on web-1, {AT} (1 of its last 2 runs did not succeed)",
         ),
     ],
 )
@@ -42,7 +42,7 @@ def test_a_summary_of_many_jobs_stays_short() -> None:
     """It names the first few of each kind."""
     wrong = [News(replace(FAILED, job=f"j{number}"), 0, 1, 1, False) for number in range(5)]
     well = News(replace(FAILED, job="ok", state=RunState.DONE), 0, 1, 2, True)
-    assert summary([*wrong, well]) == "jobs went wrong: j0, j1, j2 and 2 more; run well again: ok"
+    assert summary([*wrong, well]) == "jobs failing: j0, j1, j2 and 2 more; jobs recovered: ok"
 
 
 def test_jobs_with_the_longest_names_fit_into_a_variable() -> None:

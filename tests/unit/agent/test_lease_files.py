@@ -273,7 +273,7 @@ def test_files_that_cannot_be_renamed_are_told_once_and_say_what_they_said(
     desk.show(4000)
     assert desk.until() == 400
     (told,) = caplog.messages
-    assert "cannot be kept (Read-only file system), so `leader is-leader` takes longer" in told
+    assert "cannot be updated (Read-only file system), so `leader is-leader` takes longer" in told
 
 
 def test_an_earlier_deadline_that_cannot_be_told_leaves_no_file(

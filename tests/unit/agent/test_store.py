@@ -41,7 +41,7 @@ def test_a_lower_term_never_replaces_a_higher_one(tmp_path: Path) -> None:
 def test_a_damaged_term_file_stops_the_start_and_says_what_to_do(tmp_path: Path) -> None:
     """Guessing a term could repeat one, so a person decides."""
     (tmp_path / "terms.json").write_text('{"c": {"default": "many"}}')
-    with pytest.raises(ConfigurationError, match="put it back from a backup"):
+    with pytest.raises(ConfigurationError, match="restore it from a backup"):
         TermStore(tmp_path, "c")
 
 
@@ -110,7 +110,7 @@ def test_a_file_of_holders_that_cannot_be_read_is_one_sentence(tmp_path: Path) -
     (tmp_path / "holders.json").mkdir()
     with pytest.raises(
         ConfigurationError,
-        match=r"holders\.json cannot be read .*: it names what this node held; .*, or remove it$",
+        match=r"holders\.json cannot be read .*: it lists this node's leaderships; .*, or remove it$",
     ) as told:
         HolderStore(tmp_path, place(tmp_path)).load()
     assert told.value.exit_code == 78

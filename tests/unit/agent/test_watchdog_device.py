@@ -133,7 +133,9 @@ def test_one_whose_time_out_is_fixed_and_right_is_a_guard(kernel: Kernel, path: 
 def test_what_is_no_watchdog_is_said_to_be_none(path: Path) -> None:
     """A real file, and the kernel's real answer."""
     device = WatchdogDevice(str(path))
-    with pytest.raises(UnusableError, match=f"^{path} is no watchdog: Inappropriate ioctl for device$"):
+    with pytest.raises(
+        UnusableError, match=f"^{path} is not a watchdog device: Inappropriate ioctl for device$"
+    ):
         device.open(8)
     assert not device.is_open
 
