@@ -1,6 +1,6 @@
-"""What this node is configured to be: TOML and environment in, one frozen `Config` (`model.py`) out.
+"""Parsing of the TOML file and the environment into an immutable `Config`.
 
-In `load.py`, `load` reads a file and the environment; `from_document` takes what is in neither (`--dev`).
-Both check every rule and report all that is wrong at once. Nothing here opens a connection: whether the
-instances answer is the business of `leader doctor` and of the agent.
+In `load.py`, `load` reads both, and `from_document` accepts an in-memory document (for `--dev`). Both
+report all errors at once. Nothing here opens a connection: the agent and `leader doctor` check the
+servers.
 """

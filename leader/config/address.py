@@ -1,7 +1,8 @@
-"""One instance's URL, taken apart, and when two of them are the same server.
+"""Parsing and comparison of Redis server URLs.
 
-`redis://[user[:password]@]host[:port][/db]`, `rediss://` likewise, `unix://[user[:password]@]/path[?db=n]`.
-Names are not resolved here: two names for one server are noticed later, by its process (rule R7).
+The forms are `redis://[user[:password]@]host[:port][/db]`, the same with `rediss://`, and
+`unix://[user[:password]@]/path[?db=n]`. Names are not resolved here: two names for one server are detected
+later by its process identity (rule R7).
 """
 
 import re
@@ -17,13 +18,13 @@ LARGEST_DB = 2**31 - 1
 
 _ESCAPES = "within a password write %40 for @, %2F for /"
 _FILL_IN = r"\$\w+|\$\{\w+\}|\{\{ ?[\w.]+ ?\}\}|<[\w -]+>|%\w+%"
-"""What stands for a host until somebody, or a program, fills it in."""
+"""An unexpanded template placeholder in place of a host."""
 _PLAIN_PLACE = re.compile(rf"([\w.-]*|\[[\da-fA-F:.]*\]|{_FILL_IN})(:\d*)?(/[\w./-]*)?(\?db=\d*)?", re.ASCII)
-"""A host with its port and database, or a path: what stands elsewhere may be a part of a password."""
+"""A host with port and database, or a path. Anything else may be part of a password."""
 _SEVERAL = re.compile(rf",\s*({'|'.join(SCHEMES)})://", re.IGNORECASE)
 _NAME = re.compile(r"([\w-]{1,63}\.)*[\w-]{1,63}\.?", re.ASCII)
 _NUMBERS = re.compile(r"[\d.]+|0x[\da-f.x]*", re.ASCII | re.IGNORECASE)
-"""A host that the resolver takes for an IPv4 address, or for nothing at all."""
+"""A host that the resolver treats as an IPv4 address, valid or not."""
 _BARE_IPV6 = re.compile(r"[\da-f]*:[\da-f]*:[\da-f:.]*", re.ASCII | re.IGNORECASE)
 
 _THIS_MACHINE = "127.0.0.1"
@@ -32,7 +33,7 @@ _LOCAL_NAMES = frozenset({"localhost", "ip6-localhost", "ip6-loopback"})
 
 @dataclass(frozen=True, slots=True)
 class Address:
-    """A parsed URL: for `unix://`, `host` is empty and `path` set; the password is in clear."""
+    """A parsed Redis URL, with the password in plain text. For `unix://`, `path` replaces `host`."""
 
     scheme: str
     host: str
@@ -44,27 +45,27 @@ class Address:
 
     @property
     def name(self) -> str:
-        """What the instance is called if nobody gave it a name: host:port/db."""
+        """The server's default name: host:port/db."""
         if self.path:
             return f"{self.path}/{self.db}" if self.db else self.path
         return f"{self.host}:{self.port}/{self.db}"
 
     @property
     def canonical(self) -> tuple[str, int, int]:
-        """Host, port and database in one spelling, so that the same server listed twice is equal."""
+        """The normalized host, port and database, for detecting duplicates."""
         return (self.path or canonical_host(self.host), self.port, self.db)
 
     @property
     def on_this_machine(self) -> bool:
-        """Whether the address means another server on every node."""
+        """Whether this is a loopback address or socket, and so a different server on every node."""
         return bool(self.path) or _is_loopback(canonical_host(self.host))
 
 
 def parse_address(url: str) -> Address:
-    """The parts of an instance's URL; blanks around it are read over.
+    """Parse a Redis URL, ignoring surrounding whitespace.
 
     Raises:
-        ValueError: the URL breaks a rule; the message is the rule and quotes nothing of the URL.
+        ValueError: the URL is invalid; the message states the rule and never quotes the URL.
     """
     url = url.strip()
     if _SEVERAL.search(url) or ("," in url and "@" not in url):
@@ -85,7 +86,7 @@ def parse_address(url: str) -> Address:
 
 
 def hide_password(url: str) -> str:
-    """The URL with everything that may be a secret struck out, also if it cannot be parsed."""
+    """Redact anything in a URL that may be a secret, even if the URL is malformed."""
     scheme, separator, rest = url.rpartition("://") if url.count("://") == 1 else ("", "", url)
     _, at, host = rest.rpartition("@")
     place = host if _PLAIN_PLACE.fullmatch(host) else "…"
@@ -93,7 +94,7 @@ def hide_password(url: str) -> str:
 
 
 def canonical_host(host: str) -> str:
-    """A host in one spelling: lower case, no dot at the end, numbers in their usual form."""
+    """Normalize a host: lower case, no trailing dot, IP addresses in standard notation."""
     plain = host.lower().rstrip(".")
     if plain in _LOCAL_NAMES or plain.endswith(".localhost"):
         return _THIS_MACHINE
@@ -134,7 +135,7 @@ def _split(url: str) -> SplitResult:
 
 
 def _check_host(host: str) -> None:
-    """Return if a resolver could be asked for it, and would not take it for another machine."""
+    """Raise ValueError if a resolver would reject or misinterpret the host."""
     if re.fullmatch(_FILL_IN, host, re.ASCII):
         raise ValueError("must name a host, and has a placeholder that was not filled in")
     if _NUMBERS.fullmatch(host) and host.strip("."):
@@ -158,7 +159,7 @@ def _check_ipv4(host: str) -> None:
 
 
 def _as_looked_up(host: str) -> str:
-    """The name in the letters that a resolver is asked with; empty if it has none."""
+    """Return the IDNA form of a host name, or an empty string if it has none."""
     try:
         return host if host.isascii() else host.encode("idna").decode()
     except UnicodeError:

@@ -1,7 +1,6 @@
-"""Which of the files for TLS cannot be used, and why?
+"""Loading and validation of TLS files.
 
-The one place that reads them, so that `leader config check` finds what a connection would stumble over. Opens
-no connection.
+Connections and `leader config check` both use this module, so they find the same errors.
 """
 
 import re
@@ -10,18 +9,18 @@ import ssl
 from leader.files import read_limited
 
 LARGEST = 4_000_000
-"""Bytes of a file: what a system trusts are some 150 certificates in 250,000."""
+"""File size limit. A system trust store has about 150 certificates in 250,000 bytes."""
 
 _CERTIFICATE = re.compile(rb"-----BEGIN (TRUSTED |X509 )?CERTIFICATE-----")
 _KEY = re.compile(rb"-----BEGIN [A-Z ]*PRIVATE KEY-----")
 _NO_CHECK_TIME = 0x200000
 """Source: OpenSSL, x509_vfy.h, X509_V_FLAG_NO_CHECK_TIME."""
 _DER = b"\x30"
-"""How every certificate and key begins that is not text. Source: X.690, SEQUENCE."""
+"""The first byte of every DER certificate and key. Source: X.690, SEQUENCE."""
 
 
 class UnusableTlsError(Exception):
-    """`key` names the file under [quorum.tls], `rule` says what must be in it and what is."""
+    """A TLS file is invalid. `key` is its setting under [quorum.tls], and `rule` describes the fault."""
 
     def __init__(self, key: str, path: str, rule: str) -> None:
         super().__init__(f"{path} {rule}")
@@ -31,13 +30,13 @@ class UnusableTlsError(Exception):
 
 
 def client_context(ca_file: str, cert_file: str, key_file: str, pinned_file: str = "") -> ssl.SSLContext:
-    """A client's context that verifies certificates and host names; an empty path names no file.
+    """Build a TLS client context that verifies certificates and host names. Empty paths are ignored.
 
-    With `ca_file` its authorities alone are trusted, without it those of the system. With `pinned_file` it is
-    that certificate alone, whatever its name and date.
+    `ca_file` replaces the system's trust store. With `pinned_file`, only that certificate is accepted,
+    regardless of its names and dates.
 
     Raises:
-        UnusableTlsError: one of the files cannot be read, or is not what it should be.
+        TlsFileError: a file is unreadable or invalid.
     """
     key, trusted = ("pinned_file", pinned_file) if pinned_file else ("ca_file", ca_file)
     if trusted:
@@ -57,7 +56,7 @@ def client_context(ca_file: str, cert_file: str, key_file: str, pinned_file: str
 
 
 def _pin(context: ssl.SSLContext, path: str) -> None:
-    """Take the one certificate that is trusted for the server's own; an authority's would let in many."""
+    """Accept only the loaded certificate. Reject a CA certificate, which would admit many servers."""
     if context.cert_store_stats() != {"x509": 1, "x509_ca": 0, "crl": 0}:
         rule = "must hold the certificate of a server alone, made with basicConstraints=CA:FALSE"
         raise UnusableTlsError("pinned_file", path, rule)
@@ -66,13 +65,13 @@ def _pin(context: ssl.SSLContext, path: str) -> None:
 
 
 def _load_pair(context: ssl.SSLContext, cert_file: str, key_file: str) -> None:
-    """Take the certificate to show, and its key, which may stand in the same file."""
+    """Load the client certificate and its key, which may be in the same file."""
     holder_of_key = ("key_file", key_file) if key_file else ("cert_file", cert_file)
     _check_kind("cert_file", cert_file, _CERTIFICATE)
     _check_kind(*holder_of_key, _KEY)
 
     def refuse_passphrase() -> str:
-        """OpenSSL would ask on the terminal, and wait."""
+        """Fail instead of letting OpenSSL block on a terminal prompt."""
         raise UnusableTlsError(
             *holder_of_key,
             "has a passphrase, which nobody can type for an agent; store the key without one, "
@@ -96,7 +95,7 @@ def _load_pair(context: ssl.SSLContext, cert_file: str, key_file: str) -> None:
 
 
 def _check_kind(key: str, path: str, wanted: re.Pattern[bytes]) -> None:
-    """Return if the file holds a certificate, or a key, whichever is wanted."""
+    """Raise `TlsFileError` unless the file contains the expected kind of PEM block."""
     try:
         content = read_limited(path, LARGEST)
     except OSError as error:

@@ -1,7 +1,7 @@
-"""What can each key of the configuration say, and what happens if it is left out?
+"""Documentation of every configuration key.
 
-The one place that documents them: `leader config init` writes its file from here, and `leader.toml(5)` is
-made of it. That no key is missing, and that each default is in effect, is tested against what reads them.
+`leader config init` and `leader.toml(5)` are generated from it. Tests compare its keys and defaults with
+the parser's.
 """
 
 from dataclasses import dataclass
@@ -9,9 +9,10 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class Key:
-    """One key: what it takes, its default (in TOML or in words; empty: it must be there), and what it is for.
+    """The documentation of one configuration key.
 
-    A new file shows `example`, or the default, commented out unless `is_on`. `variable` wins over the file.
+    `default` is TOML or prose, and empty if the key is required. A new file shows `example` or the
+    default, commented out unless `is_on`. The environment variable `variable` overrides the file.
     """
 
     name: str
@@ -25,7 +26,10 @@ class Key:
 
 @dataclass(frozen=True, slots=True)
 class Section:
-    """One table, empty for the outermost; `is_on`: a new file has it, `is_shown`: it has it at all."""
+    """The documentation of one TOML table. `name` is empty for the top level.
+
+    A new file includes the table if `is_shown`, commented out unless `is_on`.
+    """
 
     name: str
     text: str
@@ -352,4 +356,4 @@ SECTIONS = (
 )
 
 VARIABLES = tuple(key.variable for section in SECTIONS for key in section.keys if key.variable)
-"""The environment variables that win over the file."""
+"""The environment variables that override the file."""

@@ -1,6 +1,6 @@
-"""From a file and the environment to a `Config`, or to all that is wrong with them.
+"""Loading of a `Config` from a file and the environment.
 
-Each section has one function that names its keys with their rules and defaults. The quorum's are in
+Each section has one function that lists its keys, parsers and defaults. The one for [quorum] is in
 `leader/config/quorum.py`.
 """
 
@@ -35,11 +35,11 @@ MS_PER_S = 1000
 LEAST_MARGIN_MS = 100
 LONGEST_MARGIN_MS = 600_000
 ROOMY_LEASE = "4s"
-"""From here on every lease has room for whole seconds."""
+"""Every lease of at least this length can fit a watchdog timeout in whole seconds."""
 
 
 def read_watchdog(table: ConfigTable, findings: Findings, lease_ms: int) -> WatchdogConfig:
-    """The device and its times; off where the lease leaves no room for them."""
+    """Parse [watchdog] and derive the device timeout. Disable the watchdog if the lease is too short."""
     mode = table.take("mode", _mode, WatchdogMode.OFF)
     device = table.take("device", rules.absolute_path, WatchdogConfig().device)
     margin_ms = table.take(
@@ -81,11 +81,10 @@ def _mode(value: object) -> WatchdogMode:
 
 DEFAULT_PATH = "/etc/leader/leader.toml"
 LARGEST = 1_000_000
-"""Bytes of a file: some thousand elections, each with all its keys."""
+"""File size limit, enough for a few thousand fully configured elections."""
 HIGHEST_PRIORITY = 10_000
 PREEMPT_DELAY_LEASES = 3
-"""How long a better candidate must have been able to lead, unless `preempt_delay` says it: longer than what a
-restart or a short cut takes."""
+"""The default `preempt_delay`, in leases: longer than a restart or a brief network outage."""
 _A_WHILE = rules.duration(100, 3_600_000)
 _STABLE_FOR = rules.duration(1_000, 86_400_000)
 _OFTEN = rules.integer(1, 1_000)
@@ -94,13 +93,12 @@ _OFTEN = rules.integer(1, 1_000)
 def load(
     path: str | None = None, environ: Mapping[str, str] | None = None, *, node: str | None = None
 ) -> Config:
-    """The effective configuration: of the file, the environment, and `--node`, each winning over the last.
+    """Load the configuration. `node` overrides the environment, which overrides the file.
 
-    Without a file at the default path, the environment alone may be enough; a file that was asked for
-    must be there.
+    The default file is optional if the environment is sufficient. An explicitly named file must exist.
 
     Raises:
-        ConfigurationError: a rule is broken; `problems` has one sentence for each.
+        ConfigurationError: the configuration is invalid; `problems` has one message per error.
     """
     environ = os.environ if environ is None else environ
     file = configuration_path(path, environ)
@@ -122,10 +120,10 @@ def from_document(
     *,
     node: str | None = None,
 ) -> Config:
-    """The configuration that a parsed TOML document says, with no environment unless one is given.
+    """Build a configuration from parsed TOML. The environment is used only if it is passed in.
 
     Raises:
-        ConfigurationError: a rule is broken; each sentence begins with `source`.
+        ConfigurationError: the configuration is invalid; each message begins with `source`.
     """
     findings = Findings(source, {} if environ is None else environ)
     table = ConfigTable(findings, "", document)
@@ -157,7 +155,7 @@ def from_document(
 
 
 def configuration_path(path: str | None, environ: Mapping[str, str]) -> str:
-    """The file that is meant: the one asked for, else `LEADER_CONFIG`, else the default path."""
+    """Return `path`, else `LEADER_CONFIG`, else the default path."""
     return path or environ.get("LEADER_CONFIG") or DEFAULT_PATH
 
 
@@ -172,7 +170,7 @@ def _read_file(path: str) -> dict[str, object]:
 
 
 def _read_text(path: str) -> str:
-    """The text without a byte-order mark, its lines ended as TOML ends them."""
+    """Read a UTF-8 file, removing any byte-order mark and normalizing line endings."""
     try:
         text = read_limited(path, LARGEST).removeprefix(codecs.BOM_UTF8).decode()
         return text.replace("\r\n", "\n").replace("\r", "\n")
@@ -191,10 +189,7 @@ def _read_text(path: str) -> str:
 
 
 def _syntax_error(error: tomllib.TOMLDecodeError, text: str) -> str:
-    """What tomllib says, with line and column in front where it knows them.
-
-    A sign there that looks like a blank or a quotation mark, and is none to TOML, is named.
-    """
+    """Format a TOML error with its position first, naming any Unicode lookalike of a space or quote."""
     what, _, where = str(error).removesuffix(")").rpartition(" (at ")
     told = f"{where}: {what[:1].lower()}{what[1:]}"
     if place := re.fullmatch(r"line (\d+), column (\d+)", where):
@@ -214,7 +209,7 @@ def _cluster(table: ConfigTable, findings: Findings) -> str:
 
 
 def _node(table: ConfigTable, findings: Findings, option: str | None) -> NodeConfig:
-    """This node's name: `--node`, the environment, the file, or the host name."""
+    """Take the node name from `--node`, the environment, the file or the host name, in that order."""
     given = table.take("name", rules.name, "", "LEADER_NODE")
     table.refuse_the_rest()
     if option is not None:
@@ -235,7 +230,7 @@ def _checked_name(value: str, key: str, findings: Findings) -> str:
 
 
 def _elections(table: ConfigTable, findings: Findings, lease_ms: int) -> dict[str, ElectionConfig]:
-    """All elections of [elections.*], or the one called `default` if there are none."""
+    """Parse [elections.*], or return a single election named `default` if there is none."""
     elections = {}
     for name in table.names():
         try:

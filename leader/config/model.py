@@ -1,7 +1,6 @@
-"""The effective configuration, as frozen values that have passed every rule.
+"""The validated, immutable configuration.
 
-Durations are milliseconds. How the values were written and where they came from is known to
-`leader/config/load.py` only.
+Durations are in milliseconds. Parsing is in `leader/config/load.py`.
 """
 
 from collections.abc import Iterable, Mapping
@@ -16,7 +15,7 @@ from leader.protocol.quorum import Voters, majority
 
 @dataclass(frozen=True, slots=True)
 class TlsConfig:
-    """Files for `rediss://` instances; empty ones are left to the system's defaults."""
+    """TLS file paths for `rediss://` servers. An empty path selects the system default."""
 
     ca_file: str = ""
     cert_file: str = ""
@@ -26,10 +25,10 @@ class TlsConfig:
 
 @dataclass(frozen=True, slots=True)
 class InstanceConfig:
-    """One Redis server of the quorum.
+    """The settings for one Redis server of the quorum.
 
-    For `unix://`, `host` is empty and `path` set. `username` and `password` are those of this URL,
-    else those of the whole quorum, else empty. `canonical` is what makes it the same server as another.
+    For `unix://`, `host` is empty and `path` is set. `username` and `password` come from the URL, else
+    from [quorum]. Entries with equal `canonical` values are the same server.
     """
 
     name: str
@@ -45,7 +44,7 @@ class InstanceConfig:
 
     @property
     def known_as(self) -> str:
-        """What two nodes call the same server, whatever names they gave it."""
+        """The normalized address, which is the same on all nodes regardless of the server's name."""
         host, port, db = self.canonical
         return f"{host}:{port}/{db}"
 
@@ -56,7 +55,7 @@ class InstanceConfig:
 
     @property
     def url(self) -> str:
-        """The address without user and password, for people."""
+        """The URL without user and password, for display."""
         if self.path:
             return f"unix://{self.path}?db={self.db}"
         host = f"[{self.host}]" if ":" in self.host else self.host
@@ -65,7 +64,7 @@ class InstanceConfig:
 
 @dataclass(frozen=True, slots=True)
 class PreviousQuorum:
-    """The list and the lease before a change, while it takes; an instance of both lists is one value."""
+    """The servers and lease from before an ongoing change. A server in both lists is the same object."""
 
     instances: tuple[InstanceConfig, ...]
     lease_ms: int
@@ -73,7 +72,7 @@ class PreviousQuorum:
 
 @dataclass(frozen=True, slots=True)
 class QuorumConfig:
-    """The instances, and what agents must have in common to share them."""
+    """The Redis servers, and the settings that all agents using them must share."""
 
     instances: tuple[InstanceConfig, ...]
     lease_ms: int
@@ -85,33 +84,33 @@ class QuorumConfig:
 
     @property
     def majority(self) -> int:
-        """How many grants make a leader: Q = N // 2 + 1."""
+        """The number of votes needed to lead: N // 2 + 1."""
         return majority(len(self.instances))
 
     @property
     def fingerprint(self) -> str:
-        """That of the list."""
+        """The hash of the current server list."""
         return fingerprint_of(self.instances)
 
     @property
     def all_instances(self) -> tuple[InstanceConfig, ...]:
-        """Those of the list, then those that stand only in the list before the change."""
+        """The current servers, followed by those that are only in the previous list."""
         before = self.previous.instances if self.previous else ()
         return tuple(dict.fromkeys((*self.instances, *before)))
 
     def voters(self) -> Voters:
-        """Whose majorities must agree."""
+        """Return the server lists that must each supply a majority."""
         lists = [self.instances, *([self.previous.instances] if self.previous else [])]
         return Voters(tuple(tuple(instance.name for instance in instances) for instances in lists))
 
     @property
     def held_lease_ms(self) -> int:
-        """The lease that a holder relies on: the shorter one, while it changes."""
+        """The lease that a leader may rely on: during a change, the shorter of the two."""
         return min(self.lease_ms, self.previous.lease_ms if self.previous else self.lease_ms)
 
     @property
     def changes(self) -> str:
-        """How the quorum is being changed, in words; empty when it is not."""
+        """A description of the ongoing quorum change, or an empty string."""
         if self.previous is None:
             return ""
         before = {instance.name for instance in self.previous.instances}
@@ -126,7 +125,7 @@ class QuorumConfig:
 
 
 def fingerprint_of(instances: Iterable[InstanceConfig]) -> str:
-    """16 hexadecimal digits that say which servers, in any order and under any names."""
+    """Hash a server list to 16 hexadecimal digits, ignoring order and names."""
     servers = sorted(instance.canonical for instance in instances)
     text = "\n".join(f"{host} {port} {db}" for host, port, db in servers)
     return sha256(text.encode()).hexdigest()[:16]
@@ -134,14 +133,14 @@ def fingerprint_of(instances: Iterable[InstanceConfig]) -> str:
 
 @dataclass(frozen=True, slots=True)
 class NodeConfig:
-    """This machine."""
+    """The [node] section: this machine's identity."""
 
     name: str
 
 
 @dataclass(frozen=True, slots=True)
 class ElectionConfig:
-    """One election as this node takes part in it; with priority 0 it only observes."""
+    """Settings for one election. With priority 0 this node only observes."""
 
     name: str
     priority: int = 100
@@ -154,7 +153,7 @@ class ElectionConfig:
 
 @dataclass(frozen=True, slots=True)
 class FitnessConfig:
-    """What makes this node unfit to lead; None and empty ask for nothing. Percentages are 0 to 100."""
+    """Health checks that a node must pass to lead. None or empty disables one; percentages are 0 to 100."""
 
     command: tuple[str, ...] = ()
     interval_ms: int = 10_000
@@ -169,14 +168,14 @@ class FitnessConfig:
 
     @property
     def asks_for_something(self) -> bool:
-        """Whether there is anything that could make this node unfit."""
+        """Whether any health check is configured."""
         limits = (self.max_load_per_cpu, self.max_memory_percent)
         needs = (self.command, self.min_free_disk_percent, self.required_mounts, self.required_processes)
         return any(limit is not None for limit in limits) or any(needs)
 
 
 class WatchdogMode(StrEnum):
-    """Whether a leader is guarded by a watchdog: never, where there is one, or always."""
+    """Whether a leader uses a watchdog device: never, if available, or always."""
 
     OFF = "off"
     AUTOMATIC = "automatic"
@@ -185,9 +184,10 @@ class WatchdogMode(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class WatchdogConfig:
-    """The device that resets this machine if its agent stands still while it leads.
+    """Settings for the device that resets this machine if its agent hangs while leading.
 
-    `margin_ms`: a leader that is not renewed stops leading so long before it; `timeout_s` is the device's.
+    A leader that cannot renew steps down `margin_ms` before the reset. `timeout_s` is the device's
+    timeout.
     """
 
     mode: WatchdogMode = WatchdogMode.OFF
@@ -196,7 +196,7 @@ class WatchdogConfig:
     timeout_s: int = 0
 
     def reserve_ms(self, lease_ms: int) -> int:
-        """How much sooner than by rule R3 a leader stops, so that the reset comes in time."""
+        """Return how much earlier than under rule R3 a leader must stop for the reset to come in time."""
         if self.mode is WatchdogMode.OFF:
             return 0
         return lease_ms * 9 // 10 - (self.timeout_s * 1_000 - self.margin_ms)
@@ -204,7 +204,7 @@ class WatchdogConfig:
 
 @dataclass(frozen=True, slots=True)
 class ApiConfig:
-    """Who may ask this node's agent, and where."""
+    """The listen address and access control of the agent's API."""
 
     listen: str = ""
     group: str = "leader"
@@ -213,7 +213,7 @@ class ApiConfig:
 
 @dataclass(frozen=True, slots=True)
 class JobsConfig:
-    """Who may run jobs under `leader once`, beside those who may change anything; what tells of trouble."""
+    """Additional users allowed to run `leader once`, and the alert commands for failing jobs."""
 
     users: tuple[str, ...] = ()
     on_trouble: tuple[str, ...] = ()
@@ -221,10 +221,10 @@ class JobsConfig:
 
 @dataclass(frozen=True, slots=True)
 class Config:
-    """All of it. `source` names the file, or what stood in for one.
+    """A node's complete configuration. `source` names the file or other origin.
 
-    `warnings` and `notes` are sentences for people: what endangers secrets, and what is allowed but unwise.
-    `origins` tells where a value came from, by dotted key; what is missing there is a default.
+    `warnings` are messages about exposed secrets, and `notes` about valid but unwise settings. `origins`
+    maps each dotted key to where it was set; keys with default values are absent.
     """
 
     cluster: str
@@ -241,7 +241,7 @@ class Config:
     jobs: JobsConfig = field(default_factory=JobsConfig)
 
     def configuration(self) -> Configuration:
-        """What this agent has in common with all that may share its quorum (rule R10)."""
+        """Return the settings that must match among all agents on the quorum (rule R10)."""
         quorum, before = self.quorum, self.quorum.previous
         return Configuration(
             quorum.generation,

@@ -1,7 +1,6 @@
-"""The section [quorum]: which servers, which lease, and what agents need to get in.
+"""Parsing of the [quorum] section: servers, lease and credentials.
 
-The rules that join several keys stand here: one server listed once, loopback for all or for none, TLS
-files in pairs.
+This includes checks across keys: no duplicate servers, loopback for all or none, and matching TLS files.
 """
 
 import os
@@ -27,7 +26,7 @@ _PREVIOUS = "quorum.previous"
 
 
 class Listed(NamedTuple):
-    """One entry of the list: its name, where it was written, and what its URL says."""
+    """An entry of the server list: its name, configuration key and parsed URL."""
 
     name: str
     key: str
@@ -35,14 +34,14 @@ class Listed(NamedTuple):
 
 
 class Login(NamedTuple):
-    """What instances are asked in with whose URLs name nobody."""
+    """The user name and password for servers whose URLs contain neither."""
 
     username: str
     password: str
 
 
 def read_quorum(table: ConfigTable, findings: Findings) -> QuorumConfig:
-    """The quorum, as far as it could be read; what is wrong with it is in the findings."""
+    """Parse [quorum] as far as possible, recording errors in `diagnostics`."""
     username = table.take("username", rules.text, "")
     password_file, password = read_password(table, findings)
     login = Login(username, password)
@@ -74,7 +73,7 @@ def read_quorum(table: ConfigTable, findings: Findings) -> QuorumConfig:
 def _previous(
     table: ConfigTable, findings: Findings, now: tuple[InstanceConfig, ...], lease_ms: int, login: Login
 ) -> PreviousQuorum | None:
-    """The list and the lease before the change that is under way, if one is; what is left out, stays."""
+    """Parse [quorum.previous], if present. Omitted keys default to the current values."""
     before = table.table("previous")
     if "previous" not in table:
         return None
@@ -96,7 +95,7 @@ def _previous(
 def _the_same(
     instance: InstanceConfig, now: tuple[InstanceConfig, ...], key: str, findings: Findings
 ) -> InstanceConfig:
-    """This instance as the list has it, if it stands there too: one server, one name, one connection."""
+    """Reuse the current list's entry for the same server, so that it has one name and one connection."""
     for other in now:
         if other.canonical == instance.canonical:
             return other
@@ -124,7 +123,7 @@ def _instance(entry: Listed, login: Login) -> InstanceConfig:
 
 
 def _listed(table: ConfigTable, findings: Findings) -> list[Listed]:
-    """The instances in the order in which they are listed; LEADER_QUORUM wins over the file."""
+    """Return the configured servers in order. LEADER_QUORUM overrides the file."""
     given = table.raw("instances")
     urls = findings.environ.get("LEADER_QUORUM", "").split()
     if urls:
@@ -137,7 +136,7 @@ def _listed(table: ConfigTable, findings: Findings) -> list[Listed]:
 
 
 def _entries(given: object, key: str, findings: Findings) -> list[Listed]:
-    """The instances of a list, or of a table that names them."""
+    """Parse a list of URLs, or a table of names and URLs."""
     match given:
         case []:
             findings.refuse_value(key, given, "must list the URL of at least one Redis server, better three")
@@ -153,7 +152,7 @@ def _entries(given: object, key: str, findings: Findings) -> list[Listed]:
 
 
 def _parsed(entries: Iterable[tuple[str, str, object]], findings: Findings) -> list[Listed]:
-    """Those of the entries (key, name, URL) that keep the rules of their own."""
+    """Parse (key, name, URL) entries, reporting and skipping invalid ones."""
     good = []
     for key, name, url in entries:
         shown_url = presentable(name, hide_password(url) if isinstance(url, str) else url)
@@ -175,7 +174,7 @@ def _parsed(entries: Iterable[tuple[str, str, object]], findings: Findings) -> l
 
 
 def _check_list(listed: list[Listed], key: str, findings: Findings) -> None:
-    """The rules that hold for the list as a whole."""
+    """Check the server list for duplicates, mixed local and remote addresses, and size."""
     first: dict[tuple[str, int], Listed] = {}
     for entry in listed:
         host, port, db = entry.address.canonical
@@ -224,7 +223,7 @@ def _tls(table: ConfigTable, findings: Findings) -> TlsConfig:
 
 
 def _check_tls(tls: TlsConfig, findings: Findings) -> None:
-    """Refuse what no connection could be made with; an expired certificate is renewed without the agent."""
+    """Report unusable TLS files. Expiry is not checked, since renewal needs no agent restart."""
     try:
         client_context(tls.ca_file, tls.cert_file, tls.key_file if tls.cert_file else "", tls.pinned_file)
     except UnusableTlsError as error:

@@ -1,7 +1,7 @@
-"""The rules that single values keep: each function takes what TOML or a variable gave, and returns it parsed.
+"""Parsers for single configuration values from TOML or the environment.
 
-A value that breaks its rule is a ValueError whose message is the rule, to stand after file, key and
-value: "must be …". Rules that join several keys are in the sections' own files.
+An invalid value raises ValueError with a "must be …" message, which is printed after the file, key and
+value. Checks that span several keys are in the section parsers.
 """
 
 import os
@@ -16,26 +16,26 @@ LARGEST_GENERATION = 2**31 - 1
 
 
 def name(value: object) -> str:
-    """A name of a cluster, node, election or instance: it stands in keys, URLs and file names."""
+    """Validate a cluster, node, election or server name for use in keys, URLs and file names."""
     if not isinstance(value, str) or not is_name(value):
         raise ValueError(f"must be {NAME_RULE}")
     return value
 
 
 def _is_text(value: object) -> TypeGuard[str]:
-    """Whether it says something that can be handed to the system, where NUL ends every text."""
+    """Check for a non-empty string without NUL, which system calls cannot accept."""
     return isinstance(value, str) and value != "" and "\0" not in value
 
 
 def text(value: object) -> str:
-    """Any text that is not empty."""
+    """Validate a non-empty string."""
     if not _is_text(value):
         raise ValueError("must be a text that is not empty, without NUL")
     return value
 
 
 def reader() -> str:
-    """Who reads the files that are named here: the agent's user and the administrator may be two."""
+    """Describe the effective user for permission errors, since agent and administrator may differ."""
     user = os.geteuid()
     try:
         return f"user {pwd.getpwuid(user).pw_name}"
@@ -44,21 +44,21 @@ def reader() -> str:
 
 
 def absolute_path(value: object) -> str:
-    """A path that means the same whatever directory the agent was started in."""
+    """Validate that a path is absolute, and so independent of the working directory."""
     if not _is_text(value) or not value.startswith("/"):
         raise ValueError("must be an absolute path, without NUL")
     return value
 
 
 def flag(value: object) -> bool:
-    """True or false."""
+    """Validate a boolean."""
     if not isinstance(value, bool):
         raise ValueError("must be true or false")
     return value
 
 
 def integer(least: int, greatest: int) -> Callable[[object], int]:
-    """A rule for whole numbers between two bounds, both allowed."""
+    """Build a parser for integers in an inclusive range."""
 
     def parse(value: object) -> int:
         if not isinstance(value, int) or isinstance(value, bool) or not least <= value <= greatest:
@@ -69,7 +69,7 @@ def integer(least: int, greatest: int) -> Callable[[object], int]:
 
 
 def duration(least_ms: int, greatest_ms: int) -> Callable[[object], int]:
-    """A rule for durations between two bounds, both allowed; the value in milliseconds."""
+    """Build a parser for durations in an inclusive range, which returns milliseconds."""
     rule = f"must be from {format_duration(least_ms)} to {format_duration(greatest_ms)}"
 
     def parse(value: object) -> int:
@@ -87,21 +87,21 @@ def duration(least_ms: int, greatest_ms: int) -> Callable[[object], int]:
 
 
 def texts(value: object) -> tuple[str, ...]:
-    """A list of texts, none of them empty."""
+    """Validate a list of non-empty strings."""
     if not isinstance(value, list) or not all(_is_text(item) for item in value):
         raise ValueError("must be a list of texts that are not empty, without NUL")
     return tuple(value)
 
 
 def positive(value: object) -> float:
-    """A number greater than zero."""
+    """Validate a finite number greater than zero."""
     if isinstance(value, bool) or not isinstance(value, int | float) or not 0 < value < float("inf"):
         raise ValueError("must be a number greater than 0")
     return float(value)
 
 
 def percent(value: object) -> float:
-    """A share written as `95%`, returned as 95.0."""
+    """Parse a percentage such as `95%` into 95.0."""
     try:
         share = float(value[:-1]) if isinstance(value, str) and value.endswith("%") else -1.0
     except ValueError:
@@ -112,21 +112,21 @@ def percent(value: object) -> float:
 
 
 def percent_by_path(value: object) -> dict[str, float]:
-    """A table of absolute paths with a share each, as in `{ "/" = "2%" }`."""
+    """Parse a table of absolute paths and percentages, such as `{ "/" = "2%" }`."""
     if not isinstance(value, dict):
         raise ValueError('must be a table such as { "/" = "2%" }')
     return {absolute_path(path): percent(share) for path, share in value.items()}
 
 
 def file_mode(value: object) -> int:
-    """Permissions written as in chmod, in quotes: `0660`."""
+    """Parse a string of octal permissions, such as `0660`."""
     if not isinstance(value, str) or not value or set(value) - set("01234567") or int(value, 8) > 0o777:
         raise ValueError('must be octal permissions in quotes, such as "0660"')
     return int(value, 8)
 
 
 def host_and_port(value: object) -> str:
-    """An address to listen on, such as `127.0.0.1:8009` or `[::1]:8009`."""
+    """Validate a listen address, such as `127.0.0.1:8009` or `[::1]:8009`."""
     host, _, port = value.rpartition(":") if isinstance(value, str) else ("", "", "")
     bracketed = host.startswith("[") and host.endswith("]")
     is_host = _can_be_looked_up(host) and (bracketed or ":" not in host)
@@ -136,7 +136,7 @@ def host_and_port(value: object) -> str:
 
 
 def _can_be_looked_up(host: str) -> bool:
-    """Whether the system can be asked for this host: not if a part of the name is empty or too long."""
+    """Check that no label of the host name is empty or too long."""
     try:
         return _is_text(host) and host.encode("idna") != b""
     except UnicodeError:

@@ -1,6 +1,6 @@
-"""The quorum's password: which file or credential of systemd's holds it, and who else could read that?
+"""Reading of the quorum password from a file or systemd credential, with permission checks.
 
-Says nothing of what it reads: not in an error, nor in a warning.
+Errors and warnings never include the file's content.
 """
 
 import codecs
@@ -15,10 +15,10 @@ from leader.config.table import HIDDEN, ConfigTable, Findings
 from leader.files import read_limited
 
 CREDENTIAL = "leader.password"
-"""The name under which systemd hands it over, by `LoadCredential=leader.password:/etc/leader/password`."""
+"""The systemd credential name, as in `LoadCredential=leader.password:/etc/leader/password`."""
 
 LARGEST = 16_384
-"""Bytes of a file: a server takes no longer word from a client that has not logged in."""
+"""File size limit. Redis accepts no longer argument from an unauthenticated client."""
 
 CREDENTIALS = "CREDENTIALS_DIRECTORY"
 _VARIABLE = "LEADER_PASSWORD_FILE"
@@ -26,9 +26,9 @@ _KEY = "quorum.password_file"
 
 
 def read_password(table: ConfigTable, findings: Findings) -> tuple[str, str]:
-    """The file of the quorum's password and the password in it, both empty if there is none.
+    """Return the password file's path and the password, both empty if none is configured.
 
-    The file is `LEADER_PASSWORD_FILE`, else `password_file`, else the credential that systemd hands over.
+    The file is `LEADER_PASSWORD_FILE`, else `password_file`, else the systemd credential.
     """
     key, given = _given(table, findings)
     if given is None:
@@ -43,7 +43,7 @@ def read_password(table: ConfigTable, findings: Findings) -> tuple[str, str]:
 
 
 def _given(table: ConfigTable, findings: Findings) -> tuple[str, object]:
-    """Where the file was named, and its path, which may be anything; None if it was not."""
+    """Return the setting that names the password file, and its unvalidated value or None."""
     in_file, in_environment = table.raw("password_file"), findings.environ.get(_VARIABLE)
     if in_environment:
         return _VARIABLE, in_environment
@@ -51,16 +51,16 @@ def _given(table: ConfigTable, findings: Findings) -> tuple[str, object]:
         return _KEY, in_file
     directory = findings.environ.get(CREDENTIALS)
     handed_over = f"{directory}/{CREDENTIAL}"
-    # The directory may be that of another user's service, where this one may not look: not there, then.
+    # Treat an inaccessible directory, such as that of another user's service, as missing.
     is_there = bool(directory) and os.path.exists(handed_over)  # noqa: PTH110
     return CREDENTIALS, handed_over if is_there else None
 
 
 def warn_of_readers(path: str, key: str, findings: Findings) -> None:
-    """Warn if more users can read a secret file than have to.
+    """Warn if a secret file is readable by more users than necessary.
 
-    A file of root's may let one group read, which is how an agent that is not root gets it. What systemd
-    hands over is its own affair: it keeps others out by more than the mode.
+    A root-owned file may be group-readable, so that an unprivileged agent can read it. systemd credentials
+    are skipped, because systemd protects them by more than the file mode.
     """
     directory = findings.environ.get(CREDENTIALS)
     if directory and Path(path).is_relative_to(directory):
@@ -73,18 +73,18 @@ def warn_of_readers(path: str, key: str, findings: Findings) -> None:
 
 
 def password_in(path: str) -> str:
-    """The password in a file, without a byte-order mark and the line's end.
+    """Read a password file, removing any byte-order mark and trailing newlines.
 
     Raises:
         OSError: the file cannot be read.
-        UnicodeDecodeError: it is no text.
+        UnicodeDecodeError: it is not UTF-8.
     """
     text = read_limited(path, LARGEST).removeprefix(codecs.BOM_UTF8).decode()
     return text.replace("\r\n", "\n").replace("\r", "\n").rstrip("\n")
 
 
 def _password(path: str, key: str, findings: Findings) -> str:
-    """The password in a file; empty if it cannot be had, which is told."""
+    """Read and check the password. On failure, record an error and return an empty string."""
     try:
         if not stat.S_ISREG(Path(path).stat().st_mode):
             findings.refuse_value(key, path, "must be a file, for it is read again at each reload")
@@ -105,7 +105,7 @@ def _password(path: str, key: str, findings: Findings) -> str:
 
 
 def _oddities(password: str) -> Iterator[str]:
-    """What people did not see when they saved the file, or added for another program."""
+    """Describe likely mistakes in a password file, such as invisible characters or shell syntax."""
     first = password.partition("\n")[0]
     if first != password:
         yield "has more than one line"

@@ -1,7 +1,7 @@
-"""Configurations as TOML: the example of `leader config init`, and the effective one, secrets hidden.
+"""TOML output for `leader config init` and `leader config show`.
 
-The example, filled in, passes `leader config check`. What is shown of the effective one says where each
-value came from, and can be read back, but for the passwords within URLs.
+Once filled in, the example passes `leader config check`. The effective configuration shows each value's
+origin and can be loaded again, except that passwords in URLs are redacted.
 """
 
 import json
@@ -31,7 +31,7 @@ _WIDTH = 108
 
 
 def example() -> str:
-    """All sections with their keys, each behind what it is for."""
+    """Render an example file with a comment above each key."""
     return HEAD + "".join(_section(section) for section in SECTIONS if section.is_shown)
 
 
@@ -61,7 +61,7 @@ _BARE = frozenset("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz012345678
 
 
 def render(config: Config) -> str:
-    """A TOML document that says the same as this configuration, without its passwords."""
+    """Render the configuration as TOML, with passwords redacted."""
     return "\n".join(_lines(config)) + "\n"
 
 
@@ -95,7 +95,7 @@ def _lines(config: Config) -> Iterator[str]:
 
 
 def _instances(config: Config, table: str, instances: tuple[InstanceConfig, ...]) -> Iterator[str]:
-    """A list of URLs where the names are the default ones, else a table."""
+    """Render the servers as a table if they have custom names, else as a list of URLs."""
     named = all(set(instance.name) <= NAME_CHARACTERS for instance in instances)
     first = f"[{table}.instances]" if named else "instances = ["
     if named:
@@ -143,7 +143,7 @@ def _table(config: Config, table: str, values: Mapping[str, object]) -> Iterator
 
 
 def _entries(config: Config, table: str, values: Mapping[str, object]) -> Iterator[str]:
-    """A line for each key, but for those without a value (None)."""
+    """Yield a line for each key whose value is not None."""
     for key, value in values.items():
         if value is not None:
             line = f"{key} = {_toml(value)}"
@@ -155,14 +155,14 @@ def _origin(config: Config, key: str, width: int) -> str:
 
 
 def _shown_url(instance: InstanceConfig) -> str:
-    """The URL, with asterisks for a password of its own."""
+    """Return the URL with asterisks in place of an embedded password."""
     if not instance.has_own_password:
         return instance.url
     return instance.url.replace("://", f"://{instance.username}:***@", 1)
 
 
 def _toml(value: object) -> str:
-    """A value as TOML writes it: as in JSON, but for tables."""
+    """Format a TOML value. The syntax equals JSON except for tables."""
     if isinstance(value, dict):
         return "{ " + ", ".join(f"{_toml(key)} = {_toml(inner)}" for key, inner in value.items()) + " }"
     return json.dumps(value, ensure_ascii=False).replace("\x7f", "\\u007f")

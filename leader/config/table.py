@@ -1,7 +1,7 @@
-"""Reading a TOML table key by key, so that every error names file, key, value and rule.
+"""A TOML table reader whose errors name the file, key, value and rule.
 
-What goes wrong is collected and not raised, so that a person sees all of it at once. Environment
-variables win over the file, and are checked by the same rules. Secrets are never quoted.
+Errors are collected rather than raised, so that users see all at once. Environment variables override the
+file and are validated the same way. Secrets are never quoted.
 """
 
 from collections.abc import Callable, Mapping
@@ -16,18 +16,18 @@ from leader.sanitize import printable
 T = TypeVar("T")
 
 _OF_ENVIRONMENT = ("LEADER_", "CREDENTIALS_DIRECTORY")
-"""How the environment variables begin that say something about the configuration."""
+"""Prefixes of the environment variables that affect the configuration."""
 
 _LONGEST_SHOWN = 80
 _SECRETS = ("password", "pass", "pwd", "secret", "auth", "token", "credential")
-"""Words in the names of keys, mistyped ones too, that tell of secrets."""
+"""Words that mark a key as secret, even if it is misspelled."""
 
 
 @dataclass(slots=True)
 class Findings:
-    """What one reading of a configuration brought up.
+    """The errors, warnings and notes collected while loading a configuration.
 
-    `problems` end it, `warnings` and `notes` do not; `origins` says for each key given where it was given.
+    Only `problems` are fatal. `origins` records where each key was set.
     """
 
     source: str
@@ -38,19 +38,19 @@ class Findings:
     origins: dict[str, str] = field(default_factory=dict)
 
     def refuse(self, key: str, rule: str) -> None:
-        """Record that something about a key, or about an environment variable, is wrong."""
+        """Record an error about a key or an environment variable."""
         self.problems.append(printable(f"{self._place(key)}: {key}: {rule}"))
 
     def refuse_value(self, key: str, value: object, rule: str) -> None:
-        """Record that a value breaks its rule, quoting the value."""
+        """Record an error that quotes the invalid value."""
         self.problems.append(printable(f"{self._place(key)}: {key} = {shown(value)}: {rule}"))
 
     def warn(self, key: str, text: str) -> None:
-        """Record something that works, and that endangers what it should not."""
+        """Record a warning about a setting that works but is unsafe."""
         self.warnings.append(printable(f"{self._place(key)}: {key}: {text}"))
 
     def note(self, key: str, text: str) -> None:
-        """Record something that is allowed, and that a person should know."""
+        """Record advice about a valid setting."""
         self.notes.append(printable(f"{self._place(key)}: {key}: {text}"))
 
     def _place(self, key: str) -> str:
@@ -58,7 +58,7 @@ class Findings:
 
 
 class Hidden:
-    """Stands where a value is not to be quoted."""
+    """A placeholder for a value that must not appear in messages."""
 
     def __str__(self) -> str:
         return "…"
@@ -68,7 +68,7 @@ HIDDEN = Hidden()
 
 
 def presentable(key: str, value: object) -> object:
-    """A value that stands in a wrong place, without what may be a password there."""
+    """Redact possible passwords from a misplaced value, for use in an error message."""
     name = key.lower()
     if any(word in name for word in _SECRETS) or get_close_matches(name, _SECRETS, n=1):
         return HIDDEN
@@ -78,7 +78,7 @@ def presentable(key: str, value: object) -> object:
 
 
 def shown(value: object) -> str:
-    """A value as TOML would write it, more or less, and not at length."""
+    """Format a value in TOML style for a message, truncating it if long."""
     if isinstance(value, str):
         text = '"' + value.replace('"', '\\"') + '"'
     else:
@@ -87,7 +87,7 @@ def shown(value: object) -> str:
 
 
 class ConfigTable:
-    """One table of the document; `path` is its dotted name, empty for the outermost."""
+    """A validating reader for one TOML table. `path` is its dotted name, empty at the top level."""
 
     def __init__(self, findings: Findings, path: str, values: Mapping[str, object]) -> None:
         self._findings = findings
@@ -99,13 +99,13 @@ class ConfigTable:
         return key in self._values
 
     def key(self, name: str) -> str:
-        """The dotted name of a key of this table."""
+        """Return the full dotted name of a key in this table."""
         return f"{self._path}.{name}" if self._path else name
 
     def take(self, key: str, rule: Callable[[object], T], default: T, variable: str = "") -> T:
-        """The value of a key, parsed by its rule; the default if it is missing or breaks the rule.
+        """Parse a key with `rule`, returning `default` if it is missing or invalid.
 
-        An environment variable of that name wins, if it is set and not empty.
+        The environment variable `variable` takes precedence if it is not empty.
         """
         self._known.append(key)
         from_environment = self._findings.environ.get(variable)
@@ -116,14 +116,14 @@ class ConfigTable:
         return self._parse(self.key(key), "", self._values[key], rule, default)
 
     def raw(self, key: str) -> object:
-        """The value of a key as TOML gave it, for rules that need more than the value; None if missing."""
+        """Return a key's unvalidated value, or None if it is missing."""
         self._known.append(key)
         if key in self._values:
             self._findings.origins[self.key(key)] = self._findings.source
         return self._values.get(key)
 
     def table(self, key: str) -> "ConfigTable":
-        """The table at a key; an empty one if it is missing or something else."""
+        """Return a nested table, or an empty one if the key is missing or is not a table."""
         self._known.append(key)
         values = self._values.get(key, {})
         if not isinstance(values, Mapping):
@@ -134,18 +134,18 @@ class ConfigTable:
         return ConfigTable(self._findings, self.key(key), values)
 
     def names(self) -> tuple[str, ...]:
-        """The keys that are there, where keys are names that people choose."""
+        """Return the keys of a table whose keys are user-defined names."""
         return tuple(self._values)
 
     def refuse_the_rest(self) -> None:
-        """Report every key that nobody asked for, with the one that was probably meant."""
+        """Report every key that has not been read as unknown, with a suggestion."""
         for key in self._values:
             if key not in self._known:
                 value = presentable(key, self._values[key])
                 self._findings.refuse_value(self.key(key), value, f"no such key; {self._advice(key)}")
 
     def _advice(self, key: str) -> str:
-        """Where this key belongs, else what was probably meant, else what there is."""
+        """Suggest the right section for a key, else a similar key, else all valid keys."""
         for section in SECTIONS:
             if section.name and any(key == known.name for known in section.keys):
                 return f"it belongs under [{section.name}]"

@@ -1,19 +1,18 @@
-"""The instances: all that knows Redis.
+"""All code that talks to Redis. An instance is one Redis server of the quorum.
 
-    beat.lua         all that touches a record: one script, one round trip, every election
-    jobs.lua         all that touches the runs of jobs; common.lua is what both scripts begin with
-    wire.py          calls as arguments of the first, its reply as values; jobs_wire.py for the other; pure
-    resp.py          what an instance says in the Redis protocol, within bounds
-    problems.py      every way in which an instance gives no vote, as one sentence with the remedy
-    answers.py       which sentence belongs to which error text of which server
-    endpoint.py      an instance's URL and how to prove who we are
-    link.py          one connection, and names to addresses, so that a hung resolver delays nobody else
-    instance.py      one instance: carry out calls, within a deadline
-    notices.py       records as they are published, on a connection that listens
-    registry.py      the nodes that have registered there, and other clusters
-    examination.py   what an instance says about itself, for `leader doctor`
-    embedded.py      a quorum of real servers on this machine
-    dev.py           the one that all `--dev` agents share
+    beat.lua          the heartbeat script: all election records in one round trip
+    jobs.lua          the script for job runs; common.lua is prepended to both
+    wire.py           arguments and replies of beat.lua; jobs_wire.py does the same for jobs.lua
+    endpoint.py       a server's address and credentials
+    resolver.py       DNS lookups, isolated per server
+    connection.py     the redis-py subclasses: no retries, limited reply size
+    instance.py       the client for one server; factory.py builds clients from the configuration
+    pubsub.py         subscriptions to record changes
+    registry.py       the node registry; node_entry.py is the format of its entries
+    problems.py       messages for connection failures; error_replies.py has those for error replies
+    probe.py          diagnostics for `leader doctor`
+    executable.py     lookup of the server executable
+    embedded.py       local servers; dev.py shares them among `--dev` agents
 
-What counts as a vote, and for how long, is decided in `leader/protocol`, never here.
+Only `leader/protocol` decides which votes count, and for how long.
 """

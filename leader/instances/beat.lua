@@ -1,18 +1,18 @@
--- One beat of one agent at one instance: all its calls, in one atomic script and one round trip.
--- This is all that ever touches a record. Its twin in Python, for the simulation, is the model
--- instance of the tests; the rules are those of leader/protocol.
+-- One agent's heartbeat on one Redis server: all its calls, in one atomic script and one round trip.
+-- No other code updates election records. tests/simulation/instance.py models this script in Python;
+-- the rules are defined in leader/protocol.
 --
 -- Runs on Redis 6.2 and later and on Valkey: so no shebang, no functions, no CONFIG, ROLE or ACL.
 -- No key has a TTL, and no decision reads the server's clock; TIME is for the registry and terms.
 -- The registry is written here and read without a script (registry.py): Lua takes several times as long.
 --
 -- KEYS  [1]  leader:<cluster>:configuration        hash: generation, fingerprint, previous, lease_ms, node
---       [2]  leader:<cluster>:nodes                hash: node -> "<wall_ms>:<stamp>", no stamp: it has left
+--       [2]  leader:<cluster>:nodes                hash: node -> "<wall_ms>:<digest>", no digest: it has left
 --       [3]  leader:<cluster>:about                hash: node -> its registration
 --       [4+] leader:<cluster>:election:<name>      one record each, a hash of the FIELDS below
 -- ARGV  [1]  format   [2] channel for notices, leader:<cluster>:<db>
 --       [3] generation  [4] fingerprint  [5] previous  [6] lease_ms   the caller's configuration
---       [7]  node     [8] its registration: "" leaves it, "-" removes it   [9] a stamp: other text, other stamp
+--       [7]  node     [8] its registration: "" keeps it, "-" removes it   [9] the registration's digest
 --       then eight for each call:
 --       kind         observe | take | renew | resume | release
 --       index        of the record's key in KEYS
@@ -21,14 +21,14 @@
 --       expected     take: the version, "sequence:nonce"
 --       holder       all but observe: "node:incarnation:term"
 --       lease_ms     take, renew, resume
---       extra        take: those of "released", "sitting", "updates", with commas; resume: the new incarnation;
+--       extra        take: comma-separated flags "released", "sitting", "updates"; resume: the new incarnation;
 --                    release: the successor or ""
 --
 -- Returns {format, eligibility, process, wall_ms, configuration or {}, answers}, all strings:
 --       eligibility  "ok", else "replica", "cluster", "sentinel", "mode:<other>" or "evicts:<policy>":
 --                    then nothing was read or written, and there are no answers
 --       process      run_id:master_replid
---       answers      {{verdict, the FIELDS in order}, ...}, one for each call, as the record then stands
+--       answers      {{verdict, the FIELDS in order}, ...}, one per call, with the record after that call
 --       and, only if a notice could not be published, a seventh: the error that PUBLISH gave.
 -- Errors: "LEADERKEY wrongtype|unreadable|newer <key>", before any record was written;
 --       "LEADERCOMMAND <command> <Redis' own error>", before any record was written unless it is about HSET.
@@ -77,7 +77,7 @@ local function is_mine()
   return true
 end
 
--- Whether one configuration is the step after the other: it begins a change of it, or ends the one it began.
+-- Check whether one configuration directly follows the other, by starting or finishing a quorum change.
 local function follows(later, earlier)
   if tonumber(later[1]) ~= tonumber(earlier[1]) + 1 or (later[3] == '') == (earlier[3] == '') then return false end
   if later[3] ~= '' then return later[3] == earlier[2] .. ':' .. earlier[4] end
@@ -89,7 +89,7 @@ local function configuration_differs()
   return not (follows(mine, configuration) or follows(configuration, mine))
 end
 
--- A sitting leader overwrites another configuration where the record is fresh; anyone updates an older one.
+-- The current leader may overwrite a different configuration if the record is fresh; any node may update an older one.
 local function may_overwrite(call, record)
   if string.find(call.extra, 'updates', 1, true) and tonumber(configuration[1]) < tonumber(mine[1]) then return true end
   return string.find(call.extra, 'sitting', 1, true) and record.state == 'fresh'
@@ -154,7 +154,7 @@ local function store(key, record)
   run('HSET', key, unpack(fields))
 end
 
--- Whoever may not publish may still vote: a lost notice only costs time.
+-- A failed PUBLISH does not prevent voting: a lost notice only costs time.
 local function publish(key, record)
   local notice = values_of(record)
   table.insert(notice, 1, string.match(key, ':election:(.*)$'))
@@ -162,7 +162,7 @@ local function publish(key, record)
   if type(reply) == 'table' and reply.err then published_error = reply.err end
 end
 
--- Missing, or of another process: the instance may have forgotten something (rule R1).
+-- If the record is missing or from another server process, data may have been lost (rule R1).
 local function freshen(record, process, nonce)
   return {
     format = FORMAT, process = process, nonce = nonce, state = 'fresh',
@@ -238,7 +238,7 @@ local function call_at(position)
   }
 end
 
--- The beat: every record is read and checked before anything is written.
+-- Main: read and validate every record before writing anything.
 local server, replication = run('INFO', 'server'), run('INFO', 'replication')
 local process = process_of(server, replication)
 local wall_ms = wall_clock_ms()

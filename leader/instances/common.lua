@@ -1,4 +1,4 @@
--- What both scripts begin with: it stands before each of them when it is loaded.
+-- Helpers that are prepended to both scripts when they are loaded.
 
 -- Lua's numbers are doubles: never print one as a float.
 local function text(number)
@@ -9,7 +9,7 @@ local function fail(reason, key)
   error('LEADERKEY ' .. reason .. ' ' .. key, 0)
 end
 
--- Every command goes this way: so an error says which one it was, also on servers whose ACL errors do not.
+-- Run every command through this wrapper, so that errors name the command even if the server's ACL errors do not.
 local function run(command, ...)
   local reply = redis.pcall(command, ...)
   if type(reply) ~= 'table' or not reply.err then return reply end
@@ -17,7 +17,7 @@ local function run(command, ...)
   error('LEADERCOMMAND ' .. command .. ' ' .. reply.err, 0)
 end
 
--- Found as plain text: as a pattern, the search would take most of a call's time.
+-- Search as plain text: a pattern search would dominate the script's run time.
 local function field(info, name)
   local _, before = string.find(info, '\n' .. name .. ':', 1, true)
   return before and string.match(info, '^[^\r\n]*', before + 1)
@@ -27,9 +27,9 @@ local function process_of(server, replication)
   return (field(server, 'run_id') or '') .. ':' .. (field(replication, 'master_replid') or '')
 end
 
--- Whether this server still has what it wrote as that process. A master gives itself another replication id when a first
--- replica comes (a backup by redis-cli --rdb is one), and when the backlog is freed: its data stay, and it clears the
--- second id. A replica that becomes master keeps there the id of whom it followed, and Redis 7 counts what it read from it.
+-- Check that this server still has the data written under that process identity. A master changes its replication id when
+-- its first replica connects (redis-cli --rdb is one) or the backlog is freed; it keeps its data and clears the second id.
+-- A promoted replica keeps its former master's id as the second id, and Redis 7 counts the bytes replicated from it.
 local function has_kept(writer, process, replication)
   if writer == process then return true end
   local run_id = string.match(process, '^[^:]+:')

@@ -1,9 +1,8 @@
-"""Where is the quorum that all `leader agent --dev` of this user share?
+"""The local quorum that all `leader agent --dev` processes of one user share.
 
-The first agent starts a process that owns the servers, and tells their URLs to whoever connects. Every agent
-holds a connection to it for its lifetime: so it learns of the end of each, however that comes, and ends with
-the last. A lock on the directory keeps two agents that start at once, or one that starts while the last one
-ends, from missing each other.
+The first agent starts a supervisor process, which owns the servers and sends their URLs to every client.
+Each agent stays connected for its lifetime, so the supervisor notices any kind of exit and stops after the
+last one. A directory lock prevents races between agents that start and a supervisor that stops.
 """
 
 import contextlib
@@ -32,7 +31,7 @@ _LOG_NAME = "supervisor.log"
 _ANSWER_WITHIN_S = 20.0
 _TRY_AGAIN_S = 0.05
 
-# The path is appended, so that what is installed wins; `leader` may also run from a checkout.
+# Append the path, so that installed packages take precedence over a checkout.
 _SUPERVISE = (
     f"import sys; sys.path.append({str(Path(__file__).parents[2])!r}); "
     "from leader.instances.dev import supervise; supervise()"
@@ -40,28 +39,28 @@ _SUPERVISE = (
 
 
 class DevQuorum:
-    """The shared quorum's URLs; it runs as long as this, or another agent's, is open."""
+    """A handle on the shared `--dev` quorum, which runs while any agent holds one."""
 
     def __init__(self, urls: list[str], connection: socket.socket) -> None:
         self.urls = urls
         self._connection = connection
 
     def fileno(self) -> int:
-        """The descriptor that keeps the quorum up; made inheritable, it does so over an exec."""
+        """Return the descriptor that keeps the quorum running. If inheritable, it survives an exec."""
         return self._connection.fileno()
 
     def close(self) -> None:
-        """Leave: if nobody else has it open, the servers end."""
+        """Release the handle. The servers stop if it was the last one."""
         self._connection.close()
 
 
 def join_dev_quorum(directory: Path, count: int = DEFAULT_COUNT) -> DevQuorum:
-    """The quorum of embedded servers in that directory, started if nobody has it open yet.
+    """Connect to the quorum in `directory`, starting `count` servers if it is not running.
 
-    Waits until it answers; `count` counts only for the first. Nothing outlives the last agent.
+    Block until the servers are ready. No process outlives the last agent.
 
     Raises:
-        InstanceError: there is no server program, or it does not start.
+        InstanceError: no server is installed, or it failed to start.
     """
     directory = directory.absolute()
     with locked(directory):
@@ -75,10 +74,10 @@ def join_dev_quorum(directory: Path, count: int = DEFAULT_COUNT) -> DevQuorum:
 
 @contextlib.contextmanager
 def locked(directory: Path) -> Iterator[None]:
-    """Nobody else joins or ends the quorum meanwhile; the directory is there.
+    """Create and lock the directory, so that no other process joins or stops the quorum.
 
     Raises:
-        InstanceError: the directory cannot be made or used.
+        InstanceError: the directory cannot be created or used.
     """
     try:
         descriptor = _lock(directory)
@@ -92,7 +91,7 @@ def locked(directory: Path) -> Iterator[None]:
 
 
 def _lock(directory: Path) -> int:
-    """A descriptor that holds the lock; one of a directory that was removed meanwhile does not count."""
+    """Acquire the lock and return its descriptor. Retry if the directory is removed meanwhile."""
     while True:
         try:
             directory.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -100,7 +99,7 @@ def _lock(directory: Path) -> int:
             descriptor = open_own(lock_file(directory), os.O_RDWR | os.O_CREAT, 0o600)
         except FileNotFoundError:
             continue
-        except FileExistsError:  # mkdir says so too when the directory is removed while it looks
+        except FileExistsError:  # also raised if the directory is removed during mkdir
             if directory.exists() and not directory.is_dir():
                 raise
             continue
@@ -112,7 +111,7 @@ def _lock(directory: Path) -> int:
 
 
 def try_lock(directory: Path) -> int | None:
-    """A descriptor that holds the lock, or None if somebody else does."""
+    """Acquire the lock without blocking and return its descriptor, or None if it is held."""
     descriptor = os.open(lock_file(directory), os.O_RDWR | os.O_CREAT, 0o600)
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -123,7 +122,7 @@ def try_lock(directory: Path) -> int | None:
 
 
 def lock_file(directory: Path) -> Path:
-    """The file that the lock is on; when the directory is removed and made again, it is another."""
+    """Return the lock file's path. Its inode changes when the directory is recreated."""
     return directory / _LOCK_NAME
 
 
@@ -139,12 +138,12 @@ def _connect(directory: Path) -> socket.socket | None:
 
 
 def _start(directory: Path, count: int) -> socket.socket:
-    """Start the supervisor, and connect; its socket listens already, so nobody has to wait for that."""
+    """Start the supervisor and connect. It inherits a listening socket, so there is no need to wait."""
     program = find_server()
     _clean(directory)
     with contextlib.closing(_listen(directory)) as listener, (directory / _LOG_NAME).open("wb") as log:
         arguments = [str(directory), str(count), str(program), str(listener.fileno())]
-        # by way of a shell that ends at once, so that the supervisor is nobody's child but the system's
+        # The shell exits immediately, so the supervisor is reparented to init.
         subprocess.run(  # noqa: S603  our own interpreter and code
             ["/bin/sh", "-c", '"$0" "$@" &', sys.executable, "-c", _SUPERVISE, *arguments],
             stdin=subprocess.DEVNULL,
@@ -162,7 +161,7 @@ def _start(directory: Path, count: int) -> socket.socket:
 
 
 def _clean(directory: Path) -> None:
-    """Remove what a supervisor left that was killed; its servers have ended with it."""
+    """Remove files left by a killed supervisor, whose servers died with it."""
     for left in directory.iterdir():
         if left.is_dir():
             shutil.rmtree(left, ignore_errors=True)
@@ -213,7 +212,7 @@ def _last_words(directory: Path) -> str:
 
 
 def supervise() -> None:
-    """Be the process that owns the servers: until nobody is connected, then leave nothing behind."""
+    """Run the servers until the last agent disconnects, then remove their files."""
     directory, count, program, descriptor = sys.argv[1:]
     signal.signal(signal.SIGTERM, _end)
     listener = socket.socket(fileno=int(descriptor))
@@ -231,7 +230,7 @@ def _end(_signal: int, _frame: FrameType | None) -> None:
 
 
 class _Supervisor:
-    """Whoever starts it holds the directory's lock meanwhile, until it has been told the URLs."""
+    """Tracks connected agents. The first one holds the directory lock until it receives the URLs."""
 
     def __init__(self, directory: Path, listener: socket.socket) -> None:
         self._directory = directory
@@ -250,18 +249,18 @@ class _Supervisor:
             self._take_turns(None if self._agents else _TRY_AGAIN_S)
 
     def remove_directory(self) -> None:
-        """The lock that `serve` took lasts to the end of the process."""
+        """Delete the directory under the lock that `serve` acquired, which is held until exit."""
         if self._lock is not None and os.path.samestat(os.fstat(self._lock), self._lock_file):
             shutil.rmtree(self._directory, ignore_errors=True)
 
     def _is_over(self) -> bool:
-        """Whether nobody is connected, and nobody is about to be: then nobody can be until we have ended."""
+        """Check that no agent is connected or connecting, and if so keep the lock to exclude new ones."""
         try:
             self._lock = try_lock(self._directory)
         except FileNotFoundError:
-            return True  # somebody has removed the directory: nobody can find us any more
+            return True  # the directory was removed, so no agent can connect
         if self._lock is None:
-            return False  # somebody joins just now: the next turn brings them
+            return False  # an agent is joining; the next poll accepts it
         self._take_turns(0)
         if self._agents:
             os.close(self._lock)
@@ -279,11 +278,11 @@ class _Supervisor:
             agent, _ = self._listener.accept()
             self._agents.add(agent)
             self._selector.register(agent, selectors.EVENT_READ)
-            with contextlib.suppress(OSError):  # it has left again, which `_hear` notices
+            with contextlib.suppress(OSError):  # already disconnected; the next poll notices
                 agent.send(self._greeting)
 
     def _hear(self, agent: socket.socket) -> None:
-        """Agents say nothing, so what can be read is the end."""
+        """Drop an agent that has disconnected. Agents send no data."""
         try:
             if agent.recv(4096):
                 return

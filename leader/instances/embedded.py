@@ -1,8 +1,8 @@
-"""A quorum of real servers on this machine: for `--dev`, the demo and the tests.
+"""Local Redis servers for `--dev`, the demo and the tests.
 
-Each server is a process of its own in a directory of its own, and keeps nothing on disk unless asked to. All
-of them are in one process group, with a watcher that waits for the end of a pipe from their owner: it kills
-the group when the owner ends, however that ends, stopped servers too. Knows nothing of elections.
+Each server has its own process and directory, and persists nothing by default. All share a process group
+with a watcher that reads a pipe from the owner. However the owner exits, the watcher kills the group,
+including suspended servers.
 """
 
 import contextlib
@@ -25,19 +25,19 @@ from leader.instances.executable import carried_by as carried_by  # noqa: PLC041
 from leader.instances.executable import find_server as find_server  # noqa: PLC0414
 from leader.instances.executable import server_name
 
-# What the owner's end may bring to the watcher first: a hang-up, when its group is orphaned.
+# Ignore SIGHUP, which can arrive first when the owner's exit orphans the group.
 _WATCHER = ("/bin/sh", "-c", "trap '' HUP INT TERM; read -r _; kill -KILL 0")
 
 
 class OwnedGroup:
-    """This process's hold on a process group, which is killed when the hold ends: by `close` or with us."""
+    """A process group that is killed on `close` or when this process exits."""
 
     def __init__(self) -> None:
         self._watcher: subprocess.Popen[bytes] | None = None
 
     @property
     def id(self) -> int:
-        """The group's id, to start processes in it; the watcher leads it and starts when first asked for."""
+        """The process group ID. The first access starts the watcher, which leads the group."""
         if self._watcher is None:
             self._watcher = subprocess.Popen(
                 _WATCHER,
@@ -50,7 +50,7 @@ class OwnedGroup:
         return self._watcher.pid
 
     def close(self) -> None:
-        """Kill all that is in the group."""
+        """Kill every process in the group."""
         watcher, self._watcher = self._watcher, None
         if watcher is not None:
             assert watcher.stdin is not None
@@ -68,9 +68,9 @@ _POLL_S = 0.002
 
 
 class EmbeddedQuorum:
-    """`count` independent servers; used as a context manager, or by `start` and `stop`.
+    """A set of independent local Redis servers. Use it as a context manager, or call `start` and `stop`.
 
-    Instances are counted from 0. With `save`, `save_now` writes a snapshot, and a restart may keep it.
+    Indexes start at 0. With `save`, `save_now` writes a snapshot that a restart can load.
     """
 
     def __init__(
@@ -83,10 +83,10 @@ class EmbeddedQuorum:
         options: Sequence[str] = (),
         program: Path | None = None,
     ) -> None:
-        """Starts nothing yet. `options` are given to each server, as on its command line.
+        """Prepare the servers without starting them. `options` are extra command-line arguments.
 
         Raises:
-            InstanceError: no server program is found, or `directory` is too long for Unix sockets.
+            InstanceError: no server is installed, or `directory` is too long for Unix sockets.
         """
         self._program = program or find_server()
         self._saves = save
@@ -98,47 +98,47 @@ class EmbeddedQuorum:
 
     @property
     def urls(self) -> list[str]:
-        """The instances' URLs, in order."""
+        """The server URLs, in index order."""
         return [server.url for server in self._servers]
 
     def pid(self, index: int) -> int:
-        """The process id of a running server."""
+        """Return the process ID of a running server."""
         process = self._servers[index].process
         assert process is not None, "the server does not run"
         return process.pid
 
     def start(self) -> None:
-        """Start every server that does not run, and wait until they answer.
+        """Start all stopped servers and wait until they are ready.
 
         Raises:
-            InstanceError: one did not; the message says what its log says.
+            InstanceError: a server failed to start; the message quotes its log.
         """
         self._run([server for server in self._servers if not server.runs])
 
     def stop(self) -> None:
-        """End all servers at once; what was saved stays in their directories."""
+        """Kill all servers, keeping their snapshots."""
         for server in self._servers:
             server.kill()
         self._owner.close()
 
     def kill(self, index: int) -> None:
-        """End one server as `kill -9` does."""
+        """Kill one server with SIGKILL."""
         self._servers[index].kill()
 
     def hang(self, index: int) -> None:
-        """Stop one server, so that it neither answers nor ends (SIGSTOP)."""
+        """Suspend one server with SIGSTOP."""
         os.kill(self.pid(index), signal.SIGSTOP)
-        os.waitpid(self.pid(index), os.WUNTRACED)  # until it has stopped indeed
+        os.waitpid(self.pid(index), os.WUNTRACED)  # wait until it is suspended
 
     def resume(self, index: int) -> None:
-        """Let a stopped server go on (SIGCONT)."""
+        """Resume a suspended server with SIGCONT."""
         os.kill(self.pid(index), signal.SIGCONT)
 
     def restart(self, index: int, *, keep_data: bool) -> None:
-        """End one server, if it still runs, and start it with the last snapshot, or with nothing.
+        """Kill one server and start it again, from its last snapshot if `keep_data` is set.
 
         Raises:
-            InstanceError: it did not start.
+            InstanceError: it failed to start.
         """
         server = self._servers[index]
         server.kill()
@@ -152,14 +152,14 @@ class EmbeddedQuorum:
         self.ask(index, "SAVE")
 
     def flush(self, index: int) -> None:
-        """Empty one server."""
+        """Delete all keys on one server."""
         self.ask(index, "FLUSHALL")
 
     def ask(self, index: int, *command: str) -> bytes:
-        """The beginning of a server's raw reply to one command.
+        """Send a command to one server and return the start of its raw reply.
 
         Raises:
-            OSError: it does not answer.
+            OSError: the server did not reply.
         """
         return self._servers[index].ask(command)
 
@@ -185,7 +185,7 @@ class EmbeddedQuorum:
 
 
 class _Server:
-    """One server process, which listens on a port of this machine, or, without one, on a Unix socket."""
+    """One Redis process on a loopback port, or on a Unix socket if the port is 0."""
 
     def __init__(self, directory: Path, port: int, options: Sequence[str]) -> None:
         self.directory = directory.absolute()
@@ -256,7 +256,7 @@ class _Server:
         return self.directory / "log"
 
     def _answers(self) -> bool:
-        """Whether it is up, and no other on its port: it has logged so, and answers, if only NOAUTH."""
+        """Check that the server replies, even with NOAUTH. Its log rules out another server on the port."""
         if _READY not in self._words()[self._logged_before :]:
             return False
         try:
@@ -265,7 +265,7 @@ class _Server:
             return False
 
     def _words(self) -> str:
-        """All that it has logged, in its earlier runs too."""
+        """Read the server's log, including earlier runs."""
         try:
             return self._log.read_text(errors="replace")
         except FileNotFoundError:
@@ -277,7 +277,7 @@ class _Server:
 
 
 def _free_ports(count: int) -> list[int]:
-    """So many different ports that nobody has now."""
+    """Find `count` distinct ports that are currently unused."""
     with contextlib.ExitStack() as held:
         listeners = [held.enter_context(socket.socket()) for _ in range(count)]
         for listener in listeners:

@@ -1,7 +1,7 @@
-"""Where is an instance, and how does an agent prove there who it is?
+"""The address of a Redis server and the credentials for it.
 
-Reads files of certificates and passwords; opens no connection. A URL may carry a user and a password; what is
-shown to people never does.
+This module reads certificate and password files but opens no connection. URLs shown to users never contain
+a user name or password.
 """
 
 import contextlib
@@ -18,29 +18,29 @@ from leader.instances.problems import UnusableFile
 
 @dataclass(frozen=True, slots=True)
 class Credentials:
-    """What the whole quorum shares; a user or password in an instance's own URL wins over it."""
+    """Login and TLS files shared by the quorum. A user or password in a server's URL takes precedence."""
 
     username: str = ""
     password: str = field(default="", repr=False)
     password_file: str = ""
-    """Where the password stands, if it may be changed while the agent runs."""
+    """Path to re-read the password from, so that it can be rotated while the agent runs."""
     ca_file: Path | None = None
     cert_file: Path | None = None
     key_file: Path | None = None
     pinned_file: Path | None = None
 
     def newest_password(self) -> str:
-        """What the file says now, for rotation; what it said at the start while it says nothing."""
+        """Read the password file; fall back to the initial password if it is empty or unreadable."""
         if self.password_file:
             with contextlib.suppress(OSError, UnicodeDecodeError):
                 return password_in(self.password_file) or self.password
         return self.password
 
     def tls_context(self) -> ssl.SSLContext:
-        """What `client_context` makes of the files, which are read anew, for rotation.
+        """Build a TLS context, re-reading the files so that certificates can be rotated.
 
         Raises:
-            UnusableFile: one of the files cannot be read, or is not what it should be.
+            CredentialFileError: a file is unreadable or invalid.
         """
         files = (self.ca_file, self.cert_file, self.key_file, self.pinned_file)
         try:
@@ -54,17 +54,17 @@ class Credentials:
 
 @dataclass(frozen=True, slots=True)
 class Endpoint:
-    """One server: a host and port, or the path of a Unix socket; a database; and who we are there."""
+    """A Redis server's address and database, with the credentials to log in."""
 
     address: Address
     credentials: Credentials
 
     @classmethod
     def of(cls, url: str, credentials: Credentials) -> "Endpoint":
-        """The endpoint that a URL means; its own user and password win over those of the credentials.
+        """Parse a server URL. A user or password in the URL overrides `credentials`.
 
         Raises:
-            ConfigurationError: it is no URL of an instance.
+            ConfigurationError: the URL is invalid.
         """
         try:
             address = parse_address(url)
@@ -83,7 +83,7 @@ class Endpoint:
 
     @property
     def place(self) -> str:
-        """Where it is, for people: `host:port`, or the socket's path."""
+        """The `host:port` or socket path, for messages."""
         address = self.address
         if address.path:
             return address.path
@@ -91,7 +91,7 @@ class Endpoint:
 
     @property
     def url(self) -> str:
-        """Its URL without user and password."""
+        """The URL without user and password."""
         address = self.address
         if address.path:
             return f"unix://{address.path}" + (f"?db={address.db}" if address.db else "")

@@ -1,9 +1,8 @@
-"""Which sentence belongs to which error reply of a server?
+"""The table that maps Redis error replies to messages for administrators.
 
-A table, tried from the top. Patterns are looked for anywhere in the text: Redis up to 6.2 wraps every
-error of a script, and Redis, Valkey and their versions word the rest differently. In a sentence, `{name}`,
-`{place}` and `{user}` are the instance's, `{cluster}` is ours, the others are the groups of the pattern,
-`{COMMAND}` in capitals.
+The first matching rule wins. Patterns match anywhere in the reply, because Redis up to 6.2 wraps script
+errors and wording varies between versions. Templates can use the server's `{name}`, `{place}` (address)
+and `{user}`, our `{cluster}`, the pattern's groups, and `{COMMAND}` in upper case.
 """
 
 from dataclasses import dataclass
@@ -14,11 +13,11 @@ MINIMAL_ACL = (
     "+hget +hmget +hset +hdel +hgetall +hlen +hexists +del +info +time +publish +subscribe "
     "+ping +select +client|setname"
 )
-"""All that agents of one cluster, `doctor` and `quorum` do at an instance, as ACL SETUSER takes it."""
+"""The ACL SETUSER rules that one cluster's agents, `doctor` and `quorum` need."""
 
 
 class Kind(StrEnum):
-    """What sort of problem it is."""
+    """The category of a Redis server problem."""
 
     NOT_AUTHENTICATED = "not-authenticated"
     WRONG_PASSWORD = "wrong-password"  # noqa: S105  a kind of problem
@@ -58,7 +57,7 @@ class Kind(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """An error that says `pattern` somewhere is of this kind, and told by this sentence."""
+    """A pattern for error replies, with their category and message template."""
 
     kind: Kind
     pattern: str

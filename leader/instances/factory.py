@@ -1,4 +1,4 @@
-"""From the configuration to one `Instance`, or one `Examiner`, per server."""
+"""Factories that build a client or a probe for each configured Redis server."""
 
 from pathlib import Path
 
@@ -11,7 +11,7 @@ from leader.instances.wire import Caller
 
 
 def make_instances(config: Config) -> list[Instance]:
-    """The instances of the quorum, none of them connected yet."""
+    """Create an unconnected client for each Redis server of the quorum."""
     instances = [
         Instance(
             instance.name,
@@ -30,7 +30,7 @@ def make_instances(config: Config) -> list[Instance]:
 
 
 def make_examiners(config: Config) -> list[Examiner]:
-    """One that examines each instance of the quorum, as this node's agent would find it."""
+    """Create a probe for each Redis server, with the same identity as this node's agent."""
     return [
         Examiner(
             instance.name,

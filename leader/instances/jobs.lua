@@ -1,26 +1,26 @@
--- The runs of jobs at one instance: claims of ticks, reports of their ends, and looks, in one atomic script.
--- Its twin in Python, for the simulation, is the model instance of the tests; the rules are those of
+-- Job runs on one Redis server: tick claims, run reports and queries, in one atomic script.
+-- tests/simulation/jobs_instance.py models this script in Python; the rules are defined in
 -- leader/protocol, under once-only ticks.
 --
--- Runs on Redis 6.2 and later and on Valkey. Ages are read off the server's clock, so no claim is judged by them here:
--- who claims names every start that it has judged, and whoever shows it one that it does not name, refuses.
+-- Runs on Redis 6.2 and later and on Valkey. Ages come from the server's clock, so they never decide a claim here:
+-- a claim lists every start that the caller has evaluated, and the server refuses it if it stores an unlisted one.
 --
 -- KEYS  [1]  leader:<cluster>:jobs              hash: job -> JSON, a list of the RUN fields below, newest first
 --       [2+] leader:<cluster>:election:<name>   the records of the elections that claims name
 -- ARGV  [1]  format  [2] channel for notices, leader:<cluster>:<db>:jobs
 --       [3]  how many runs of a job, and [4] how many jobs are kept
---       [5]  what this server's clock showed, in milliseconds, when the call was sent, as far as the sender knows;
---            0 if it does not: a call that waits in a hung server is of the moment at which it was sent
+--       [5]  the sender's estimate of this server's clock at send time, in milliseconds, or 0 if unknown,
+--            so that a call delayed in a hung server is dated by when it was sent
 --       then fifteen for each call:
 --       kind         look | claim | report
---       job          "": of all jobs, to look at
+--       job          "" in a look: all jobs
 --       nonce, state, node, election, term, tick_ms, age_ms, duration_ms, code   of the run
---       gap_ms       what was missed so near to a start was not missed
---       index, holder   claim: of the record's key in KEYS, and whom it must name
---       judged       claim: the nonces of all starts that do not stand in its way, each between commas
+--       gap_ms       a miss this close to a start does not count as missed
+--       index, holder   claim: the record's position in KEYS, and the holder that it must name
+--       judged       claim: the nonces of all starts that do not conflict with it, each between commas
 --
--- Returns {format, process, answers}, all strings: an answer is {verdict, run, ...} with the runs as they then
---       stand, each {job, the RUN fields}, where age_ms takes the place of at_ms. So is what is published.
+-- Returns {format, process, answers}, all strings: an answer is {verdict, run, ...} with the runs after the call,
+--       each {job, the RUN fields}, where age_ms replaces at_ms. Published runs have the same format.
 -- Errors: "LEADERKEY wrongtype|unreadable <key>" before anything was written, "LEADERCOMMAND <command> <error>".
 
 local RUN = {'nonce', 'state', 'node', 'election', 'term', 'tick_ms', 'at_ms', 'duration_ms', 'code'}
@@ -62,12 +62,12 @@ local function shown(job, value)
   return fields
 end
 
--- From now, in either direction: what a clock that was set back left in the future must not push out what is new.
+-- Use the absolute distance from now, so that future timestamps left by a clock step do not evict new runs.
 local function distance(value)
   return math.abs(now_ms - tonumber(value[AT]))
 end
 
--- The job whose newest start is farthest from now makes room for a new one.
+-- Evict the job whose latest start is farthest from now.
 local function make_room(job)
   if run('HLEN', KEYS[1]) < MOST_JOBS or run('HEXISTS', KEYS[1], job) == 1 then return end
   local farthest, found = nil, run('HGETALL', KEYS[1])
@@ -79,7 +79,7 @@ local function make_room(job)
   run('HDEL', KEYS[1], farthest.job)
 end
 
--- Two jobs of one name in two elections are two jobs: each keeps as many runs.
+-- The same job name in two elections means two jobs, each with its own run limit.
 local function store(job, runs)
   if #runs == 0 then
     run('HDEL', KEYS[1], job)
@@ -99,7 +99,7 @@ local function store(job, runs)
   run('HSET', KEYS[1], job, cjson.encode(runs))
 end
 
--- Whoever may not publish may still vote: a lost notice only costs time.
+-- A failed PUBLISH does not prevent voting: a lost notice only costs time.
 local function publish(job, value)
   redis.pcall('PUBLISH', CHANNEL, cjson.encode(shown(job, value)))
 end
@@ -111,7 +111,7 @@ local function position_of(runs, nonce)
   return nil
 end
 
--- In either direction: the clock may have been set meanwhile.
+-- Compare in both directions, because the clock may have been stepped.
 local function is_near(value, call)
   local apart_ms = math.abs(tonumber(call.run[AT]) - tonumber(value[AT]))
   return value[ELECTION] == call.run[ELECTION] and apart_ms < call.gap_ms

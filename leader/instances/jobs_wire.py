@@ -1,6 +1,6 @@
-"""How are calls about jobs written as the arguments of `jobs.lua`, and its reply read back?
+"""Encoding of arguments and decoding of replies for `jobs.lua`, without I/O.
 
-Pure, as `wire.py`: nothing of what comes back is trusted to have the right shape.
+As in `wire.py`, replies are untrusted.
 """
 
 from collections.abc import Sequence
@@ -28,7 +28,7 @@ _NO_RUN = ("", "", "", "", "0", "0", "0", "0", "0")
 
 
 def encode(caller: Caller, calls: Sequence[TickCall], sent_ms: int) -> tuple[list[str], list[str]]:
-    """The script's KEYS and ARGV; `sent_ms` is what the instance's clock shows now, 0 if nobody knows."""
+    """Build KEYS and ARGV for the jobs script. `sent_ms` is the server's estimated time, 0 if unknown."""
     claims = [call.operation for call in calls if isinstance(call.operation, ClaimTick)]
     elections = list(dict.fromkeys(claim.run.election for claim in claims))
     keys = [caller.jobs_key, *(caller.record_key(election) for election in elections)]
@@ -63,10 +63,10 @@ def _encode_run(run: Run) -> tuple[str, ...]:
 
 
 def decode(reply: object, calls: Sequence[TickCall]) -> TickReply:
-    """The values that the script's reply says.
+    """Decode the jobs script's reply.
 
     Raises:
-        ValueError: it is not a reply of this script to these calls.
+        ValueError: the reply is malformed or does not match `calls`.
     """
     parts = array(reply)
     if len(parts) != _REPLY_PARTS:
@@ -85,11 +85,7 @@ def _decode_answer(parts: list[object]) -> TickAnswer:
 
 
 def decode_run(values: object) -> Run:
-    """The run that an array of strings says, in an answer or as it was published.
-
-    Raises:
-        ValueError: it says none.
-    """
+    """Decode a run from a reply or a Pub/Sub message, or raise ValueError."""
     fields = texts(values)
     if len(fields) != len(_NO_RUN) + 1:
         raise ValueError(f"a run of {len(fields)} fields")

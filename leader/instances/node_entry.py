@@ -11,15 +11,15 @@ from leader.protocol.snapshot import VitalsView
 from leader.sanitize import is_name, printable
 
 LONGEST_REASON, LONGEST_CAUSE = 500, 40
-"""Characters of what another node says."""
+"""Length limits, in characters, for text from other nodes."""
 MOST_TOLD, BESIDE_REASON = 16_384, 200
-"""Characters of all that is told, half of a registration; and of one end at most, beside its reason."""
+"""Characters for all ended leaderships (half a registration), and for one without its reason."""
 LARGEST_NUMBER = 2**53
 
 
 @dataclass(frozen=True, slots=True)
 class EndTold:
-    """How a leadership ended, as its own node registers it."""
+    """The cause of a leadership's end, as published by the former leader."""
 
     election: str
     term: int
@@ -28,17 +28,13 @@ class EndTold:
 
 
 def as_many_as_are_read(ends: Sequence[EndTold]) -> tuple[EndTold, ...]:
-    """The newest, which stand last, that have room: a registration that is too long is read by nobody."""
+    """Keep the newest (last) items that fit, because readers ignore an oversized registration."""
     lengths = accumulate(len(json.dumps(end.reason)) + BESIDE_REASON for end in reversed(ends))
     return tuple(ends[len(ends) - sum(length < MOST_TOLD for length in lengths) :])
 
 
 def read_ends(values: Iterable[Mapping[str, object]]) -> tuple[EndTold, ...]:
-    """What a node registered about its leaderships.
-
-    Raises:
-        KeyError: something is missing; ValueError, TypeError: something is not what it should be.
-    """
+    """Parse a node's ended leaderships. Raise KeyError, ValueError or TypeError if they are malformed."""
     return tuple(map(_read_end, values))
 
 
@@ -60,12 +56,12 @@ LONGEST_PATH = 4096
 
 @dataclass(frozen=True, slots=True)
 class Entry:
-    """What one node registered. `processes` maps an instance's address to the process that answers there.
+    """The state that a node publishes in the registry.
 
-    `started_ms` is when its agent began to run that generation, by its node's wall clock.
-    `reason` is why it is paused or unfit, `ended` how the last leaderships of this node have ended.
-    `ahead_s` is by how much its wall clock is ahead of most instances', None where it does not say.
-    `leaves`: it waits for another node to follow it, and will begin anew.
+    `processes` maps each Redis address to the identity of the process there. `started_ms` is when the
+    agent began running this generation, by its own wall clock. `reason` explains why the node is paused or
+    unhealthy. `ended` lists its recently ended leaderships. `ahead_s` is how far its wall clock is ahead
+    of most servers', if reported. `leaves` means that it is waiting for a successor before it restarts.
     """
 
     node: str
@@ -88,14 +84,14 @@ class Entry:
 
 
 def encode(entry: Entry) -> str:
-    """The text to register: all but the name, which is the key that it stands under."""
+    """Serialize an entry as JSON, without the node name, which is its hash key."""
     values = asdict(entry)
     del values["node"]
     return json.dumps(values, separators=(",", ":"))
 
 
 def decode(node: str, text: str) -> Entry | None:
-    """Read what a node registered; None if it is nothing that this version understands."""
+    """Parse a node's JSON entry, or return None if this version cannot read it."""
     try:
         values = json.loads(text)
         return Entry(
@@ -135,28 +131,26 @@ def _word(value: object) -> str:
 
 
 def _priority(value: object) -> int:
-    """Raise a ValueError at what the configuration would not allow: nobody outranks everybody."""
+    """Validate a priority against the configurable range, so that no node can outrank all others."""
     if not isinstance(value, int) or not 0 <= value <= HIGHEST_PRIORITY:
         raise ValueError("no priority")
     return value
 
 
 def _whole(value: object) -> int:
-    """Raise a ValueError at what is no number of anything."""
     if not isinstance(value, int) or not 0 <= value <= LARGEST_NUMBER:
         raise ValueError("no whole number, or one out of bounds")
     return value
 
 
 def _perhaps_negative(value: object) -> int | None:
-    """Raise a ValueError at what is no number of anything, in either direction."""
     if value is None:
         return None
     return -_whole(-value) if isinstance(value, int) and value < 0 else _whole(value)
 
 
 def _figure(value: float) -> float:
-    """Raise a ValueError at what JSON cannot say to whoever asks for the status."""
+    """Reject NaN and infinity, which the JSON status cannot represent."""
     if not math.isfinite(value):
         raise ValueError("no figure")
     return float(value)

@@ -1,11 +1,10 @@
-"""What does one instance say about itself, asked for a little while without changing anything there?
+"""Read-only diagnostics of one Redis server, for `leader doctor`.
 
-Looks longer and at more than an agent's beat does, and judges nothing: what is gathered are plain values.
-It talks to the instance as the same user, from the same place, with the same script as an agent.
+The probe collects facts and leaves their evaluation to the caller. It uses the same user and script as the
+agent.
 
-Which right that user lacks is asked by doing all that an agent does in a form that changes nothing: so it
-works on every version, and for users that may not use `ACL DRYRUN`. Servers check permissions before they
-look at a command's arguments.
+Permissions are tested by sending each command in a form that changes nothing, since servers check
+permissions before arguments. Unlike `ACL DRYRUN`, this works on every version and for every user.
 """
 
 import asyncio
@@ -34,7 +33,7 @@ _NO_KEY = "key"
 
 @dataclass(frozen=True, slots=True)
 class Missing:
-    """What to add to the user's rules: commands, and the pattern of keys or channels if that is missing."""
+    """The commands, key pattern and channel pattern that an ACL user lacks."""
 
     commands: tuple[str, ...] = ()
     keys: str = ""
@@ -45,17 +44,17 @@ class Missing:
 
     @property
     def rules(self) -> str:
-        """The rules that add it, as ACL SETUSER takes them."""
+        """The ACL SETUSER rules that grant the missing permissions."""
         keys = [f"~{self.keys}"] if self.keys else []
         channels = [f"&{self.channels}"] if self.channels else []
         return " ".join([*keys, *channels, *(f"+{command}" for command in self.commands)])
 
 
 async def missing_rights(link: Link, caller: Caller, elections: list[str]) -> Missing:
-    """All that is refused on this connection, which subscribes at the end and is of no more use.
+    """Find the permissions that the user lacks. The connection ends up subscribed and cannot be reused.
 
     Raises:
-        RedisError: the connection failed meanwhile.
+        RedisError: the connection failed.
     """
     commands: list[str] = []
     keys = channels = ""
@@ -71,11 +70,10 @@ async def missing_rights(link: Link, caller: Caller, elections: list[str]) -> Mi
 
 
 def _harmless(caller: Caller, elections: list[str]) -> list[tuple[str, ...]]:
-    """Each right's name with a command that needs it and changes nothing.
+    """List each permission with a command that requires it but changes nothing.
 
-    HSET with a field that lacks its value is refused as malformed after permissions are checked; no node has
-    an empty name; nobody keeps anything under the key that is deleted, or listens to the channel. SUBSCRIBE
-    is last: it shows if the real ones are allowed.
+    HSET with a missing value is rejected after the permission check. No node has an empty name, and the
+    deleted key and the PUBLISH channel are unused. SUBSCRIBE comes last and tests the real channels.
     """
     keys = [*caller.keys(elections), caller.jobs_key]
     return [
@@ -100,7 +98,7 @@ def _harmless(caller: Caller, elections: list[str]) -> list[tuple[str, ...]]:
 
 
 async def _refusal(link: Link, command: list[str]) -> str:
-    """The server's error to this command, if it is one of permissions; else an empty text."""
+    """Send a command and return its permission error, or an empty string."""
     try:
         await link.ask(*command)
     except ResponseError as error:
@@ -113,20 +111,20 @@ NOTHING_MISSING = Missing()
 
 _NS_PER_S = 1_000_000_000
 WATCHED_LEASES = 1.25 / 3
-"""A little more than one beat of an agent: each has registered meanwhile, two of one name in turn."""
+"""Sampling time in leases: just over one heartbeat, so that every agent registers, duplicates included."""
 _LONGEST_LINE = 200
 _BEATS = 10
 _GLANCES = 40
-"""Two agents of one name are found unless one registers just after the other, by a thirtieth of a beat."""
+"""Enough to detect two agents with one name, unless they register within 1/30 of a heartbeat interval."""
 _PATIENCE_SHARE = 4
 _READS_THE_CLOCK_AND_WRITES = "redis.call('TIME') return redis.call('DEL', KEYS[1])"
-"""As all that agents have carried out; nobody keeps anything under the key that is deleted."""
+"""A script that writes after TIME, as the agent's scripts do. The deleted key is unused."""
 _REFUSALS_OF_WRITES = {Kind.OUT_OF_MEMORY, Kind.CANNOT_SAVE, Kind.TOO_FEW_REPLICAS, Kind.REPLICA}
 
 
 @dataclass(frozen=True, slots=True)
 class ClockSample:
-    """How far an instance's wall clock is ahead of ours, within `give_or_take_ms`."""
+    """How far a server's wall clock is ahead of ours, accurate to `uncertainty_ms`."""
 
     ahead_ms: int
     give_or_take_ms: int
@@ -134,10 +132,10 @@ class ClockSample:
 
 @dataclass(slots=True)
 class Examined:
-    """What is found at one instance, bit by bit; with a `problem` it gives no vote, and little else is known.
+    """The facts collected about one Redis server. With a `problem` it cannot vote, and most are missing.
 
-    `connect_ns` is what a new connection took up to its first answer, `beats_ns` each beat after that.
-    `glances` are the registry as it stood from one moment to the next. `certificate_ends_ms` is UTC.
+    `connect_ns` is the time from connecting to the first reply; `heartbeats_ns` are later round trips.
+    `registry_samples` are successive registry snapshots. `certificate_expiry_ms` is Unix time.
     """
 
     name: str
@@ -156,19 +154,19 @@ class Examined:
     glances: tuple[tuple[Registration, ...], ...] = ()
     certificate_ends_ms: int | None = None
     other_clusters: tuple[str, ...] = ()
-    """Those with live nodes, where this user may ask."""
+    """Other clusters with live nodes, if the ACL allows listing them."""
 
 
 class Examiner:
-    """Examines one instance of a quorum."""
+    """Collects diagnostics from one Redis server."""
 
     def __init__(
         self, name: str, url: str, *, caller: Caller, credentials: Credentials, elections: Sequence[str]
     ) -> None:
-        """Connects at `examine`, not before.
+        """Create the probe without connecting.
 
         Raises:
-            ConfigurationError: `url` is no URL of an instance.
+            ConfigurationError: `url` is invalid.
         """
         self._instance = Instance(
             name,
@@ -189,7 +187,7 @@ class Examiner:
         self._found = Examined(name, self._instance.url, user)
 
     async def examine(self, timeout_ns: int) -> Examined:
-        """All that can be found out; each question is waited for as long as `timeout_ns`."""
+        """Run all checks, allowing `timeout_ns` for each."""
         self._timeout_ns = timeout_ns
         try:
             await self._first_beat()
@@ -210,7 +208,7 @@ class Examiner:
         self._found.connect_ns, self._found.beats_ns = clock.now_ns() - before, ()
 
     async def _beat(self) -> None:
-        """A beat without calls and registration: it writes nothing."""
+        """Send an empty heartbeat, which writes nothing, and record latency and clock offset."""
         found = self._found
         timeout_ns, before_ms = self._timeout_ns, clock.wall_ms()
         reply = await self._instance.call([], registration="", timeout_ns=timeout_ns)
@@ -223,7 +221,7 @@ class Examiner:
         found.clocks += (sample,)
 
     async def _ask_info(self, link: Link) -> None:
-        """All that INFO tells, who else is there, and when the certificate ends."""
+        """Collect INFO, other clusters and the certificate's expiry date."""
         if link.certificate_ends:
             self._found.certificate_ends_ms = int(ssl.cert_time_to_seconds(link.certificate_ends) * 1000)
         lines = [printable(line, _LONGEST_LINE) for line in str(await link.ask("INFO")).splitlines()]
@@ -232,13 +230,13 @@ class Examiner:
         self._found.info, self._found.other_clusters = info, others
 
     async def _ask_rights(self, link: Link) -> None:
-        """What the user lacks, whether writes are refused, and whether others write under leader's keys."""
+        """Check for refused writes, key conflicts and missing permissions."""
         await self._try_to_write(link)
         await self._look_for_strangers(link)
         self._found.missing = await missing_rights(link, self._caller, self._elections)
 
     async def _try_to_write(self, link: Link) -> None:
-        """A server says that it is full, or cannot save, before it looks at the arguments."""
+        """Test writes harmlessly: a server reports memory and disk errors before it checks arguments."""
         try:
             await link.ask("HSET", self._caller.jobs_key, "field", "value", "odd")
         except ResponseError as error:
@@ -250,7 +248,7 @@ class Examiner:
             self._notice(str(error), {Kind.SCRIPT_WRITES})
 
     async def _look_for_strangers(self, link: Link) -> None:
-        """What is no hash under one of leader's keys was written by another program."""
+        """Detect keys of ours that are not hashes, and so were written by another program."""
         for key in [*self._caller.keys(self._elections), self._caller.jobs_key]:
             try:
                 await link.ask("HMGET", key, "format")
@@ -259,25 +257,25 @@ class Examiner:
                     self._notice(f"LEADERKEY wrongtype {key}", {Kind.KEY})
 
     def _notice(self, text: str, kinds: set[Kind]) -> None:
-        """Keep what this error means as the problem, if it is of these kinds and the first."""
+        """Record an error reply as the problem, if it is the first and is one of `kinds`."""
         problem = explain_answer(self._subject, text)
         if problem.kind in kinds and self._found.problem is None:
             self._found.problem = problem
 
     async def _beside(self, ask: Callable[[Link], Awaitable[None]], more_s: float = 0) -> None:
-        """Ask on another connection; what does not work there is not found out, nor if there is none."""
+        """Run a check on a separate connection, ignoring failures."""
         link = Link(self._endpoint, self._resolver, self._timeout_ns / _NS_PER_S / _PATIENCE_SHARE)
         try:
             async with asyncio.timeout(self._timeout_ns / _NS_PER_S + more_s):
                 await link.open()
                 await ask(link)
-        except (RedisError, OSError, ValueError):  # a TimeoutError is one; the beat tells what is wrong
+        except (RedisError, OSError, ValueError):  # includes TimeoutError; the heartbeat reports it
             pass
         finally:
             link.abort()
 
     async def _watch(self) -> None:
-        """For a little longer than an agent's beat: some more beats, and glances at the registry."""
+        """Sample latency and the registry for slightly longer than one heartbeat interval."""
         if self._found.problem:
             return
         watching = asyncio.create_task(self._beside(self._glance, self._watch_s))
@@ -290,7 +288,7 @@ class Examiner:
         await watching
 
     async def _glance(self, link: Link) -> None:
-        """The registry from moment to moment; not as an agent reads it, who removes old entries."""
+        """Take registry snapshots without removing expired entries, as an agent would."""
         for _ in range(_GLANCES):
             now_ms = wall_ms(await link.ask("TIME"))
             words = texts(await link.ask("HGETALL", self._caller.nodes_key))

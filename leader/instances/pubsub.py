@@ -1,9 +1,8 @@
-"""How does an agent hear of records the moment they are written? Pub/Sub, on a connection of its own.
+"""Pub/Sub subscriptions that deliver record changes as soon as they are written.
 
-A notice only saves time (a lost one costs some), so nothing here is ever an error for the voting: what
-fails is tried again, at a bounded pace. Each message is handed over as it arrives: after a
-release every agent hears from every instance at once, so what one message costs is what a hand-over among
-many candidates costs.
+Notices only save time, so a failure here never affects voting: the subscriber reconnects with exponential
+backoff. After a release every agent gets a message from every server at once, so the cost per message
+determines the speed of a hand-over in a large cluster.
 """
 
 import asyncio
@@ -24,25 +23,23 @@ from leader.protocol.calls import Announcement, Notice
 from leader.protocol.runs import Run
 
 Taker = Callable[[str], None]
-"""Takes in what was published; a ValueError says that it is nothing that this version understands."""
+"""A callback for a message payload. It raises ValueError if it cannot decode the payload."""
 
 _QUIET_S = 15.0
-"""After so long without a message the connection is probed; after twice as long it is given up."""
+"""Idle time before a keepalive PING. After twice this time the connection is closed."""
 
 _TURN_NS = 5_000_000
 _REST_S = 0.005
-"""So long messages are handed over before everything else has its turn, and how long a turn that is: a server
-that publishes without end takes half of the agent's time at most, and delays nothing by more than a turn."""
+"""After dispatching for one time slice, pause this long. A flooding server then takes at most half of the
+agent's time, and delays other work by at most one slice.
+"""
 
 
 class Subscription:
-    """A connection that does nothing but listen; `takers` has a function for each channel.
-
-    `malformed` is called for what no taker understands.
-    """
+    """A subscribed connection that dispatches messages to one handler per channel."""
 
     def __init__(self, link: Link, takers: Mapping[str, Taker], malformed: Callable[[], None]) -> None:
-        """The connection is open, and has subscribed."""
+        """Wrap a subscribed connection. `on_malformed` is called for each undecodable payload."""
         self._link = link
         self._takers = takers
         self._malformed = malformed
@@ -50,10 +47,10 @@ class Subscription:
         self._rest: asyncio.TimerHandle | None = None
 
     async def run(self) -> None:
-        """Hand over messages; what is buffered is read without a pause, so the time spent is counted.
+        """Dispatch messages, pausing after each time slice because buffered reads never yield.
 
         Raises:
-            RedisError: what ended the connection.
+            RedisError: the connection ended.
         """
         probing, busy_ns = asyncio.create_task(self._probe()), 0
         try:
@@ -72,7 +69,7 @@ class Subscription:
                 self._rest.cancel()
 
     def rest(self, duration_s: float) -> None:
-        """Let what arrives wait for so long; what has arrived is handed over all the same."""
+        """Stop reading from the socket for `duration_s`. Buffered messages are still dispatched."""
         if self._rest is None and (transport := self._link.transport) and transport.is_reading():
             transport.pause_reading()
             self._rest = asyncio.get_running_loop().call_later(duration_s, self._go_on, transport)
@@ -90,7 +87,7 @@ class Subscription:
                     self._malformed()
 
     async def _probe(self) -> None:
-        """Probe a connection on which nothing is heard; any answer is a sign of life, a refusal too."""
+        """Ping an idle connection, and close it if no reply arrives. An error reply counts as alive."""
         is_probed = False
         with contextlib.suppress(RedisError):
             while self._heard or not is_probed:
@@ -107,7 +104,7 @@ _LONGEST_PAUSE_S = 5.0
 
 
 class NoticeListener:
-    """The subscription to one instance's channel; `malformed` counts what arrived there and was no notice."""
+    """A reconnecting subscriber for one Redis server. `malformed` counts undecodable messages."""
 
     def __init__(self, endpoint: Endpoint, resolver: Resolver, subject: Subject, caller: Caller) -> None:
         self.malformed = 0
@@ -120,7 +117,7 @@ class NoticeListener:
         self._subscription: Subscription | None = None
 
     def rest(self, duration_s: float) -> None:
-        """Let what is published wait for so long."""
+        """Pause message delivery for `duration_s`."""
         if self._subscription is not None:
             self._subscription.rest(duration_s)
 
@@ -130,7 +127,7 @@ class NoticeListener:
         heard_run: Callable[[Run], None],
         heard_announcement: Callable[[Announcement], None],
     ) -> None:
-        """Hand over what is published, and reconnect whenever need be; ends only by cancellation."""
+        """Pass messages to the callbacks until cancelled, reconnecting with backoff."""
         takers: dict[str, Taker] = {
             self._caller.channel: lambda said: heard(decode_notice(json.loads(said))),
             self._caller.jobs_channel: lambda said: heard_run(jobs_wire.decode_run(json.loads(said))),
@@ -149,11 +146,11 @@ class NoticeListener:
             self._pause_s = min(2 * self._pause_s, _LONGEST_PAUSE_S)
 
     async def _listen_once(self, takers: Mapping[str, Taker]) -> None:
-        """Listen on one connection, until it ends.
+        """Subscribe, and dispatch messages until the connection ends.
 
         Raises:
-            RedisError: what ended it, or what the server refused.
-            TimeoutError: there was no connection in time.
+            RedisError: connecting or subscribing failed.
+            TimeoutError: connecting or subscribing took too long.
         """
         link = Link(self._endpoint, self._resolver, _CONNECT_S / 2, MAX_MESSAGE_BYTES)
         try:
@@ -175,7 +172,7 @@ class NoticeListener:
         self.malformed += 1
 
     def _note(self, error: Exception) -> None:
-        """Keep what the server refused; that it cannot be reached is told by the calls."""
+        """Record a refusal by the server. Network failures are already reported by heartbeats."""
         if isinstance(error, ResponseError):
             found = explain_answer(self._subject, str(error))
             self.problem = Problem(found.kind, found.sentence, votes=True)

@@ -16,7 +16,7 @@ _NUMERIC = socket.AI_NUMERICHOST | socket.AI_NUMERICSERV
 
 
 class Resolver:
-    """The addresses of one host; `resolve` within what the caller allows, or as they last were."""
+    """A DNS resolver for one host that falls back to the last successful result."""
 
     def __init__(self, host: str, port: int) -> None:
         self._host = host
@@ -26,12 +26,12 @@ class Resolver:
         self._lookup: asyncio.Future[tuple[Address, ...]] | None = None
 
     async def resolve(self, patience_s: float) -> tuple[Address, ...]:
-        """The host's addresses: as looked up within `patience_s`, else the last good ones.
+        """Look up the host's addresses, or return the cached ones on failure or after `timeout_s`.
 
-        Without any it goes on waiting; the caller bounds that.
+        With nothing cached it waits indefinitely, so the caller must set a deadline.
 
         Raises:
-            OSError: the name has no address, and never had one.
+            OSError: the lookup failed and nothing is cached.
         """
         if self._is_numeric:
             return self._last_good
@@ -39,13 +39,13 @@ class Resolver:
         try:
             async with asyncio.timeout(patience_s if self._last_good else None):
                 self._last_good = await asyncio.shield(lookup)
-        except OSError:  # a TimeoutError is one
+        except OSError:  # includes TimeoutError
             if not self._last_good:
                 raise
         return self._last_good
 
     def prefer(self, address: Address) -> None:
-        """Put the address that worked first."""
+        """Move an address that worked to the front of the cache."""
         others = tuple(other for other in self._last_good if other != address)
         self._last_good = (address, *others)
 
@@ -53,7 +53,7 @@ class Resolver:
         if self._lookup is None or self._lookup.done():
             loop = asyncio.get_running_loop()
             self._lookup = loop.create_future()
-            # a daemon, so that one that hangs does not keep the process from ending
+            # A daemon thread, so that a hung lookup does not block exit.
             asking = threading.Thread(
                 target=self._ask, args=(loop, self._lookup), name=f"resolve {self._host}", daemon=True
             )
@@ -72,7 +72,7 @@ class Resolver:
         try:
             loop.call_soon_threadsafe(_settle, lookup, answer)
         except RuntimeError:
-            return  # the loop is closed: nobody asks any more
+            return  # the event loop is closed
 
 
 def _settle(lookup: "asyncio.Future[tuple[Address, ...]]", answer: tuple[Address, ...] | OSError) -> None:
@@ -80,7 +80,7 @@ def _settle(lookup: "asyncio.Future[tuple[Address, ...]]", answer: tuple[Address
         return
     if isinstance(answer, OSError):
         lookup.set_exception(answer)
-        lookup.exception()  # it may be that nobody waits any more
+        lookup.exception()  # mark it as retrieved: the caller may have timed out
     else:
         lookup.set_result(answer)
 

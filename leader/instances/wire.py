@@ -1,8 +1,7 @@
-"""How are calls written as the script's arguments, and its reply read back?
+"""Encoding of arguments and decoding of replies for the heartbeat script, without I/O.
 
-Pure: knows the layout that the top of `beat.lua` documents, and nothing of connections. What comes back was
-written by another machine. Whatever of it is not as it should be, in shape or size, is a ValueError: so the
-instance gives no vote, and nothing that it made up goes any further.
+The top of `beat.lua` documents the layout. Replies are untrusted: a wrong shape or size raises ValueError,
+so the server does not vote and its data goes no further.
 """
 
 import hashlib
@@ -35,7 +34,7 @@ from leader.protocol.calls import (
 from leader.sanitize import is_name
 
 REMOVE_REGISTRATION = "-"
-"""As a registration: remove this node's own. An empty one leaves what is there."""
+"""The registration value that removes this node's entry. An empty value keeps the entry."""
 
 _LARGEST_GENERATION = 2**31 - 1
 _RECORD_FIELDS = 9
@@ -43,13 +42,13 @@ _REPLY_PARTS = 6
 _STAMP_BYTES = 6
 
 _LONGEST_WORD = 256
-"""Characters of what is no name and yet one word: a process, a fingerprint."""
+"""Length limit for strings such as process identities and fingerprints."""
 _LONGEST_NUMBER = len(str(LARGEST_TERM))
 
 
 @dataclass(frozen=True, slots=True)
 class Caller:
-    """Who calls, of which cluster, through which database of the instance."""
+    """A node's identity on one Redis server, and the key and channel names derived from it."""
 
     cluster: str
     node: str
@@ -58,16 +57,16 @@ class Caller:
 
     @property
     def own(self) -> str:
-        """The pattern of all keys and channels of the cluster, as an ACL writes it."""
+        """The ACL pattern that matches all keys and channels of the cluster."""
         return f"leader:{self.cluster}:*"
 
     @property
     def channel(self) -> str:
-        """Where notices are published; Pub/Sub knows no databases, so the name tells them apart."""
+        """The channel for record changes. It includes the database number, because Pub/Sub is global."""
         return f"leader:{self.cluster}:{self.database}"
 
     def keys(self, elections: Iterable[str]) -> list[str]:
-        """The keys of the configuration, of the registry's two parts, and of each election's record."""
+        """Return the keys of the configuration, the two registry hashes and each election's record."""
         return [
             f"leader:{self.cluster}:configuration",
             self.nodes_key,
@@ -77,16 +76,16 @@ class Caller:
 
     @property
     def nodes_key(self) -> str:
-        """The key of the registry's index: when each node registered, and the stamp of what."""
+        """The key of the registry index, which holds a timestamp and payload digest per node."""
         return f"leader:{self.cluster}:nodes"
 
     @property
     def about_key(self) -> str:
-        """The key of what each node registered."""
+        """The key of the nodes' registration payloads."""
         return f"leader:{self.cluster}:about"
 
     def record_key(self, election: str) -> str:
-        """The key of one election's record."""
+        """Return the key of an election's record."""
         return f"leader:{self.cluster}:election:{election}"
 
     @property
@@ -96,32 +95,32 @@ class Caller:
 
     @property
     def heirs_channel(self) -> str:
-        """Where it is announced who will follow."""
+        """The channel for successor announcements."""
         return f"{self.channel}:heirs"
 
     @property
     def jobs_channel(self) -> str:
-        """Where runs are published."""
+        """The channel for job run updates."""
         return f"{self.channel}:jobs"
 
 
 @dataclass(frozen=True, slots=True)
 class RefusedBeat:
-    """The instance did not carry out anything, and says why it cannot vote."""
+    """A heartbeat that the server did not execute, with the reason why it cannot vote."""
 
     eligibility: str
 
 
 @dataclass(frozen=True, slots=True)
 class CarriedOut:
-    """The instance's reply; `unpublished` is the error that kept it from publishing notices, or empty."""
+    """The reply to an executed heartbeat. `publish_error` is set if notices could not be published."""
 
     reply: Reply
     unpublished: str = ""
 
 
 def encode(caller: Caller, calls: Sequence[Call], registration: str) -> tuple[list[str], list[str]]:
-    """The script's KEYS and ARGV."""
+    """Build KEYS and ARGV for the heartbeat script."""
     elections = list(dict.fromkeys(call.election for call in calls))
     index = {election: position for position, election in enumerate(elections, start=4)}
     own = caller.configuration
@@ -142,14 +141,14 @@ def encode(caller: Caller, calls: Sequence[Call], registration: str) -> tuple[li
 
 
 def stamp_of(registration: str) -> str:
-    """What stands for a text in the index, so that nobody need read it twice; nothing for a farewell."""
+    """Hash a registration so that readers can cache it. Return "" for a removal or no change."""
     if registration in ("", REMOVE_REGISTRATION):
         return ""
     return hashlib.blake2b(registration.encode(), digest_size=_STAMP_BYTES).hexdigest()
 
 
 def _encode_previous(own: Configuration) -> str:
-    """List and lease before the change, as the script compares them; empty when none is under way."""
+    """Encode the fingerprint and lease from before a quorum change; empty if none is in progress."""
     return f"{own.previous}:{own.previous_lease_ms}" if own.previous else ""
 
 
@@ -181,10 +180,10 @@ def _encode_operation(call: Call) -> tuple[str, str, str, int, str]:
 
 
 def decode(reply: object, calls: Sequence[Call]) -> CarriedOut | RefusedBeat:
-    """The values that the script's reply says.
+    """Decode the heartbeat script's reply.
 
     Raises:
-        ValueError: it is not a reply of this script to these calls.
+        ValueError: the reply is malformed or does not match `calls`.
     """
     parts = array(reply)
     if len(parts) < _REPLY_PARTS:
@@ -207,32 +206,24 @@ def decode(reply: object, calls: Sequence[Call]) -> CarriedOut | RefusedBeat:
 
 
 def decode_notice(values: object) -> Notice:
-    """The notice that a published array of strings says.
-
-    Raises:
-        ValueError: it is not one.
-    """
+    """Decode a published record change, or raise ValueError."""
     election, *fields = texts(values)
     return Notice(name(election), _decode_record(fields))
 
 
 def encode_announcement(announcement: Announcement) -> list[str]:
-    """The node, and each election with its heir."""
+    """Flatten an announcement into the node name followed by election and successor pairs."""
     return [announcement.node, *(word for pair in announcement.heirs.items() for word in pair)]
 
 
 def decode_announcement(values: object) -> Announcement:
-    """The announcement that a published array of strings says.
-
-    Raises:
-        ValueError: it is not one.
-    """
+    """Decode a published successor announcement, or raise ValueError."""
     node, *words = map(name, texts(values))
     return Announcement(node, dict(zip(words[::2], words[1::2], strict=True)))
 
 
 def _decode_answers(values: list[object], calls: Sequence[Call]) -> tuple[Answer, ...]:
-    """A grant echoes the nonce of its call, so an answer to another call is found out (rule R8)."""
+    """Decode one result per call, checking that each grant echoes its call's nonce (rule R8)."""
     if len(values) != len(calls):
         raise ValueError(f"{len(values)} answers to {len(calls)} calls")
     answers = tuple(_decode_answer(texts(value)) for value in values)
@@ -284,37 +275,25 @@ def _decode_configuration(fields: tuple[str, ...]) -> tuple[Configuration | None
     return found, name(node)
 
 
-# What each value must be.
+# Validators for single values.
 
 
 def array(value: object) -> list[object]:
-    """The list that this is.
-
-    Raises:
-        ValueError: it is something else.
-    """
+    """Return the value if it is a list, or raise ValueError."""
     if not isinstance(value, list):
         raise ValueError(f"{type(value).__name__} where an array belongs")  # noqa: TRY004  a shape, not a bug
     return value
 
 
 def text(value: object) -> str:
-    """The text that this is.
-
-    Raises:
-        ValueError: it is something else.
-    """
+    """Return the value if it is a string, or raise ValueError."""
     if not isinstance(value, str):
         raise ValueError(f"{type(value).__name__} where a text belongs")  # noqa: TRY004  a shape, not a bug
     return value
 
 
 def texts(value: object) -> list[str]:
-    """The list of texts that this is.
-
-    Raises:
-        ValueError: it is something else.
-    """
+    """Return the value if it is a list of strings, or raise ValueError."""
     items = array(value)
     if set(map(type, items)) <= {str}:
         return cast("list[str]", items)
@@ -322,62 +301,38 @@ def texts(value: object) -> list[str]:
 
 
 def whole(said: str, greatest: int = LARGEST_TERM) -> int:
-    """The whole number that a text says in plain digits.
-
-    Raises:
-        ValueError: it says none, or a greater one.
-    """
+    """Parse ASCII digits as an integer up to `maximum`, or raise ValueError."""
     if not (said.isascii() and said.isdecimal()) or len(said) > _LONGEST_NUMBER or int(said) > greatest:
         raise ValueError("no whole number, or one out of bounds")
     return int(said)
 
 
 def difference(said: str) -> int:
-    """The whole number that a text says, which may stand below 0.
-
-    Raises:
-        ValueError: it says none, or one that is out of bounds.
-    """
+    """Parse a bounded, possibly negative integer, or raise ValueError."""
     return -whole(said[1:]) if said.startswith("-") else whole(said)
 
 
 def instant(said: str) -> int:
-    """The moment of a wall clock that a text says, in milliseconds since 1970; one that a calendar knows.
-
-    Raises:
-        ValueError: it says none.
-    """
+    """Parse Unix milliseconds within the range of calendar dates, or raise ValueError."""
     return whole(said, LATEST_MS)
 
 
 def name(said: str) -> str:
-    """The text, which can be a name.
-
-    Raises:
-        ValueError: it cannot.
-    """
+    """Return the string if it is a valid name, or raise ValueError."""
     if not is_name(said):
         raise ValueError("no name")
     return said
 
 
 def word(said: str) -> str:
-    """The text, which is short and can be shown.
-
-    Raises:
-        ValueError: it is long, or would steer a terminal.
-    """
+    """Return the string if it is short and has no control characters, or raise ValueError."""
     if len(said) > _LONGEST_WORD or not said.isprintable():
         raise ValueError("no word")
     return said
 
 
 def process(said: str) -> str:
-    """The word, which names a process: votes are counted by it, and nobody's are none.
-
-    Raises:
-        ValueError: it is empty, or no word.
-    """
+    """Validate a server process identity, or raise ValueError. Votes are counted per process."""
     if not said:
         raise ValueError("no process")
     return word(said)
