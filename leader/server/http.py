@@ -17,10 +17,8 @@ from urllib.parse import unquote
 import h11
 
 from leader import clock
-from leader.api.claims import checked_name
-from leader.errors import UsageError
-from leader.protocol.events import NS_PER_MS
 from leader.protocol.gap import LONGEST_GAP_MS
+from leader.sanitize import NAME_RULE, is_name
 from leader.server.peers import Peer
 from leader.server.source import EventListener, Leave
 
@@ -167,7 +165,7 @@ class Body:
         """When `once` was called, by this host's boot clock; now, if that was not said, or cannot be."""
         now = clock.now_ns()
         said = self.number("called_at_ns", now, LARGEST_INSTANT)
-        return said if now - LONGEST_GAP_MS * NS_PER_MS < said <= now else now
+        return said if now - LONGEST_GAP_MS * clock.MILLISECOND_NS < said <= now else now
 
     def text(self, name: str, longest: int) -> str:
         """Words for people, on one line; empty if none were said."""
@@ -187,10 +185,9 @@ def name_of(value: object, what: str) -> str:
     Raises:
         Unfit: it cannot.
     """
-    try:
-        return checked_name(value, what)
-    except UsageError as error:
-        raise Unfit(str(error)) from None
+    if not isinstance(value, str) or not is_name(value):
+        raise Unfit(f"{what} {value!r} cannot be a name: use {NAME_RULE}")
+    return value
 
 
 # Plain questions.

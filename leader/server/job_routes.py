@@ -11,7 +11,6 @@ from secrets import token_hex
 
 from leader import clock
 from leader.durations import format_duration
-from leader.protocol.events import NS_PER_MS
 from leader.protocol.gap import DEFAULT_GAP_MS, LONGEST_GAP_MS, default_wait_ms, longest_wait_ms
 from leader.protocol.runs import Run, RunState
 from leader.protocol.snapshot import JobView
@@ -32,7 +31,6 @@ from leader.server.http import (
 from leader.server.source import Source
 
 ENDS = (RunState.DONE, RunState.FAILED, RunState.STOPPED)
-MS_PER_S = 1000
 RECORDED_S = 2.0
 """How long the answer to an end waits for a majority to have it."""
 
@@ -96,7 +94,7 @@ def _wish(source: Source, job: str, body: Body) -> Wish:
 
 def _rounded(wait_ms: int) -> int:
     """To tenths of a second from one on: the command has spent some milliseconds before it asked."""
-    return round(wait_ms, -2) if wait_ms >= MS_PER_S else wait_ms
+    return round(wait_ms, -2) if wait_ms >= clock.SECOND_MS else wait_ms
 
 
 async def _decided(source: Source, wish: Wish) -> Response:
@@ -148,7 +146,7 @@ def _run(source: Source, job: str, body: Body, state: RunState) -> Run:
         election=body.name("election", "default"),
         term=body.number("term", 0),
         tick_ms=body.number("tick_ms", clock.wall_ms(), clock.LATEST_MS),
-        age_ms=(clock.now_ns() - body.called_at()) // NS_PER_MS,
+        age_ms=(clock.now_ns() - body.called_at()) // clock.MILLISECOND_NS,
         duration_ms=body.number("duration_ms", 0),
         code=body.number("code", 0, 255),
     )

@@ -17,12 +17,12 @@ from prometheus_client.metrics_core import (
 )
 from prometheus_client.registry import Collector
 
+from leader.clock import SECOND_MS
 from leader.protocol.events import Cause
 from leader.protocol.snapshot import AgentView, ElectionView, InstanceView
 from leader.server.http import Response
 from leader.server.source import INCIDENTS, Figures, Source
 
-MS_PER_S = 1000
 INSTANCE, JOB = "redis_instance", "leader_job"
 """Labels; `instance` and `job` are Prometheus' own."""
 
@@ -74,7 +74,7 @@ def _agent(view: AgentView, *, ready: bool) -> Iterator[Metric]:
     yield GaugeMetricFamily("leader_paused", "1 if this node is paused.", view.pause is not None)
     yield GaugeMetricFamily("leader_fit", "1 if this node is fit to lead.", not view.unfit)
     yield GaugeMetricFamily(
-        "leader_lease_duration_seconds", "The lease's duration.", view.lease_ms / MS_PER_S
+        "leader_lease_duration_seconds", "The lease's duration.", view.lease_ms / SECOND_MS
     )
     yield GaugeMetricFamily("leader_nodes", "Nodes in the registry, as this node sees it.", len(view.nodes))
     yield GaugeMetricFamily(
@@ -94,7 +94,7 @@ def _elections(view: AgentView) -> Iterator[Metric]:
         "leader_lease_remaining_seconds",
         "How long this node's lease is still sure; 0 if it does not lead.",
         view,
-        lambda e: e.remaining_ms / MS_PER_S,
+        lambda e: e.remaining_ms / SECOND_MS,
     )
     yield _by_election(
         "leader_votes",

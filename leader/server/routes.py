@@ -34,7 +34,7 @@ LONGEST_REASON = 200
 LONGEST_PAUSE_MS = 10 * 366 * 24 * 3600 * 1000
 LONGEST_EVERY_S = 3600
 LEADERSHIP_FIELDS = tuple(field.name for field in fields(Leadership))
-Act = Callable[[Source, Body, Peer], Awaitable[Response]]
+Act = Callable[[Source, Body, Peer], Response]
 """Does what an operator asks for; raises Unfit if the body is wrong, Refused if it may not be."""
 
 
@@ -183,7 +183,10 @@ def steer(source: Source, request: Request, parts: list[str]) -> Response | None
     if forbidden or request.peer is None:
         source.control().deny(path, forbidden, request.peer)
         return refusal(403, forbidden)
-    return deferred(partial(_carried_out, act, source, request.body, request.peer))
+    try:
+        return act(source, Body(request.body), request.peer)
+    except Unfit as error:
+        return refusal(400, str(error))
 
 
 def _act(parts: list[str]) -> Act | None:
@@ -208,17 +211,19 @@ def work(source: Source, election: str) -> Response:
     return document(200, {"election": election, "running": str(running) if running else ""})
 
 
-async def _carried_out(act: Act, source: Source, data: bytes, peer: Peer) -> Response:
-    """What comes of it once it is done, or why it was not."""
-    try:
-        return await act(source, Body(data), peer)
-    except Unfit as error:
-        return refusal(400, str(error))
-    except Refused as error:
-        return refusal(409, str(error))
+def _defer_action(action: Callable[[], Awaitable[object]]) -> Response:
+    """Run a validated action once it has a waiting slot; respond with its result, or 409 if it is refused."""
+
+    async def execute() -> Response:
+        try:
+            return document(200, await action())
+        except Refused as error:
+            return refusal(409, str(error))
+
+    return deferred(execute)
 
 
-async def step_down(election: str, source: Source, body: Body, peer: Peer) -> Response:
+def step_down(election: str, source: Source, body: Body, peer: Peer) -> Response:
     """Hand over; the answer comes once the leadership is over here."""
     order = StepDown(
         election,
@@ -231,25 +236,38 @@ async def step_down(election: str, source: Source, body: Body, peer: Peer) -> Re
     )
     if election not in source.elections():
         return no_such_election(source.elections(), election)
-    return document(200, await source.control().step_down(order, peer))
+    return _defer_action(partial(source.control().step_down, order, peer))
 
 
-async def pause(source: Source, body: Body, peer: Peer) -> Response:
+def pause(source: Source, body: Body, peer: Peer) -> Response:
     """Keep this node from leading."""
     reason = body.text("reason", LONGEST_REASON)
     for_ms = body.number("for_ms", 0, LONGEST_PAUSE_MS) if body.has("for_ms") else None
     if for_ms == 0:
         raise Unfit("for_ms must be more than 0: leave it out for a pause that lasts until it is resumed")
-    paused = await source.control().pause(reason, for_ms, peer)
-    return document(200, {**asdict(paused.pause), "warning": paused.warning})
+
+    async def action() -> object:
+        paused = await source.control().pause(reason, for_ms, peer)
+        return {**asdict(paused.pause), "warning": paused.warning}
+
+    return _defer_action(action)
 
 
-async def resume(source: Source, _body: Body, peer: Peer) -> Response:
+def resume(source: Source, _body: Body, peer: Peer) -> Response:
     """Let this node lead again."""
-    return document(200, {"resumed": await source.control().resume(peer)})
+
+    async def action() -> object:
+        return {"resumed": await source.control().resume(peer)}
+
+    return _defer_action(action)
 
 
-async def forget(node: str, source: Source, _body: Body, peer: Peer) -> Response:
+def forget(node: str, source: Source, _body: Body, peer: Peer) -> Response:
     """Drop a node from the registry."""
-    await source.control().forget(name_of(node, "node"), peer)
-    return document(200, {"forgotten": True})
+    name = name_of(node, "node")
+
+    async def action() -> object:
+        await source.control().forget(name, peer)
+        return {"forgotten": True}
+
+    return _defer_action(action)

@@ -1,0 +1,35 @@
+"""Operator requests are validated before they need a waiting slot."""
+
+from pathlib import Path
+
+import pytest
+
+from leader.api.async_transport import fetch
+from leader.clock import MINUTE_NS, now_ns
+from leader.server.binding import bind_socket
+from leader.server.limits import Limits
+from leader.server.server import Server
+from tests.unit.api.fakes import HandmadeSource
+
+
+@pytest.mark.parametrize(
+    ("target", "body", "status"),
+    [
+        ("/v1/resume", b"[", 400),
+        ("/v1/pause", b'{"for_ms": 0}', 400),
+        ("/v1/nodes/a%20b/forget", b"{}", 400),
+        ("/v1/elections/default/step-down", b'{"to": 7}', 400),
+        ("/v1/elections/missing/step-down", b"{}", 404),
+        ("/v1/pause", b"{}", 503),
+    ],
+)
+async def test_only_a_valid_request_gets_503(tmp_path: Path, target: str, body: bytes, status: int) -> None:
+    """Retrying a malformed request would never help."""
+    path = str(tmp_path / "s")
+    server = Server(HandmadeSource(), Limits(waiting=0))
+    with bind_socket(path) as listening:
+        server.serve(listening)
+        try:
+            assert (await fetch(path, target, now_ns() + MINUTE_NS, body))[0] == status
+        finally:
+            await server.close()
