@@ -140,9 +140,7 @@ def ask(path: str, election: str, deadline_ns: int) -> tuple[int, dict[str, str]
     Raises:
         Unknown: there was no whole answer before the deadline.
     """
-    request = (
-        f"HEAD /v1/elections/{quote(election)}/leader HTTP/1.1\r\nHost: leader\r\nConnection: close\r\n\r\n"
-    )
+    request = build_request("HEAD", f"/v1/elections/{quote(election)}/leader")
     try:
         sock = _socket.socket(_socket.AF_UNIX, _socket.SOCK_STREAM)
     except OSError as error:
@@ -153,13 +151,13 @@ def ask(path: str, election: str, deadline_ns: int) -> tuple[int, dict[str, str]
         sent_ns = now_ns()
         sock.settimeout(patience_s(deadline_ns))
         sock.sendall(request.encode())
-        head = receive(sock, deadline_ns)
+        received = receive(sock, deadline_ns)
     except OSError as error:
         raise Unknown(why_not(path, error)) from None
     finally:
         sock.close()
     try:
-        return *understand(head), sent_ns
+        return *parse_response(received)[:2], sent_ns
     except ValueError:
         raise Unknown(
             f"what answers at {path} is not a leader agent: check --socket and LEADER_SOCKET"
@@ -175,21 +173,31 @@ def receive(sock: _socket.socket, deadline_ns: int) -> bytes:
         if not more or len(answer) > LONGEST_ANSWER:
             raise ConnectionResetError
         answer += more
-    return answer.partition(b"\r\n\r\n")[0]
+    return answer
 
 
-def understand(head: bytes) -> tuple[int, dict[str, str]]:
-    """The status and the headers.
+def build_request(method: str, target: str, body: bytes | None = None) -> bytes:
+    """Encode a request as HTTP/1.0, so that the agent sends no chunks and closes after its response."""
+    headers = "" if body is None else f"Content-Type: application/json\r\nContent-Length: {len(body)}\r\n"
+    return f"{method} {target} HTTP/1.0\r\nHost: leader\r\n{headers}\r\n".encode() + (body or b"")
+
+
+def parse_response(data: bytes) -> tuple[int, dict[str, str], bytes]:
+    """Split a response into its status, its headers with lower-case names, and the body received so far.
 
     Raises:
-        ValueError: this is not HTTP.
+        ValueError: the data is not HTTP.
+        ConnectionResetError: the headers are incomplete.
     """
+    if not b"HTTP/1.".startswith(data[:7]):
+        raise ValueError("the response is not HTTP")
+    head, separator, body = data.partition(b"\r\n\r\n")
+    if not separator:
+        raise ConnectionResetError
     first, *lines = head.decode("latin-1").split("\r\n")
-    version, status, *_ = first.split(" ")
-    if not version.startswith("HTTP/1."):
-        raise ValueError(version)
+    _, status, *_ = first.split(" ")
     pairs = (line.partition(":") for line in lines)
-    return int(status), {name.lower(): value.strip() for name, _, value in pairs}
+    return int(status), {name.lower(): value.strip() for name, _, value in pairs}, body
 
 
 def judge(election: str, status: int, headers: dict[str, str], sent_ns: int, for_ms: int) -> tuple[int, str]:

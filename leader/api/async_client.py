@@ -13,60 +13,35 @@ from typing import Any, Self
 from leader.api.async_transport import AsyncGuard, exchange, fetch, stay
 from leader.api.async_watch import AsyncLeading, AsyncWatch
 from leader.api.claims import (
-    END_NS,
     HANGS_NS,
     IS_THERE,
-    PAUSE_S,
     RETURN_NS,
-    Asking,
-    Headers,
     OnceCall,
     OnceRun,
-    is_recorded,
+    claim_with_retries,
+    report_end_with_retries,
 )
 from leader.api.once import DEFAULT_GAP_S, ClaimedTick, Overlap, Terms, claimed, ending
 from leader.api.operations import DEFAULT_PATIENCE_S, Patience, Steps
 from leader.clock import SECOND_NS, now_ns
-from leader.errors import AgentUnreachable, Unanswered
-from leader.fastpath import quote, why_not
+from leader.fastpath import quote
 from leader.protocol.snapshot import Leadership
 
 
-async def decide(asking: Asking) -> Headers:
-    """The headers of the agent's answer; asked again, with the same nonce, until one has come or time is up.
-
-    Raises:
-        LeaderError: none came in time, or it was a refusal.
-    """
-    while True:
-        try:
-            answer = asking.call.judge(await _asked(asking))
-            if asking.takes(answer):
-                return answer
-        except AgentUnreachable as error:
-            if asking.gives_up(error):
-                raise
-        await asyncio.sleep(PAUSE_S)
-
-
-async def _asked(asking: Asking) -> bytes:
+async def _send_claim(path: str, request: bytes, deadline_ns: int) -> bytes:
     """The head of the answer to one question.
 
     Raises:
         AgentUnreachable: nobody could be asked, or it hangs; Unanswered: none came in time, or a part.
     """
-    path, deadline_ns = asking.call.path, asking.deadline_ns
-    answer = asyncio.ensure_future(exchange(path, asking.request(), deadline_ns))
+    answer = asyncio.ensure_future(exchange(path, request, deadline_ns))
     try:
         while not (await asyncio.wait([answer], timeout=HANGS_NS / SECOND_NS))[0]:
             await exchange(path, IS_THERE, min(now_ns() + HANGS_NS, deadline_ns))
-        head, end, _ = (await answer).partition(b"\r\n\r\n")
+        return await answer
     finally:
         answer.cancel()
         await asyncio.gather(answer, return_exceptions=True)
-    if not end:
-        raise Unanswered(why_not(path, ConnectionResetError()))
-    return head
 
 
 class AsyncRunningBlock:
@@ -86,7 +61,7 @@ class AsyncRunningBlock:
         """Tell how it ended; what is said of the run after its end would come too late."""
         self._standing.cancel()
         await asyncio.wait([self._standing])
-        await self._tell_end(*ending(error))
+        await report_end_with_retries(self._run, *ending(error), exchange, asyncio.sleep)
 
     async def _stand(self) -> None:
         while True:
@@ -94,18 +69,6 @@ class AsyncRunningBlock:
             with contextlib.suppress(OSError):
                 await stay(self._run.path, self._run.running())
             await asyncio.sleep(max(0, RETURN_NS - (now_ns() - tried_ns)) / SECOND_NS)
-
-    async def _tell_end(self, state: str, code: int) -> None:
-        """Have it written down by a majority; an agent that restarts is waited for, but not for long."""
-        path, deadline_ns, duration_ms = self._run.path, now_ns() + END_NS, self._run.duration_ms
-        while True:
-            with contextlib.suppress(AgentUnreachable):
-                told = await exchange(path, self._run.ended(state, code, duration_ms), deadline_ns)
-                if is_recorded(path, told):
-                    return
-            if now_ns() >= deadline_ns:
-                return
-            await asyncio.sleep(PAUSE_S)
 
 
 class AsyncClient(Steps[AsyncGuard]):
@@ -212,7 +175,7 @@ class AsyncClient(Steps[AsyncGuard]):
         """
         call = OnceCall(self.socket_path, job, election)
         asking = Terms(gap, wait, overlap, rerun_interrupted).asking(call)
-        tick = claimed(call, await decide(asking))
+        tick = claimed(call, await claim_with_retries(asking, _send_claim, asyncio.sleep))
         if tick is None:
             yield None
         else:

@@ -13,9 +13,18 @@ from time import sleep
 from leader import clock
 from leader.clock import MILLISECOND_NS, SECOND_NS, now_ns
 from leader.errors import AgentUnreachable, Refused, Unanswered, Undecided, UnknownElection, UsageError
-from leader.fastpath import connect, patience_s, receive, understand, why_not
+from leader.fastpath import build_request, connect, parse_response, patience_s, receive, why_not
 from leader.protocol.gap import default_wait_ms
 from leader.sanitize import NAME_RULE, is_name
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable, Coroutine
+    from typing import Any, TypeVar
+
+    Result = TypeVar("Result")
+    SendRequest = Callable[[str, bytes, int], Awaitable[bytes]]
+    Sleep = Callable[[float], Awaitable[None]]
 
 LONGEST_ANSWER = 65_536
 Said = dict[str, object]
@@ -38,7 +47,7 @@ LOST_ANSWER_NS = 5_000 * MILLISECOND_NS
 HANGS_NS = 10_000 * MILLISECOND_NS
 """How long an agent may say nothing before it is asked whether it is there, and then to answer that."""
 
-IS_THERE = b"HEAD /livez HTTP/1.1\r\nHost: leader\r\nConnection: close\r\n\r\n"
+IS_THERE = build_request("HEAD", "/livez")
 END_NS = 10_000 * MILLISECOND_NS
 """How long the end of a run is told again: longer than a service manager takes to bring an agent back."""
 RETURN_NS = 1_000 * MILLISECOND_NS
@@ -60,15 +69,12 @@ class OnceCall:
         self.nonce = os.urandom(16).hex()
         self.called_ns, self.tick_ms = now_ns(), clock.wall_ms()
 
-    def request(self, what: str, said: Said, version: str = "1.1") -> bytes:
+    def request(self, what: str, said: Said) -> bytes:
         """A POST about this job, whose body says who calls, and more."""
         call = {"nonce": self.nonce, "election": self.election, "tick_ms": self.tick_ms}
         content = {**call, "called_at_ns": self.called_ns, **said}
         body = "{" + ",".join(f'"{name}":{_literal(value)}' for name, value in content.items()) + "}"
-        return (
-            f"POST /v1/jobs/{self.job}/{what} HTTP/{version}\r\nHost: leader\r\nConnection: close\r\n"
-            f"Content-Type: application/json\r\nContent-Length: {len(body)}\r\n\r\n{body}"
-        ).encode()
+        return build_request("POST", f"/v1/jobs/{self.job}/{what}", body.encode())
 
     def judge(self, head: bytes) -> Headers:
         """The headers of an answer to a claim.
@@ -117,7 +123,9 @@ def read_head(path: str, head: bytes) -> tuple[int, Headers]:
         AgentUnreachable: this is not HTTP.
     """
     try:
-        return understand(head)
+        return parse_response(head)[:2]
+    except ConnectionResetError as error:
+        raise Unanswered(why_not(path, error)) from None
     except ValueError:
         raise AgentUnreachable(f"what answers at {path} is not a leader agent: check --socket") from None
 
@@ -165,7 +173,30 @@ class Asking:
         return now_ns() >= max(self._until_ns, self.call.called_ns + LOST_ANSWER_NS * self._may_be_claimed)
 
 
+def through(steps: "Coroutine[Any, Any, Result]") -> "Result":
+    """Run a coroutine that blocks instead of suspending, so that threads and asyncio can share its logic."""
+    try:
+        steps.send(None)
+    except StopIteration as end:
+        result: Result = end.value
+        return result
+    raise AssertionError("a blocking operation awaited an event loop")
+
+
+async def _send_blocking(path: str, request: bytes, deadline_ns: int) -> bytes:
+    return exchange(path, request, deadline_ns)
+
+
+async def _sleep_blocking(delay_s: float) -> None:
+    sleep(delay_s)  # noqa: ASYNC251 - runs without an event loop
+
+
 def decide(asking: Asking) -> Headers:
+    """Run `claim_with_retries` in the calling thread."""
+    return through(claim_with_retries(asking, _send_blocking, _sleep_blocking))
+
+
+async def claim_with_retries(asking: Asking, send: "SendRequest", pause: "Sleep") -> Headers:
     """The headers of the agent's answer; asked again, with the same nonce, until one has come or time is up.
 
     Raises:
@@ -173,13 +204,13 @@ def decide(asking: Asking) -> Headers:
     """
     while True:
         try:
-            answer = asking.call.judge(exchange(asking.call.path, asking.request(), asking.deadline_ns))
+            answer = asking.call.judge(await send(asking.call.path, asking.request(), asking.deadline_ns))
             if asking.takes(answer):
                 return answer
         except AgentUnreachable as error:
             if asking.gives_up(error):
                 raise
-        sleep(PAUSE_S)
+        await pause(PAUSE_S)
 
 
 def is_ours(answer: Headers) -> bool:
@@ -256,7 +287,7 @@ class OnceRun:
 
     def running(self) -> bytes:
         """The request for the stream that stands for it; HTTP/1.0, so that it comes as it is."""
-        return self._call.request("run", {"term": self._term}, "1.0")
+        return self._call.request("run", {"term": self._term})
 
     def ended(self, state: str, code: int, duration_ms: int) -> bytes:
         """The request that tells how it ended, and how long it took."""
@@ -265,24 +296,23 @@ class OnceRun:
 
 
 def tell_end(run: OnceRun, state: str, code: int) -> None:
+    """Run `report_end_with_retries` in the calling thread."""
+    through(report_end_with_retries(run, state, code, _send_blocking, _sleep_blocking))
+
+
+async def report_end_with_retries(
+    run: OnceRun, state: str, code: int, send: "SendRequest", pause: "Sleep"
+) -> None:
     """Have it written down by a majority; an agent that restarts is waited for, but not for long."""
     deadline_ns, duration_ms = now_ns() + END_NS, run.duration_ms
     while True:
         with contextlib.suppress(AgentUnreachable):
-            if is_recorded(run.path, exchange(run.path, run.ended(state, code, duration_ms), deadline_ns)):
+            response = await send(run.path, run.ended(state, code, duration_ms), deadline_ns)
+            if read_head(run.path, response)[0] == OK:
                 return
         if now_ns() >= deadline_ns:
             return
-        sleep(PAUSE_S)
-
-
-def is_recorded(path: str, head: bytes) -> bool:
-    """Whether a majority of the instances has the end that was told; else it is told again.
-
-    Raises:
-        AgentUnreachable: this is no answer.
-    """
-    return read_head(path, head)[0] == OK
+        await pause(PAUSE_S)
 
 
 class Presence:

@@ -10,10 +10,10 @@ from http import HTTPStatus
 from time import sleep
 from typing import Any
 
-from leader.api.claims import OnceCall, OnceRun, decide
+from leader.api.claims import OnceCall, OnceRun, decide, through
 from leader.api.guard import Guard
 from leader.api.once import DEFAULT_GAP_S, ClaimedTick, Overlap, RunningBlock, Terms, claimed
-from leader.api.operations import DEFAULT_PATIENCE_S, Patience, Steps, through
+from leader.api.operations import DEFAULT_PATIENCE_S, Patience, Steps
 from leader.api.queries import DEFAULT_TIMEOUT_S, Questions
 from leader.api.transport import ask, document, following, unreachable
 from leader.api.watch import Leading, OnLoss, Watch

@@ -8,7 +8,7 @@ import json
 import socket
 
 from leader.errors import AgentUnreachable
-from leader.fastpath import connect, patience_s, quote
+from leader.fastpath import build_request, connect, parse_response, patience_s, quote
 
 LONGEST_HEAD = 65_536
 MUST_END = b'"ends"'
@@ -26,7 +26,7 @@ class GuardedBy:
 
 def joining(election: str) -> bytes:
     """The request that joins; HTTP/1.0, so that the stream comes as it is, without the frames of chunks."""
-    return f"GET /v1/elections/{quote(election)}/guard HTTP/1.0\r\n\r\n".encode()
+    return build_request("GET", f"/v1/elections/{quote(election)}/guard")
 
 
 def joined(received: bytes) -> tuple[GuardedBy, bytes] | None:
@@ -35,7 +35,11 @@ def joined(received: bytes) -> tuple[GuardedBy, bytes] | None:
     Raises:
         ValueError: this is no guard's stream.
     """
-    first, end, rest = received.partition(b"\r\n\r\n")[2].partition(b"\n")
+    try:
+        body = parse_response(received)[2]
+    except ConnectionResetError:  # the rest of the headers may still arrive
+        body = b""
+    first, end, rest = body.partition(b"\n")
     if not end:
         if len(received) > LONGEST_HEAD:
             raise ValueError("its answer has no end")

@@ -20,11 +20,11 @@ from leader.api.claims import (
     is_ours,
     tell_end,
 )
+from leader.clock import SECOND_MS
 from leader.errors import LeadershipLost, UsageError
 from leader.protocol.gap import DEFAULT_GAP_MS, longest_wait_ms
 
-MS_PER_S = 1000
-DEFAULT_GAP_S = DEFAULT_GAP_MS / MS_PER_S
+DEFAULT_GAP_S = DEFAULT_GAP_MS / SECOND_MS
 LONGEST_S = 2**31
 LARGEST_CODE = 255
 Overlap = Literal["allow", "skip"]
@@ -63,7 +63,7 @@ class Terms:
         wait_ms = None if self.wait is None else milliseconds(self.wait, "wait")
         if wait_ms is not None and wait_ms > longest_wait_ms(gap_ms):
             raise UsageError(
-                f"wait {self.wait:g} is more than gap less 10 s, {longest_wait_ms(gap_ms) / MS_PER_S:g}: "
+                f"wait {self.wait:g} is more than gap less 10 s, {longest_wait_ms(gap_ms) / SECOND_MS:g}: "
                 "a late waiter could start the tick again; use a shorter one, or a longer gap"
             )
         if self.overlap not in ("allow", "skip"):
@@ -80,7 +80,7 @@ def milliseconds(seconds: float, what: str) -> int:
     """
     if not 0 <= seconds <= LONGEST_S:
         raise UsageError(f"{what} is {seconds!r}: say seconds, 0 or more")
-    return round(seconds * MS_PER_S)
+    return round(seconds * SECOND_MS)
 
 
 def claimed(call: OnceCall, answer: Headers) -> ClaimedTick | None:

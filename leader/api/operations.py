@@ -6,7 +6,7 @@ Asyncio awaits the steps; `through` takes a thread through them, whose ways to a
 import json
 import os
 from abc import ABC, abstractmethod
-from collections.abc import Coroutine, Mapping
+from collections.abc import Mapping
 from typing import Any, Generic, Protocol, TypeVar
 
 from leader.api.lease_policy import NS_PER_MS, Judge
@@ -28,8 +28,6 @@ DEFAULT_PATIENCE_S = 300.0
 MARGIN_S = 5.0
 """So much longer than the agent waits the answer to an order is waited for, or than that to a question."""
 
-Result = TypeVar("Result")
-
 
 class StandingGuard(Protocol):
     """A connection by which the agent knows of the work."""
@@ -41,16 +39,6 @@ class StandingGuard(Protocol):
 
 
 GuardKind = TypeVar("GuardKind", bound=StandingGuard)
-
-
-def through(steps: Coroutine[Any, Any, Result]) -> Result:
-    """What comes of steps that never wait for an event loop."""
-    try:
-        steps.send(None)
-    except StopIteration as end:
-        result: Result = end.value
-        return result
-    raise AssertionError("a step of a thread waits for an event loop")
 
 
 class Patience:

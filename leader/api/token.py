@@ -7,10 +7,9 @@ import os
 from collections.abc import Mapping
 from dataclasses import dataclass
 
+from leader.clock import SECOND_MS
 from leader.errors import UsageError
 from leader.protocol.snapshot import Leadership
-
-MS_PER_S = 1000
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,8 +28,8 @@ class Token:
             )
         if answer.term != self.term:
             return f"this node no longer leads {mine} but with {answer.term}: stop, and begin anew under it"
-        if answer.remaining_ms < for_s * MS_PER_S:
-            left = f"{answer.remaining_ms / MS_PER_S:.3f} s more"
+        if answer.remaining_ms < for_s * SECOND_MS:
+            left = f"{answer.remaining_ms / SECOND_MS:.3f} s more"
             return f"this node leads {mine}, but only for {left}: ask for less than {for_s:g} s, or wait"
         return ""
 

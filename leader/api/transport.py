@@ -13,11 +13,11 @@ from typing import Any
 
 from leader.clock import MILLISECOND_NS, now_ns
 from leader.errors import AgentUnreachable, Refused, UnknownElection, UsageError
-from leader.fastpath import connect, patience_s, quote, why_not
+from leader.fastpath import build_request, connect, parse_response, patience_s, quote, receive, why_not
 from leader.protocol.snapshot import Leadership
 
 AT_ONCE = 65_536
-WRONG, FORBIDDEN, NOT_FOUND, CONFLICT = 400, 403, 404, 409
+OK, WRONG, FORBIDDEN, NOT_FOUND, CONFLICT = 200, 400, 403, 404, 409
 REQUIRED = {field.name for field in fields(Leadership) if field.default is MISSING}
 """An agent that was not restarted since an upgrade says no more."""
 
@@ -52,37 +52,39 @@ def following(path: str, target: str, deadline_ns: int) -> Iterator[tuple[int, I
         connect(sock, path, deadline_ns)
         sock.settimeout(patience_s(deadline_ns))
         sock.sendall(request(target))
-        with sock.makefile("rb") as answer:
-            head = b"".join(iter(answer.readline, b"\r\n")) + b"\r\n"
-            status, _ = understood(head, is_whole=False)
+        status, _, body = parse_response(receive(sock, deadline_ns))
+        if status == OK:
             sock.settimeout(None)
-            yield status, answer
+        yield status, _read_lines(sock, body)
+
+
+def _read_lines(sock: socket.socket, pending: bytes) -> Iterator[bytes]:
+    while True:
+        *lines, pending = pending.split(b"\n")
+        yield from lines
+        if not (more := sock.recv(AT_ONCE)):
+            break
+        pending += more
+    if pending:
+        yield pending
 
 
 def request(target: str, body: bytes | None = None) -> bytes:
     """What is sent; the agent closes the connection at the end of its answer."""
-    method, length = ("GET", "") if body is None else ("POST", f"Content-Length: {len(body)}\r\n")
-    return f"{method} {target} HTTP/1.0\r\nHost: leader\r\n{length}\r\n".encode() + (body or b"")
+    return build_request("GET" if body is None else "POST", target, body)
 
 
-def understood(answer: bytes, *, is_whole: bool = True) -> tuple[int, bytes]:
+def understood(answer: bytes) -> tuple[int, bytes]:
     """The status and the body.
 
     Raises:
         ValueError: this is not HTTP.
         ConnectionResetError: it was cut off.
     """
-    if not answer:
+    status, headers, body = parse_response(answer)
+    if len(body) < int(headers.get("content-length", 0)):
         raise ConnectionResetError
-    head, end, body = answer.partition(b"\r\n\r\n")
-    first, *lines = head.decode("latin-1").split("\r\n")
-    version, status, *_ = (*first.split(" "), "")
-    if not end or not version.startswith("HTTP/1."):
-        raise ValueError(version)
-    lengths = [line.partition(":")[2] for line in lines if line.lower().startswith("content-length:")]
-    if is_whole and lengths and len(body) < int(lengths[0]):
-        raise ConnectionResetError
-    return int(status), body
+    return status, body
 
 
 # What it says.

@@ -9,11 +9,11 @@ from collections.abc import Awaitable, Callable
 from types import TracebackType
 from typing import Self
 
+from leader.api.claims import through
 from leader.api.guard import Guard
-from leader.api.lease_policy import HANDS_OVER, NS_PER_MS, Judge, Step
-from leader.api.operations import through
+from leader.api.lease_policy import HANDS_OVER, Judge, Step
 from leader.api.transport import SureAnswer
-from leader.clock import SECOND_NS, now_ns
+from leader.clock import MILLISECOND_NS, SECOND_NS, now_ns
 from leader.errors import AgentUnreachable, LeadershipLost, UnknownElection
 
 FAILED = "watching it failed"
@@ -168,7 +168,7 @@ class Watch:
             return
         poll = select.poll()
         poll.register(self._guard.fileno(), select.POLLIN)
-        if poll.poll(-(-pause_ns // NS_PER_MS)):
+        if poll.poll(-(-pause_ns // MILLISECOND_NS)):
             self._hear(self._guard)
 
     def _hear(self, guard: Guard) -> None:
