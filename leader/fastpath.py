@@ -1,9 +1,8 @@
-"""Does this node lead now? And how does any client reach the agent, and what is said when it cannot?
+"""The `leader is-leader` command, and the socket and HTTP code that all clients share.
 
-The hot path, on `_socket` and what Python itself has loaded: `leader is-leader` is asked before each job of
-each crontab, so this file may not import anything else, and a test holds it to that. It says nothing on 0 and
-1, because cron mails whatever is said.
-Source: rule R6 of `leader/protocol/__init__.py` for the age of an answer.
+The command runs before every cron job, so this module imports only `_socket` and modules that Python has
+already loaded; a test enforces that. It prints nothing for exit codes 0 and 1, because cron mails all output.
+Rule R6 in `leader/protocol/__init__.py` defines how long a response is valid.
 """
 
 import _socket
@@ -25,19 +24,19 @@ WITH_VALUE = ("--for", "--timeout", "--socket")
 
 
 class Usage(Exception):
-    """The command was called in a way it does not know; the text says how, in one sentence."""
+    """The command-line arguments are invalid."""
 
 
 class Unknown(Exception):
-    """Nobody can tell whether this node leads; the text says why, in one sentence."""
+    """It could not be determined whether this node leads."""
 
 
 class Outdated(Unknown):
-    """It was a yes, and waited for longer than it is worth."""
+    """The lease in a positive response expired before the response was read."""
 
 
 def is_leader(arguments: list[str]) -> int | None:
-    """The exit code, everything said; None if help is asked for, which the full command line gives."""
+    """Run `leader is-leader` and return its exit code, or None if the full CLI must show help."""
     try:
         options = parse(arguments)
         if options is None:
@@ -53,11 +52,11 @@ def is_leader(arguments: list[str]) -> int | None:
 
 
 def answer(options: "dict[str, str | None]") -> tuple[int, str]:
-    """0 or 1, and the words for it.
+    """Query the agent and return exit code 0 or 1 with the message for `--verbose`.
 
     Raises:
-        Usage: a value is not one, or there is no such election.
-        Unknown: nobody can tell.
+        ArgumentError: a value is invalid, or the election does not exist.
+        LeadershipUnknownError: the leadership could not be determined.
     """
     path = choose_client_socket(environ, options["--socket"])
     timeout_ms = milliseconds(options, "--timeout", DEFAULT_TIMEOUT_MS)
@@ -66,23 +65,23 @@ def answer(options: "dict[str, str | None]") -> tuple[int, str]:
     deadline_ns = now_ns() + timeout_ms * MILLISECOND_NS
     try:
         return judge(election, *ask(path, election, deadline_ns), for_ms)
-    except Outdated:  # as while an agent restarts, which answers at once by now
+    except Outdated:  # the agent may have been restarting, and responds promptly now
         if now_ns() >= deadline_ns:
             raise
     return judge(election, *ask(path, election, deadline_ns), for_ms)
 
 
 def complain(code: int, words: str) -> int:
-    """The code, with the sentence on standard error."""
+    """Print the message to standard error and return `code`."""
     say(2, sys.stderr, f"leader is-leader: {words}")
     return code
 
 
 def parse(arguments: list[str]) -> "dict[str, str | None] | None":
-    """Each option's value by its name, and the ELECTION; None if help is asked for.
+    """Parse the arguments into values keyed by option name or ELECTION; return None for `--help`.
 
     Raises:
-        Usage: an option or a value is not known.
+        ArgumentError: an option or a value is not known.
     """
     options: dict[str, str | None] = dict.fromkeys((*WITH_VALUE, "--verbose", "ELECTION"))
     left = list(arguments)
@@ -106,7 +105,7 @@ def parse(arguments: list[str]) -> "dict[str, str | None] | None":
 
 
 def take_election(options: "dict[str, str | None]", word: str) -> None:
-    """Note the election that is asked about; one, and with a name."""
+    """Store the election argument, rejecting an invalid name or a second election."""
     if options["ELECTION"] is not None:
         raise Usage(f"one election at a time: leave out {word!r} or {options['ELECTION']!r}")
     if not word or not word.isprintable():
@@ -115,14 +114,14 @@ def take_election(options: "dict[str, str | None]", word: str) -> None:
 
 
 def next_word(name: str, left: list[str]) -> str:
-    """The value that follows an option."""
+    """Remove and return the value that follows an option."""
     if not left:
         raise Usage(f"{name} needs a value, as in {name} {'PATH' if name == '--socket' else '5s'}")
     return left.pop(0)
 
 
 def milliseconds(options: "dict[str, str | None]", name: str, default_ms: int) -> int:
-    """The duration that an option gives; the parser is only loaded when there is one."""
+    """Return a duration option in milliseconds, importing the parser only if the option was given."""
     text = options[name]
     if text is None:
         return default_ms
@@ -135,10 +134,10 @@ def milliseconds(options: "dict[str, str | None]", name: str, default_ms: int) -
 
 
 def ask(path: str, election: str, deadline_ns: int) -> tuple[int, dict[str, str], int]:
-    """The agent's answer: status, headers with lower-case names, and the instant just before it was asked.
+    """Request the leadership state; return the status, the headers and the time just before sending.
 
     Raises:
-        Unknown: there was no whole answer before the deadline.
+        LeadershipUnknownError: no complete response arrived before the deadline.
     """
     request = build_request("HEAD", f"/v1/elections/{quote(election)}/leader")
     try:
@@ -150,7 +149,7 @@ def ask(path: str, election: str, deadline_ns: int) -> tuple[int, dict[str, str]
         connect(sock, path, deadline_ns)
         sent_ns = now_ns()
         sock.settimeout(patience_s(deadline_ns))
-        sock.sendall(request.encode())
+        sock.sendall(request)
         received = receive(sock, deadline_ns)
     except OSError as error:
         raise Unknown(why_not(path, error)) from None
@@ -165,7 +164,7 @@ def ask(path: str, election: str, deadline_ns: int) -> tuple[int, dict[str, str]
 
 
 def receive(sock: _socket.socket, deadline_ns: int) -> bytes:
-    """All up to the end of the headers: a part of an answer is none, its numbers may be cut."""
+    """Read at least to the end of the headers, since partial headers could hold truncated numbers."""
     answer = b""
     while b"\r\n\r\n" not in answer:
         sock.settimeout(patience_s(deadline_ns))
@@ -201,11 +200,11 @@ def parse_response(data: bytes) -> tuple[int, dict[str, str], bytes]:
 
 
 def judge(election: str, status: int, headers: dict[str, str], sent_ns: int, for_ms: int) -> tuple[int, str]:
-    """The exit code and the words for it: what is left of the lease now, all the time since the question off.
+    """Return the exit code and message for a response, deducting the time since `sent_ns` from the lease.
 
     Raises:
-        Usage: there is no such election.
-        Unknown: the answer is too old, or none.
+        ArgumentError: there is no such election.
+        LeadershipUnknownError: the response is stale or invalid.
     """
     if status == NOT_THERE and "leader-elections" in headers:
         there = headers["leader-elections"] or "none"
@@ -228,7 +227,7 @@ def judge(election: str, status: int, headers: dict[str, str], sent_ns: int, for
 
 
 def say(descriptor: int, stream: object, words: str) -> None:
-    """Write one line, unbuffered; a stream that is closed or full is no reason for a traceback."""
+    """Write one unbuffered line, ignoring a closed or full stream."""
     if stream is None:
         return
     try:
@@ -237,13 +236,13 @@ def say(descriptor: int, stream: object, words: str) -> None:
         return
 
 
-# The way to the agent, which all clients share.
+# Connection handling shared by all clients.
 
 FIRST_PAUSE_S = 0.001
 LONGEST_PAUSE_S = 0.02
 LONGEST_WAIT_S = 3600.0
 WORD_BYTES = 8 if sys.maxsize > 2**32 else 4
-"""Of each of the two numbers that make a time for the kernel: seconds and microseconds."""
+"""Size of each field of the kernel's `struct timeval`: seconds and microseconds."""
 
 UNRESERVED = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-._~"
 
@@ -251,10 +250,10 @@ NO_SOCKET = (
     "no agent has a socket at {path}: start `leader agent`, or name its socket with --socket or LEADER_SOCKET"
 )
 UNITS = ("/usr/lib/systemd/system/leader.service", "/etc/systemd/system/leader.service")
-"""Where the package, or an administrator, puts the service; an agent started by hand is in its way."""
+"""Locations of the systemd unit. If one exists, an agent started by hand would conflict with it."""
 START_SERVICE = "start its service with systemctl start leader"
 USUAL_SOCKET = "/leader/leader.sock"
-"""What the paths end with that are looked at where none is named."""
+"""Suffix of the default socket paths."""
 SENTENCES = (
     (FileNotFoundError, NO_SOCKET),
     (NotADirectoryError, NO_SOCKET),
@@ -272,7 +271,7 @@ SENTENCES = (
 
 
 def patience_s(deadline_ns: int) -> float:
-    """How long one more step may take, as a socket's time-out.
+    """Return the seconds left until the deadline, for use as a socket timeout.
 
     Raises:
         TimeoutError: no time is left.
@@ -284,10 +283,10 @@ def patience_s(deadline_ns: int) -> float:
 
 
 def connect(sock: _socket.socket, path: str, deadline_ns: int) -> None:
-    """Connect the socket; while the agent's backlog is full (EAGAIN), wait for a place until the deadline.
+    """Connect to the agent, retrying with backoff until the deadline while its backlog is full (EAGAIN).
 
     Raises:
-        OSError: nobody can be reached there; `why_not` says it in words.
+        OSError: the connection failed; see `describe_socket_error`.
     """
     pause_s = FIRST_PAUSE_S
     while True:
@@ -302,12 +301,12 @@ def connect(sock: _socket.socket, path: str, deadline_ns: int) -> None:
 
 
 def queue(sock: _socket.socket, path: str, deadline_ns: int) -> bool:
-    """Wait in the kernel's own queue for a place; False if there was none, or there is no such queue here.
+    """Connect by blocking in the kernel's queue; return False on timeout or on systems other than Linux.
 
-    Who only looks again and again is always behind those who wait there: many could shut out one.
+    Blocked clients are served first, so many of them could starve a client that only polls.
 
     Raises:
-        OSError: nobody can be reached there.
+        OSError: the connection failed.
     """
     if sys.platform != "linux":
         return False
@@ -325,13 +324,13 @@ def queue(sock: _socket.socket, path: str, deadline_ns: int) -> bool:
 
 
 def quote(election: str) -> str:
-    """The name as one segment of a path."""
+    """Percent-encode a name as one URL path segment."""
     name = election.encode("utf-8", "surrogateescape")
     return "".join(chr(byte) if byte in UNRESERVED else f"%{byte:02X}" for byte in name)
 
 
 def why_not(path: str, error: OSError, units: "tuple[str, ...]" = UNITS) -> str:
-    """One sentence: why the agent at that path gave no answer, and what to do about it."""
+    """Explain in one sentence why the agent at `path` did not respond, and how to fix it."""
     for kind, sentence in SENTENCES:
         if isinstance(error, kind):
             if path.endswith(USUAL_SOCKET) and any(map(is_there, units)):
@@ -339,7 +338,7 @@ def why_not(path: str, error: OSError, units: "tuple[str, ...]" = UNITS) -> str:
             return sentence.format(path=path)
     if len(path.encode("utf-8", "surrogateescape")) > LONGEST_SOCKET_PATH:
         return f"the path {path} is too long for a socket: name one of at most {LONGEST_SOCKET_PATH} bytes"
-    from leader.errors import shortage  # noqa: PLC0415 - a client in a hurry seldom needs it
+    from leader.errors import shortage  # noqa: PLC0415 - kept off the hot path
 
     if told := shortage(error):
         return told

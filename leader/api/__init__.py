@@ -1,1 +1,1 @@
-"""The local API, HTTP and JSON on a Unix socket: the server, its clients, and who is at the other end."""
+"""The client library for the agent's API: HTTP and JSON on a Unix socket."""

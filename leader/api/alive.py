@@ -1,6 +1,6 @@
-"""Is this node's agent sound? Asked by the health check of a container, as `python -m leader.api.alive`.
+"""The container health check, run as `python -m leader.api.alive`.
 
-An agent whose instances are away is sound: to replace its container would mend nothing.
+An agent that cannot reach its Redis servers counts as alive: replacing the container would not help.
 """
 
 import os
@@ -15,7 +15,7 @@ PATIENCE_NS = 5_000_000_000
 
 
 def is_alive(path: str) -> bool:
-    """Whether an agent answers there, and says that its loops turn."""
+    """Return whether the agent at `path` responds and reports that its loops are running."""
     try:
         return read_head(path, exchange(path, IS_THERE, now_ns() + PATIENCE_NS))[0] == OK
     except AgentUnreachable:

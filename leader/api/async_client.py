@@ -1,7 +1,4 @@
-"""How a coroutine asks and steers this node's agent: the twin of client and once on asyncio.
-
-A task stands for the run of a tick, and nothing blocks the event loop.
-"""
+"""The asyncio client for querying and controlling the local agent. It never blocks the event loop."""
 
 import asyncio
 import contextlib
@@ -29,10 +26,10 @@ from leader.protocol.snapshot import Leadership
 
 
 async def _send_claim(path: str, request: bytes, deadline_ns: int) -> bytes:
-    """The head of the answer to one question.
+    """Send one claim request and return the response, checking meanwhile that the agent is responsive.
 
     Raises:
-        AgentUnreachable: nobody could be asked, or it hangs; Unanswered: none came in time, or a part.
+        AgentUnreachable: the agent is down or hung; Unanswered: the response was lost.
     """
     answer = asyncio.ensure_future(exchange(path, request, deadline_ns))
     try:
@@ -45,7 +42,7 @@ async def _send_claim(path: str, request: bytes, deadline_ns: int) -> bytes:
 
 
 class AsyncRunningBlock:
-    """A block that is the run of a tick; a task tells the agent that it goes on."""
+    """Async context manager that reports a `once` block as running, then reports its result."""
 
     def __init__(self, run: OnceRun) -> None:
         self._run = run
@@ -58,7 +55,7 @@ class AsyncRunningBlock:
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        """Tell how it ended; what is said of the run after its end would come too late."""
+        """Stop the task, then report the result, so that no running report can follow it."""
         self._standing.cancel()
         await asyncio.wait([self._standing])
         await report_end_with_retries(self._run, *ending(error), exchange, asyncio.sleep)
@@ -72,37 +69,37 @@ class AsyncRunningBlock:
 
 
 class AsyncClient(Steps[AsyncGuard]):
-    """Asks one agent. It holds no connection between two questions, and may be shared by tasks."""
+    """Asyncio client for one agent. It keeps no connection between requests, and tasks may share it."""
 
     async def is_leader(self, election: str = "default") -> bool:
-        """Whether this node leads the election now.
+        """Return whether this node leads the election now.
 
         Raises:
-            UnknownElection: there is none of that name.
-            AgentUnreachable: nobody knows; that is not a no.
+            UnknownElection: the election does not exist.
+            AgentUnreachable: the state is unknown; this node may still lead.
         """
         return (await self.leadership(election)).leader
 
     async def leadership(self, election: str = "default") -> Leadership:
-        """Whether this node leads, with `remaining_ms` counted down to this moment.
+        """Return this node's leadership state, with `remaining_ms` as of now.
 
         Raises:
-            UnknownElection: there is none of that name.
-            AgentUnreachable: no answer, or one that is too old to be worth anything.
+            UnknownElection: the election does not exist.
+            AgentUnreachable: the response is missing or stale.
         """
         return await self._leadership(election)
 
     async def check(
         self, election: str | None = None, *, term: int | None = None, for_s: float = 0
     ) -> Leadership:
-        """The leadership, if this node still leads with that very term, and surely so for `for_s` seconds.
+        """Verify that this node still leads in `term` for at least `for_s` seconds; return the leadership.
 
         As `Client.check`.
 
         Raises:
-            LeadershipLost: this node no longer leads, or with another term, or not for so long.
-            UsageError: the program was not started under a leadership, or there is none of that name.
-            AgentUnreachable: nobody knows; that is not a no.
+            LeadershipLost: this node does not lead in that term, or its lease ends too soon.
+            UsageError: no term was given or inherited, or the election does not exist.
+            AgentUnreachable: the state is unknown; this node may still lead.
         """
         return await self._check(election, term, for_s)
 
@@ -111,15 +108,18 @@ class AsyncClient(Steps[AsyncGuard]):
         election: str = "default",
         *,
         any_node: bool = False,
-        timeout: float | None = None,  # noqa: ASYNC109 - its end is an answer and no error
+        timeout: float | None = None,  # noqa: ASYNC109 - expiry returns None instead of raising
     ) -> Leadership | None:
-        """The leadership, once this node leads (`any_node`: once some node does); None if time ran out first.
+        """Wait until this node (or with `any_node`, any node) leads.
 
-        `timeout` is seconds: None for ever, 0 asks once. While the agent is down it goes on trying.
+        Return the leadership, or None on timeout.
+
+        `timeout` is in seconds: None waits forever, 0 checks once. Requests are retried while the agent is
+        down.
 
         Raises:
-            UnknownElection: there is none of that name.
-            AgentUnreachable: time ran out, and no answer ever came.
+            UnknownElection: the election does not exist.
+            AgentUnreachable: the agent never responded before the timeout.
         """
         return await self._wait(election, timeout, any_node=any_node)
 
@@ -128,25 +128,25 @@ class AsyncClient(Steps[AsyncGuard]):
         self,
         election: str = "default",
         *,
-        timeout: float | None = None,  # noqa: ASYNC109 - it is for the waiting, and not for the block
+        timeout: float | None = None,  # noqa: ASYNC109 - limits the wait, not the block
         grace: float | None = None,
     ) -> AsyncIterator[AsyncLeading]:
-        """A block that works only while this node leads: wait to lead, and cancel the block when it must end.
+        """Wait until this node leads, run the block, and cancel it when the leadership ends.
 
-        The block's task is cancelled when nobody can say any more that this node leads, `grace` seconds
-        before the deadline (a third of the lease without it), and when the agent hands over, which then
-        waits for the block, at most until the deadline. At the end of the block the cancellation becomes
-        LeadershipLost, as that of `asyncio.timeout` becomes TimeoutError. What the block does at its
-        cancellation has to be done before the deadline; tasks that it started and does not wait for go on.
-        An agent that restarts and resumes in time is not noticed. `timeout` is how many seconds to wait to
-        lead: None for ever, 0 asks once.
+        The block's task is cancelled if the lease is still unconfirmed `grace` seconds before its deadline
+        (default: a third of the lease), or if the agent hands over. A hand-over waits for the block, at most
+        until the deadline. On exit the cancellation becomes LeadershipLost, as `asyncio.timeout` turns its
+        own into TimeoutError. Cleanup must finish before the deadline; tasks that the block started and does
+        not await keep running. An agent restart that resumes the lease in time has no effect.
+
+        `timeout` limits the wait for leadership, in seconds: None waits forever, 0 checks once.
 
         Raises:
             TimeoutError: this node did not lead in time.
-            LeadershipLost: it was lost before the block had ended.
-            UnknownElection: there is none of that name.
+            LeadershipLost: the leadership was lost before the block ended.
+            UnknownElection: the election does not exist.
             UsageError: the grace is longer than half of the lease.
-            AgentUnreachable: time ran out, and no answer ever came.
+            AgentUnreachable: the agent never responded before the timeout.
         """
         guard, won, judge = await self._lead(election, Patience(timeout), grace)
         async with AsyncWatch(self._sure, self.socket_path, guard, won, judge) as watch:
@@ -163,15 +163,15 @@ class AsyncClient(Steps[AsyncGuard]):
         overlap: Overlap = "allow",
         rerun_interrupted: bool = False,
     ) -> AsyncIterator[ClaimedTick | None]:
-        """A block that runs once per tick in the whole cluster; it gets None where it is not to run.
+        """Claim a scheduled run for this block, once across the cluster; yield None if it must be skipped.
 
-        As `Client.once`; a block that is cancelled is written down as failed.
+        See `Client.once`. A cancelled block is recorded as failed.
 
         Raises:
-            Undecided: nobody claimed the tick in time, or nobody can tell; it is worth another try.
+            Undecided: no node claimed the run in time, or the outcome is unknown; a retry may succeed.
             Refused: this user may not claim; the message says what to do.
             UsageError: a value is wrong; UnknownElection: there is no election of that name.
-            AgentUnreachable: time ran out, and no answer ever came.
+            AgentUnreachable: the agent never responded before the timeout.
         """
         call = OnceCall(self.socket_path, job, election)
         asking = Terms(gap, wait, overlap, rerun_interrupted).asking(call)
@@ -182,21 +182,21 @@ class AsyncClient(Steps[AsyncGuard]):
             async with AsyncRunningBlock(OnceRun(call, tick.term)):
                 yield tick
 
-    # What shows all, and what changes something.
+    # Queries and control requests.
 
     async def status(self) -> dict[str, Any]:
-        """All that the agent knows.
+        """Return the agent's full view of the cluster.
 
         Raises:
-            AgentUnreachable: no answer in time.
+            AgentUnreachable: the agent did not respond in time.
         """
         return await self._shown("/v1/status", self._deadline_ns())
 
     async def history(self) -> dict[str, Any]:
-        """Who led when and why no longer, and what befell this node: two lists, the newest first.
+        """Return past leaderships and this node's incidents as two lists, newest first.
 
         Raises:
-            AgentUnreachable: no answer in time.
+            AgentUnreachable: the agent did not respond in time.
         """
         return await self._shown("/v1/history", self._deadline_ns())
 
@@ -207,45 +207,45 @@ class AsyncClient(Steps[AsyncGuard]):
         to: str | None = None,
         drain: bool = False,
         force: bool = False,
-        timeout: float = DEFAULT_PATIENCE_S,  # noqa: ASYNC109 - it is the agent's patience with the jobs
+        timeout: float = DEFAULT_PATIENCE_S,  # noqa: ASYNC109 - the agent's timeout for draining jobs
     ) -> dict[str, Any]:
-        """Hand the leadership over, as `Client.step_down`; a task that is cancelled gives a drain up.
+        """Hand over the leadership, as `Client.step_down` does. Cancelling the task aborts a drain.
 
         Raises:
-            Refused: this node does not lead, nobody could follow, or this user may not; it says which.
+            Refused: this node does not lead, there is no successor, or permission was denied.
             UnknownElection: there is no election of that name.
-            AgentUnreachable: no answer, so that nobody knows.
+            AgentUnreachable: the agent did not respond, so the outcome is unknown.
         """
         return await self._step_down(election, to, timeout, drain=drain, force=force)
 
     async def pause(self, reason: str = "", for_ms: int | None = None) -> dict[str, Any]:
-        """Keep this node from leading, until it is resumed or that time is over; the pause as it is now.
+        """Keep this node from leading until it is resumed or `for_ms` has passed; return the pause.
 
         Raises:
-            Refused: this user may not, or it cannot be kept.
-            AgentUnreachable: no answer, so that nobody knows.
+            Refused: permission was denied, or the pause could not be saved.
+            AgentUnreachable: the agent did not respond, so the outcome is unknown.
         """
         return await self._order("/v1/pause", {"reason": reason, "for_ms": for_ms})
 
     async def resume(self) -> bool:
-        """Let this node lead again; False if it was not paused.
+        """Allow this node to lead again; return False if it was not paused.
 
         Raises:
-            Refused: this user may not, or the pause cannot be ended.
-            AgentUnreachable: no answer, so that nobody knows.
+            Refused: permission was denied, or the pause could not be removed.
+            AgentUnreachable: the agent did not respond, so the outcome is unknown.
         """
         return bool((await self._order("/v1/resume", {}))["resumed"])
 
     async def forget(self, node: str) -> None:
-        """Drop a node that is gone from the registry.
+        """Remove a departed node from the registry.
 
         Raises:
-            Refused: it is alive or unknown, this user may not, or an instance did not answer.
-            AgentUnreachable: no answer, so that nobody knows.
+            Refused: the node is alive or unknown, permission was denied, or a Redis server did not reply.
+            AgentUnreachable: the agent did not respond, so the outcome is unknown.
         """
         await self._order(f"/v1/nodes/{quote(node)}/forget", {})
 
-    # How a task does it.
+    # Asyncio I/O for the shared operations.
 
     async def _fetch(self, path: str, deadline_ns: int, body: bytes | None = None) -> tuple[int, bytes]:
         return await fetch(self.socket_path, path, deadline_ns, body)

@@ -1,4 +1,4 @@
-"""How a coroutine asks the agent: a small HTTP by hand, so that nothing blocks and nothing else is needed."""
+"""Non-blocking requests and guard connections to the local agent, using only the standard library."""
 
 import asyncio
 import contextlib
@@ -14,10 +14,10 @@ LONGEST_ANSWER = 65_536
 
 
 async def fetch(path: str, target: str, deadline_ns: int, body: bytes | None = None) -> tuple[int, bytes]:
-    """The status and the body of the agent's answer; with a body, it is asked to change something.
+    """Send a GET, or a POST if there is a body, and return the response's status and body.
 
     Raises:
-        AgentUnreachable: there was no whole answer before the deadline.
+        AgentUnreachable: no complete response arrived before the deadline.
     """
     answer = await exchange(path, request(target, body), deadline_ns, longest=None)
     try:
@@ -27,10 +27,10 @@ async def fetch(path: str, target: str, deadline_ns: int, body: bytes | None = N
 
 
 async def exchange(path: str, asked: bytes, deadline_ns: int, longest: int | None = LONGEST_ANSWER) -> bytes:
-    """All that the agent answers until it closes the connection, which it has to be asked to do.
+    """Send an encoded request and read the response until the agent closes the connection.
 
     Raises:
-        AgentUnreachable: nobody could be asked in time; Unanswered: there was no end of an answer in time.
+        AgentUnreachable: the connection failed; Unanswered: no complete response arrived in time.
     """
     problem = AgentUnreachable
     try:
@@ -43,10 +43,10 @@ async def exchange(path: str, asked: bytes, deadline_ns: int, longest: int | Non
 
 
 async def stay(path: str, asked: bytes) -> None:
-    """Send a request, and return when the agent has ended its answer; what it says is of no interest.
+    """Send a request and discard the response until the agent closes the connection.
 
     Raises:
-        OSError: the agent cannot be reached, or its answer was cut off.
+        OSError: the connection failed or was reset.
     """
     loop = asyncio.get_running_loop()
     with contextlib.closing(await _connected(path)) as sock:
@@ -56,7 +56,7 @@ async def stay(path: str, asked: bytes) -> None:
 
 
 class AsyncGuard:
-    """A connection by which the agent knows that a task works: as long as it is open, a hand-over waits."""
+    """A connection that registers a task's work with the agent; a hand-over waits while it is open."""
 
     def __init__(self, sock: socket.socket, about: GuardedBy, heard: bytes) -> None:
         self.lease_ms = about.lease_ms
@@ -65,10 +65,10 @@ class AsyncGuard:
 
     @classmethod
     async def join(cls, path: str, election: str, deadline_ns: int) -> Self:
-        """Join the agent's guards.
+        """Open a guard connection for an election.
 
         Raises:
-            AgentUnreachable: no agent answers in time, or it takes no more guards.
+            AgentUnreachable: the agent did not respond in time, or rejected the guard.
         """
         try:
             async with asyncio.timeout(patience_s(deadline_ns)):
@@ -82,10 +82,10 @@ class AsyncGuard:
             raise not_joined(path, error) from error
 
     async def must_end(self) -> None:
-        """Return once the agent says that work must end.
+        """Wait until the agent requests that the work stop.
 
         Raises:
-            AgentUnreachable: the connection is gone, and with it what the agent knows of the work.
+            AgentUnreachable: the connection was lost, so the agent no longer tracks the work.
         """
         while MUST_END not in self._heard:
             try:
@@ -97,21 +97,21 @@ class AsyncGuard:
             self._heard += more
 
     def leave(self) -> None:
-        """Tell the agent that nothing of the work is left; whoever waits may still do so."""
+        """Signal that the work has ended, leaving the descriptor valid for tasks that wait on it."""
         try:
             self._socket.shutdown(socket.SHUT_RDWR)
         except OSError:
             return  # the agent is gone
 
     def close(self) -> None:
-        """Let go of it; nobody may wait for it any more."""
+        """Close the socket. No task may still be waiting on it."""
         self._socket.close()
 
 
 async def _connected(path: str) -> socket.socket:
-    """A socket that is connected; while the agent's backlog is full (EAGAIN), it is tried again.
+    """Connect to the agent, retrying with backoff while its backlog is full (EAGAIN).
 
-    The loop's own way to connect takes a full backlog for success.
+    The event loop's own connect method mistakes a full backlog for success.
     """
     sock = socket.socket(socket.AF_UNIX)
     pause_s = FIRST_PAUSE_S
@@ -131,7 +131,7 @@ async def _connected(path: str) -> socket.socket:
 
 
 async def _exchange(sock: socket.socket, asked: bytes, longest: int | None) -> bytes:
-    """All that is answered until the other side closes."""
+    """Send the request and read until the agent closes the connection."""
     loop = asyncio.get_running_loop()
     await loop.sock_sendall(sock, asked)
     answer = bytearray()

@@ -1,4 +1,4 @@
-"""Watches one leadership from a task, while another task works under it; never blocks the event loop."""
+"""Lease monitoring for `AsyncClient.run_while_leader`, in a background task."""
 
 import asyncio
 from types import TracebackType
@@ -18,13 +18,13 @@ class AsyncLeading(KnownLeadership):
     def __init__(self, won: SureAnswer, vigil: Judge) -> None:
         super().__init__(won, vigil)
         self.lost = asyncio.Event()
-        """Set when the work must end, at the moment at which the block is cancelled."""
+        """Set when the work must stop, at the same time as the block is cancelled."""
 
 
 class AsyncWatch:
-    """A block that works under a leadership, and the task that watches it and cancels the block's own.
+    """Async context manager that monitors a lease and cancels the block when the lease is lost.
 
-    The cancellation is counted as `asyncio.timeout` does it, so that one from outside is never swallowed.
+    Cancellations are counted as in `asyncio.timeout`, so that an external one is never swallowed.
     """
 
     def __init__(self, ask: Ask, path: str, guard: AsyncGuard, won: SureAnswer, judge: Judge) -> None:
@@ -43,7 +43,7 @@ class AsyncWatch:
         assert task is not None, "a coroutine runs in a task"
         self._task, self._cancelling = task, task.cancelling()
         self._watching = asyncio.create_task(self._watch(), name=f"leader-{self.leading.election}")
-        self._watching.add_done_callback(lambda _: self._let_go())  # it may end before it has begun
+        self._watching.add_done_callback(lambda _: self._let_go())  # also runs if cancelled before it starts
         return self
 
     async def __aexit__(
@@ -59,13 +59,13 @@ class AsyncWatch:
             raise lost_error(self.leading)
 
     def _leave(self) -> None:
-        """Let a hand-over go on, and the watching task end, with which the guard is closed."""
+        """Release a pending hand-over and cancel the monitoring task, which closes the guard."""
         self._has_left = True
         if self._guard is not None:
             self._guard.leave()
         self._watching.cancel()
 
-    # In the watching task.
+    # These methods run in the monitoring task.
 
     async def _watch(self) -> None:
         try:
@@ -73,7 +73,7 @@ class AsyncWatch:
                 await self._step(*self._judge.next(now_ns()))
         finally:
             self._end()
-        await asyncio.Event().wait()  # the guard stands until the block has ended
+        await asyncio.Event().wait()  # keep the guard open until the block ends
 
     def _end(self) -> None:
         """Cancel the block, unless it has ended already."""

@@ -1,8 +1,8 @@
-"""How does a call of `once` claim its tick at the agent, stand for the run, and tell how it ended?
+"""The client side of `once`: claiming a tick, reporting the run as active, and reporting its result.
 
-The same nonce goes with all of it, so that an answer that was lost is asked for again. Shared by
-`leader once` and the library, so it imports little: answers are read from their headers, and bodies need no
-escapes, so that no JSON is loaded.
+All requests of a call carry the same nonce, so they can be retried after a lost response. `leader once` uses
+this module, so it imports little. In particular it avoids `json`: results are read from headers, and request
+bodies need no escaping.
 """
 
 import _socket
@@ -28,40 +28,42 @@ if TYPE_CHECKING:
 
 LONGEST_ANSWER = 65_536
 Said = dict[str, object]
-"""What a body says: texts, numbers, true or false."""
+"""Fields of a request body: strings, numbers and booleans."""
 Headers = dict[str, str]
-"""With names in lower case."""
+"""Response headers, with lower-case names."""
 
 OK, WRONG, FORBIDDEN, NOT_THERE = 200, 400, 403, 404
 LONGEST_WAIT_UNASKED_MS = 20_000
-"""How long an agent that is not there is waited for, if nobody says how long: two leases of usual length."""
+"""Default limit on waiting for an unreachable agent: two leases of the default duration."""
 
 LONGEST_LEASE_MS = 3_600_000
 PAUSE_S = 0.1
-"""Between two questions."""
+"""Delay between retries."""
 ANSWER_NS = LONGEST_LEASE_MS // 5 * MILLISECOND_NS
-"""How long after the patience an agent may answer: it hears out instances that hang, twice for a tenth of a
-lease. Whether it hangs itself is found out sooner."""
+"""Time allowed for a response after the wait has ended.
+
+The agent may twice wait a tenth of a lease for hung instances. A hung agent is detected sooner.
+"""
 
 LOST_ANSWER_NS = 5_000 * MILLISECOND_NS
 HANGS_NS = 10_000 * MILLISECOND_NS
-"""How long an agent may say nothing before it is asked whether it is there, and then to answer that."""
+"""Silence after which the agent gets a liveness probe, and also the timeout of that probe."""
 
 IS_THERE = build_request("HEAD", "/livez")
 END_NS = 10_000 * MILLISECOND_NS
-"""How long the end of a run is told again: longer than a service manager takes to bring an agent back."""
+"""How long a result report is retried: longer than a service manager needs to restart the agent."""
 RETURN_NS = 1_000 * MILLISECOND_NS
-"""Between two tries to come back to an agent that is away."""
+"""Interval between attempts to reconnect to the agent."""
 
 
 class OnceCall:
-    """One call of `once`; `called_ns` is when, on this host's clock, `tick_ms` the wall time then."""
+    """One call of `once`, made at `called_ns` on this host's boot clock and `tick_ms` on the wall clock."""
 
     def __init__(self, path: str, job: str, election: str) -> None:
-        """A call that is made at this moment.
+        """Record the current time and generate the call's nonce.
 
         Raises:
-            UsageError: job or election cannot be a name.
+            UsageError: the job or election name is invalid.
         """
         self.path = path
         self.job = checked_name(job, "job")
@@ -70,17 +72,17 @@ class OnceCall:
         self.called_ns, self.tick_ms = now_ns(), clock.wall_ms()
 
     def request(self, what: str, said: Said) -> bytes:
-        """A POST about this job, whose body says who calls, and more."""
+        """Encode a POST for this job, with the call's identity and the given fields in its body."""
         call = {"nonce": self.nonce, "election": self.election, "tick_ms": self.tick_ms}
         content = {**call, "called_at_ns": self.called_ns, **said}
         body = "{" + ",".join(f'"{name}":{_literal(value)}' for name, value in content.items()) + "}"
         return build_request("POST", f"/v1/jobs/{self.job}/{what}", body.encode())
 
     def judge(self, head: bytes) -> Headers:
-        """The headers of an answer to a claim.
+        """Return the headers of a claim response, or raise the error that it reports.
 
         Raises:
-            AgentUnreachable: it is none: whether it is claimed is not known.
+            AgentUnreachable: the response holds no decision, so the outcome is unknown.
             Refused: this user may not claim.
             UsageError: the claim is wrong; UnknownElection: there is no such election.
         """
@@ -99,10 +101,10 @@ class OnceCall:
 
 
 def checked_name(name: object, what: str) -> str:
-    """The name, if it can be one.
+    """Validate and return the name of a job, election or node.
 
     Raises:
-        UsageError: it cannot.
+        UsageError: the name is invalid.
     """
     if not isinstance(name, str) or not is_name(name):
         raise UsageError(f"{what} {name!r} cannot be a name: use {NAME_RULE}")
@@ -110,17 +112,17 @@ def checked_name(name: object, what: str) -> str:
 
 
 def _literal(value: object) -> str:
-    """The value in JSON; a text here never needs an escape."""
+    """Encode a value as JSON. Strings must not need escaping."""
     if isinstance(value, bool):
         return "true" if value else "false"
     return f'"{value}"' if isinstance(value, str) else str(value)
 
 
 def read_head(path: str, head: bytes) -> tuple[int, Headers]:
-    """Status and headers of what the agent there has answered.
+    """Parse the status and headers of a response from the agent at `path`.
 
     Raises:
-        AgentUnreachable: this is not HTTP.
+        AgentUnreachable: the response is not HTTP.
     """
     try:
         return parse_response(head)[:2]
@@ -134,10 +136,10 @@ def read_head(path: str, head: bytes) -> tuple[int, Headers]:
 
 
 class Asking:
-    """How one call asks for its tick: with which wishes, until when, and when it gives up."""
+    """Options, deadline and retry state of one tick claim."""
 
     def __init__(self, call: OnceCall, wishes: Said, gap_ms: int, wait_ms: int | None) -> None:
-        """`wait_ms` is None for the agent's default."""
+        """Compute the deadlines; a `wait_ms` of None selects the agent's default."""
         self.call = call
         self._wishes: Said = {"gap_ms": gap_ms, **wishes}
         self._wait_ms = wait_ms
@@ -149,7 +151,7 @@ class Asking:
         self._may_be_claimed = False
 
     def request(self) -> bytes:
-        """The next question, which leaves the agent no more than what is left of the patience."""
+        """Encode the next claim request, limiting the agent's wait to the time that remains."""
         left_ms = max(0, (self._until_ns - now_ns()) // MILLISECOND_NS)
         wait: Said = {} if self._wait_ms is None and not self._is_asked else {"wait_ms": left_ms}
         self._is_asked = True
@@ -157,18 +159,18 @@ class Asking:
 
     @property
     def deadline_ns(self) -> int:
-        """When the answer to a question that is asked now is overdue.
+        """The deadline for the response to a request sent now.
 
-        How long two leases are, the default, only the agent knows: it is waited for as long as may be.
+        The default wait is two leases. Only the agent knows their duration, so the maximum is assumed.
         """
         return max(self._answer_by_ns, now_ns()) + ANSWER_NS
 
     def takes(self, answer: Headers) -> bool:
-        """Whether this is the answer; an agent that ends undecided is asked again, while time is left."""
+        """Return whether to accept a response. An undecided claim is retried while time remains."""
         return answer["leader-claim"] != "undecided" or now_ns() >= self._until_ns
 
     def gives_up(self, error: AgentUnreachable) -> bool:
-        """Whether it ends with this error; an answer that was lost is asked for beyond the patience."""
+        """Return whether to stop retrying after `error`. A lost response is retried beyond the wait."""
         self._may_be_claimed = self._may_be_claimed or isinstance(error, Unanswered)
         return now_ns() >= max(self._until_ns, self.call.called_ns + LOST_ANSWER_NS * self._may_be_claimed)
 
@@ -197,10 +199,10 @@ def decide(asking: Asking) -> Headers:
 
 
 async def claim_with_retries(asking: Asking, send: "SendRequest", pause: "Sleep") -> Headers:
-    """The headers of the agent's answer; asked again, with the same nonce, until one has come or time is up.
+    """Retry a claim with the same nonce until it is decided or time runs out; return the response headers.
 
     Raises:
-        LeaderError: none came in time, or it was a refusal.
+        LeaderError: no response arrived in time, or the claim was rejected.
     """
     while True:
         try:
@@ -214,10 +216,10 @@ async def claim_with_retries(asking: Asking, send: "SendRequest", pause: "Sleep"
 
 
 def is_ours(answer: Headers) -> bool:
-    """Whether the tick is this call's; False if it is rightly not.
+    """Return True if this call won the tick, or False if the tick is taken or would overlap.
 
     Raises:
-        Undecided: nobody can tell, or nobody claimed it in time.
+        Undecided: the outcome is unknown, or no node claimed the tick in time.
     """
     match answer["leader-claim"]:
         case "yours":
@@ -233,10 +235,10 @@ def is_ours(answer: Headers) -> bool:
 
 
 def exchange(path: str, request: bytes, deadline_ns: int) -> bytes:
-    """The head of the answer to one request.
+    """Send an encoded request and read the response at least to the end of its headers.
 
     Raises:
-        AgentUnreachable: nobody could be asked in time; Unanswered: none came in time.
+        AgentUnreachable: the connection failed; Unanswered: no complete response arrived in time.
     """
     problem = AgentUnreachable
     try:
@@ -254,10 +256,10 @@ def exchange(path: str, request: bytes, deadline_ns: int) -> bytes:
 
 
 def wait_for_word(sock: _socket.socket, path: str, deadline_ns: int) -> None:
-    """Return when an answer begins or is due soon; an agent that waits for a leader still answers others.
+    """Wait until the response begins or the deadline is near, probing the agent's liveness meanwhile.
 
     Raises:
-        AgentUnreachable: it answers nobody.
+        AgentUnreachable: the liveness probe failed.
     """
     while deadline_ns - now_ns() > HANGS_NS:
         sock.settimeout(HANGS_NS / SECOND_NS)
@@ -271,10 +273,10 @@ def wait_for_word(sock: _socket.socket, path: str, deadline_ns: int) -> None:
 
 
 class OnceRun:
-    """The run of a tick that was claimed, and what is said of it."""
+    """The run of a claimed tick, which builds the requests that report on it."""
 
     def __init__(self, call: OnceCall, term: int) -> None:
-        """A run that starts at this moment."""
+        """Record the current time as the start of the run."""
         self.path = call.path
         self._call = call
         self._term = term
@@ -282,15 +284,15 @@ class OnceRun:
 
     @property
     def duration_ms(self) -> int:
-        """How long it has taken."""
+        """The time since the run started."""
         return (now_ns() - self._started_ns) // MILLISECOND_NS
 
     def running(self) -> bytes:
-        """The request for the stream that stands for it; HTTP/1.0, so that it comes as it is."""
+        """Encode the request for the stream that marks the run as active while it is open."""
         return self._call.request("run", {"term": self._term})
 
     def ended(self, state: str, code: int, duration_ms: int) -> bytes:
-        """The request that tells how it ended, and how long it took."""
+        """Encode the request that reports the run's result and duration."""
         said: Said = {"state": state, "code": code, "duration_ms": duration_ms, "term": self._term}
         return self._call.request("end", said)
 
@@ -303,7 +305,7 @@ def tell_end(run: OnceRun, state: str, code: int) -> None:
 async def report_end_with_retries(
     run: OnceRun, state: str, code: int, send: "SendRequest", pause: "Sleep"
 ) -> None:
-    """Have it written down by a majority; an agent that restarts is waited for, but not for long."""
+    """Report a run's result until a majority has stored it, retrying long enough for an agent restart."""
     deadline_ns, duration_ms = now_ns() + END_NS, run.duration_ms
     while True:
         with contextlib.suppress(AgentUnreachable):
@@ -316,7 +318,7 @@ async def report_end_with_retries(
 
 
 class Presence:
-    """The connection that tells the agent that a run goes on; made anew when the agent was restarted."""
+    """The connection that marks a run as active; it reconnects after an agent restart."""
 
     def __init__(self, run: OnceRun) -> None:
         self._run = run
@@ -325,13 +327,13 @@ class Presence:
 
     @property
     def patience_ms(self) -> int:
-        """When the next look is due: only while there is no connection."""
+        """The time until `maintain` must be called again, which is short only while disconnected."""
         return 3_600_000 if self._socket is not None else RETURN_NS // MILLISECOND_NS
 
     def tend(self) -> int:
-        """Connect if there is no connection, and note if it is gone; its descriptor, -1 without one.
+        """Detect a disconnect and reconnect; return the descriptor, or -1 while disconnected.
 
-        One that is ended soon after it was made is made again a while later.
+        Connection attempts are rate-limited.
         """
         if self._socket is not None and self._is_gone(self._socket):
             self._socket.close()
@@ -344,7 +346,7 @@ class Presence:
 
     @staticmethod
     def _is_gone(sock: _socket.socket) -> bool:
-        """Whether the agent has ended the stream; what it says meanwhile is of no interest."""
+        """Discard pending data and return whether the agent has closed the stream."""
         try:
             while sock.recv(LONGEST_ANSWER):
                 pass
@@ -366,7 +368,7 @@ class Presence:
         self._socket = sock
 
     def close(self) -> None:
-        """Let go of it."""
+        """Close the connection, if there is one."""
         with contextlib.suppress(OSError):
             if self._socket is not None:
                 self._socket.close()

@@ -1,6 +1,6 @@
-"""How a program asks and steers this node's agent, on the standard library alone, always with a deadline.
+"""The blocking client for querying and controlling the local agent, using only the standard library.
 
-Source: rule R6 of `leader/protocol/__init__.py` for what an answer is worth after a while.
+Every request has a deadline. Rule R6 in `leader/protocol/__init__.py` defines how long a response is valid.
 """
 
 import json
@@ -23,44 +23,44 @@ from leader.protocol.snapshot import Leadership
 
 
 class Client(Questions, Steps[Guard]):
-    """Asks one agent. It holds no connection between two questions, and may be shared by threads."""
+    """Blocking client for one agent. It keeps no connection between requests, and threads may share it."""
 
     def is_leader(self, election: str = "default") -> bool:
-        """Whether this node leads the election now.
+        """Return whether this node leads the election now.
 
         Raises:
-            UnknownElection: there is none of that name.
-            AgentUnreachable: nobody knows; that is not a no.
+            UnknownElection: the election does not exist.
+            AgentUnreachable: the state is unknown; this node may still lead.
         """
         return self.leadership(election).leader
 
     def leadership(self, election: str = "default") -> Leadership:
-        """Whether this node leads, with `remaining_ms` counted down to this moment.
+        """Return this node's leadership state, with `remaining_ms` as of now.
 
         Raises:
-            UnknownElection: there is none of that name.
-            AgentUnreachable: no answer, or one that is too old to be worth anything.
+            UnknownElection: the election does not exist.
+            AgentUnreachable: the response is missing or stale.
         """
         return through(self._leadership(election))
 
     def check(self, election: str | None = None, *, term: int | None = None, for_s: float = 0) -> Leadership:
-        """The leadership, if this node still leads with that very term, and surely so for `for_s` seconds.
+        """Verify that this node still leads in `term` for at least `for_s` seconds; return the leadership.
 
-        Without them, election and term are those that `leader run` says in the environment. An agent that was
-        restarted a moment ago is asked again, for as long as one question may take.
+        `election` and `term` default to the environment set by `leader run`. If the agent has just restarted,
+        the request is retried until the client's timeout.
 
         Raises:
-            LeadershipLost: this node no longer leads, or with another term, or not for so long.
-            UsageError: the program was not started under a leadership, or there is none of that name.
-            AgentUnreachable: nobody knows; that is not a no.
+            LeadershipLost: this node does not lead in that term, or its lease ends too soon.
+            UsageError: no term was given or inherited, or the election does not exist.
+            AgentUnreachable: the state is unknown; this node may still lead.
         """
         return through(self._check(election, term, for_s))
 
     def events(self) -> Iterator[dict[str, object]]:
-        """A snapshot, then each change as it happens, until the agent ends the stream; it may be silent long.
+        """Yield a snapshot, then each change, until the agent ends the stream. There is no idle timeout.
 
         Raises:
-            AgentUnreachable: there is no agent, or it is gone.
+            AgentUnreachable: the connection failed, or the response is invalid.
         """
         try:
             with following(self.socket_path, "/v1/events", self._deadline_ns()) as (status, lines):
@@ -74,13 +74,16 @@ class Client(Questions, Steps[Guard]):
     def wait(
         self, election: str = "default", *, any_node: bool = False, timeout: float | None = None
     ) -> Leadership | None:
-        """The leadership, once this node leads (`any_node`: once some node does); None if time ran out first.
+        """Wait until this node (or with `any_node`, any node) leads.
 
-        `timeout` is seconds: None for ever, 0 asks once. While the agent is down it goes on trying.
+        Return the leadership, or None on timeout.
+
+        `timeout` is in seconds: None waits forever, 0 checks once. Requests are retried while the agent is
+        down.
 
         Raises:
-            UnknownElection: there is none of that name.
-            AgentUnreachable: time ran out, and no answer ever came.
+            UnknownElection: the election does not exist.
+            AgentUnreachable: the agent never responded before the timeout.
         """
         return through(self._wait(election, timeout, any_node=any_node))
 
@@ -93,24 +96,25 @@ class Client(Questions, Steps[Guard]):
         grace: float | None = None,
         on_loss: OnLoss | None = None,
     ) -> Iterator[Leading]:
-        """A block that works only while this node leads: wait to lead, and tell the block when it must end.
+        """Wait until this node leads, run the block, and notify it when it must stop.
 
-        No thread can be killed from outside, so the block has to end by itself: before the deadline, and so
-        within `grace` seconds after `lost` is set and `on_loss(reason)` is called from a thread of its own.
-        That happens when nobody can say any more that this node leads, `grace` before the deadline (a third
-        of the lease without it), and when the agent hands over, which then waits for the block, at most
-        until the deadline. An agent that restarts and resumes in time is not noticed. `timeout` is how many
-        seconds to wait to lead: None for ever, 0 asks once.
+        A thread cannot be killed, so the block must stop itself before the deadline: within `grace` seconds
+        after `lost` is set and `on_loss(reason)` is called from a background thread. That happens if the
+        lease is still unconfirmed `grace` seconds before its deadline (default: a third of the lease), or if
+        the agent hands over. A hand-over waits for the block, at most until the deadline. An agent restart
+        that resumes the lease in time has no effect.
 
-        What the block raises goes on as it is. If it ends by itself although the leadership was lost, it
-        may not have done all of its work, so that it raises LeadershipLost.
+        `timeout` limits the wait for leadership, in seconds: None waits forever, 0 checks once.
+
+        Exceptions from the block propagate. If it returns after the leadership was lost, its work may be
+        incomplete, so LeadershipLost is raised.
 
         Raises:
             TimeoutError: this node did not lead in time.
-            LeadershipLost: it was lost before the block had ended.
-            UnknownElection: there is none of that name.
+            LeadershipLost: the leadership was lost before the block ended.
+            UnknownElection: the election does not exist.
             UsageError: the grace is longer than half of the lease.
-            AgentUnreachable: time ran out, and no answer ever came.
+            AgentUnreachable: the agent never responded before the timeout.
         """
         guard, won, judge = through(self._lead(election, Patience(timeout), grace))
         with Watch(self._sure, self.socket_path, guard, won, judge, on_loss) as watch:
@@ -127,25 +131,24 @@ class Client(Questions, Steps[Guard]):
         overlap: Overlap = "allow",
         rerun_interrupted: bool = False,
     ) -> Iterator[ClaimedTick | None]:
-        """A block that runs once per tick in the whole cluster; it gets None where it is not to run.
+        """Claim a scheduled run for this block, once across the cluster; yield None if it must be skipped.
 
-        Every node calls it at the same tick, as it would `leader once`. The one that leads claims the tick
-        for its block; the others get None, and so does a tick that would overlap with the last run if
-        `overlap` is "skip". While nobody leads this waits: `wait` seconds, or two leases, at most `gap` less
-        15 s. The claim outlives the block: it refuses a second start for `gap` seconds.
+        Every node calls this at the same scheduled time, as with `leader once`. The leader claims the run and
+        the others get None. With `overlap="skip"`, the leader also gets None while the previous run is
+        active. Without a leader, the call waits `wait` seconds (default: two leases, at most `gap` minus 15
+        s). The claim outlives the block and prevents a second start for `gap` seconds.
 
-        A block that ends is written down as done, one that raises as failed, or as stopped if that is
-        LeadershipLost; what it raises goes on as it is. To write it down, an agent that is away is waited
-        for, at most 10 s. If the program dies, the tick is shown as interrupted, and only
-        `rerun_interrupted`, which may start it twice, lets another node run it. A block runs on when its
-        node loses the leadership; one that may not calls `check(tick.election, term=tick.term)` before each
-        step.
+        The run is recorded as done if the block returns, stopped if it raises LeadershipLost, and failed
+        otherwise; exceptions propagate. Recording waits up to 10 s for an unreachable agent. If the program
+        dies, the run is shown as interrupted, and another node runs it only with `rerun_interrupted`, which
+        may start it twice. The block keeps running if its node loses the leadership; to prevent that, call
+        `check(tick.election, term=tick.term)` before each step.
 
         Raises:
-            Undecided: nobody claimed the tick in time, or nobody can tell; it is worth another try.
+            Undecided: no node claimed the run in time, or the outcome is unknown; a retry may succeed.
             Refused: this user may not claim; the message says what to do.
             UsageError: a value is wrong; UnknownElection: there is no election of that name.
-            AgentUnreachable: time ran out, and no answer ever came.
+            AgentUnreachable: the agent never responded before the timeout.
         """
         call = OnceCall(self.socket_path, job, election)
         asking = Terms(gap, wait, overlap, rerun_interrupted).asking(call)
@@ -156,7 +159,7 @@ class Client(Questions, Steps[Guard]):
             with RunningBlock(OnceRun(call, tick.term)):
                 yield tick
 
-    # Orders: each comes back when it is carried out, and may take longer than a question.
+    # Control requests return once they have taken effect, so they may take longer than queries.
 
     def step_down(
         self,
@@ -167,15 +170,15 @@ class Client(Questions, Steps[Guard]):
         force: bool = False,
         timeout: float = DEFAULT_PATIENCE_S,
     ) -> dict[str, Any]:
-        """Hand the leadership over, to that node or to the best; who was named, once it is over here.
+        """Hand over to the node `to`, or to the best candidate; return the result once this node has stopped.
 
-        `drain` waits until no job of it runs here, `timeout` seconds at most. `force`: although no other node
-        seems able to lead.
+        `drain` first waits up to `timeout` seconds for the election's jobs on this node to finish. `force`
+        steps down even if no other node seems able to lead.
 
         Raises:
-            Refused: this node does not lead, nobody could follow, or this user may not; it says which.
+            Refused: this node does not lead, there is no successor, or permission was denied.
             UnknownElection: there is no election of that name.
-            AgentUnreachable: no answer, so that nobody knows.
+            AgentUnreachable: the agent did not respond, so the outcome is unknown.
         """
         steps = self._step_down(election, to, timeout, drain=drain, force=force)
         return through(steps)
@@ -183,33 +186,33 @@ class Client(Questions, Steps[Guard]):
     def pause(
         self, reason: str = "", for_ms: int | None = None, *, timeout: float | None = None
     ) -> dict[str, Any]:
-        """Keep this node from leading, until it is resumed or that time is over; the pause as it is now.
+        """Keep this node from leading until it is resumed or `for_ms` has passed; return the pause.
 
         Raises:
-            Refused: this user may not, or it cannot be kept.
-            AgentUnreachable: no answer, so that nobody knows.
+            Refused: permission was denied, or the pause could not be saved.
+            AgentUnreachable: the agent did not respond, so the outcome is unknown.
         """
         return through(self._order("/v1/pause", {"reason": reason, "for_ms": for_ms}, timeout))
 
     def resume(self, *, timeout: float | None = None) -> bool:
-        """Let this node lead again; False if it was not paused.
+        """Allow this node to lead again; return False if it was not paused.
 
         Raises:
-            Refused: this user may not, or the pause cannot be ended.
-            AgentUnreachable: no answer, so that nobody knows.
+            Refused: permission was denied, or the pause could not be removed.
+            AgentUnreachable: the agent did not respond, so the outcome is unknown.
         """
         return bool(through(self._order("/v1/resume", {}, timeout))["resumed"])
 
     def forget(self, node: str, *, timeout: float | None = None) -> None:
-        """Drop a node that is gone from the registry.
+        """Remove a departed node from the registry.
 
         Raises:
-            Refused: it is alive or unknown, this user may not, or an instance did not answer.
-            AgentUnreachable: no answer, so that nobody knows.
+            Refused: the node is alive or unknown, permission was denied, or a Redis server did not reply.
+            AgentUnreachable: the agent did not respond, so the outcome is unknown.
         """
         through(self._order(f"/v1/nodes/{quote(node)}/forget", {}, timeout))
 
-    # How a thread does it.
+    # Blocking I/O for the shared operations.
 
     async def _fetch(self, path: str, deadline_ns: int, body: bytes | None = None) -> tuple[int, bytes]:
         return ask(self.socket_path, path, deadline_ns, body)
@@ -218,27 +221,27 @@ class Client(Questions, Steps[Guard]):
         return Guard(self.socket_path, election, deadline_ns)
 
     async def _rest(self, pause_s: float) -> None:
-        sleep(pause_s)  # noqa: ASYNC251 - no event loop waits for it
+        sleep(pause_s)  # noqa: ASYNC251 - runs without an event loop
 
 
 def is_leader(election: str = "default", *, timeout: float = DEFAULT_TIMEOUT_S) -> bool:
-    """Whether this node leads the election now; the agent is found as `leader is-leader` finds it.
+    """Return whether this node leads the election now, locating the agent as `leader is-leader` does.
 
     Raises:
-        UnknownElection: there is none of that name.
-        AgentUnreachable: nobody knows; that is not a no.
+        UnknownElection: the election does not exist.
+        AgentUnreachable: the state is unknown; this node may still lead.
     """
     return Client(timeout=timeout).is_leader(election)
 
 
 def check(election: str | None = None, *, term: int | None = None, for_s: float = 0) -> Leadership:
-    """The leadership, if this node still leads with the term that this program was started under.
+    """Verify that this node still leads in the term under which this program was started.
 
-    As `Client.check`, with the agent that `leader run` names.
+    Calls `Client.check` on the agent that `leader run` names in the environment.
 
     Raises:
-        LeadershipLost: this node no longer leads, or with another term, or not for `for_s` seconds.
-        UsageError: the program was not started under a leadership, or there is none of that name.
-        AgentUnreachable: nobody knows; that is not a no.
+        LeadershipLost: this node does not lead in that term, or its lease ends too soon.
+        UsageError: no term was given or inherited, or the election does not exist.
+        AgentUnreachable: the state is unknown; this node may still lead.
     """
     return Client().check(election, term=term, for_s=for_s)

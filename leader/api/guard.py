@@ -1,7 +1,7 @@
-"""How does a program that works under a leadership join the agent's guards, and hear that it must end?
+"""Guard connections, which register running work with the agent and receive its request to stop.
 
-A guard is a connection: as long as it is open, a planned hand-over waits. Shared by `leader run` and the
-library, so it imports little; the bytes are here for both ways to wait for them.
+A planned hand-over waits while a guard is open. `leader run` uses this module, so it imports little. The
+asyncio client shares its encoding and parsing.
 """
 
 import json
@@ -12,11 +12,11 @@ from leader.fastpath import build_request, connect, parse_response, patience_s, 
 
 LONGEST_HEAD = 65_536
 MUST_END = b'"ends"'
-"""What is in the line that tells guards that their work must end."""
+"""Marks the event that tells guards to stop their work."""
 
 
 class GuardedBy:
-    """What the agent tells a guard at once."""
+    """The first event on a guard connection: cluster, node and lease duration."""
 
     def __init__(self, cluster: str, node: str, lease_ms: int) -> None:
         self.cluster = cluster
@@ -25,15 +25,15 @@ class GuardedBy:
 
 
 def joining(election: str) -> bytes:
-    """The request that joins; HTTP/1.0, so that the stream comes as it is, without the frames of chunks."""
+    """Encode the request that opens a guard connection."""
     return build_request("GET", f"/v1/elections/{quote(election)}/guard")
 
 
 def joined(received: bytes) -> tuple[GuardedBy, bytes] | None:
-    """What the agent tells, and the lines behind it; None while that is not all there.
+    """Return the guard greeting and the bytes after it, or None if it is still incomplete.
 
     Raises:
-        ValueError: this is no guard's stream.
+        ValueError: the response is not a guard stream.
     """
     try:
         body = parse_response(received)[2]
@@ -52,21 +52,21 @@ def joined(received: bytes) -> tuple[GuardedBy, bytes] | None:
 
 
 def not_joined(path: str, error: Exception) -> AgentUnreachable:
-    """The error that says why nobody can join."""
+    """Build the error for a guard connection that could not be opened."""
     return AgentUnreachable(f"the agent at {path} accepts no job ({error}): see its log")
 
 
 class Guard:
-    """A connection by which the agent knows that a job runs: as long as it is open, a hand-over waits.
+    """A connection that registers a running job with the agent; a hand-over waits while it is open.
 
-    Every process that has it open keeps it so; it tells `cluster`, `node` and `lease_ms`.
+    It stays open as long as any process holds it. `cluster`, `node` and `lease_ms` come from the agent.
     """
 
     def __init__(self, path: str, election: str, deadline_ns: int) -> None:
-        """Join the agent's guards.
+        """Open a guard connection for an election.
 
         Raises:
-            AgentUnreachable: no agent answers in time, or it takes no more guards.
+            AgentUnreachable: the agent did not respond in time, or rejected the guard.
         """
         try:
             self._socket = socket.socket(socket.AF_UNIX)
@@ -93,14 +93,14 @@ class Guard:
         return answer
 
     def fileno(self) -> int:
-        """The descriptor, to wait for; `must_end` may be so before, at the moment of joining."""
+        """Return the descriptor to poll. Check `must_end` first: a stop request may already be buffered."""
         return self._socket.fileno()
 
     def must_end(self) -> bool:
-        """Whether the agent says that the job must end.
+        """Return whether the agent has requested that the job stop.
 
         Raises:
-            AgentUnreachable: the connection is gone, and with it what the agent knows of the job.
+            AgentUnreachable: the connection was lost, so the agent no longer tracks the job.
         """
         try:
             received = self._socket.recv(LONGEST_HEAD)
@@ -114,12 +114,12 @@ class Guard:
         return MUST_END in self._heard
 
     def leave(self) -> None:
-        """Tell the agent that nothing of the job is left, and whoever waits at the descriptor, too."""
+        """Signal to the agent that the job has ended, and wake any thread that polls the descriptor."""
         try:
             self._socket.shutdown(socket.SHUT_RDWR)
         except OSError:
             return  # the agent is gone
 
     def close(self) -> None:
-        """Let go of it."""
+        """Close the socket."""
         self._socket.close()

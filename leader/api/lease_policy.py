@@ -1,34 +1,33 @@
-"""May work under a leadership go on? One judge for a command, a thread's block and a task's block.
+"""The policy that decides whether a command or a library block may keep working under a lease.
 
-Pure: time and the agent's answers go in, the next step comes out. Who drives it (`jobs/supervisor.py`,
-`api/watch.py`, `api/async_watch.py`) carries the step out, in its own way to wait and to end the work, tells
-what came of it, and asks for the next. The rules:
+It is pure: times and responses go in, and the next action comes out. A driver (`jobs/supervisor.py`,
+`api/watch.py`, `api/async_watch.py`) performs the action and reports the result. The rules:
 
-1. **A yes** says until when the lease is sure: the deadline. It moves on and never back. The agent is asked
-   ten times in a lease.
-2. **A yes with another term** is another leadership: the work must end.
-3. **A hand-over waits** as long as the agent knows of the work, by a connection (`guard.py`), on which it
-   says when the work must end. An agent that was restarted knows nothing: the work joins it again, at once,
-   then ten times as often as it asks.
-4. **A no** counts only if the agent does not know of the work, and cannot be joined then either: one that was
-   restarted says no until it has resumed, and one that hands over waits.
-5. **Silence** ends the work when only the grace is left before the deadline, after a last question.
-6. **Time is up** for work that may take only so long, whoever leads.
-7. **Work that must end** is told so, once. What can be killed is killed when its grace is over, and so long
-   before the deadline that nothing of it is left by then.
+1. **A positive response** sets the deadline until which the lease is valid. It never moves back. The agent
+   is queried ten times per lease.
+2. **A different term** is a different leadership: the work must stop.
+3. **A hand-over waits** while the work holds a guard connection (`guard.py`), on which the agent requests the
+   stop. A restarted agent has no guards: the work reconnects at once, and retries at ten times the query
+   rate.
+4. **A negative response** counts only if the guard is disconnected and then fails to reconnect: a restarted
+   agent denies leading until it has resumed, and one that is handing over waits.
+5. **No response** stops the work, after a last query, when only the grace period is left before the deadline.
+6. **A run time limit** stops the work regardless of leadership.
+7. **Work that must stop** is signalled once. If it can be killed, it is killed after the grace period, and
+   early enough to be gone by the deadline.
 
-| step | what the driver does                         | what it tells then                                 |
-| ---- | -------------------------------------------- | -------------------------------------------------- |
-| WAIT | wait until that moment, or for the guard     | `end` or `forgotten`, if the guard says so or ends |
-| JOIN | join the agent's guards, until that moment   | `joined`, or `not_joined`                          |
-| ASK  | ask whether this node leads, until then      | `hear`                                             |
-| TELL | tell the work to end; `why` says the reason  | `told`, if it can be killed                        |
-| KILL | end it now                                   |                                                    |
+| Action  | The driver must                         | It then calls                                    |
+| ------- | --------------------------------------- | ------------------------------------------------ |
+| WAIT    | wait for the given time or the guard    | `end` on a stop request, or `guard_lost`         |
+| CONNECT | open a guard by the given time          | `guard_connected` or `guard_failed`              |
+| QUERY   | query the leadership by the given time  | `record_response`                                |
+| STOP    | signal the work; see `stop_reason`      | `stop_signalled`, if the work can be killed      |
+| KILL    | kill the work now                       |                                                  |
 """
 
 
 class Step:
-    """What to do next, in one word; what each means stands above."""
+    """The actions that `LeasePolicy` can request; see the table in the module docstring."""
 
     WAIT = "wait"
     JOIN = "join"
@@ -47,14 +46,14 @@ TOO_LONG = "it ran for longer than it may"
 NEVER_NS = 2**63
 NS_PER_MS = 1_000_000
 LAST_WORD_NS = 50 * NS_PER_MS
-"""The least that a question gets where nobody can be killed, so that a program that stood still may go on."""
+"""Minimum request timeout for work that cannot be killed, so that a program can continue after a stall."""
 
 
 class Judge:
-    """What is known of one piece of work, from its start until it has to end."""
+    """Decide when work under a lease may continue or must stop."""
 
     ends_by_ns = NEVER_NS
-    """When its time is up, whoever leads."""
+    """The time at which the work exceeds its run time limit, regardless of leadership."""
 
     def __init__(
         self,
@@ -65,15 +64,15 @@ class Judge:
         grace_ns: int | None = None,
         margin_ns: int | None = None,
     ) -> None:
-        """Work that begins now, under the leadership with that term, which is sure until then.
+        """Start tracking work under the lease of `term`, which is valid until `until_ns`.
 
-        `grace_ns`: how long it has to end; a third of the lease without it. `margin_ns`: how long before the
-        deadline it is killed; None if it can only be told.
+        `grace_ns` is the time that the work gets to stop (default: a third of the lease). `margin_ns` is how
+        long before the deadline it is killed, or None if it cannot be killed.
         """
         self.term = term
         self.until_ns = until_ns
         self.why: str | None = None
-        """Why the work must end; empty if it has ended by itself, None while it may go on."""
+        """The reason why the work must stop; empty if it finished by itself, None while it may continue."""
         self._grace_ns = lease_ns // 3 if grace_ns is None else grace_ns
         self._margin_ns = self._grace_ns if margin_ns is None else margin_ns
         self._last_word_ns = LAST_WORD_NS if margin_ns is None else NS_PER_MS
@@ -85,11 +84,11 @@ class Judge:
 
     @property
     def deadline_ns(self) -> int:
-        """When nothing of the work may live any more, as far as is known now."""
+        """The time by which the work must be gone, unless the lease is extended."""
         return min(self.until_ns, self.ends_by_ns + self._grace_ns)
 
     def next(self, now: int) -> tuple[str, int]:
-        """The step to take, and until when it may take."""
+        """Return the next action and its deadline in nanoseconds."""
         if self._kill_at_ns is not None:
             return (Step.WAIT if now < self._kill_at_ns else Step.KILL), self._kill_at_ns
         if now >= self.ends_by_ns:
@@ -104,12 +103,12 @@ class Judge:
             self._asked_ns, self._ask_at_ns = now, now + self._pause_ns
         left_ns = self.deadline_ns - self._margin_ns - now
         patience_ns = min(self._pause_ns, max(left_ns, self._last_word_ns))
-        if self._step == Step.JOIN:  # the question needs its part
+        if self._step == Step.JOIN:  # leave time for the query that follows
             return Step.JOIN, now + patience_ns // 2
         return (Step.ASK if self._step == Step.ASK else Step.JOIN), now + patience_ns
 
     def hear(self, now: int, term: int | None, until_ns: int = 0) -> None:
-        """The answer: the term that this node leads with, 0 if it does not lead, None if nobody says."""
+        """Record a query result: this node's term, 0 if it does not lead, or None without a response."""
         self._step = Step.WAIT
         if term == 0 and not self._is_known:
             self._step = JOIN_AFTER_NO
@@ -123,27 +122,27 @@ class Judge:
             self.end(UNSURE)
 
     def joined(self) -> None:
-        """The agent knows of the work again."""
+        """Record that the guard has reconnected."""
         self._is_known = True
         self._step = Step.ASK if self._step == Step.JOIN else Step.WAIT
 
     def not_joined(self, now: int) -> None:
-        """It does not: that is tried again soon, but a no counts now."""
+        """Record a failed guard connection: retry soon, or stop if the agent has denied leading."""
         if self._step == JOIN_AFTER_NO:
             self.end(LEADS_NOT)
         self._step = Step.ASK
         self._ask_at_ns = now + self._pause_ns // 10
 
     def forgotten(self, now: int) -> None:
-        """The connection to the agent is gone, and with it what it knows of the work."""
+        """Record that the guard has disconnected, so that the agent no longer knows of the work."""
         self._is_known = False
         self._ask_at_ns = now
 
     def end(self, why: str) -> None:
-        """The work must end, or has ended by itself; only the first reason counts."""
+        """Record that the work must stop or has finished. Only the first reason is kept."""
         if self.why is None:
             self.why = why
 
     def told(self, now: int) -> None:
-        """The work was told to end, and is killed when it does not."""
+        """Record that the work was signalled to stop, and schedule the kill."""
         self._kill_at_ns = min(now + self._grace_ns, self.deadline_ns - self._margin_ns)

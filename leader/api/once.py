@@ -1,6 +1,6 @@
-"""A block that runs once per tick in the whole cluster: its values, and the thread that stands for it.
+"""Options, result and run reporting for `Client.once` blocks.
 
-The claim itself, and what `leader once` shares of it, is in `leader/api/claims.py`.
+The claim protocol, which `leader once` also uses, is in `leader/api/claims.py`.
 """
 
 import select
@@ -28,25 +28,25 @@ DEFAULT_GAP_S = DEFAULT_GAP_MS / SECOND_MS
 LONGEST_S = 2**31
 LARGEST_CODE = 255
 Overlap = Literal["allow", "skip"]
-"""Whether a tick may start while the last run still runs, on whichever node."""
+"""Whether a run may start while the previous one is still running on any node."""
 
 
 @dataclass(frozen=True, slots=True)
 class ClaimedTick:
-    """A tick that this call has claimed: nobody else starts it."""
+    """A scheduled run that this call has claimed, so that no other call starts it."""
 
     job: str
     election: str
     node: str
     term: int
-    """The fencing token: that of the leadership which claimed it."""
+    """The fencing token: the term of the leader that made the claim."""
     at: str
-    """When it was called, as UTC in ISO 8601: what a command finds in `LEADER_TICK`."""
+    """The time of the call in ISO 8601 UTC, as in a command's `LEADER_TICK`."""
 
 
 @dataclass(frozen=True, slots=True)
 class Terms:
-    """On which terms a tick is asked for; `gap` and `wait` are seconds."""
+    """Options of a `once` block; `gap` and `wait` are in seconds."""
 
     gap: float = DEFAULT_GAP_S
     wait: float | None = None
@@ -54,10 +54,10 @@ class Terms:
     rerun_interrupted: bool = False
 
     def asking(self, call: OnceCall) -> Asking:
-        """How the call asks.
+        """Validate the options and create the claim attempt for a call.
 
         Raises:
-            UsageError: one of them is wrong, or they do not go together.
+            UsageError: an option is invalid or conflicts with another.
         """
         gap_ms = milliseconds(self.gap, "gap")
         wait_ms = None if self.wait is None else milliseconds(self.wait, "wait")
@@ -73,10 +73,10 @@ class Terms:
 
 
 def milliseconds(seconds: float, what: str) -> int:
-    """So many seconds in whole milliseconds.
+    """Convert seconds to whole milliseconds.
 
     Raises:
-        UsageError: that is no duration.
+        UsageError: the value is out of range.
     """
     if not 0 <= seconds <= LONGEST_S:
         raise UsageError(f"{what} is {seconds!r}: say seconds, 0 or more")
@@ -84,10 +84,10 @@ def milliseconds(seconds: float, what: str) -> int:
 
 
 def claimed(call: OnceCall, answer: Headers) -> ClaimedTick | None:
-    """The tick that the agent's answer gives; None if it is rightly not this call's.
+    """Return the tick granted by a claim response, or None if this call must skip the run.
 
     Raises:
-        Undecided: nobody can tell, or nobody claimed it in time.
+        Undecided: the outcome is unknown, or no node claimed the tick in time.
     """
     if not is_ours(answer):
         return None
@@ -96,7 +96,7 @@ def claimed(call: OnceCall, answer: Headers) -> ClaimedTick | None:
 
 
 def ending(error: BaseException | None) -> tuple[str, int]:
-    """How a block has ended that raised this: the state and the exit code that the ledger shows."""
+    """Return the run state and exit code to record for a block that ended with `error`."""
     match error:
         case None:
             return "done", 0
@@ -111,9 +111,9 @@ def ending(error: BaseException | None) -> tuple[str, int]:
 
 
 class RunningBlock:
-    """A block that is the run of a tick; a thread tells the agent that it goes on.
+    """Context manager that reports a `once` block to the agent as running, then reports its result.
 
-    Only a thread can come back to an agent that was restarted, while the block does its work.
+    A thread holds the connection, so that it can reconnect to a restarted agent while the block works.
     """
 
     def __init__(self, run: OnceRun) -> None:
@@ -128,7 +128,7 @@ class RunningBlock:
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        """Tell how it ended; what is said of the run after its end would come too late."""
+        """Stop the thread, then report the result, so that no running report can follow it."""
         self._tells_over.send(b"\0")
         self._thread.join()
         self._over.close()
@@ -142,7 +142,7 @@ class RunningBlock:
         presence.close()
 
     def _is_over(self, descriptor: int, patience_ms: int) -> bool:
-        """Whether the block has ended, once it has, or the agent is gone, or the patience is over."""
+        """Wait for the block's end, a disconnect or the timeout; return whether the block has ended."""
         poll = select.poll()
         poll.register(self._over, select.POLLIN)
         if descriptor >= 0:

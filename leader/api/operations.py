@@ -1,6 +1,6 @@
-"""What a client does step by step, the same for threads and for asyncio: ask, wait, join the guards, steer.
+"""Operations shared by the blocking and asyncio clients: queries, waits, guards and control requests.
 
-Asyncio awaits the steps; `through` takes a thread through them, whose ways to ask and to pause just block.
+They are coroutines. The blocking client supplies I/O that never suspends, and uses `run_blocking`.
 """
 
 import json
@@ -20,32 +20,32 @@ from leader.protocol.snapshot import Leadership
 
 POLL_S = 0.1
 RESUMES_S = 0.05
-"""How soon an agent that has not resumed yet is asked again."""
+"""Retry interval while a restarted agent has not yet resumed its lease."""
 NEVER_NS = 2**63
 DEFAULT_PATIENCE_S = 300.0
-"""How long a hand-over may take, with the jobs that it waits for."""
+"""Default timeout of a hand-over, including the wait for running jobs."""
 
 MARGIN_S = 5.0
-"""So much longer than the agent waits the answer to an order is waited for, or than that to a question."""
+"""Extra time for a control request, added to the agent's own wait or to the query timeout."""
 
 
 class StandingGuard(Protocol):
-    """A connection by which the agent knows of the work."""
+    """The interface common to blocking and asyncio guard connections."""
 
     lease_ms: int
 
     def close(self) -> None:
-        """Let go of it."""
+        """Close the connection."""
 
 
 GuardKind = TypeVar("GuardKind", bound=StandingGuard)
 
 
 class Patience:
-    """One wait: until when, and what was heard meanwhile."""
+    """The deadline, last response and last error of one wait for leadership."""
 
     def __init__(self, timeout: float | None) -> None:
-        """`timeout` is seconds; None goes on for ever, and with 0 there is one question."""
+        """Start a wait of `timeout` seconds; None waits forever, and 0 allows a single request."""
         self._timeout = timeout
         self._asks_once = timeout is not None and timeout <= 0
         self._until_ns = NEVER_NS if timeout is None else now_ns() + int(timeout * SECOND_NS)
@@ -53,24 +53,24 @@ class Patience:
         self._silence: AgentUnreachable | None = None
 
     def question_ns(self, question_s: float) -> int:
-        """Until when a question may take that is asked now."""
+        """Return the deadline for a request sent now."""
         until_ns = now_ns() + int(question_s * SECOND_NS)
         return until_ns if self._asks_once else min(until_ns, self._until_ns)
 
     def hear(self, leadership: Leadership) -> None:
-        """There was an answer."""
+        """Record the latest response."""
         self._last = leadership
 
     def miss(self, error: AgentUnreachable) -> None:
-        """There was none; the one that is cut off by the end only ever says "in time"."""
+        """Record a failed request. A timeout caused by the end of the wait does not hide an earlier error."""
         if self._silence is None or now_ns() < self._until_ns:
             self._silence = error
 
     def pause_s(self) -> float | None:
-        """How long to do nothing before the next question, in seconds; None when the time is over.
+        """Return the seconds to sleep before the next request, or None if the wait has timed out.
 
         Raises:
-            AgentUnreachable: it is over, and no answer ever came.
+            AgentUnreachable: the agent never responded before the timeout.
         """
         left_s = (self._until_ns - now_ns()) / SECOND_NS
         if left_s > 0:
@@ -80,7 +80,7 @@ class Patience:
         return None
 
     def over(self, election: str) -> TimeoutError:
-        """The error that says who led instead, or why this node could not be relied on."""
+        """Build the timeout error, naming the actual leader or the reason why this node was not usable."""
         if self._last is None or self._last.leader:
             reason = str(self._silence or "its leadership ended meanwhile")
         else:
@@ -89,21 +89,21 @@ class Patience:
 
 
 class Steps(Asker, ABC, Generic[GuardKind]):
-    """The steps of a client; those that raise say so where the client's own methods do."""
+    """Client logic independent of the I/O model. The public methods document the exceptions."""
 
     @abstractmethod
     async def _fetch(self, path: str, deadline_ns: int, body: bytes | None = None) -> tuple[int, bytes]:
-        """Status and body of an answer; with a body, the agent is asked to change something."""
+        """Send a GET, or a POST if there is a body, and return the response's status and body."""
 
     @abstractmethod
     async def _guard(self, election: str, deadline_ns: int) -> GuardKind:
-        """Join the agent's guards."""
+        """Open a guard connection for an election."""
 
     @abstractmethod
     async def _rest(self, pause_s: float) -> None:
-        """Do nothing for so many seconds."""
+        """Sleep for the given number of seconds."""
 
-    # Questions.
+    # Queries.
 
     async def _content(
         self, path: str, deadline_ns: int, body: bytes | None = None
@@ -118,7 +118,7 @@ class Steps(Asker, ABC, Generic[GuardKind]):
         return checked(*await self._content(path, deadline_ns), self.socket_path)
 
     async def _sure(self, election: str, deadline_ns: int) -> SureAnswer:
-        """The answer to the main question, sure for so long from the moment before it was asked."""
+        """Query the leadership, counting its validity from just before the request."""
         asked_ns = now_ns()
         return sure(await self._shown(path_of(election, "/leader"), deadline_ns), asked_ns, self.socket_path)
 
@@ -140,7 +140,7 @@ class Steps(Asker, ABC, Generic[GuardKind]):
                 raise LeadershipLost(doubt)
             await self._rest(RESUMES_S)
 
-    async def _wait(self, election: str, timeout: float | None, *, any_node: bool) -> Leadership | None:  # noqa: ASYNC109 - its end is an answer and no error
+    async def _wait(self, election: str, timeout: float | None, *, any_node: bool) -> Leadership | None:  # noqa: ASYNC109 - expiry returns None instead of raising
         patience = Patience(timeout)
         while True:
             try:
@@ -161,7 +161,7 @@ class Steps(Asker, ABC, Generic[GuardKind]):
     async def _lead(
         self, election: str, patience: Patience, grace_s: float | None
     ) -> tuple[GuardKind, SureAnswer, Judge]:
-        """Wait until this node leads and the agent knows of the work, which a judge watches from now on."""
+        """Wait until this node leads and a guard is open; return the guard, response and lease policy."""
         while True:
             try:
                 leadership = (await self._sure(election, patience.question_ns(self.timeout))).counted_down()
@@ -180,7 +180,7 @@ class Steps(Asker, ABC, Generic[GuardKind]):
     async def _join(
         self, election: str, patience: Patience, grace_s: float | None
     ) -> tuple[GuardKind, SureAnswer, Judge] | None:
-        """The guard, and the answer once it stood: a hand-over in between is then seen."""
+        """Open a guard, then confirm the leadership, so that a hand-over in between is detected."""
         guard = await self._guard(election, patience.question_ns(self.timeout))
         try:
             won = await self._sure(election, patience.question_ns(self.timeout))
@@ -192,12 +192,12 @@ class Steps(Asker, ABC, Generic[GuardKind]):
         guard.close()
         return None
 
-    # Orders.
+    # Control requests.
 
     async def _order(
         self, path: str, body: Mapping[str, object], patience_s: float | None = None
     ) -> dict[str, Any]:
-        """What came of an order; without a patience, it is waited for a little longer than for an answer."""
+        """Send a control request and return its result. The default timeout is a little above a query's."""
         patience_s = self.timeout + MARGIN_S if patience_s is None else patience_s
         deadline_ns = now_ns() + int(patience_s * SECOND_NS)
         status, content = await self._content(path, deadline_ns, json.dumps(body).encode())
@@ -218,7 +218,7 @@ class Steps(Asker, ABC, Generic[GuardKind]):
 
 
 def judge_of(won: SureAnswer, lease_ms: int, grace_s: float | None) -> Judge:
-    """Who says how long work may go on that starts now; it has the grace to end before the deadline.
+    """Create the lease policy for work that starts now and needs `grace_s` seconds to stop.
 
     Raises:
         UsageError: the grace leaves no room for a renewal that is late.

@@ -1,6 +1,6 @@
-"""What a program may ask this node's agent about the cluster, with a deadline on every question.
+"""Read-only queries to the local agent, each with a deadline.
 
-Those who type `leader status` wait while this loads, so it needs little of the standard library.
+`leader status` loads this module at startup, so it imports little.
 """
 
 import os
@@ -14,72 +14,72 @@ DEFAULT_TIMEOUT_S = 1.0
 
 
 class Asker:
-    """Somebody who asks one agent. It holds no connection between two questions."""
+    """The socket path and request timeout of a client. No connection is kept between requests."""
 
     def __init__(
         self, socket_path: str | os.PathLike[str] | None = None, timeout: float = DEFAULT_TIMEOUT_S
     ) -> None:
-        """Without a path, it is found as `leader is-leader` finds it; `timeout` is seconds per question.
+        """Set the socket path (default: as for `leader is-leader`) and the timeout per request in seconds.
 
         Raises:
-            ConfigurationError: the path is longer than the kernel takes.
+            ConfigurationError: the path is too long for a socket.
         """
         self.socket_path = client_socket(os.environ, os.fspath(socket_path) if socket_path else None)
         self.timeout = timeout
 
     def _deadline_ns(self) -> int:
-        """When a question that is asked now has taken too long."""
+        """Return the deadline for a request sent now."""
         return now_ns() + int(self.timeout * SECOND_NS)
 
 
 class Questions(Asker):
-    """The part of a client that only asks."""
+    """The read-only part of the blocking client."""
 
     def status(self) -> dict[str, object]:
-        """All that the agent knows.
+        """Return the agent's full view of the cluster.
 
         Raises:
-            AgentUnreachable: no answer in time.
+            AgentUnreachable: the agent did not respond in time.
         """
         return self._ask("/v1/status", self._deadline_ns())
 
     def election(self, election: str = "default") -> dict[str, object]:
-        """One election in detail.
+        """Return the details of one election.
 
         Raises:
-            UnknownElection: there is none of that name.
-            AgentUnreachable: no answer in time.
+            UnknownElection: the election does not exist.
+            AgentUnreachable: the agent did not respond in time.
         """
         return self._ask(path_of(election), self._deadline_ns())
 
     def history(self) -> dict[str, object]:
-        """Who led when and why no longer, and what befell this node: two lists, the newest first.
+        """Return past leaderships and this node's incidents as two lists, newest first.
 
         Raises:
-            AgentUnreachable: no answer in time.
+            AgentUnreachable: the agent did not respond in time.
         """
         return self._ask("/v1/history", self._deadline_ns())
 
     def jobs(self, job: str = "") -> list[dict[str, object]]:
-        """What `once` ran: each job with its last ticks, or one of them; none of an unknown one.
+        """Return all `once` jobs with their recent runs, or only `job`; an unknown job gives an empty list.
 
         Raises:
-            AgentUnreachable: no answer in time.
+            AgentUnreachable: the agent did not respond in time.
         """
         found = self._ask("/v1/jobs", self._deadline_ns())["jobs"]
         return [entry for entry in found if job in ("", entry["job"])]
 
     def work(self, election: str = "default") -> str:
-        """What runs here under the leadership of an election, in words; empty if nothing does.
+        """Describe the work running on this node under an election; return an empty string if there is none.
 
         Raises:
-            UnknownElection: there is none of that name.
-            AgentUnreachable: no answer in time.
+            UnknownElection: the election does not exist.
+            AgentUnreachable: the agent did not respond in time.
         """
         return str(self._ask(path_of(election, "/work"), self._deadline_ns())["running"])
 
     def _ask(self, path: str, deadline_ns: int) -> dict[str, Any]:
-        """The document at a path."""
+        """Fetch the JSON object at an API path."""
         try:
             status, body = ask(self.socket_path, path, deadline_ns)
             content = document(body)

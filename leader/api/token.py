@@ -1,7 +1,4 @@
-"""Under which leadership was this program started? What `leader run` says in the environment.
-
-Nothing here asks anybody.
-"""
+"""The fencing token that `leader run` passes in the environment. This module sends no requests."""
 
 import os
 from collections.abc import Mapping
@@ -14,13 +11,16 @@ from leader.protocol.snapshot import Leadership
 
 @dataclass(frozen=True, slots=True)
 class Token:
-    """One leadership: an election and the term that this node had in it."""
+    """An election and the term in which this node led it."""
 
     election: str
     term: int
 
     def doubt(self, answer: Leadership, for_s: float = 0) -> str:
-        """Why work under this leadership may not go on for so many seconds, in words; empty if it may."""
+        """Explain why this token is not valid for another `for_s` seconds.
+
+        Return an empty string if it is.
+        """
         mine = f"{self.election} with term {self.term}"
         if not answer.leader:
             return (
@@ -34,12 +34,12 @@ class Token:
         return ""
 
     def may_come_back(self, answer: Leadership) -> bool:
-        """Whether a no may only mean that the agent was restarted, and has not resumed yet."""
+        """Return whether a negative response may come from a restarted agent that has yet to resume."""
         return not answer.leader and answer.term <= self.term and answer.holder in ("", answer.node)
 
 
 def token(environ: Mapping[str, str], election: str | None = None, term: int | None = None) -> Token:
-    """What the caller names, and for the rest what the environment says.
+    """Build a fencing token from the arguments, taking missing values from the environment.
 
     Raises:
         UsageError: there is no term, or the one in the environment is that of another election.
@@ -60,7 +60,7 @@ def token(environ: Mapping[str, str], election: str | None = None, term: int | N
 
 
 def own_work(environ: Mapping[str, str], election: str) -> dict[str, int | str]:
-    """What a drain of this election must not wait for: the command that this process belongs to, if any."""
+    """Return the step-down fields that keep a drain from waiting for the calling command itself."""
     text = environ.get("LEADER_TERM", "")
     if environ.get("LEADER_ELECTION") != election or not (text.isascii() and text.isdecimal()):
         return {}
@@ -69,9 +69,9 @@ def own_work(environ: Mapping[str, str], election: str) -> dict[str, int | str]:
 
 
 def term() -> int:
-    """The term that this program was started under by `leader run`: the fencing token for what it writes.
+    """Return the term under which `leader run` started this program, for use as a fencing token.
 
-    It is what the environment says, whether or not it is still so: `leader.check()` asks that.
+    The value comes from the environment and may be out of date; `leader.check()` verifies it.
 
     Raises:
         UsageError: the program was not started under a leadership.

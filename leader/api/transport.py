@@ -1,7 +1,7 @@
-"""A question to this node's agent, its answer before one deadline, and what that is worth after a while.
+"""Blocking requests to the local agent, and decoding of its JSON responses.
 
-HTTP by hand on the Unix socket: `http.client` would take longer to load than the answer takes to come.
-Source: rule R6 of `leader/protocol/__init__.py` for the age of an answer.
+`http.client` is avoided because importing it takes longer than a request. Rule R6 in
+`leader/protocol/__init__.py` defines how long a response is valid.
 """
 
 import contextlib
@@ -19,15 +19,15 @@ from leader.protocol.snapshot import Leadership
 AT_ONCE = 65_536
 OK, WRONG, FORBIDDEN, NOT_FOUND, CONFLICT = 200, 400, 403, 404, 409
 REQUIRED = {field.name for field in fields(Leadership) if field.default is MISSING}
-"""An agent that was not restarted since an upgrade says no more."""
+"""Fields that every agent sends, including one that has not restarted since an upgrade."""
 
 
 def ask(path: str, target: str, deadline_ns: int, body: bytes | None = None) -> tuple[int, bytes]:
-    """The status and the body of the agent's answer; with a body, it is asked to change something.
+    """Send a GET, or a POST if there is a body, and return the response's status and body.
 
     Raises:
-        OSError: nobody is there, or there was no whole answer before the deadline.
-        ValueError: this is not HTTP.
+        OSError: the connection failed, or no complete response arrived before the deadline.
+        ValueError: the response is not HTTP.
     """
     with contextlib.closing(socket.socket(socket.AF_UNIX)) as sock:
         connect(sock, path, deadline_ns)
@@ -42,11 +42,11 @@ def ask(path: str, target: str, deadline_ns: int, body: bytes | None = None) -> 
 
 @contextlib.contextmanager
 def following(path: str, target: str, deadline_ns: int) -> Iterator[tuple[int, Iterator[bytes]]]:
-    """The status, which comes before the deadline, and the lines of an answer that goes on.
+    """Open a streaming response and yield its status and lines. The deadline applies to the headers.
 
     Raises:
-        OSError: nobody is there, or says anything.
-        ValueError: this is not HTTP.
+        OSError: the connection failed, timed out or closed within the headers.
+        ValueError: the response is not HTTP.
     """
     with contextlib.closing(socket.socket(socket.AF_UNIX)) as sock:
         connect(sock, path, deadline_ns)
@@ -70,16 +70,16 @@ def _read_lines(sock: socket.socket, pending: bytes) -> Iterator[bytes]:
 
 
 def request(target: str, body: bytes | None = None) -> bytes:
-    """What is sent; the agent closes the connection at the end of its answer."""
+    """Encode a GET request, or a POST request if there is a body."""
     return build_request("GET" if body is None else "POST", target, body)
 
 
 def understood(answer: bytes) -> tuple[int, bytes]:
-    """The status and the body.
+    """Return the status and body of a response, checking the body against Content-Length.
 
     Raises:
-        ValueError: this is not HTTP.
-        ConnectionResetError: it was cut off.
+        ValueError: the response is not HTTP.
+        ConnectionResetError: the response is truncated.
     """
     status, headers, body = parse_response(answer)
     if len(body) < int(headers.get("content-length", 0)):
@@ -87,35 +87,35 @@ def understood(answer: bytes) -> tuple[int, bytes]:
     return status, body
 
 
-# What it says.
+# Response decoding.
 
 
 @dataclass(frozen=True, slots=True)
 class SureAnswer:
-    """The answer to the main question as it was given, and until when it is sure, as of the question."""
+    """The agent's leadership state and its expiry time, counted from when the request was sent."""
 
     leadership: Leadership
     until_ns: int
 
     @property
     def term(self) -> int:
-        """The term that this node leads with, 0 if it does not lead."""
+        """The term in which this node leads, or 0 if it does not lead."""
         return self.leadership.term if self.leadership.leader else 0
 
     @property
     def is_outdated(self) -> bool:
-        """Whether it is a yes that waited for longer than it is worth, as while an agent restarts."""
+        """Whether the reported lease has already expired, as after waiting for an agent's restart."""
         return self.leadership.leader and self.until_ns <= now_ns()
 
     def confirms(self, term: int) -> bool:
-        """Whether it says that the leadership with that term goes on."""
+        """Return whether this node still leads in the given term."""
         return self.term == term and not self.is_outdated
 
     def counted_down(self) -> Leadership:
-        """The leadership with what remains of it at this moment.
+        """Return the leadership with `remaining_ms` reduced to the time left now.
 
         Raises:
-            AgentUnreachable: nothing remains, so that nobody knows.
+            AgentUnreachable: the reported lease has expired, so the state is unknown.
         """
         remaining_ms = max(0, (self.until_ns - now_ns()) // MILLISECOND_NS)
         if self.leadership.leader and remaining_ms == 0:
@@ -124,15 +124,15 @@ class SureAnswer:
 
 
 def path_of(election: str, below: str = "") -> str:
-    """Where the agent tells of an election."""
+    """Return the API path of an election, with an optional suffix."""
     return f"/v1/elections/{quote(election)}{below}"
 
 
 def sure(content: Mapping[str, Any], asked_ns: int, socket_path: str) -> SureAnswer:
-    """The answer to the main question, which was asked at that instant.
+    """Decode the response to a leadership request that was sent at `sent_ns`.
 
     Raises:
-        AgentUnreachable: it says something else.
+        AgentUnreachable: a required field is missing.
     """
     try:
         there = content.keys() | REQUIRED
@@ -143,10 +143,10 @@ def sure(content: Mapping[str, Any], asked_ns: int, socket_path: str) -> SureAns
 
 
 def document(body: bytes) -> dict[str, Any]:
-    """The JSON object in an answer.
+    """Parse a response body as a JSON object.
 
     Raises:
-        ValueError: there is none.
+        ValueError: the body is not a JSON object.
     """
     content = json.loads(body)
     if not isinstance(content, dict):
@@ -155,11 +155,11 @@ def document(body: bytes) -> dict[str, Any]:
 
 
 def checked(status: int, content: dict[str, Any], socket_path: str) -> dict[str, Any]:
-    """The same document, unless it says what is wrong.
+    """Return the content of a query's response, or raise the error that it reports.
 
     Raises:
         UnknownElection: there is no such election.
-        AgentUnreachable: the agent answers, but not this.
+        AgentUnreachable: the agent reported another error.
     """
     if status == NOT_FOUND and "elections" in content:
         raise UnknownElection(str(content["error"]))
@@ -169,13 +169,13 @@ def checked(status: int, content: dict[str, Any], socket_path: str) -> dict[str,
 
 
 def carried_out(status: int, content: dict[str, Any], socket_path: str) -> dict[str, Any]:
-    """What came of an order.
+    """Return the content of a control request's response, or raise the error that it reports.
 
     Raises:
-        Refused: nothing; the agent says why.
-        UsageError: it was no order.
+        Refused: the agent rejected the request.
+        UsageError: the request is invalid.
         UnknownElection: there is no election of that name.
-        AgentUnreachable: the agent answers, but not this.
+        AgentUnreachable: the agent reported another error.
     """
     if status in (FORBIDDEN, CONFLICT):
         raise Refused(str(content.get("error")))
@@ -185,7 +185,7 @@ def carried_out(status: int, content: dict[str, Any], socket_path: str) -> dict[
 
 
 def unreachable(socket_path: str, error: Exception) -> AgentUnreachable:
-    """The error that says why there was no answer."""
+    """Convert a socket or parsing error to `AgentUnreachable`."""
     if isinstance(error, OSError):
         return AgentUnreachable(why_not(socket_path, error))
     return AgentUnreachable(f"what answers at {socket_path} is not a leader agent: check --socket")

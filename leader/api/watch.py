@@ -1,6 +1,6 @@
-"""Watches one leadership from a thread, while the program works under it; standard library alone.
+"""Lease monitoring for `Client.run_while_leader`, in a background thread.
 
-It does what `leader/api/lease_policy.py` says, as its twin on asyncio does; nobody can be killed here.
+Like the asyncio version, it follows `leader/api/lease_policy.py` and cannot kill the work.
 """
 
 import select
@@ -20,39 +20,39 @@ FAILED = "watching it failed"
 
 
 class KnownLeadership:
-    """One leadership under which this program works."""
+    """The election, term and deadline of the leadership under which a block runs."""
 
     def __init__(self, won: SureAnswer, vigil: Judge) -> None:
-        """Both from the library alone; the names of a public class's parameters stay as they are."""
+        """Wrap a response and its lease policy. The parameter names are public and must not change."""
         self._judge = vigil
         self.election, self.node = won.leadership.election, won.leadership.node
         self.term = vigil.term
-        """The number of this leadership: the fencing token for what is written under it."""
+        """The term of this leadership: the fencing token for writes made under it."""
 
     @property
     def deadline(self) -> float:
-        """Until when it is sure, in seconds of the clock that goes on in suspend: Linux's `CLOCK_BOOTTIME`.
+        """The lease's expiry, in seconds of Linux's `CLOCK_BOOTTIME`, which keeps running during suspend.
 
-        It moves on while the agent renews the lease. After it another node may lead.
+        It advances as the agent renews the lease. After it, another node may lead.
         """
         return self._judge.until_ns / SECOND_NS
 
     def remaining(self) -> float:
-        """The seconds until the deadline; 0 when it has passed."""
+        """Return the seconds until the deadline, or 0 if it has passed."""
         return max(0, self._judge.until_ns - now_ns()) / SECOND_NS
 
     @property
     def reason(self) -> str:
-        """Why it was lost, in words; empty while it was not."""
+        """The reason why the leadership was lost; empty until then."""
         return self._judge.why or ""
 
 
 Ask = Callable[[str, int], Awaitable[SureAnswer]]
-"""Asks the main question about an election, until an instant."""
+"""Queries the leadership, given an election and a deadline in nanoseconds."""
 
 
 class Questioner:
-    """Asks about one leadership for its judge, the same for a thread, which goes `through` it, and a task."""
+    """Query the agent on behalf of a `LeasePolicy`, from a thread or a task."""
 
     def __init__(self, ask: Ask, election: str, judge: Judge) -> None:
         self._ask = ask
@@ -60,7 +60,7 @@ class Questioner:
         self._judge = judge
 
     async def question(self, deadline_ns: int) -> None:
-        """Tell the judge what the agent says."""
+        """Query the leadership and pass the result to the policy."""
         try:
             answer = await self._ask(self._election, deadline_ns)
         except UnknownElection:
@@ -71,7 +71,7 @@ class Questioner:
             self._judge.hear(now_ns(), answer.term, answer.until_ns)
 
     async def goes_on(self) -> bool:
-        """Whether the agent says that the leadership was never interrupted, however long we stood still."""
+        """Return whether the agent confirms the same term, which proves that the leadership had no gap."""
         try:
             return (await self._ask(self._election, now_ns() + SECOND_NS)).confirms(self._judge.term)
         except (AgentUnreachable, UnknownElection):
@@ -79,7 +79,7 @@ class Questioner:
 
 
 OnLoss = Callable[[str], object]
-"""Called with the reason, in words."""
+"""Callback that receives the reason why the leadership was lost."""
 
 
 class Leading(KnownLeadership):
@@ -88,11 +88,11 @@ class Leading(KnownLeadership):
     def __init__(self, won: SureAnswer, vigil: Judge) -> None:
         super().__init__(won, vigil)
         self.lost = threading.Event()
-        """Set when the work must end: in time before the deadline, or because the agent hands over."""
+        """Set when the work must stop, because the deadline is near or the agent is handing over."""
 
 
 class Watch:
-    """A block that works under a leadership, and the thread that watches it meanwhile."""
+    """Context manager that monitors a lease in a thread and notifies the block when it is lost."""
 
     def __init__(
         self, ask: Ask, path: str, guard: Guard, won: SureAnswer, judge: Judge, on_loss: OnLoss | None
@@ -105,7 +105,7 @@ class Watch:
         self._on_loss = on_loss
         self._left = threading.Event()
         self._lock = threading.Lock()
-        """Held by who takes, leaves or closes the guard, or says which came first: the loss, or the end."""
+        """Protects the guard, and orders the loss of the lease against the end of the block."""
         self._watches = True
 
     def __enter__(self) -> Self:
@@ -122,7 +122,7 @@ class Watch:
             raise lost_error(self.leading)
 
     def _leave(self) -> bool:
-        """Let a hand-over go on; whether the leadership was lost before."""
+        """Release a pending hand-over; return whether the leadership had already been lost."""
         with self._lock:
             self._left.set()
             if self._guard is not None:
@@ -131,7 +131,7 @@ class Watch:
                 self._let_go()
             return self.leading.lost.is_set()
 
-    # In the thread.
+    # These methods run in the monitoring thread.
 
     def _watch(self) -> None:
         try:
@@ -143,7 +143,7 @@ class Watch:
             self._on_loss(self.leading.reason)
 
     def _end(self) -> bool:
-        """Watch no more; whether that is because the leadership was lost."""
+        """Stop monitoring; return whether the cause is a lost leadership."""
         with self._lock:
             self._watches = False
             if self._left.is_set():
@@ -201,7 +201,7 @@ class Watch:
 
 
 def lost_error(leading: KnownLeadership) -> LeadershipLost:
-    """The error that ends a block."""
+    """Build the error for a block whose leadership was lost."""
     why = leading.reason or "the deadline passed before the work had ended"
     return LeadershipLost(
         f"the leadership of {leading.election} with term {leading.term} was lost: {why}; "

@@ -1,7 +1,7 @@
-"""Where the agent listens: a Unix socket that no second agent takes from it, and on TCP if wanted.
+"""The agent's listening sockets: an exclusive Unix socket and an optional TCP port.
 
-Abstract sockets have no permissions, so it is a file. The caller holds a lock on it: of two agents that
-start at once, each would find nobody listening.
+The Unix socket is a file because abstract sockets have no permissions. The caller must hold its lock;
+otherwise two agents starting together would both find it unused.
 """
 
 import contextlib
@@ -22,17 +22,17 @@ from leader.server.peers import group_id
 from leader.threads import start_deaf
 
 BACKLOG = 4096
-"""With 100, of a thousand clients at once nine hundred are turned away; the kernel's own limit counts too."""
+"""A backlog of 100 rejects 900 of 1,000 simultaneous clients. The kernel's own limit also applies."""
 
 DIRECTORY_MODE = 0o755
 SOCKET_MODE = 0o666
 
 
 def make_place(path: Path) -> None:
-    """See that the socket's directory is there, open to everybody if it is made.
+    """Create the socket's directory, accessible to all users, if it is missing.
 
     Raises:
-        Refused: the system does not allow it.
+        Refused: the operating system reported an error.
     """
     try:
         make_directory(path.parent)
@@ -41,15 +41,15 @@ def make_place(path: Path) -> None:
 
 
 def bind_socket(path: str | os.PathLike[str], mode: int = SOCKET_MODE, group: str = "") -> socket.socket:
-    """A listening Unix socket at that path, with that mode whatever the umask, and of that group.
+    """Create a listening Unix socket with the given mode and group, regardless of the umask.
 
-    It is made beside its place and moved there when it listens, so that no client ever finds it half
-    done; a socket that nobody listens at is replaced.
+    It is bound to a temporary path and renamed once it listens, so that clients never see it half ready. A
+    stale socket is replaced.
 
     Raises:
         ConfigurationError: the path is too long for a socket.
-        AlreadyRunning: somebody listens there.
-        Refused: there is something else, or the system does not allow it.
+        AlreadyRunning: another process listens on the socket.
+        Refused: the path is not a socket, or the operating system reported an error.
     """
     target = Path(path)
     beside = target.with_name(".new")
@@ -63,7 +63,7 @@ def bind_socket(path: str | os.PathLike[str], mode: int = SOCKET_MODE, group: st
 
 
 def cannot_listen(target: Path, error: OSError) -> Refused:
-    """What the system did not allow, and what to do."""
+    """Build the error for a socket that could not be created."""
     return Refused(
         f"the agent cannot listen at {target}: {error.strerror or error}; "
         "give this user the directory, or name another socket with --socket or LEADER_SOCKET"
@@ -71,12 +71,12 @@ def cannot_listen(target: Path, error: OSError) -> Refused:
 
 
 def remove_socket(path: str | os.PathLike[str]) -> None:
-    """Take the socket's file away at a clean end, so that clients are told that there is no agent."""
+    """Remove the socket file on a clean shutdown, so that clients see that no agent is running."""
     Path(path).unlink(missing_ok=True)
 
 
 def check_length(target: Path, beside: Path) -> None:
-    """Refuse a path that the kernel would refuse, with the limit in the sentence."""
+    """Reject a socket path that exceeds the kernel's length limit."""
     longest = max(len(os.fsencode(target)), len(os.fsencode(beside)))
     if longest > LONGEST_SOCKET_PATH:
         raise ConfigurationError(
@@ -86,7 +86,7 @@ def check_length(target: Path, beside: Path) -> None:
 
 
 def make_directory(directory: Path) -> None:
-    """Make what is missing of a directory, open to everybody whatever the umask."""
+    """Create a directory and its missing parents with mode 755, regardless of the umask."""
     if directory.is_dir():
         return
     make_directory(directory.parent)
@@ -95,7 +95,7 @@ def make_directory(directory: Path) -> None:
 
 
 def make_way(target: Path) -> None:
-    """See that nothing of value stands where the socket goes."""
+    """Raise an error unless the path is free or holds a stale socket."""
     try:
         kind = target.lstat().st_mode
     except FileNotFoundError:
@@ -109,7 +109,7 @@ def make_way(target: Path) -> None:
 
 
 def is_listening(target: Path) -> bool:
-    """Whether a process still has that socket open; a full backlog is a process too."""
+    """Return whether a process listens on the socket, even if its backlog is full."""
     with socket.socket(socket.AF_UNIX) as probe:
         probe.settimeout(0)
         try:
@@ -123,7 +123,7 @@ def is_listening(target: Path) -> bool:
 
 @contextlib.contextmanager
 def _made_with(mode: int) -> Iterator[None]:
-    """What is made meanwhile has this mode at once: set later, by name, a link could lead it elsewhere."""
+    """Set the umask so that new files get `mode`; a later chmod could be redirected by a symlink."""
     before = os.umask(~mode & 0o777)
     try:
         yield
@@ -132,7 +132,7 @@ def _made_with(mode: int) -> Iterator[None]:
 
 
 def set_rights(path: Path, mode: int, group: str) -> None:
-    """Let the mode and the group say who may ask; the group if it is there and this user can give it away.
+    """Set the socket's mode and, where possible, its group.
 
     Raises:
         OSError: there is no such file, or it is not ours.
@@ -142,7 +142,7 @@ def set_rights(path: Path, mode: int, group: str) -> None:
 
 
 def give(path: Path, group: str) -> None:
-    """Let that group have the file, if it is there and this user can give it away."""
+    """Change a file's group, if the group exists and this user is permitted to."""
     number = group_id(group)
     if number is not None:
         with contextlib.suppress(PermissionError):
@@ -150,7 +150,7 @@ def give(path: Path, group: str) -> None:
 
 
 def listen(beside: Path, target: Path, mode: int, group: str) -> socket.socket:
-    """A socket that listens, moved to its place when it does."""
+    """Listen on a temporary path, then rename it to `target`."""
     beside.unlink(missing_ok=True)
     listening = socket.socket(socket.AF_UNIX)
     try:
@@ -170,8 +170,7 @@ def listen(beside: Path, target: Path, mode: int, group: str) -> socket.socket:
 ALL_ADDRESSES = "::"
 
 VANISHED_S = 30
-"""How long a follower's machine may be silent before it is asked for a sign of life; and how long it may owe
-one, or the receipt of what it was sent, until it counts as gone."""
+"""Idle time before TCP keepalive probes start, and the timeout for unacknowledged probes or data."""
 PROBE_S = 10
 
 Found = Sequence[tuple[socket.AddressFamily, socket.SocketKind, int, str, Any]]
@@ -179,25 +178,25 @@ Found = Sequence[tuple[socket.AddressFamily, socket.SocketKind, int, str, Any]]
 
 @dataclass(frozen=True, slots=True)
 class Door:
-    """A socket that listens at an address of `[api] listen`; none where that is empty."""
+    """The address of `[api] listen` and its listening socket; there is no socket if the address is empty."""
 
     address: str = ""
     listening: socket.socket | None = None
 
     @classmethod
     def opened(cls, address: str, patience_s: float | None = None) -> Self:
-        """A door that listens there; None waits for the host's address as long as the system does.
+        """Listen on `address`. `timeout_s` limits name resolution; None leaves that to the system.
 
         Raises:
-            ConfigurationError: the system does not allow it; another program has the port, say.
+            ConfigurationError: binding failed, for example because the port is in use.
         """
         return cls(address, bind_tcp(address, patience_s)) if address else cls()
 
     def moved(self, address: str, patience_s: float) -> "Door":
-        """This door if that is its address, else another one; this one stays open.
+        """Return this listener if its address matches, or else open a new one. This one stays open.
 
         Raises:
-            ConfigurationError: the system does not allow it, or does not know the host's address in time.
+            ConfigurationError: binding failed, or name resolution timed out.
         """
         if address == self.address:
             return self
@@ -207,14 +206,14 @@ class Door:
         return Door(address, bind_tcp(address, patience_s, shares_port=True))
 
     def close(self) -> None:
-        """Listen no more."""
+        """Close the listening socket, if there is one."""
         if self.listening is not None:
             self.listening.close()
 
-    # For the process that takes this one's place.
+    # Passing the socket across a reload.
 
     def handed_on(self) -> str:
-        """What `inherited` understands, with the socket open in what is executed next."""
+        """Make the socket survive exec, and return the string that `inherited` parses."""
         if self.listening is None:
             return ""
         os.set_inheritable(self.listening.fileno(), True)
@@ -222,7 +221,7 @@ class Door:
 
     @classmethod
     def inherited(cls, text: str) -> Self:
-        """The door that the process before has handed on."""
+        """Restore the listener that the previous process passed on."""
         if not text:
             return cls()
         descriptor, _, address = text.partition(" ")
@@ -231,12 +230,12 @@ class Door:
 
 
 def bind_tcp(address: str, patience_s: float | None = None, *, shares_port: bool = False) -> socket.socket:
-    """A TCP socket that listens at `host:port`; the host may be a name, or an IPv6 address in brackets.
+    """Listen on `host:port`, where the host may be a name or an IPv6 address in brackets.
 
-    `shares_port`: another socket of this user may have the port, if that allows it, too. Source: socket(7).
+    `shares_port` sets SO_REUSEPORT, to share the port with another socket of this user; see socket(7).
 
     Raises:
-        ConfigurationError: the system does not allow it.
+        ConfigurationError: the operating system reported an error.
     """
     host, _, port = address.rpartition(":")
     host = host.removeprefix("[").removesuffix("]")
@@ -261,10 +260,10 @@ def bind_tcp(address: str, patience_s: float | None = None, *, shares_port: bool
 
 
 def look_up(host: str, port: int, patience_s: float | None) -> Found:
-    """What `getaddrinfo` finds to listen at; a name is looked up aside, since a resolver may hang.
+    """Resolve a listening address. Names are resolved in a thread, because a resolver can hang.
 
     Raises:
-        OSError: there is no such host, or nobody says so in time.
+        OSError: the host is unknown, or name resolution timed out.
     """
     ask = partial(socket.getaddrinfo, host, port, type=socket.SOCK_STREAM)
     with contextlib.suppress(socket.gaierror):
@@ -285,9 +284,9 @@ def look_up(host: str, port: int, patience_s: float | None) -> Found:
 
 
 def notice_who_vanishes(listening: socket.socket) -> None:
-    """Have the kernel end connections of machines that left without a word; those accepted here inherit it.
+    """Enable TCP keepalive, which accepted connections inherit.
 
-    Where nothing changes, nothing is sent to who follows the changes, so nobody else would ever notice.
+    An event stream sends nothing while nothing changes, so a dead peer would otherwise go unnoticed.
     """
     listening.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
     for option, value in (

@@ -1,7 +1,7 @@
-"""One client's connection: bytes in, requests out, answers back; h11 knows HTTP, this file knows patience.
+"""One client's HTTP connection: h11 parses, this module enforces limits, and `routes` responds.
 
-Whatever a client sends, it gets an answer or is cut off; never an exception into the event loop, and
-never more than a few steps at a time, in its party's turn. Which answer, is the business of `routes`.
+Any input leads to a response or a disconnect, never to an exception in the event loop. Input is processed a
+few events at a time, taking turns with other clients.
 """
 
 import asyncio
@@ -13,7 +13,7 @@ from typing import Protocol
 
 import h11
 
-from leader.server import http
+from leader.server import probes
 from leader.server.http import Request, Response, refusal, start_of_stream, whole
 from leader.server.limits import Limits, Party, Turns
 from leader.server.peers import Peer, peer
@@ -21,40 +21,43 @@ from leader.server.source import EventListener, Leave
 
 
 class ConnectionOwner(Protocol):
-    """Whom a connection reports to."""
+    """The listener interface that a connection uses."""
 
     limits: Limits
     turns: Turns
     buffer: bytearray
-    """Where what arrives is put for a moment; connections share it."""
+    """Temporary receive buffer shared by all connections."""
 
     def opened(self, connection: "Connection") -> None:
-        """It is there, and idle."""
+        """Register a new, idle connection."""
 
     def closed(self, connection: "Connection") -> None:
-        """It is gone."""
+        """Unregister a closed connection."""
 
     def answered(self, connection: "Connection") -> None:
-        """One request is answered; it is idle again."""
+        """Mark a connection as idle after a response."""
 
     def respond(self, request: Request) -> Response:
-        """The answer to a request."""
+        """Return the response to a request."""
 
     def may_defer(self, connection: "Connection") -> bool:
-        """Whether one more answer may take its time; if so, the connection counts as idle no longer."""
+        """Reserve a slot for a deferred response and mark the connection busy.
+
+        Return False if none is free.
+        """
 
     def may_stream(self, connection: "Connection") -> bool:
-        """Whether one more answer may go on."""
+        """Reserve a slot for a streaming response; return False if none is free."""
 
     def unread(self, connection: "Connection", waiting_bytes: int) -> None:
-        """So much of its answers its client has not taken yet."""
+        """Record how many response bytes the client has not yet read."""
 
     def streaming(self, connection: "Connection", joins: Callable[[EventListener], Leave]) -> None:
-        """An answer has begun that goes on: it is to join that; the connection counts as idle no longer."""
+        """Subscribe a streaming connection to its events and mark it busy."""
 
 
 class Connection(asyncio.BufferedProtocol):
-    """A client, from its first word to its end; `party` is whom it belongs to."""
+    """The server side of one HTTP connection; `client_id` identifies the user or address behind it."""
 
     def __init__(self, host: ConnectionOwner, party: Party = None) -> None:
         self.party = party
@@ -72,16 +75,16 @@ class Connection(asyncio.BufferedProtocol):
         self._has_answered = False
         self._retires = False
         self._is_plain = True
-        """Whether h11 has not been given anything yet."""
+        """True until h11 has received data; only then may the probe parser be used."""
         self.streams = False
 
     @cached_property
     def _http(self) -> h11.Connection:
-        """What knows HTTP; a plain request does without."""
+        """The h11 state machine, created lazily because probes do not need it."""
         return h11.Connection(h11.SERVER, max_incomplete_event_size=self._limits.header_bytes)
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """The client is there."""
+        """Limit the buffers, read the peer credentials and register with the listener."""
         assert isinstance(transport, asyncio.Transport)
         self._transport = transport
         transport.set_write_buffer_limits(high=0)
@@ -92,18 +95,18 @@ class Connection(asyncio.BufferedProtocol):
         self._host.opened(self)
 
     def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 - asyncio's signature
-        """The client is gone, or was cut off."""
+        """Cancel any deferred response and unregister from the listener."""
         self._waits = True
         if self._later is not None:
             self._later.cancel()
         self._host.closed(self)
 
     def get_buffer(self, sizehint: int) -> bytearray:  # noqa: ARG002 - asyncio's signature
-        """Where to put what arrives next; no more than that is read at once."""
+        """Return the shared receive buffer, whose size limits each read."""
         return self._host.buffer
 
     def buffer_updated(self, nbytes: int) -> None:
-        """Follow what the client asks, or lose it if nothing is asked any more."""
+        """Process received bytes, or discard them if no further request is accepted."""
         if self._discards or self._later is not None:
             self._discarded_bytes += nbytes
             if self._discarded_bytes > self._most_unasked:
@@ -115,7 +118,7 @@ class Connection(asyncio.BufferedProtocol):
 
     @property
     def _most_unasked(self) -> int:
-        """How much may come that is not worked off: less where it is kept for later than where it is not."""
+        """The limit on unprocessed input, which is lower for buffered than for discarded bytes."""
         limits = self._limits
         return limits.discard_bytes if self._discards else limits.header_bytes + limits.body_bytes
 
@@ -128,42 +131,42 @@ class Connection(asyncio.BufferedProtocol):
             self._advance()
 
     def eof_received(self) -> bool:
-        """Answers still on their way are sent before the connection closes."""
+        """Let the transport close after it has sent the pending responses."""
         return False
 
     def pause_writing(self) -> None:
-        """The client does not read its answers: it gets no more until it does."""
+        """Stop processing requests until the client reads its responses."""
         if not self.streams:
             self._wait()
             self._host.unread(self, self.behind_bytes)
 
     def resume_writing(self) -> None:
-        """The client has taken its answers: its next request is followed."""
+        """Resume processing requests now that the client has read its responses."""
         if not self.streams:
             self._host.unread(self, 0)
             self._go_on()
 
     def send_line(self, data: bytes) -> None:
-        """Continue a streaming answer."""
+        """Send one line of a streaming response."""
         self._write(h11.Data(data))
 
     @property
     def is_gone(self) -> bool:
-        """Whether nothing more can be sent."""
+        """Whether the connection is closing or closed."""
         return self._transport.is_closing()
 
     @property
     def behind_bytes(self) -> int:
-        """How much is sent that the client has not taken yet."""
+        """The number of bytes waiting in the write buffer."""
         return self._transport.get_write_buffer_size()
 
     @property
     def keeps_up(self) -> bool:
-        """Whether its answer goes on, and the client has taken what there was of it."""
+        """Whether the connection is streaming and its write buffer is empty."""
         return self.streams and not self.behind_bytes
 
     def finish(self, last: bytes) -> None:
-        """End a streaming answer with one more line; the client has until it is idle to read it all."""
+        """End a stream with a final line, which the client can read until the idle timeout."""
         self._write(h11.Data(last))
         self._write(h11.EndOfMessage())
         self.streams = False
@@ -171,30 +174,30 @@ class Connection(asyncio.BufferedProtocol):
         self.close()
 
     def retire(self) -> None:
-        """End the connection, but first answer what its client came to ask, if it was not answered yet."""
+        """Close the connection as soon as it has had at least one response."""
         self._retires = True
         if self._has_answered:
             self.close()
 
     def close(self) -> None:
-        """End the connection once what was written is taken."""
+        """Close the connection after flushing the write buffer."""
         self._waits = True
         self._transport.close()
 
     def abort(self) -> None:
-        """End the connection at once."""
+        """Close the connection immediately."""
         self._waits = True
         self._transport.abort()
 
     def _answer_plainly(self, data: bytes) -> bool:
-        """Answer a request that needs no h11, if its answer is there; whether it was one."""
-        question = None if self._waits else http.read(data)
+        """Respond to a probe without h11; return False for other requests and for deferred responses."""
+        question = None if self._waits else probes.read(data)
         if question is None:
             return False
         response = self._host.respond(Request(question.method, question.target, b"", self.peer))
         if response.later is not None:
             return False
-        self._transport.write(http.write(question, response))
+        self._transport.write(probes.write(question, response))
         self._has_answered = True
         self._host.answered(self)
         if question.closes or self._retires:
@@ -202,7 +205,7 @@ class Connection(asyncio.BufferedProtocol):
         return True
 
     def _advance(self) -> None:
-        """Work off what the client has sent, some steps at a time, while the round has time left."""
+        """Process a limited number of HTTP events within the time budget, and queue the rest."""
         try:
             for _ in range(self._limits.steps):
                 if not self._host.turns.goes_on():
@@ -222,7 +225,7 @@ class Connection(asyncio.BufferedProtocol):
         return not (self._waits or self._discards or self._transport.is_closing())
 
     def _step(self) -> bool:
-        """Take one event of the client; whether there may be another."""
+        """Process one HTTP event; return whether more may be available."""
         match self._http.next_event():
             case h11.Request() as request:
                 self._begin(request)
@@ -266,11 +269,11 @@ class Connection(asyncio.BufferedProtocol):
 
     @property
     def _is_head(self) -> bool:
-        """Whether the request that is followed now wants no body."""
+        """Whether the current request uses the HEAD method."""
         return self._request is not None and self._request.method == b"HEAD"
 
     def _end_answer(self) -> None:
-        """Be ready for the next request, if there may be one."""
+        """Prepare for the next request, or close the connection if none may follow."""
         self._has_answered = True
         self._host.answered(self)
         if self._retires or self._http.our_state is h11.MUST_CLOSE:
@@ -280,7 +283,7 @@ class Connection(asyncio.BufferedProtocol):
             self._http.start_next_cycle()
 
     def _defer(self, answer: Awaitable[Response]) -> None:
-        """Send an answer when it is there; until then the client is only watched, to notice its end."""
+        """Send a response once it is ready, reading meanwhile only to detect a disconnect."""
         self._waits = True
         self._later = asyncio.ensure_future(answer)
         self._later.add_done_callback(self._send_late)
@@ -296,7 +299,7 @@ class Connection(asyncio.BufferedProtocol):
             self.close()
             raise error
         self._waits = False
-        self._send(later.result())  # waits again for a client that does not read
+        self._send(later.result())  # pauses again if the client does not read
         self._end_answer()
         self._advance()
 
@@ -311,9 +314,9 @@ class Connection(asyncio.BufferedProtocol):
         self._host.streaming(self, response.joins)
 
     def _reject(self, status: int, sentence: str) -> None:
-        """Answer a request that cannot be followed, and end; what is still arriving is read to nowhere.
+        """Send an error response, half-close the connection and discard further input.
 
-        Closing at once would reset the connection before the client has read why.
+        Closing at once would reset the connection before the client has read the error.
         """
         self._discards = True
         if self._http.our_state not in (h11.IDLE, h11.SEND_RESPONSE):

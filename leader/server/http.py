@@ -1,14 +1,7 @@
-"""A request and an answer as values, and as bytes where h11 is not needed.
-
-What load balancers ask, a connection each, is exactly a question for the leader, whole, with nothing but
-simple headers: h11 would take most of the time of such a request. So it is recognised by one pattern, and
-everything else is h11's, whatever it is: this file never refuses anything. Its answers are h11's own, byte
-by byte, as a test shows.
-"""
+"""HTTP request and response values, and their encoding."""
 
 import json
-import re
-from collections.abc import Awaitable, Callable, Collection, Mapping
+from collections.abc import Awaitable, Callable, Collection
 from dataclasses import dataclass, fields
 from http import HTTPStatus
 from typing import Any
@@ -16,21 +9,18 @@ from urllib.parse import unquote
 
 import h11
 
-from leader import clock
-from leader.protocol.gap import LONGEST_GAP_MS
-from leader.sanitize import NAME_RULE, is_name
 from leader.server.peers import Peer
 from leader.server.source import EventListener, Leave
 
 READ = ("GET", "HEAD", "OPTIONS")
-"""The methods of every route that is read; load balancers check with HEAD or OPTIONS."""
+"""Methods allowed on read-only routes; load balancers probe with HEAD or OPTIONS."""
 
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """One request, whole; `peer` is None where the kernel does not tell who asks.
+    """A complete HTTP request; `peer` is None if the kernel provides no credentials.
 
-    `is_of_page`: a browser sends it for a web page, by its Origin header.
+    `has_origin` is true if it has an Origin header, which browsers send on behalf of web pages.
     """
 
     method: str
@@ -42,9 +32,10 @@ class Request:
 
 @dataclass(frozen=True, slots=True)
 class Response:
-    """One answer; if it `joins` something, the body goes on line by line until one side ends it.
+    """An HTTP response: immediate, streaming or deferred.
 
-    If it comes `later`, it is what that returns, and the rest is nothing yet.
+    With `subscribe`, the body continues line by line until either side closes. With `produce`, the result of
+    that callback is sent instead of this response.
     """
 
     status: int
@@ -53,30 +44,30 @@ class Response:
     kind: str = "application/json"
     """The body's media type."""
     joins: Callable[[EventListener], Leave] | None = None
-    """Called with what sends one more line, when the stream begins."""
+    """Called when the stream starts, with a callback that sends one event."""
     later: Callable[[], Awaitable["Response"]] | None = None
-    """Called when the request is there; cancelled when its client is gone. What it returns is sent whole."""
+    """Produces the actual, non-streaming response; cancelled if the client disconnects."""
     is_common: bool = False
-    """Whether the same answer does for all who ask before it is worked out: what comes `later` costs much."""
+    """Whether concurrent requests may share one result of an expensive `produce` call."""
 
 
 def deferred(later: Callable[[], Awaitable[Response]]) -> Response:
-    """An answer that takes its time."""
+    """Build a response that a coroutine will produce later."""
     return Response(200, later=later)
 
 
 def refusal(status: int, sentence: str, headers: tuple[tuple[str, str], ...] = ()) -> Response:
-    """An answer that says what is wrong and what to do."""
+    """Build a JSON error response."""
     return document(status, {"error": sentence}, headers)
 
 
 def document(status: int, content: object, headers: tuple[tuple[str, str], ...] = ()) -> Response:
-    """An answer in JSON, of a mapping or of a value of the read model."""
+    """Build a JSON response from a mapping or a dataclass."""
     return Response(status, line(content), headers)
 
 
 def headers_of(response: Response) -> list[tuple[str, str]]:
-    """The headers of an answer that is sent whole."""
+    """Return the headers of a non-streaming response."""
     return [
         ("Content-Type", response.kind),
         ("Content-Length", str(len(response.body))),
@@ -86,17 +77,17 @@ def headers_of(response: Response) -> list[tuple[str, str]]:
 
 
 def line(content: object) -> bytes:
-    """One line of JSON."""
+    """Encode a value as one line of JSON."""
     return json.dumps(content, default=_fields).encode() + b"\n"
 
 
-def _fields(value: Any) -> dict[str, object]:  # noqa: ANN401 - a dataclass, which has no name for its kind
-    """A value of the read model as JSON may hold it; a deep copy would hold up the agent's loop for long."""
+def _fields(value: Any) -> dict[str, object]:  # noqa: ANN401 - dataclasses have no common type
+    """Return a dataclass's fields without the deep copy of `asdict`, which would stall the event loop."""
     return {field.name: getattr(value, field.name) for field in fields(value)}
 
 
 def parts_of(target: str) -> list[str]:
-    """The parts of a target's path, without the query, and without the origin that a proxy leaves in."""
+    """Split a request target into decoded path segments, dropping the query and any proxy-style origin."""
     path = target.partition("?")[0]
     if path.startswith("http://"):
         path = "/" + path.removeprefix("http://").partition("/")[2]
@@ -104,157 +95,30 @@ def parts_of(target: str) -> list[str]:
 
 
 def printable(text: str) -> str:
-    """The text as a header may hold it: what other agents wrote must not break an answer."""
+    """Make text safe for a header, so that values written by other agents cannot corrupt a response."""
     return "".join(char if " " <= char <= "~" else "?" for char in text).strip()
 
 
 def no_such_election(elections: Collection[str], election: str) -> Response:
-    """404, with the names that do exist."""
+    """Build a 404 response that lists the existing elections."""
     names = sorted(elections)
     there = ", ".join(names) or "none"
     content = {"error": f"there is no election {election!r}; there is: {there}", "elections": names}
     return document(404, content, (("Leader-Elections", printable(", ".join(names))),))
 
 
-LONGEST_MS = 2**53
-LARGEST_INSTANT = 2**63
-
-
-class Unfit(ValueError):
-    """The body does not say what it must; the text is one sentence."""
-
-
-class Body:
-    """The JSON object in a request; what is missing has a default, what is wrong is `Unfit`."""
-
-    def __init__(self, data: bytes) -> None:
-        try:
-            content = json.loads(data or b"{}")
-        except (ValueError, RecursionError):
-            content = None
-        if not isinstance(content, dict):
-            raise Unfit("the body is no JSON object: send one, such as {}")
-        self._content: Mapping[str, object] = content
-
-    def number(self, name: str, default: int, greatest: int = LONGEST_MS) -> int:
-        """A whole number from 0 on."""
-        value = self._content.get(name, default)
-        if not isinstance(value, int) or isinstance(value, bool) or not 0 <= value <= greatest:
-            raise Unfit(f"{name} must be a whole number from 0 to {greatest}")
-        return value
-
-    def name(self, name: str, default: str) -> str:
-        """A name, such as that of an election."""
-        return name_of(self._content.get(name, default), name)
-
-    def flag(self, name: str) -> bool:
-        """True or false."""
-        value = self._content.get(name, False)
-        if not isinstance(value, bool):
-            raise Unfit(f"{name} must be true or false")
-        return value
-
-    def choice(self, name: str, choices: tuple[str, ...]) -> str:
-        """One of these; the first is the default."""
-        value = self._content.get(name, choices[0])
-        if value not in choices:
-            raise Unfit(f"{name} must be one of {', '.join(choices)}")
-        return str(value)
-
-    def called_at(self) -> int:
-        """When `once` was called, by this host's boot clock; now, if that was not said, or cannot be."""
-        now = clock.now_ns()
-        said = self.number("called_at_ns", now, LARGEST_INSTANT)
-        return said if now - LONGEST_GAP_MS * clock.MILLISECOND_NS < said <= now else now
-
-    def text(self, name: str, longest: int) -> str:
-        """Words for people, on one line; empty if none were said."""
-        value = self._content.get(name, "")
-        if not isinstance(value, str) or len(value) > longest or not value.isprintable():
-            raise Unfit(f"{name} must be one line of at most {longest} characters")
-        return value.strip()
-
-    def has(self, name: str) -> bool:
-        """Whether it was said; null is as if it was not."""
-        return self._content.get(name) is not None
-
-
-def name_of(value: object, what: str) -> str:
-    """The value, if it can be a name of something.
-
-    Raises:
-        Unfit: it cannot.
-    """
-    if not isinstance(value, str) or not is_name(value):
-        raise Unfit(f"{what} {value!r} cannot be a name: use {NAME_RULE}")
-    return value
-
-
-# Plain questions.
-
-LONGEST = 2048
-"""Bytes that are looked at; a request is shorter."""
-
-_VALUE = rb" ?[!-~](?:[ -~]*[!-~])?\r\n"
-_OTHERS = (
-    rb"(?i:(?:User-Agent|Accept|Accept-Encoding|Accept-Language|Cache-Control|Pragma):" + _VALUE + rb")*"
-)
-_REQUEST = re.compile(
-    rb"(GET|HEAD|OPTIONS) (/leader|/v1/elections/[A-Za-z0-9._-]+/leader) HTTP/1\.([01])\r\n"
-    + _OTHERS
-    + rb"((?i:Host): ?[A-Za-z0-9.:\[\]_-]+\r\n)?"
-    + _OTHERS
-    + rb"((?i:Connection: ?(?:close|keep-alive))\r\n)?"
-    + _OTHERS
-    + rb"\r\n"
-)
-
-
-@dataclass(frozen=True, slots=True)
-class Plain:
-    """One such request; `closes`: the connection ends with its answer."""
-
-    method: str
-    target: str
-    closes: bool
-
-
-def read(data: bytes) -> Plain | None:
-    """The request that these bytes are, if they are just one and of that kind."""
-    if len(data) >= LONGEST:
-        return None
-    found = _REQUEST.fullmatch(data)
-    if found is None:
-        return None
-    method, target, minor, host, connection = found.groups()
-    if minor == b"1" and host is None:
-        return None
-    closes = minor == b"0" or (connection is not None and connection.lower().endswith(b"close\r\n"))
-    return Plain(method.decode(), target.decode(), closes)
-
-
-def write(plain: Plain, response: Response) -> bytes:
-    """The answer's bytes."""
-    reason = HTTPStatus(response.status).phrase
-    lines = [f"HTTP/1.1 {response.status} {reason}", *(f"{n}: {v}" for n, v in headers_of(response))]
-    if plain.closes:
-        lines.append("Connection: close")
-    head = "\r\n".join([*lines, "\r\n"]).encode("latin-1")
-    return head if plain.method == "HEAD" else head + response.body
-
-
 STREAM_HEADERS = [("Content-Type", "application/x-ndjson"), ("Cache-Control", "no-store")]
 
 
 def whole(http: h11.Connection, response: Response, *, with_body: bool) -> bytes:
-    """All bytes of an answer that is sent whole."""
+    """Encode a complete, non-streaming response with h11."""
     head = http.send(_start(response, headers_of(response))) or b""
     body = (http.send(h11.Data(response.body)) or b"") if with_body else b""
     return head + body + (http.send(h11.EndOfMessage()) or b"")
 
 
 def start_of_stream(response: Response) -> h11.Response:
-    """The status line and the headers of an answer that goes on."""
+    """Return the status line and headers of a streaming response."""
     return _start(response, STREAM_HEADERS)
 
 

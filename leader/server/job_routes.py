@@ -1,7 +1,7 @@
-"""The routes about jobs: claims of ticks, runs and their ends, and the ledger.
+"""Routes for claiming ticks, reporting runs and reading the job ledger.
 
-What a claim means is the agent's business. Whoever may open the socket may read; a POST needs a user that is
-allowed to, by the kernel's word.
+The agent decides claims. Any user who can open the socket may read; a POST is authorized by the peer
+credentials that the kernel reports.
 """
 
 import asyncio
@@ -16,27 +16,25 @@ from leader.protocol.runs import Run, RunState
 from leader.protocol.snapshot import JobView
 from leader.protocol.tick_claim import Decision, Wish
 from leader.server.http import (
-    Body,
     Request,
     Response,
-    Unfit,
     deferred,
     document,
     line,
-    name_of,
     no_such_election,
     printable,
     refusal,
 )
+from leader.server.request_body import Body, Unfit, name_of
 from leader.server.source import Source
 
 ENDS = (RunState.DONE, RunState.FAILED, RunState.STOPPED)
 RECORDED_S = 2.0
-"""How long the answer to an end waits for a majority to have it."""
+"""How long the response to a result report waits for a majority to store it."""
 
 
 def change(source: Source, request: Request, parts: list[str]) -> Response | None:
-    """What a request to change something about a job is answered; None if its path is not of that kind."""
+    """Handle a claim, run or end request; return None for any other path."""
     match parts:
         case ["", "v1", "jobs", job, what] if what in CHANGES:
             if request.method != "POST":
@@ -52,7 +50,7 @@ def change(source: Source, request: Request, parts: list[str]) -> Response | Non
 
 
 def refused(status: int, sentence: str) -> Response:
-    """What is wrong and what to do, in a header as well, for `leader once`, which reads no JSON."""
+    """Build an error response that repeats the message in a header, since `leader once` parses no JSON."""
     return refusal(status, sentence, (("Leader-Error", printable(sentence)),))
 
 
@@ -60,10 +58,10 @@ def refused(status: int, sentence: str) -> Response:
 
 
 def claim(source: Source, job: str, body: Body) -> Response:
-    """Whether this call of `once` may start the job: the answer comes when that is known.
+    """Validate a claim request and defer the response until the claim is decided.
 
     Raises:
-        Unfit: the body is wrong.
+        BadRequestError: the body is invalid.
     """
     wish = _wish(source, job, body)
     if wish.election not in source.elections():
@@ -93,7 +91,7 @@ def _wish(source: Source, job: str, body: Body) -> Wish:
 
 
 def _rounded(wait_ms: int) -> int:
-    """To tenths of a second from one on: the command has spent some milliseconds before it asked."""
+    """Round waits of 1 s or more to 0.1 s, hiding the milliseconds spent before the request."""
     return round(wait_ms, -2) if wait_ms >= clock.SECOND_MS else wait_ms
 
 
@@ -126,7 +124,7 @@ async def _decided(source: Source, wish: Wish) -> Response:
 
 
 def _told(wish: Wish, claim: str, **more: str | int) -> Response:
-    """A decision, in JSON and in headers; if the tick is another's, with its node, term and state."""
+    """Build a claim response, with the decision and its details in both the body and the headers."""
     content = {"claim": claim, "job": wish.job, "election": wish.election, "nonce": wish.nonce, **more}
     headers = tuple((f"Leader-{name.title()}", printable(str(value))) for name, value in content.items())
     return document(503 if "error" in more else 200, content, headers)
@@ -153,10 +151,10 @@ def _run(source: Source, job: str, body: Body, state: RunState) -> Run:
 
 
 def run(source: Source, job: str, body: Body) -> Response:
-    """A stream that stands for a run: as long as it is open, its `once` lives.
+    """Open the stream that marks a run as active for as long as its client stays connected.
 
     Raises:
-        Unfit: the body is wrong.
+        BadRequestError: the body is invalid.
     """
     found = _run(source, job, body, RunState.RUNNING)
     return Response(
@@ -165,10 +163,10 @@ def run(source: Source, job: str, body: Body) -> Response:
 
 
 def end(source: Source, job: str, body: Body) -> Response:
-    """How a run has ended; the answer says whether a majority of the instances has it.
+    """Record a run's result, and respond with whether a majority of the instances has stored it.
 
     Raises:
-        Unfit: the body is wrong.
+        BadRequestError: the body is invalid.
     """
     state = RunState(body.choice("state", tuple(map(str, ENDS))))
     return deferred(partial(_recorded, source, _run(source, job, body, state)))
@@ -191,7 +189,7 @@ CHANGES = {"claim": claim, "run": run, "end": end}
 
 
 def jobs(source: Source) -> Response:
-    """All jobs and their last ticks, asked of the instances now."""
+    """Respond with all jobs and their recent ticks, freshly read from the instances."""
 
     async def later() -> Response:
         return document(200, {"jobs": await source.jobs()})
@@ -200,7 +198,7 @@ def jobs(source: Source) -> Response:
 
 
 def one_job(source: Source, job: str) -> Response:
-    """One job and its last ticks."""
+    """Respond with one job and its recent ticks."""
 
     async def later() -> Response:
         found: tuple[JobView, ...] = await source.jobs(job)

@@ -1,7 +1,6 @@
-"""How much one API server takes on, and who gets how much of it.
+"""Resource limits of the API server, and fair sharing of slots and event loop time.
 
-No client may harm the agent, and no user or address, here a party, push out another. Knows nothing of what is
-shared out: places, or moments of the event loop.
+No client may overload the agent or crowd out another. A client is identified by its user or address.
 """
 
 import asyncio
@@ -22,16 +21,17 @@ BITS_OF_A_SITE = 64
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """Bounds per listening socket, and per connection.
+    """Resource limits per listening socket and per connection.
 
-    `pressed_ms` is the idle time after which a connection may have to make room when there are no more.
-    `waiting` is how many may wait for an answer that takes its time, as a claim by `leader once` does. Of
-    those places and of streams, one party without rights may have one in `guests`, all one in `all_guests`.
-    `turn_ms` is how long connections are accepted and requests worked off in one round of the event loop,
-    `steps` how much of one connection's input is before others have their turn.
-    `read_bytes` is how much of that is read at once, `sent_bytes` what the kernel keeps of the answers to one
-    client, `unread_bytes` what else all clients together may leave unread, and `discard_bytes` how much a
-    connection may send that nobody reads any more.
+    `evictable_ms` is the idle time after which a connection may be evicted from a full server. `waiting`
+    limits deferred responses, such as claims. Of those slots and of `streams`, one unprivileged client may
+    use 1/`guests`, and all of them together 1/`all_guests`.
+
+    `turn_ms` is the time budget for accepting and processing in one event loop iteration. `steps` is the
+    number of HTTP events processed for one connection before others get a turn.
+
+    `read_bytes` limits one read, `sent_bytes` the kernel's send buffer per connection, `unread_bytes` the
+    write buffers of all connections together, and `discard_bytes` the ignored input per connection.
     """
 
     connections: int = 2000
@@ -53,11 +53,11 @@ class Limits:
 
 
 REMOTE = Limits(connections=256, streams=16, waiting=16)
-"""On TCP fewer than on the Unix socket: strangers must neither starve the agent nor fill its memory."""
+"""Lower limits for TCP, so that unauthenticated clients cannot starve the agent or exhaust its memory."""
 
 
 def party_of(client: socket.socket, address: object) -> Party:
-    """The user of a process on this machine, as the kernel says; else the address, or network with IPv6."""
+    """Identify a client by its local user ID, its IPv4 address or its IPv6 /64 network."""
     match address:
         case (str(host), int(), int(), int()):
             return int(IPv6Address(host.partition("%")[0])) >> BITS_OF_A_SITE if ":" in host else host
@@ -68,7 +68,7 @@ def party_of(client: socket.socket, address: object) -> Party:
 
 
 class PartyPlaces(Generic[Member]):
-    """Who has a place, by party, and since when; in each party the longest there comes first."""
+    """Occupied slots with their start times, grouped by client and ordered oldest first."""
 
     def __init__(self) -> None:
         self._parties: dict[Party, dict[Member, float]] = {}
@@ -78,17 +78,17 @@ class PartyPlaces(Generic[Member]):
         return self._size
 
     def count(self, party: Party) -> int:
-        """How many places one party has."""
+        """Return the number of slots that a client occupies."""
         return len(self._parties.get(party, ()))
 
     def put(self, party: Party, member: Member, since: float) -> None:
-        """Give a place; who has one already is the last of its party from now on."""
+        """Give `member` a slot as its client's newest, replacing any slot that it had."""
         self.discard(party, member)
         self._parties.setdefault(party, {})[member] = since
         self._size += 1
 
     def discard(self, party: Party, member: Member) -> None:
-        """Take the place back, if there is one."""
+        """Free the slot of `member`, if it has one."""
         members = self._parties.get(party, {})
         if members.pop(member, None) is not None:
             self._size -= 1
@@ -96,19 +96,19 @@ class PartyPlaces(Generic[Member]):
                 del self._parties[party]
 
     def first_of_most(self) -> tuple[Member, float] | None:
-        """Who has to make room: the longest there of the party that has the most; None if nobody is there."""
+        """Return the oldest entry of the client with the most slots, or None if there are no entries."""
         most = max(self._parties.values(), key=len, default=None)
         return None if most is None else next(iter(most.items()))
 
     def firsts(self) -> list[tuple[Member, float]]:
-        """The longest there of each party."""
+        """Return the oldest entry of each client."""
         return [next(iter(members.items())) for members in self._parties.values()]
 
 
 class Turns:
-    """What is worked off in one round of the event loop, so that the agent's own work comes in between.
+    """Limit request processing per event loop iteration, so that the agent's own work is not delayed.
 
-    What finds no time left waits for the next round, the parties one after the other.
+    Work that exceeds the time budget runs in later iterations, round-robin by client.
     """
 
     def __init__(self, turn_ms: float) -> None:
@@ -117,7 +117,7 @@ class Turns:
         self._waiting: dict[Party, deque[Callable[[], None]]] = {}
 
     def goes_on(self) -> bool:
-        """Whether there is time left in this round."""
+        """Return whether this iteration's budget has time left."""
         now = clock.now_ns()
         if self._until_ns is None:
             self._until_ns = now + self._turn_ns
@@ -125,12 +125,12 @@ class Turns:
         return now < self._until_ns
 
     def wait(self, party: Party, work: Callable[[], None]) -> None:
-        """Do this in one of the next rounds."""
+        """Queue a client's work for a later iteration."""
         self._waiting.setdefault(party, deque()).append(work)
         self.goes_on()
 
     def _begin(self) -> None:
-        """A round begins, and who waits comes first."""
+        """Reset the time budget and run queued work first."""
         self._until_ns = None
         while self._waiting and self.goes_on():
             party, queue = next(iter(self._waiting.items()))

@@ -1,26 +1,26 @@
-"""Which connections there are on one listening socket: how many, how long idle, who has to make room.
+"""Admission, idle timeouts and eviction of the connections on one listening socket.
 
-Whoever comes is let in: when there is no room, the party that has the most idle connections gives up the one
-that has been idle for the longest time. So one user, or one address, who opens many takes away nobody's place
-but its own. A client that has said nothing yet costs a descriptor and little else. Knows nothing of HTTP.
+When the server is full, the client with the most idle connections loses its longest idle one. A user or
+address that opens many connections therefore displaces only its own. A connection that has sent nothing costs
+little more than a descriptor.
 """
 
 import asyncio
 import contextlib
 import socket
 from collections.abc import Callable
-from functools import partial
 
-from leader.server import http
+from leader.server import probes
 from leader.server.connection import Connection
-from leader.server.http import Request, Response, line
+from leader.server.http import Request, Response
 from leader.server.limits import Limits, Party, PartyPlaces, Turns, party_of
 from leader.server.peers import Peer
-from leader.server.source import Change, EventListener, Leave
+from leader.server.source import EventListener, Leave
+from leader.server.streams import Streams
 
 
 class Newcomer:
-    """One socket that is listened to until there is something to be heard."""
+    """An accepted socket that has not sent any data yet."""
 
     def __init__(self, client: socket.socket, party: Party, host: "Listener") -> None:
         self.client = client
@@ -30,7 +30,7 @@ class Newcomer:
         asyncio.get_running_loop().add_reader(client.fileno(), self._hear)
 
     def has_asked(self) -> bool:
-        """Whether something was said that the event loop has not come to yet."""
+        """Return whether data has arrived that the event loop has not yet handled."""
         try:
             return bool(self.client.recv(1, socket.MSG_PEEK))
         except OSError:
@@ -41,85 +41,38 @@ class Newcomer:
         self._host.spoke(self)
 
     def retire(self) -> None:
-        """Stay for a last question."""
+        """Stay open during shutdown, so that the client can still send its request."""
 
     def close(self) -> None:
-        """End it, for nothing was asked."""
+        """Close the socket; there is no response to flush."""
         self.abort()
 
     def abort(self) -> None:
-        """End it at once."""
+        """Close the socket immediately."""
         if self.client.fileno() >= 0:
             asyncio.get_running_loop().remove_reader(self.client.fileno())
             self.client.close()
             self._host.closed(self)
 
 
-TOO_SLOW = line({"event": "dropped", "reason": "this reader is too slow; connect again for a new snapshot"})
-STOPPED = line({"event": "ended", "reason": "the agent stops or restarts; connect again"})
-
-
-class Streams:
-    """The answers that go on: who has joined what, and who is too slow to be told any more."""
-
-    def __init__(self, limits: Limits) -> None:
-        self._limits = limits
-        self._leaves: dict[Connection, Leave] = {}
-
-    @property
-    def are_full(self) -> bool:
-        """Whether there are as many as there may be."""
-        return len(self._leaves) >= self._limits.streams
-
-    def begin(self, connection: Connection, joins: Callable[[EventListener], Leave]) -> None:
-        """Let this connection join something: it is sent a line for each change."""
-        self._leaves[connection] = joins(partial(self._tell, connection))
-
-    def forget(self, connection: Connection) -> None:
-        """Leave what this connection has joined, if anything."""
-        leave = self._leaves.pop(connection, None)
-        if leave is not None:
-            leave()
-
-    def end_all(self) -> None:
-        """End every stream, and say why."""
-        for connection in tuple(self._leaves):
-            self._end(connection, STOPPED)
-
-    def _tell(self, connection: Connection, change: Change) -> None:
-        """Send one change; who has not taken what came before is dropped."""
-        data = line(change)
-        if connection.is_gone:
-            self.forget(connection)
-        elif connection.behind_bytes + len(data) > self._limits.stream_bytes:
-            self._end(connection, TOO_SLOW)
-        else:
-            connection.send_line(data)
-
-    def _end(self, connection: Connection, last: bytes) -> None:
-        self.forget(connection)
-        connection.finish(last)
-
-
 RETRY_S = 0.1
 FREED = 16
-"""How long to wait when the system has no descriptor or memory for one more connection, and how many idle
-ones are ended then: the agent needs some as well."""
+"""Retry delay, and idle connections to evict, when descriptors or memory run out (the agent needs some)."""
 
 LAST_QUESTION_S = 0.5
-"""How long clients have, at the end, to ask what they came for: nobody is turned away by a reload."""
+"""Time for connected clients to send their request at shutdown, so that a reload rejects none."""
 
 FAREWELL_S = 1.0
-"""How long clients have, at the end, to take what was written to them."""
+"""Time for clients to read their responses at shutdown."""
 
 
 Guest = Connection | Newcomer
 Trusted = Callable[[Peer | None], bool]
-"""Whether a process may change something: others may have a share of the places only where answers last."""
+"""Tests whether a peer is privileged. Other peers get only a share of the waiting and stream slots."""
 
 
 class Listener:
-    """Accepts connections and keeps them within the limits."""
+    """Accept connections on one socket and keep them within the limits."""
 
     def __init__(
         self,
@@ -143,7 +96,7 @@ class Listener:
             "waiting": PartyPlaces(),
             "streams": PartyPlaces(),
         }
-        """Those without rights, in the places where they may not have all."""
+        """The waiting and stream slots that unprivileged clients occupy."""
         self._unread: PartyPlaces[Connection] = PartyPlaces()
         self._unread_bytes: dict[Connection, int] = {}
         self._arriving: set[asyncio.Task[None]] = set()
@@ -152,14 +105,15 @@ class Listener:
         self._stopped = False
 
     def start(self) -> None:
-        """Begin to accept; the socket must listen already, and stays the caller's to close."""
+        """Start accepting. The socket must already listen, and the caller must close it."""
         self._listening.settimeout(0)
         self._accept_again()
 
     async def stop(self) -> None:
-        """Accept no more, and end what there is but streams; the socket still listens, for a successor.
+        """Stop accepting and close all connections except streams; keep the socket open for a successor.
 
-        Who has been idle for as long as this may take has had that time. Once is enough.
+        Connections that have already been idle for the whole grace period close at once. Repeated calls do
+        nothing.
         """
         if self._stopped:
             return
@@ -178,25 +132,28 @@ class Listener:
             guest.abort()
 
     def cut_off_all(self) -> None:
-        """Tell who follows the changes, and end what is left; what the system has taken still arrives."""
+        """End all streams and abort the remaining connections.
+
+        Data already in the kernel is still delivered.
+        """
         self._streams.end_all()
         for guest in tuple(self._guests):
             self._cut_off(guest)
 
     def _passing(self) -> list[Guest]:
-        """All but those whose answers go on, and who take them."""
+        """Return all connections except streams whose readers are up to date."""
         return [guest for guest in self._guests if not (isinstance(guest, Connection) and guest.keeps_up)]
 
     async def _emptied(self, within_s: float) -> None:
-        """Return when all of them have ended, or the time is over."""
+        """Wait until the connections being drained have closed, or until the timeout."""
         deadline = self._loop.time() + within_s
         while (self._passing() or self._arriving) and self._loop.time() < deadline:  # noqa: ASYNC110 - once
             await asyncio.sleep(within_s / 100)
 
-    # What connections report.
+    # Callbacks from connections.
 
     def opened(self, connection: Connection) -> None:
-        """A connection stands; its patience begins."""
+        """Register a new connection and start its idle timeout."""
         self._guests.add(connection)
         if self._stopped:
             connection.retire()
@@ -204,12 +161,15 @@ class Listener:
         self.answered(connection)
 
     def answered(self, connection: Connection) -> None:
-        """A connection is idle from now on: it moves to the end of the queue of those that must go."""
+        """Mark a connection as idle after a response, and move it to the back of the eviction queue."""
         self._leave_places(connection)
         self._rest(connection)
 
     def may_defer(self, connection: Connection) -> bool:
-        """Whether one more may wait for its answer: then it is not idle meanwhile, and the rest has room."""
+        """Reserve a slot for a deferred response and mark the connection busy.
+
+        Return False if none is free.
+        """
         if len(self._waiting) >= self.limits.waiting:
             return False
         if not self._admits(connection, "waiting", self.limits.waiting):
@@ -219,11 +179,11 @@ class Listener:
         return True
 
     def may_stream(self, connection: Connection) -> bool:
-        """Whether one more answer may go on."""
+        """Reserve a slot for a streaming response; return False if none is free."""
         return not self._streams.are_full and self._admits(connection, "streams", self.limits.streams)
 
     def _admits(self, connection: Connection, where: str, most: int) -> bool:
-        """Whether there is a place; of those without rights one party may not have all, nor all of them."""
+        """Charge an unprivileged client's own and collective quota; return False if either is used up."""
         if self._trusted(connection.peer):
             return True
         strangers = self._strangers[where]
@@ -234,12 +194,12 @@ class Listener:
         return True
 
     def streaming(self, connection: Connection, joins: Callable[[EventListener], Leave]) -> None:
-        """A connection whose answer goes on is never idle."""
+        """Subscribe a streaming connection to its events and exempt it from the idle timeout."""
         self._idle.discard(connection.party, connection)
         self._streams.begin(connection, joins)
 
     def unread(self, connection: Connection, waiting_bytes: int) -> None:
-        """Note how much of its answers a client has not taken; with too much in all, somebody is cut off."""
+        """Record a connection's unread bytes, and evict connections while the total exceeds the limit."""
         self._unread.discard(connection.party, connection)
         self._unread_bytes.pop(connection, None)
         if waiting_bytes:
@@ -251,7 +211,7 @@ class Listener:
             self._cut_off(found[0])
 
     def closed(self, guest: Guest) -> None:
-        """A connection is gone: there is room, and what it had joined is left."""
+        """Release a closed connection's slots and subscription, and resume accepting."""
         self._forget(guest)
         self._accept_again()
 
@@ -269,7 +229,7 @@ class Listener:
         for strangers in self._strangers.values():
             strangers.discard(connection.party, connection)
 
-    # Who comes.
+    # Accepting connections.
 
     @property
     def _full(self) -> bool:
@@ -286,7 +246,7 @@ class Listener:
             self._loop.remove_reader(self._listening)
 
     def _accept(self) -> None:
-        """Take some of those that wait, so that the rest of the agent has its turn in between."""
+        """Accept pending connections until the time budget is spent, so that other work can run."""
         is_first = True
         while is_first or self.turns.goes_on():
             is_first = False
@@ -305,12 +265,12 @@ class Listener:
             self._receive(client, party_of(client, address))
 
     def _come_back(self, after_s: float) -> None:
-        """Accept nothing for a moment: clients wait in the kernel's backlog meanwhile."""
+        """Pause accepting for `after_s` seconds, while clients wait in the kernel's backlog."""
         self._pause()
         self._loop.call_later(after_s, self._accept_again)
 
     def _make_room(self) -> bool:
-        """Cut off the longest idle connection of the party that has the most, if it is not just there."""
+        """Evict the longest idle connection of the client with the most; return False if it is too recent."""
         found = self._idle.first_of_most()
         if found is None or found[1] + self.limits.pressed_ms / 1000 > self._loop.time():
             return False
@@ -325,9 +285,9 @@ class Listener:
         guest.abort()
 
     def _receive(self, client: socket.socket, party: Party) -> None:
-        """Answer a plain question at once; make a connection for any other, and for silence once it ends."""
+        """Respond to a probe directly, attach any other request to the event loop, or wait for data."""
         try:
-            said = client.recv(http.LONGEST, socket.MSG_PEEK | socket.MSG_DONTWAIT)
+            said = client.recv(probes.LONGEST, socket.MSG_PEEK | socket.MSG_DONTWAIT)
         except BlockingIOError:
             newcomer = Newcomer(client, party, self)
             self._guests.add(newcomer)
@@ -341,24 +301,25 @@ class Listener:
                 self._welcome(client, party)
 
     def spoke(self, newcomer: Newcomer) -> None:
-        """Somebody who was silent says something."""
+        """Turn a pending socket into an HTTP connection now that it is readable."""
         self._forget(newcomer)
         self._welcome(newcomer.client, newcomer.party)
 
     def _answered_at_once(self, client: socket.socket, said: bytes) -> bool:
-        """Whether a client came with a plain question, as probes do, and is answered.
+        """Respond to a one-shot probe directly on the socket; return whether that was possible.
 
-        That takes half the time of a connection on the event loop; what is only looked at is left for one.
+        This takes half the time of an asyncio connection. The data was only peeked at, so other requests
+        remain readable.
         """
-        question = http.read(said)
+        question = probes.read(said)
         if question is None or not question.closes:
             return False
         response = self.respond(Request(question.method, question.target))
         if response.later is not None:
             return False
-        answer = http.write(question, response)
+        answer = probes.write(question, response)
         with contextlib.suppress(OSError):  # it is gone already
-            client.recv(http.LONGEST)  # closed with something unread, the connection would be reset
+            client.recv(probes.LONGEST)  # closing with unread data would reset the connection
             client.send(answer)
         return True
 
@@ -373,7 +334,7 @@ class Listener:
         except OSError:
             client.close()
 
-    # Who is idle.
+    # Idle timeouts.
 
     def _rest(self, guest: Guest) -> None:
         self._idle.put(guest.party, guest, self._loop.time())
@@ -381,7 +342,7 @@ class Listener:
             self._sweep()
 
     def _sweep(self) -> None:
-        """Cut off those that have been idle too long, and come back when the next one will have been."""
+        """Close connections whose idle timeout has expired, and schedule the next check."""
         self._timer = None
         patience_s = self.limits.idle_ms / 1000
         self._cut_off_idle(patience_s)
@@ -390,7 +351,7 @@ class Listener:
             self._timer = self._loop.call_at(earliest + patience_s, self._sweep)
 
     def _cut_off_idle(self, for_s: float) -> None:
-        """Cut off those that have been idle for so long."""
+        """Close connections that have been idle for at least `for_s` seconds."""
         now = self._loop.time()
         while late := [guest for guest, since in self._idle.firsts() if since + for_s <= now]:
             for guest in late:

@@ -1,8 +1,7 @@
-"""`/metrics`: what an agent knows and has counted, as Prometheus reads it; rendered at the moment of asking.
+"""The `/metrics` route, rendered on each scrape from the agent's state and counters.
 
-Names and units follow Prometheus' conventions. There is no registry of the process: the values are the
-read model's and the agent's own counts. The library costs memory, so `routes` loads this file when first
-asked.
+Names and units follow Prometheus conventions. There is no global registry. The library costs memory, so
+`routes` imports this module on the first scrape.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -24,11 +23,11 @@ from leader.server.http import Response
 from leader.server.source import INCIDENTS, Figures, Source
 
 INSTANCE, JOB = "redis_instance", "leader_job"
-"""Labels; `instance` and `job` are Prometheus' own."""
+"""Label names; Prometheus reserves `instance` and `job`."""
 
 
 def render(source: Source) -> Response:
-    """The answer to a scrape."""
+    """Build the response to a Prometheus scrape."""
     registry = CollectorRegistry()
     registry.register(ProcessCollector(registry=None))
     registry.register(Scrape(source))
@@ -36,17 +35,17 @@ def render(source: Source) -> Response:
 
 
 class Scrape(Collector):
-    """One scrape of one agent."""
+    """Prometheus collector for one scrape of the agent."""
 
     def __init__(self, source: Source) -> None:
         self._source = source
 
     def describe(self) -> list[Metric]:
-        """Nothing: a registry of one scrape need not look for clashes."""
+        """Return no descriptions, since a single-use registry need not check for name clashes."""
         return []
 
     def collect(self) -> Iterator[Metric]:
-        """All metrics but those of the process."""
+        """Yield all metrics except the process metrics."""
         view, figures = self._source.view(), self._source.figures()
         yield from _agent(view, ready=not self._source.unready())
         yield from _elections(view)

@@ -1,6 +1,6 @@
-"""Who is at the other end of a Unix socket, as the kernel says.
+"""Peer credentials of Unix socket clients, and authorization based on them.
 
-Reading is open to whoever can open the socket; changing something is not.
+Any user who can open the socket may read; changes need permission.
 """
 
 import errno
@@ -21,7 +21,7 @@ CREDENTIALS = struct.Struct("3i")
 
 @dataclass(frozen=True, slots=True)
 class Peer:
-    """One process, as it was when it connected; `groups` holds its supplementary groups and its own."""
+    """A client process's credentials at connect time; `groups` includes its primary group."""
 
     pid: int
     uid: int
@@ -30,7 +30,7 @@ class Peer:
 
 
 def user_of(sock: socket.socket) -> int | None:
-    """The user whose process connected this socket; None where the kernel does not tell."""
+    """Return the user ID of the socket's peer, or None if the kernel does not provide it."""
     try:
         return int(
             CREDENTIALS.unpack(sock.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, CREDENTIALS.size))[1]
@@ -40,7 +40,7 @@ def user_of(sock: socket.socket) -> int | None:
 
 
 def peer(sock: socket.socket) -> Peer:
-    """The process that connected this socket. Linux only.
+    """Return the credentials of the socket's peer. Linux only.
 
     Raises:
         OSError: this is not a connected Unix socket.
@@ -52,7 +52,7 @@ def peer(sock: socket.socket) -> Peer:
 
 
 def supplementary_groups(sock: socket.socket) -> frozenset[int]:
-    """The peer's supplementary groups; none of a process with more than 256, which is thus refused."""
+    """Return the peer's supplementary groups; with more than 256, return none, which denies access."""
     try:
         data = sock.getsockopt(socket.SOL_SOCKET, SO_PEERGROUPS, GROUPS_BYTES)
     except OSError as error:
@@ -63,9 +63,9 @@ def supplementary_groups(sock: socket.socket) -> frozenset[int]:
 
 
 def why_forbidden(peer: Peer | None, group: str) -> str:
-    """Why that process may not change anything; empty for root, our own user, and members of the group.
+    """Explain why a peer may not make changes; return "" for root, the agent's user and group members.
 
-    Supplementary groups count, as the kernel knew them when the process connected.
+    Supplementary groups count as they were when the process connected.
     """
     if peer is None:
         return "nobody can tell who asks: use the Unix socket"
@@ -76,7 +76,7 @@ def why_forbidden(peer: Peer | None, group: str) -> str:
 
 
 def why_not_claim(peer: Peer | None, group: str, users: Collection[str]) -> str:
-    """Why that process may not run jobs under `leader once`; empty for those users too."""
+    """Explain why a peer may not run jobs under `leader once`; return "" for operators and `users`."""
     forbidden = why_forbidden(peer, group)
     if not forbidden or peer is None:
         return forbidden
@@ -96,7 +96,7 @@ def _how_to_join(user: str, group: str) -> str:
 
 
 def group_id(name: str) -> int | None:
-    """The number of a group; None if this machine has none of that name."""
+    """Return a group's ID, or None if the group does not exist."""
     try:
         return grp.getgrnam(name).gr_gid
     except KeyError:

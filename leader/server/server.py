@@ -1,7 +1,6 @@
-"""The agent's API: HTTP/1.1 on a Unix socket, and on TCP if wanted; streams for all who follow the changes.
+"""The agent's API server: HTTP/1.1 with event streams, on a Unix socket and optionally on TCP.
 
-What is answered is in `routes`, how a connection behaves in `connection`, who may stay in `listener`; this
-file joins them to a `Source`, and says what of it is answered on TCP.
+This module connects `routes` and `listener` to an `ApiSource`, and restricts the routes available on TCP.
 """
 
 import asyncio
@@ -21,14 +20,14 @@ DEFAULT_LIMITS = Limits()
 
 
 class Shared(Generic[Found]):
-    """One piece of work: at most one is under way, and whoever asks meanwhile shares the next."""
+    """Run one call at a time; callers that arrive during a call share the result of the next."""
 
     def __init__(self) -> None:
         self._turn = asyncio.Lock()
         self._next: asyncio.Task[Found] | None = None
 
     async def get(self, work: Callable[[], Awaitable[Found]]) -> Found:
-        """What the work finds, begun after this was asked; whoever gives up stops nobody else's."""
+        """Return the result of a call started after this request. Cancellation affects no other caller."""
         if self._next is None:
             self._next = asyncio.create_task(self._do(work))
         return await asyncio.shield(self._next)
@@ -40,7 +39,7 @@ class Shared(Generic[Found]):
 
 
 class Server:
-    """Answers for a source on any number of listening sockets, which stay their owner's to close."""
+    """Serve the agent's API on any number of listening sockets, which the caller must close."""
 
     def __init__(self, source: Source, limits: Limits = DEFAULT_LIMITS) -> None:
         self._source = source
@@ -50,16 +49,16 @@ class Server:
         self._turn = asyncio.Lock()
 
     def serve(self, listening: socket.socket) -> None:
-        """Answer on a socket that listens, opened by `bind_socket` or inherited from the process before.
+        """Serve the full API on a listening Unix socket, from `bind_socket` or inherited across a reload.
 
         Must be called on the running event loop.
         """
         self._serve(listening, self._respond, self._limits, lambda peer: not self._source.forbids(peer))
 
     def serve_remotely(self, listening: socket.socket, limits: Limits = REMOTE) -> None:
-        """Answer on a TCP socket whoever asks to read, as `serve` does.
+        """Serve the read-only API on a listening TCP socket.
 
-        Its streams and its limits are its own: what is full here is not full on the Unix socket.
+        It has separate limits, so that remote clients cannot use up the Unix socket's slots.
         """
         self._serve(listening, self._respond_remotely, limits, lambda _peer: True)
 
@@ -75,14 +74,14 @@ class Server:
         listener.start()
 
     async def see_off(self) -> None:
-        """Let nobody in any more, and answer what clients came to ask; who follows the changes stays.
+        """Stop accepting and finish pending requests, leaving event streams open.
 
-        The listening sockets stay open: clients wait there for a process that takes over.
+        The listening sockets stay open, so that new clients queue for the successor process.
         """
         await asyncio.gather(*(listener.stop() for listener in self._listeners))
 
     async def close(self) -> None:
-        """See off whoever was not yet, tell those who follow the changes, and end every connection."""
+        """Finish pending requests, end the event streams and close every connection."""
         await self.see_off()
         for listener in self._listeners:
             listener.cut_off_all()
@@ -94,7 +93,7 @@ class Server:
         return response
 
     def _respond_remotely(self, request: Request) -> Response:
-        """What a stranger is answered; what costs much comes one after the other (see `_in_turn`)."""
+        """Handle a TCP request, processing expensive ones one at a time."""
         parts = parts_of(request.target)
         refused = refuse(request, parts)
         if refused is not None:
@@ -104,20 +103,20 @@ class Server:
         return deferred(partial(self._in_turn, request))
 
     async def _in_turn(self, request: Request) -> Response:
-        """A costly answer, one in each round of the event loop: no number of them delays a renewal."""
+        """Produce at most one expensive response per event loop iteration, to keep renewals on time."""
         async with self._turn:
             await asyncio.sleep(0)
             response = self._respond(request)
             return await response.later() if response.later is not None else response
 
 
-# Over the network nobody can tell who asks, so nothing is changed there, and nothing waits for who asks. A
-# program in a browser may read what anybody on the network may (DNS rebinding): it is not secret, so no
-# `Host` is checked, which load balancers leave out or fill with what they like.
+# TCP clients are unauthenticated, so they can neither change anything nor delay a hand-over. Through DNS
+# rebinding, a web page can read the same data as any host on the network. That data is not secret, so
+# `Host` is not checked; load balancers omit it or send arbitrary values.
 
 
 def refuse(request: Request, parts: list[str]) -> Response | None:
-    """Why that is not answered here; None if it is."""
+    """Return an error response if the request is not allowed over TCP, or else None."""
     if request.method not in READ:
         return refusal(
             405,
@@ -132,10 +131,10 @@ def refuse(request: Request, parts: list[str]) -> Response | None:
 
 
 def is_cheap(parts: list[str]) -> bool:
-    """Whether any number of these may be answered at once: the probes of load balancers and supervisors."""
+    """Return whether the path is a health probe, which is cheap enough to need no rate limit."""
     return parts[-1] in ("leader", "livez", "readyz")
 
 
 def is_stream(request: Request, parts: list[str]) -> bool:
-    """Whether the answer goes on."""
+    """Return whether the request opens the event stream."""
     return request.method != "HEAD" and parts == ["", "v1", "events"]

@@ -1,7 +1,6 @@
-"""What the API server needs to know of the agent, and may ask of it, and nothing more.
+"""The interfaces and values through which the API server accesses the agent.
 
-The agent's shell implements `Source`, and `Control` for operators; the tests have their own, written by hand.
-What an operator asks and is not granted raises `Refused`, with the sentence.
+The agent implements `ApiSource` and `OperatorControl`. A rejected operator request raises `Refused`.
 """
 
 import asyncio
@@ -19,27 +18,27 @@ Change = Mapping[str, object]
 
 EventListener = Callable[[Change], None]
 Leave = Callable[[], None]
-"""Ends what a listener was given for."""
+"""Cancels a subscription or registration."""
 
 
 @dataclass(frozen=True, slots=True)
 class About:
-    """What never changes while an agent runs; `lease_ms` is the lease duration."""
+    """The cluster name, node name and lease duration, which are fixed while an agent runs."""
 
     cluster: str
     node: str
     lease_ms: int
 
 
-# What was counted.
+# Counters.
 
 INCIDENTS = ("frozen", "suspended", "clock-jumped")
-"""What may befall the process or the machine."""
+"""Kinds of clock incident that can affect the process or the machine."""
 
 
 @dataclass(frozen=True, slots=True)
 class Histogram:
-    """How many durations were at most so many seconds, for each bound, and how many there were."""
+    """Cumulative counts of durations per upper bound in seconds, with their total count and sum."""
 
     at_most: tuple[tuple[float, int], ...]
     count: int
@@ -48,32 +47,33 @@ class Histogram:
 
 @dataclass(frozen=True, slots=True)
 class Figures:
-    """What an agent has counted since it started: it only grows. What is so now is in the read model."""
+    """Counters that have only increased since the agent started. Current state is in `AgentView`."""
 
     gained: Mapping[str, int] = field(default_factory=dict)
     """Leaderships that this node has won, by election."""
     resumed: Mapping[str, int] = field(default_factory=dict)
-    """Leaderships that went on after a restart, by election."""
+    """Leaderships resumed after a restart, by election."""
     lost: Mapping[tuple[str, str], int] = field(default_factory=dict)
-    """By election and cause."""
+    """Leaderships lost, by election and cause."""
     failed_claims: Mapping[str, int] = field(default_factory=dict)
     incidents: Mapping[str, int] = field(default_factory=dict)
-    """What befell the process or the machine, by kind."""
+    """Clock incidents, by kind."""
     round_trips: Mapping[str, Histogram] = field(default_factory=dict)
-    """By instance."""
+    """Round-trip times, by instance."""
     runs: Mapping[tuple[str, str], int] = field(default_factory=dict)
-    """What became of ticks on any node, by job and result, as far as this node heard of it."""
+    """Runs on any node that were reported to this node, by job and result."""
 
 
-# What an operator may ask: to step down, to pause, to resume, to forget a node.
+# Operator requests: step down, pause, resume, and forget a node.
 
 
 @dataclass(frozen=True, slots=True)
 class StepDown:
-    """Hand over one election: to that node, or else to the best; with `drains`, once nothing runs here.
+    """A request to hand over an election to the node `to`, or to the best candidate.
 
-    `is_forced`: although nobody seems able to take it. `within_term` is the term under which the command runs
-    that asks, 0 for none, and `within_job` its name, if `once` has started it: a drain does not wait for it.
+    `drains` waits for local work to finish. `is_forced` proceeds even if no node seems able to take over.
+    `within_term` (0 for none) and `within_job` (under `once`) identify the requesting command, for which a
+    drain does not wait.
     """
 
     election: str
@@ -87,7 +87,7 @@ class StepDown:
 
 @dataclass(frozen=True, slots=True)
 class HandedOver:
-    """The leadership that is over here; `successor` is who was named, or empty."""
+    """The result of a hand-over; `successor` is the nominated node, or empty."""
 
     election: str
     node: str
@@ -97,7 +97,7 @@ class HandedOver:
 
 @dataclass(frozen=True, slots=True)
 class Paused:
-    """The pause as it is now; `warning` says that nobody is left to lead, or is empty."""
+    """The result of a pause request; `warning` is set if no node is left to lead."""
 
     pause: PauseView
     warning: str
@@ -105,23 +105,23 @@ class Paused:
 
 @dataclass(frozen=True, slots=True)
 class Work:
-    """What runs on this node under its leadership of one election, so that a drain waits for it.
+    """The work on this node that a drain of one election waits for.
 
-    `guarded`: how many commands of `leader run` and blocks of programs; `jobs`: what `once` started.
+    `guarded` counts `leader run` commands and library blocks; `jobs` names the running `once` jobs.
     """
 
     election: str
     guarded: int
     jobs: tuple[str, ...]
     is_returning: bool = False
-    """The agent was restarted just now, and what ran under it may still be on its way back."""
+    """Whether the agent has just restarted, so that earlier work may still reconnect."""
 
     def __bool__(self) -> bool:
-        """Whether there is any."""
+        """Return whether any work is running or may reconnect."""
         return bool(self.guarded or self.jobs or self.is_returning)
 
     def __str__(self) -> str:
-        """It in words."""
+        """Describe the work for an operator."""
         run = "a command or block" if self.guarded == 1 else f"{self.guarded} commands or blocks"
         parts = [f"{run} under `leader run`"] if self.guarded else []
         parts += ["what ran before the agent's restart"] if self.is_returning else []
@@ -129,108 +129,108 @@ class Work:
 
 
 class Control(Protocol):
-    """Whoever asks was let in already; `peer` is who that is, for the log."""
+    """Operator actions on the agent. Callers are already authorized; `peer` is for the log."""
 
     async def step_down(self, order: StepDown, peer: Peer) -> HandedOver:
-        """Return once this node's leadership is over; cancelled before that, it stays.
+        """Hand over and return once this node has stopped leading. If cancelled earlier, it keeps leading.
 
         Raises:
-            Refused: everything stays as it is.
+            Refused: the hand-over was rejected, and nothing has changed.
         """
 
     async def pause(self, reason: str, for_ms: int | None, peer: Peer) -> Paused:
-        """Let this node lead nothing, until it is resumed or the time is over.
+        """Keep this node from leading until it is resumed or `for_ms` has passed.
 
         Raises:
-            Refused: that could not be written down.
+            Refused: the pause could not be saved.
         """
 
     async def resume(self, peer: Peer) -> bool:
-        """End the pause; False if there was none.
+        """End the pause; return False if there was none.
 
         Raises:
             Refused: the pause could not be removed.
         """
 
     async def forget(self, node: str, peer: Peer) -> None:
-        """Drop a node that is gone from the registry.
+        """Remove a departed node from the registry.
 
         Raises:
-            Refused: it is alive, or unknown, or not every instance has answered.
+            Refused: the node is alive or unknown, or an instance did not reply.
         """
 
     def deny(self, what: str, why: str, peer: Peer | None) -> None:
-        """Tell the log that somebody asked who may not."""
+        """Log an unauthorized request."""
 
     def work(self, election: str) -> Work:
-        """What a drain of this election waits for, or would."""
+        """Return the work that a drain of this election would wait for."""
 
     def drains(self, election: str) -> bool:
-        """Whether a drain goes on, so that nothing new may start here."""
+        """Return whether a drain is in progress, so that no new work may start."""
 
 
 class Source(Protocol):
-    """Access to one agent. Every answer is computed at the moment of asking; only `async` ones may wait."""
+    """The API server's interface to the agent. Results are computed per call; only async methods may wait."""
 
     def about(self) -> About:
-        """What never changes."""
+        """Return the cluster name, node name and lease duration."""
 
     def elections(self) -> Collection[str]:
-        """The names of the elections that there are."""
+        """Return the names of the configured elections."""
 
     def is_known(self, election: str) -> bool:
-        """Whether it is decided if this node leads: not yet while a restarted agent resumes (rule R5)."""
+        """Return whether the leadership is decided; False while a restarted agent resumes (rule R5)."""
 
     async def known(self, election: str) -> None:
-        """Return once that is decided."""
+        """Wait until it is decided whether this node leads."""
 
     def leadership(self, election: str) -> Leadership:
-        """Whether this node leads one of them, and for how much longer that is sure (rule R6)."""
+        """Return whether this node leads the election, and how long its lease remains valid (rule R6)."""
 
     def view(self) -> AgentView:
-        """All that this node knows."""
+        """Return this node's full view of the cluster."""
 
     def history(self) -> HistoryView:
-        """What this node remembers."""
+        """Return past leaderships and incidents."""
 
     def figures(self) -> Figures:
-        """What was counted since the agent started."""
+        """Return the counters accumulated since the agent started."""
 
     def unready(self) -> list[str]:
-        """Why the agent is not ready, one sentence each; empty when it is."""
+        """Return the reasons why the agent is not ready; the list is empty if it is ready."""
 
     def alive(self) -> bool:
-        """Whether the agent's loops turn."""
+        """Return whether the agent's loops are running."""
 
     def subscribe(self, listener: EventListener) -> Leave:
-        """Call the listener at each change, on the event loop, until what is returned is called."""
+        """Call `listener` on the event loop for each change; return a function that unsubscribes."""
 
     def guard(self, election: str, listener: EventListener) -> Leave:
-        """Call the listener when jobs of this election must end; what they hold lasts until they leave.
+        """Register a guard whose `listener` is called when work must stop; return a function that removes it.
 
-        A planned hand-over waits for every guard to leave, at most until the deadline (rule R4).
+        A planned hand-over waits until all guards are removed, at most until the deadline (rule R4).
         """
 
     def forbids(self, peer: Peer | None) -> str:
-        """Why that process may not change anything, in a sentence that says what to do; empty if it may."""
+        """Explain why a peer may not make changes and how to fix that; return "" if it may."""
 
     def forbids_claims(self, peer: Peer | None) -> str:
-        """The same for the ticks of `once` alone, which more users may claim."""
+        """Explain why a peer may not claim ticks, which more users may do; return "" if it may."""
 
     def control(self) -> Control:
-        """What an operator may ask of the agent."""
+        """Return the interface for operator actions."""
 
     async def claim(self, wish: Wish) -> Tick | None:
-        """A tick, once it is decided; None if the agent ends before."""
+        """Wait until a claim is decided and return it, or None if the agent stops first."""
 
     def why_not_claimed(self, election: str) -> str:
-        """Why a tick of this election found nobody to claim it, in words."""
+        """Explain why no node claimed a tick of this election."""
 
     def run_connected(self, run: Run) -> Leave:
-        """Note that the `once` of a run is there, until what is returned is called."""
+        """Mark a run's client as connected; return a function that marks it as disconnected."""
 
     def run_ended(self, run: Run) -> asyncio.Event:
-        """Write down how a run has ended; the event is set once a majority of the instances has it."""
+        """Record a run's result; return an event that is set once a majority has stored it."""
 
     async def jobs(self, only: str = "") -> tuple[JobView, ...]:
-        """All jobs, or one, as the instances keep them now."""
+        """Read all jobs, or only the named one, from the instances."""

@@ -13,9 +13,10 @@ from leader.config.load import from_document
 from leader.errors import ConfigurationError
 from leader.protocol.snapshot import Leadership
 from leader.sanitize import is_name
-from leader.server.http import Plain, Request, headers_of, write
+from leader.server.http import Request, headers_of
 from leader.server.metrics import render
 from leader.server.peers import Peer
+from leader.server.probes import Plain, write
 from leader.server.routes import respond
 from leader.server.source import Figures
 from tests.support.agents import Node, Settings

@@ -8,8 +8,8 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from leader.server import http
-from leader.server.http import Plain
+from leader.server import probes
+from leader.server.probes import Plain
 from tests.unit.api.fakes import HandmadeSource, serving
 from tests.unit.api.talking import PATIENCE_S, connected
 
@@ -127,7 +127,7 @@ def test_plain_requests_are_answered_as_h11_answers_them(path: Path, sent: bytes
 )
 def test_what_load_balancers_and_is_leader_ask_is_plain(sent: bytes, read: Plain) -> None:
     """The short cut is taken: HAProxy's checks, ab, curl, and the command's own question."""
-    assert http.read(sent) == read
+    assert probes.read(sent) == read
 
 
 @pytest.mark.parametrize(
@@ -139,9 +139,9 @@ def test_what_load_balancers_and_is_leader_ask_is_plain(sent: bytes, read: Plain
         b"GET /leader HTTP/1.0\r\n\r\nGET /leader HTTP/1.0\r\n\r\n",
         b"GET /leader HTTP/1.0\r\n",
         b"GET /v1/elections/a%2Fb/leader HTTP/1.0\r\n\r\n",
-        b"GET /leader HTTP/1.0\r\nAccept: " + b"x" * http.LONGEST + b"\r\n\r\n",
+        b"GET /leader HTTP/1.0\r\nAccept: " + b"x" * probes.LONGEST + b"\r\n\r\n",
     ],
 )
 def test_anything_else_is_left_to_h11(sent: bytes) -> None:
     """What is half there, two at once, with a body, escaped, too long or wrong."""
-    assert http.read(sent) is None
+    assert probes.read(sent) is None
