@@ -44,7 +44,7 @@ def main(arguments: list[str]) -> int | None:
 def serve(config: str, node: str, socket: str, log_style: str, *, dev: bool) -> int:
     """Run this node's agent until it stops, and return its exit code."""
     if log_style not in LOG_STYLES:
-        raise UsageError(f"--log {log_style} is not a style of the log: use text or json")
+        raise UsageError(f"--log {log_style} is not a log format: use text or json")
     set_up(log_style)
     if dev:
         if config:

@@ -22,7 +22,7 @@ def run(arguments: list[str], names: Iterable[str]) -> object:
     """
     command = build(names)
     explain_durations(command)
-    gc.enable()  # all is loaded, and some commands go on for days
+    gc.enable()  # imports are done, and some commands run for days
     try:
         return command(args=arguments, standalone_mode=False, prog_name="leader")
     except typer.TyperException as error:
@@ -56,7 +56,7 @@ def build(names: Iterable[str]) -> Any:  # noqa: ANN401 - typer's own kind of co
         name="leader",
         help="Leader election over a quorum of independent Redis servers: leader is-leader && job",
         rich_markup_mode=None,
-        add_completion=False,  # typer's asks Python at each key; ours is made beforehand (leader/manual)
+        add_completion=False,  # typer's starts Python on each key press; ours is generated (leader/manual)
         context_settings={"help_option_names": ["-h", "--help"]},
     )
     app.callback()(top_level)

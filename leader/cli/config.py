@@ -25,7 +25,7 @@ ConfigOption = Annotated[
         "--config", "-c", metavar="FILE", help="Default: LEADER_CONFIG, else /etc/leader/leader.toml."
     ),
 ]
-Force = Annotated[bool, typer.Option("--force", help="Overwrite a file that is there.")]
+Force = Annotated[bool, typer.Option("--force", help="Overwrite an existing file.")]
 
 
 @config.callback(invoke_without_command=True)
@@ -39,7 +39,7 @@ def group(context: typer.Context) -> None:
         raise typer.Exit(UsageError.exit_code)
 
 
-@config.command(short_help="Say whether the configuration is good.")
+@config.command(short_help="Validate the configuration.")
 def check(config: ConfigOption = None) -> None:
     """Check the configuration and warn about risky settings; exit 78 if it is invalid.
 

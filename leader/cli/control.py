@@ -62,7 +62,7 @@ def wait(
 
 def step_down(
     election: str = typer.Argument("default", help="The election to hand over.", metavar="ELECTION"),
-    to: str | None = typer.Option(None, "--to", help="The node that is to lead next.", metavar="NODE"),
+    to: str | None = typer.Option(None, "--to", help="The node that should lead next.", metavar="NODE"),
     drain: bool = typer.Option(False, "--drain", help="Wait until no job of this election runs here."),
     force: bool = typer.Option(False, "--force", help="Even if no other node seems able to lead."),
     socket: SocketOption = "",
@@ -89,7 +89,7 @@ def tell_work(agent: Client, election: str) -> None:
     """Print the running jobs that a drain is waiting for."""
     running = "all other jobs" if own_work(os.environ, election) else agent.work(election)
     if running:
-        print(f"waits for {running} to end; Ctrl-C ends the waiting, and changes nothing", file=sys.stderr)
+        print(f"waiting for {running} to end; Ctrl-C cancels and changes nothing", file=sys.stderr)
 
 
 def tell_leader(agent: Client, election: str, before: str) -> None:
@@ -119,7 +119,7 @@ def pause(
     agent = client(socket, timeout)
     done = agent.pause(reason, for_ms, timeout=agent.timeout)
     left = "until `leader resume`" if for_ms is None else f"for {for_}"
-    print(f"this node is paused {left}, also over restarts")
+    print(f"this node is paused {left}, even across restarts")
     if done["warning"]:
         print(f"leader: {done['warning']}", file=sys.stderr)
 
@@ -128,11 +128,11 @@ def resume(socket: SocketOption = "", timeout: Timeout = ORDER) -> None:
     """Let this node lead again."""
     agent = client(socket, timeout)
     was_paused = agent.resume(timeout=agent.timeout)
-    print("this node contends again" if was_paused else "this node was not paused")
+    print("this node can lead again" if was_paused else "this node was not paused")
 
 
 def forget(
-    node: str = typer.Argument(help="The node that is gone.", metavar="NODE"),
+    node: str = typer.Argument(help="The node to remove.", metavar="NODE"),
     socket: SocketOption = "",
     timeout: Timeout = ORDER,
 ) -> None:

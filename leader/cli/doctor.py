@@ -39,7 +39,7 @@ from leader.tui.table import Cell, Part
 
 GROUPS = {
     "configuration": "Configuration",
-    "instance": "Instances",
+    "instance": "Redis servers",
     "node": "Nodes",
     "agent": "Agent of this node",
     "host": "This machine",
@@ -85,7 +85,7 @@ def _verdict(found: Sequence[Finding], checked: list[str]) -> Iterable[Part]:
     yield cell(f"{head}. Checked: {'; '.join(checked)}.", "bold" if wrong else "green")
 
 
-AsJson = Annotated[bool, typer.Option("--json", help="Print the findings for programs.")]
+AsJson = Annotated[bool, typer.Option("--json", help="Print the findings as JSON.")]
 ConfigOption = Annotated[str, typer.Option("--config", "-c", help="The configuration file.", metavar="FILE")]
 CrontabOption = Annotated[
     list[str],
@@ -94,7 +94,7 @@ CrontabOption = Annotated[
 More = Annotated[
     list[str], typer.Argument(help="More crontabs, after --crontab.", metavar="FILE…", show_default=False)
 ]
-Patience = Annotated[str, typer.Option("--timeout", help="How long to wait for each answer.", metavar="D")]
+Patience = Annotated[str, typer.Option("--timeout", help="The timeout for each request.", metavar="D")]
 
 
 def doctor(
@@ -113,7 +113,7 @@ def doctor(
     if something is, and 78 if the configuration is invalid.
     """
     if more_crontabs and not crontabs:
-        raise UsageError(f"{more_crontabs[0]} is not expected: say --crontab in front of crontabs")
+        raise UsageError(f"{more_crontabs[0]} is not expected: put --crontab before crontab files")
     timeout_ms = duration("--timeout", timeout) or 1
     paths = (*crontabs, *more_crontabs) or own_crontabs()
     checked = [f"crontab {path}" for path in paths]
@@ -163,22 +163,22 @@ def configuration(path: str) -> tuple[Config | None, list[Finding]]:
 
 
 def _broken(problem: str, *, is_root: bool) -> Finding:
-    why = f"no agent of {reader()} starts with it, and the instances cannot be examined"
+    why = f"no agent of {reader()} starts with it, and the Redis servers cannot be checked"
     remedy = "correct it: leader config check"
     if not is_root:
-        remedy += "; if only root or the agent's user is to read a file, ask as one of them"
+        remedy += "; if only root or the agent's user may read a file, run this as one of them"
     return Finding(Severity.CRITICAL, "configuration-broken", problem, why, remedy)
 
 
 def _warning(warning: str) -> Finding:
     what, _, remedy = warning.partition("; ")
-    why = "who has the password or the key can do at the instances what this node's agent can"
+    why = "anyone with the password or key has this agent's access to the Redis servers"
     return Finding(Severity.WARNING, "configuration-exposed", what, why, remedy)
 
 
 def _note(note: str) -> Finding:
     why = "it is allowed, but rarely intended"
-    return Finding(Severity.INFO, "configuration-note", note, why, "change it, unless it is meant")
+    return Finding(Severity.INFO, "configuration-note", note, why, "change it, unless it is intended")
 
 
 async def surroundings(config: Config, timeout_ms: int) -> tuple[list[Finding], list[str]]:
@@ -190,7 +190,7 @@ async def surroundings(config: Config, timeout_ms: int) -> tuple[list[Finding], 
     quorum = instances.ExaminedQuorum(found, config.configuration(), config.quorum.voters(), is_misspelt)
     others = [node for node in around.latest() if node != config.node.name]
     checked = [
-        f"{len(found)} instances ({instances.speed(quorum)})",
+        f"{len(found)} Redis servers ({instances.speed(quorum)})",
         f"other nodes: {', '.join(others) or 'none'}",
     ]
     return [*instances.examine(quorum, wall_ms()), *nodes.examine(around)], checked

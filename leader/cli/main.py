@@ -22,22 +22,22 @@ COMMANDS = {
     "agent": ("leader.cli.quick_help", "Run this node's agent in the foreground."),
     "is-leader": ("leader.cli.quick_help", "Exit 0 only if this node leads now."),
     "run": ("leader.cli.quick_help", "Run a command only while this node leads."),
-    "once": ("leader.cli.quick_help", "Run a command once per tick in the whole cluster."),
+    "once": ("leader.cli.quick_help", "Run a scheduled command once in the whole cluster."),
     "jobs": ("leader.cli.quick_help", "Show what `once` ran, and what was missed."),
     "history": ("leader.cli.quick_help", "Show past leaderships and why each ended."),
     "fence": ("leader.cli.quick_help", "Run a command only if FILE has not seen a higher term."),
     "wait": ("leader.cli.control", "Wait until this node leads."),
-    "status": ("leader.cli.quick_help", "Show leaders, instances and nodes."),
+    "status": ("leader.cli.quick_help", "Show leaders, Redis servers and nodes."),
     "health": ("leader.cli.quick_help", "Check the cluster, for monitoring systems."),
     "top": ("leader.cli.top", "The same as status, live and interactive."),
     "step-down": ("leader.cli.control", "Hand leadership over."),
     "pause": ("leader.cli.control", "Keep this node from leading; survives a restart."),
     "resume": ("leader.cli.control", "Let this node lead again."),
     "doctor": ("leader.cli.doctor", "Show what is wrong, and how to fix it."),
-    "quorum": ("leader.cli.quorum", "Show how a change of the quorum stands."),
-    "forget": ("leader.cli.control", "Drop a vanished node from the registry."),
+    "quorum": ("leader.cli.quorum", "Show the progress of a quorum change."),
+    "forget": ("leader.cli.control", "Remove a decommissioned node from the registry."),
     "config": ("leader.cli.config", "Check, show or write the configuration."),
-    "demo": ("leader.cli.demo", "Show elections, crashes and take-overs on this machine."),
+    "demo": ("leader.cli.demo", "Show elections, crashes and failovers on this machine."),
 }
 """Each command's module, which has a function of the same name, and its one-line summary."""
 
@@ -67,7 +67,7 @@ def main(arguments: list[str] | None = None) -> int:
         return end(arguments, error.problems, error.exit_code)
     except LeaderError as error:
         return end(arguments, (str(error),), error.exit_code)
-    except Exception as error:  # the last resort: a sentence instead of a traceback
+    except Exception as error:  # the last resort: a message instead of a traceback
         if os.environ.get("LEADER_TRACEBACK"):
             raise
         return end(arguments, (unforeseen(error),), BROKEN)
@@ -102,7 +102,7 @@ def unforeseen(error: Exception) -> str:
         discard_output()
         return f"the output cannot be written: {error.strerror}"
     kind = type(error).__name__
-    return f"a bug in leader ({kind}: {error}): please report it, with what LEADER_TRACEBACK=1 shows"
+    return f"a bug in leader ({kind}: {error}): please report it, with the output of LEADER_TRACEBACK=1"
 
 
 def run(arguments: list[str]) -> int:

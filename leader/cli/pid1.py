@@ -33,7 +33,7 @@ def go_on_as_child() -> None:
         told = signal.sigwaitinfo(WAITED_FOR)
         if told.si_signo == signal.SIGCHLD:
             code = _bury(child)
-        elif told.si_code <= 0:  # of a process: what a terminal sends, the child gets as well
+        elif told.si_code <= 0:  # sent by a process; terminal signals reach the child directly
             os.kill(child, told.si_signo)
     os._exit(code)
 

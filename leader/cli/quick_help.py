@@ -1,7 +1,7 @@
-"""How do the quick commands look in `--help`, man pages and completions?
+"""Declarations of the fast-path commands, for `--help`, man pages and completions.
 
-They read their own words and answer before the whole command line is loaded: see `leader/__main__.py`, and
-QUICK in `main.py`. So what stands here is read, and never run.
+These commands parse their own arguments and run without importing typer: see `leader/__main__.py`, and
+QUICK in `main.py`. The functions here are never called; a test compares their options with the parsers.
 """
 
 from typing import Annotated
@@ -11,7 +11,7 @@ import typer
 from leader.cli.control import SocketOption, Timeout
 from leader.cli.status import DEFAULT_LIMIT, LONG_TIMEOUT, TIMEOUT
 
-AsJson = Annotated[bool, typer.Option("--json", help="Print what the agent's API says, for programs.")]
+AsJson = Annotated[bool, typer.Option("--json", help="Print the agent's API response as JSON.")]
 COMMAND = typer.Argument(help="The command, after --.", metavar="-- CMD…")
 OneOrAll = Annotated[
     str, typer.Argument(help="One election; by default, all of them.", metavar="ELECTION", show_default=False)
@@ -30,7 +30,7 @@ def agent(
 
 
 def is_leader(
-    election: str = typer.Argument("default", help="The election to ask about.", metavar="ELECTION"),
+    election: str = typer.Argument("default", help="The election to check.", metavar="ELECTION"),
     margin: str = typer.Option(
         "", "--for", help="Exit 0 only if the lease lasts this much longer.", metavar="D"
     ),
@@ -61,7 +61,7 @@ def run(
 ) -> None:
     """Wait until this node leads, then run a command.
 
-    When leadership may end, the command gets SIGTERM, then SIGKILL, with all that it started, before another
+    When leadership may end, the command gets SIGTERM, then SIGKILL, with its child processes, before another
     node can lead. The exit code is the command's own; 75 if it was stopped, or never started.
     """
     raise NotImplementedError
@@ -76,18 +76,20 @@ def once(  # noqa: PLR0913, PLR0917 - one for each option
     election: str = typer.Option(
         "default", "--election", help="The election whose leader runs it.", metavar="ELECTION"
     ),
-    gap: str = typer.Option("45s", "--gap", help="Calls less than this apart are one tick.", metavar="D"),
+    gap: str = typer.Option(
+        "45s", "--gap", help="Calls less than this apart count as one scheduled run.", metavar="D"
+    ),
     wait: str = typer.Option(
         "", "--wait", help="Wait this long for a leader: two leases, at most gap - 15s.", metavar="D"
     ),
     overlap: str = typer.Option(
         "allow",
         "--overlap",
-        help="If the last run still runs: start all the same, or skip.",
+        help="If the previous run is still active: start anyway, or skip.",
         metavar="allow|skip",
     ),
     rerun_interrupted: bool = typer.Option(
-        False, "--rerun-interrupted", help="Run a tick again if its node died; it may then run twice."
+        False, "--rerun-interrupted", help="Repeat a run if its node died; it may then run twice."
     ),
     stop_on_loss: bool = typer.Option(
         False, "--stop-on-loss", help="Stop the command when leadership is lost."
@@ -98,7 +100,7 @@ def once(  # noqa: PLR0913, PLR0917 - one for each option
     ),
     socket: SocketOption = "",
 ) -> None:
-    """Run a command once per tick: for crontabs that are the same on every node.
+    """Run a command once per scheduled time: for crontabs that are the same on every node.
 
     Call it on every node at the same time. The leader runs the command; the others exit 0 as soon as it has
     begun. While there is no leader, all wait. The exit code is the command's own, or 75 if it was stopped, or
@@ -116,11 +118,11 @@ def fence(
     timeout: str = typer.Option("", "--timeout", help="How long to wait for FILE's lock.", metavar="D"),
     refused_exit: str = typer.Option("1", "--refused-exit", help="Exit code if it is refused.", metavar="N"),
 ) -> None:
-    """Run a command only if FILE has not seen a higher term than LEADER_TERM, and alone under FILE.
+    """Run a command only if FILE has not seen a higher term than LEADER_TERM, holding FILE's lock.
 
-    The term is on disk before the command starts, and FILE's lock lasts as long as the command and all that
-    it left. A refusal is one line on standard error. The exit code is the command's own; 126 and 127 as a
-    shell has them.
+    The term is on disk before the command starts, and FILE's lock lasts as long as the command and its
+    children. A refusal is one line on standard error. The exit code is the command's own; 126 and 127 as in
+    a shell.
     """
     raise NotImplementedError
 
@@ -136,7 +138,7 @@ def jobs(
     socket: SocketOption = "",
     timeout: Timeout = LONG_TIMEOUT,
 ) -> None:
-    """Show each job's last ticks: running, done, failed, stopped, interrupted or missed."""
+    """Show each job's recent runs: running, done, failed, stopped, interrupted or missed."""
     raise NotImplementedError
 
 
@@ -164,7 +166,7 @@ def status(
     socket: SocketOption = "",
     timeout: Timeout = TIMEOUT,
 ) -> None:
-    """Show who leads, which Redis servers vote, and how each node does; for one election, also why."""
+    """Show the leaders and the state of the Redis servers and nodes; for one election, show details."""
     raise NotImplementedError
 
 
@@ -172,7 +174,7 @@ def health(election: OneOrAll = "", socket: SocketOption = "", timeout: Timeout 
     """Exit 0 OK, 1 WARNING, 2 CRITICAL, 3 UNKNOWN, with one line and performance data.
 
     CRITICAL: no leader, or no majority of the Redis servers. WARNING: a Redis server down, this node paused
-    or unfit, a job whose last run went wrong, messages about jobs that do not get out; in the last hour a
-    missed or interrupted tick, a freeze or a jump of the clock. Else OK.
+    or unhealthy, a job whose last run failed, job alerts that cannot be delivered; in the last hour a
+    missed or interrupted run, a freeze or a clock jump. Otherwise OK.
     """
     raise NotImplementedError

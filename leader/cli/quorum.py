@@ -42,7 +42,7 @@ def obstacles(
     ours = [name for name, its in kept.items() if its == own]
     if voters.spare(ours) < 0:
         found.append(
-            f"{len(ours)} of {len(voters.instances)} instances keep generation {own.generation}: a leader "
+            f"{len(ours)} of {len(voters.instances)} servers store generation {own.generation}: a leader "
             f"that runs it has to renew at {-voters.spare(ours)} more"
         )
     for node, entry in sorted(nodes.items()):
@@ -73,8 +73,8 @@ def _memory(own: Configuration, voters: Voters, nodes: Mapping[str, Entry], wall
         return []
     ran = format_duration(ran_ms // 1000 * 1000)
     sentence = (
-        f"node {node} runs generation {own.generation} for {ran} only: what was claimed before is known to "
-        f"the old list alone, so wait for {format_duration(needed_ms)}, or for the longest --gap of your jobs"
+        f"node {node} has run generation {own.generation} for only {ran}: earlier claims are stored only on "
+        f"the old servers, so wait for {format_duration(needed_ms)}, or for the longest --gap of your jobs"
     )
     return [sentence]
 
@@ -99,7 +99,7 @@ async def show_all(config: Config) -> int:
     own = config.configuration()
     print(f"generation {own.generation}: {config.quorum.changes or 'no change is under way'}")
     for name, outcome in outcomes.items():
-        print(outcome if isinstance(outcome, Problem) else f"instance {name}: {_describe(outcome, own)}")
+        print(outcome if isinstance(outcome, Problem) else f"Redis server {name}: {_describe(outcome, own)}")
     now = now_ns()
     for node, (seen_at, entry) in sorted(registry.nodes().items()):
         ago_s = max(0, now - seen_at) / SECOND_NS

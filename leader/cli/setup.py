@@ -39,8 +39,8 @@ Addresses = Annotated[
     list[str] | None,
     typer.Argument(help="The machines that run a Redis server each, or URLs of servers.", metavar="ADDRESS"),
 ]
-Token = Annotated[bool, typer.Option("--token", help="Print the secret that other machines join with.")]
-Join = Annotated[bool, typer.Option("--join", help="Join, with a token that is piped in or asked for.")]
+Token = Annotated[bool, typer.Option("--token", help="Print the secret join token for other machines.")]
+Join = Annotated[bool, typer.Option("--join", help="Join a cluster; the token is piped in or prompted for.")]
 
 
 def setup(addresses: Addresses = None, token: Token = False, join: Join = False) -> None:
@@ -60,7 +60,7 @@ def setup(addresses: Addresses = None, token: Token = False, join: Join = False)
     if addresses:
         begin(addresses, lambda: secret("The servers' password, if they have one: "))
     if join:
-        token_text = secret("What `leader setup --token` prints on another node: ")
+        token_text = secret("Join token (from `leader setup --token` on another node): ")
         adopt(files.files_in(token_text), check_cluster)
     start()
 
@@ -81,10 +81,10 @@ def start() -> None:
         tell(config, own[0].name if own else "")
     else:
         commands = "`leader redis` and `leader agent`" if own else "`leader agent`"
-        print(f"There is no service of systemd's here: let your supervisor run {commands}.")
+        print(f"No systemd service is available: let your supervisor run {commands}.")
     if runs_servers(config) and not own:
         print(
-            "No listed address is this machine's, so it runs no Redis server. If one leads here all the same "
+            "No listed address is this machine's, so it runs no Redis server. If one is routed here anyway "
             "(NAT), run: systemctl enable --now leader-redis"
         )
     print("To join from other machines: `leader setup --token` here, `leader setup --join` there.")

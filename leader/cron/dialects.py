@@ -295,7 +295,7 @@ def _values(word: str, field: Field, cron: Cron) -> frozenset[int]:
             if at > len(word) or cron.passes_over_rest or (behind_star and not cron.turns_ranges):
                 return frozenset(chosen)
             break
-    raise Unreadable(f"{word!r} is no {field.name}" if word else f"the {field.name} is not there")
+    raise Unreadable(f"{word!r} is not a valid {field.name}" if word else f"the {field.name} is missing")
 
 
 def _part(part: re.Match[str], field: Field, cron: Cron) -> Iterable[int] | None:

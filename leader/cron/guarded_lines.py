@@ -229,7 +229,7 @@ def _line_in(words: list[Word], call: LeaderCall | None) -> Word | None:
             if "c" in word.text:
                 return line
         elif name_of(words[at]) in SHELLS and before.text[-1:] != "o":
-            return None  # a script's name; behind -o stands the name of an option
+            return None  # a script's name; the word after -o is an option name
     return None
 
 
@@ -312,7 +312,7 @@ def _in_sequel(script: Script, sequel: Sequel, ran: set[int]) -> Iterator[Loose]
                 "$?" in word.raw for other in later for one in _simples(other.parts) for word in one.words
             ):
                 yield Loose(script, call, step, later, sign, is_next=first == at + 1)
-            return  # where $? stands, it is asked for by hand
+            return  # a line that uses $? checks the result itself
 
 
 def _guards(script: Script, step: Pipeline) -> Iterator[tuple[LeaderCall, list[Simple]]]:

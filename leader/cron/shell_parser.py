@@ -217,7 +217,7 @@ class _Reader:
     def take(self, *expected: str) -> Word:
         """Consume the next token, which must be one of `expected` if any are given."""
         if not self.next or (expected and self.next not in expected):
-            raise NotRead(f"{self.next!r} stands where {' or '.join(expected) or 'a word'} belongs")
+            raise NotRead(f"{self.next!r} appears where {' or '.join(expected) or 'a word'} belongs")
         self._at += 1
         return self._words[self._at - 1]
 

@@ -130,7 +130,7 @@ def _entry(
     Raises:
         CronSyntaxError: the line is not a valid entry.
     """
-    at = begin + (cron.knows_random and line[begin] == "-")  # cronie: it is not to be logged
+    at = begin + (cron.knows_random and line[begin] == "-")  # cronie: a leading - disables logging
     words = 1 if line.startswith("@", at) else len(FIELDS)
     start = at
     for _ in range(words):
@@ -142,9 +142,9 @@ def _entry(
     end = len(line) if cron.takes_percent or "#" not in line[start:] else line.index("#", start)
     is_taken_empty = line[-1] in " \t" if user else cron.takes_empty_commands and not has_user
     if start >= end and not is_taken_empty:
-        raise Unreadable("no command stands in it")
+        raise Unreadable("the command is missing")
     if line[user_at : user_at + 1] == "*":
-        raise Unreadable("a sixth * stands behind the schedule")
+        raise Unreadable("a sixth * follows the schedule")
     return CronEntry(
         number, line, schedule, user[0].rstrip(" \t") if user else "", user_at, start, end, settings
     )

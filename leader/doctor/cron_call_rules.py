@@ -35,7 +35,7 @@ def percent(sheet: Sheet) -> Iterator[Fault]:
     for line in sheet.guarded:
         if line.lost_signs:
             what = "the command has a % with no backslash before it"
-            why = "cron ends the command there, and gives what follows to its standard input"
+            why = "cron ends the command there, and passes the rest to its standard input"
             edits = tuple(Edit(at, at, "\\") for at in line.lost_signs)
             yield Fault(CRITICAL, "crontab-percent", line.entry.number, what, why, edits=edits)
 
@@ -45,16 +45,16 @@ def syntax(sheet: Sheet) -> Iterator[Fault]:
     for line in sheet.guarded:
         head = SETTINGS_OF_COMPOUND.match(line.entry.line, line.entry.start)
         if head and line.shell == ONCE_SHELL:
-            what = "a word of the shell stands behind a setting, where only a program can"
+            what = "shell syntax follows a variable assignment, where a program is expected"
             edit = Edit(head.end(), head.end(), ";")
             yield Fault(
                 CRITICAL, "crontab-syntax", line.entry.number, what, "so the job does not run", edits=(edit,)
             )
         elif line.objection:
-            what, why = f"the shell cannot read the command: {line.objection}", "so it starts nothing of it"
+            what, why = f"the shell cannot read the command: {line.objection}", "so none of it runs"
             is_started = re.search(r"\bleader (?:once|run)\b.* -- ", line.entry.line)
             remedy = "give the whole line to -c, in quotes: leader once JOB -c 'LINE'" if is_started else ""
-            remedy = remedy or "correct it as the shell says"
+            remedy = remedy or "fix the syntax error"
             yield Fault(CRITICAL, "crontab-syntax", line.entry.number, what, why, remedy)
 
 
@@ -69,7 +69,7 @@ def not_found(sheet: Sheet) -> Iterator[Fault]:
             what = f"cron does not find {lost[0][1].text} (its PATH is {sheet.path(line.entry)})"
             why = "the shell exits with 127 on every node, so the job runs nowhere"
             edits = [text.instead(word.start, word.end, program) for text, word in lost if program]
-            remedy = "" if program else "name leader by its full path"
+            remedy = "" if program else "call leader by its full path"
             yield Fault(CRITICAL, "crontab-not-found", line.entry.number, what, why, remedy, tuple(edits))
 
 
@@ -106,7 +106,7 @@ def refused(sheet: Sheet) -> Iterator[Fault]:
                 what = f"leader {call.name} refuses this call: {call.said.refusal}"
                 edits = _in_quotes(script, call) if call.said.wants_shell else ()
                 edits = _behind_dashes(script, call, sheet) if is_bare else edits
-                remedy = "correct it as leader says"
+                remedy = "fix the arguments"
                 if edits:
                     remedy = instead if call.name == "once" else ""
                 yield Fault(
@@ -133,7 +133,7 @@ def refused_line(sheet: Sheet) -> Iterator[Fault]:
         if refusal:
             what, why = f"leader-once refuses this line: {refusal}", "so the job runs on no node"
             yield Fault(
-                CRITICAL, "crontab-refused", line.entry.number, what, why, "correct it as leader-once says"
+                CRITICAL, "crontab-refused", line.entry.number, what, why, "fix the line or its variables"
             )
 
 
@@ -143,7 +143,7 @@ def unbounded_run(sheet: Sheet) -> Iterator[Fault]:
         for script, call in line.calls if line.entry.schedule else ():
             if call.name == "run" and not call.said.refusal and "--timeout" not in call.said.values:
                 what = "leader run has no --timeout"
-                why = "on a node that does not lead it waits for ever, with one more process at each tick"
+                why = "on a node that does not lead it waits forever, and each scheduled run adds a process"
                 edit = script.text.behind(call.command.end, " --timeout 10s")
                 yield Fault(WARNING, "crontab-run-unbounded", line.entry.number, what, why, edits=(edit,))
 
@@ -156,7 +156,7 @@ def unguarded_rest(sheet: Sheet) -> Iterator[Fault]:
         is_question = name in ("is-leader", "wait")
         edits = _joined(loose) if is_question else _in_quotes(loose.script, loose.call)
         place = "braces" if is_question else "the quotes after -c"
-        remedy = "" if edits else f"put all that only one node is to run into {place}"
+        remedy = "" if edits else f"put all leader-only commands into {place}"
         if edits and name == "once":
             remedy = instead
         if is_question and (loose.is_next or _is_split(loose)):
@@ -255,7 +255,7 @@ def long_gap(sheet: Sheet) -> Iterator[Fault]:
             what = (
                 f"--gap {said} is not less than the schedule's shortest period, {format_duration(period_ms)}"
             )
-            why = "the job cannot start again for that long, so ticks are skipped"
+            why = "the job cannot start again for that long, so scheduled runs are skipped"
             shorter = f"--gap {format_duration(period_ms * 3 // 4)}"
             edit = script.text.instead(words[0].start, words[-1].end, shorter)
             yield Fault(CRITICAL, "crontab-gap", line.entry.number, what, why, edits=(edit,))
@@ -270,7 +270,7 @@ def unknown_election(sheet: Sheet) -> Iterator[Fault]:
         for program, election in asked:
             if election not in sheet.elections and not set("$`") & set(election):
                 what, why = f"there is no election {election!r}", f"{program} exits 2 on every node"
-                remedy = f"name one of these instead: {', '.join(sorted(sheet.elections))}"
+                remedy = f"use one of these instead: {', '.join(sorted(sheet.elections))}"
                 yield Fault(CRITICAL, "crontab-election", line.entry.number, what, why, remedy)
 
 
@@ -297,7 +297,7 @@ def unknown_socket(sheet: Sheet) -> Iterator[Fault]:
             and "LEADER_" not in line.entry.line
             and "--socket" not in line.entry.line
         ):
-            what = f"the agent listens at {sheet.host.socket}, and commands of cron look at {looked_at}"
+            what = f"the agent listens at {sheet.host.socket}, but cron jobs connect to {looked_at}"
             why = (
                 "cron does not have the environment that the agent was started in, so the job runs on no node"
             )

@@ -77,7 +77,7 @@ def too_long(sheet: Sheet) -> Iterator[Fault]:
         length = len(line.entry.line[line.entry.start :].encode(errors="replace"))
         if 0 < cron.longest_command < length:
             what = f"the command has {length} bytes, more than {cron.longest_command}"
-            remedy = "put the command into a script, and name that"
+            remedy = "put the command into a script, and call that"
             yield Fault(CRITICAL, "crontab-too-long", line.entry.number, what, sheet.loss, remedy)
 
 
@@ -103,8 +103,8 @@ def _how_to_write(line: str) -> str:
     if text.startswith("@"):
         return "use @hourly, @daily, @weekly, @monthly, @yearly or @reboot, or the five fields"
     if re.match(r"[*\d]", text):
-        return f"write five fields, with no blanks in them: {', '.join(field.name for field in FIELDS)}"
-    return "put a # in front of a comment, and write a command that goes on here as one line"
+        return f"write five fields, with no spaces in them: {', '.join(field.name for field in FIELDS)}"
+    return "put a # in front of a comment, and join a continued command into one line"
 
 
 def half_read(sheet: Sheet) -> Iterator[Fault]:
@@ -115,13 +115,13 @@ def half_read(sheet: Sheet) -> Iterator[Fault]:
         part = next(((word, half.group()) for word, half in halves if half and half.group() != word), None)
         schedule = line.entry.schedule
         if schedule and schedule.is_empty:
-            what, remedy = "its schedule never ticks", "write the earlier day or hour first, as in mon-fri"
+            what, remedy = "its schedule never matches", "write the earlier day or hour first, as in mon-fri"
             yield Fault(CRITICAL, "crontab-never", number, what, "so the job never starts", remedy)
         elif part and "~" not in part[0]:
             what = f"{sheet.host.cron.name} reads {part[1]!r} of {part[0]!r}"
             why = "it ignores what follows"
             yield Fault(
-                WARNING, "crontab-schedule", number, what, why, f"write {part[1]}, or say it in another way"
+                WARNING, "crontab-schedule", number, what, why, f"write {part[1]}, or use different syntax"
             )
 
 
@@ -140,7 +140,7 @@ def odd_character(sheet: Sheet) -> Iterator[Fault]:
     for line in sheet.guarded:
         if line.odd:
             first = line.odd[0]
-            what = f"{line.entry.line[first.start : first.end]!r} stands where {first.text!r} belongs"
+            what = f"{line.entry.line[first.start : first.end]!r} appears where {first.text!r} belongs"
             why = "it comes from a web page or a word processor, and means something else to the shell"
             yield Fault(CRITICAL, "crontab-character", line.entry.number, what, why, edits=line.odd)
 
@@ -169,7 +169,7 @@ def extra_user(sheet: Sheet) -> Iterator[Fault]:
     for line in sheet.calling if not sheet.has_users else ():
         script, call = line.calls[0]
         if [sheet.host.is_user(word.text) for word in call.before] == [True] and not call.is_started:
-            what = f"the user {call.before[0].text} stands before the command"
+            what = f"the user {call.before[0].text} precedes the command"
             why = "a user's own crontab has no user field, so the shell looks for a command of that name"
             edit = script.text.instead(call.before[0].start, call.program.start, "")
             yield Fault(CRITICAL, "crontab-user-extra", line.entry.number, what, why, edits=(edit,))
@@ -194,7 +194,7 @@ def shell_setting(sheet: Sheet) -> Iterator[Fault]:
             paths = [f"{folder}/{name}" for folder in reversed(USUAL_PATH.split(":"))]
             paths += [host.once_shell] if name == ONCE_SHELL else []
             path = next((path for path in paths if name and host.finds(path, "")), "")
-            why = "cron takes all after the = for the path of a program, and starts no line if there is none"
+            why = "cron treats everything after the = as a program's path, and runs no line if it is missing"
             remedy = "" if path else "install it on every node first, or name another one by its full path"
             edits = (Edit(0, len(setting.line), f"SHELL={path}"),) if path else ()
             what = f"there is no program {setting.value!r}"
@@ -206,8 +206,8 @@ def for_every_node(sheet: Sheet) -> Iterator[Fault]:
     for line in sheet.lines:
         is_meant = line.entry.schedule is None or FOR_EVERY_NODE.search(line.entry.line, line.entry.start)
         if line.shell == ONCE_SHELL and (is_meant or sheet.name == "/etc/crontab"):
-            what = f"{'this line' if is_meant else 'what stands in /etc/crontab'} is meant for every node"
-            why = "below SHELL=…/leader-once it runs on only one node, and the others say nothing"
+            what = f"{'this line' if is_meant else 'everything in /etc/crontab'} is meant for every node"
+            why = "below SHELL=…/leader-once it runs on only one node, and the others skip it silently"
             remedy = (
                 "keep lines for every node and lines for one node in two files, such as /etc/cron.d/cluster"
             )
@@ -220,14 +220,14 @@ def ignored_setting(sheet: Sheet) -> Iterator[Fault]:
     for setting in sheet.crontab.settings:
         if setting.name == "PATH" and "$" in setting.value and cron.takes_settings:
             path = setting.value.replace("${PATH}", USUAL_PATH).replace("$PATH", USUAL_PATH)
-            why = "cron expands no variables there, so the folders that it stands for are not searched"
-            remedy = "write the folders in full" if "$" in path else ""
+            why = "cron expands no variables there, so those directories are not searched"
+            remedy = "list the directories in full" if "$" in path else ""
             edits = () if "$" in path else (Edit(0, len(setting.line), f"PATH={path}"),)
             yield Fault(
                 WARNING, "crontab-path-unexpanded", setting.number, "PATH has a $", why, remedy, edits
             )
         if setting.name == "CRON_TZ" and not cron.knows_zone:
-            why = f"{cron.name} keeps the machine's own time zone, so jobs start at other times in others"
+            why = f"{cron.name} keeps the machine's own time zone, so jobs may start at unintended times"
             remedy = f"delete line {setting.number}, and write the times in the zone of the machine"
             yield Fault(
                 WARNING, "crontab-zone-ignored", setting.number, "CRON_TZ does nothing here", why, remedy
@@ -257,8 +257,8 @@ def late_setting(sheet: Sheet) -> Iterator[Fault]:
         found = _late_setting(line.script) if line.script and line.shell == ONCE_SHELL else None
         if line.script and found:
             setting, following = found
-            what = f"{setting.text.partition('=')[0]} stands behind the line's first command"
-            why, start = "leader-once reads only what stands in front of it", line.entry.start
+            what = f"{setting.text.partition('=')[0]} comes after the line's first command"
+            why, start = "leader-once reads only variables set before it", line.entry.start
             edits = (
                 Edit(start, start, f"{setting.raw}; "),
                 line.script.text.instead(setting.start, following.start, ""),

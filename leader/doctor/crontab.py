@@ -37,12 +37,10 @@ def examine_file(path: str, elections: Collection[str], host: CronHost) -> list[
             content, status = file.read(LARGEST + 1), None if path == STDIN else os.fstat(file.fileno())
     except (OSError, ValueError) as error:
         why = error.strerror if isinstance(error, OSError) and error.strerror else str(error)
-        raise UsageError(
-            f"the crontab {path} cannot be read ({why}): name a file that you may read"
-        ) from None
+        raise UsageError(f"the crontab {path} cannot be read ({why}): specify a readable file") from None
     if len(content) > LARGEST:
         raise UsageError(
-            f"{path} has more than {LARGEST // 1_000_000} MB, and so is no crontab: name another file"
+            f"{path} has more than {LARGEST // 1_000_000} MB, too large for a crontab: specify another file"
         )
     text, encoding = decode(content, host.cron, path)
     return examine("stdin" if path == STDIN else path, text, elections, host, status, encoding)
@@ -85,11 +83,11 @@ def decode(content: bytes, cron: Cron, name: str) -> tuple[str, tuple[Fault, ...
     faults = []
     if content.startswith(codecs.BOM_UTF8):
         content = content.removeprefix(codecs.BOM_UTF8)
-        why = f"{cron.name} takes it for a part of the line"
-        faults.append(fault(1, "a byte-order mark stands before its first line", why))
+        why = f"{cron.name} treats it as part of the line"
+        faults.append(fault(1, "it starts with a byte-order mark", why))
     if b"\r\n" in content:
         number = content[: content.index(b"\r\n")].count(b"\n") + 1
-        why = "a CR ends each command, and an empty line is none to cron"
+        why = "cron keeps the CR in each command and blank line"
         faults.append(fault(number, "its lines end with CR LF", why, f": sed -i 's/\\r$//' {name}"))
         content = content.replace(b"\r\n", b"\n")
     return content.decode(errors="replace"), tuple(faults)
@@ -164,12 +162,12 @@ def minutes_differ(sheet: Sheet) -> Iterator[Fault]:
         is_random = "~" in line.entry.line[: line.entry.user_at]
         is_late = sheet.host.cron.knows_random and line.entry.settings.get("RANDOM_DELAY", "0") != "0"
         if is_random or is_late:
-            what = "a ~ in the schedule" if is_random else "RANDOM_DELAY holds for this line"
-            why = "cronie picks a different minute on each node, so a tick may find no leader"
+            what = "a ~ in the schedule" if is_random else "RANDOM_DELAY applies to this line"
+            why = "cronie picks a different minute on each node, so a scheduled run may find no leader"
             if is_random and not sheet.host.cron.knows_random:
-                why = f"{sheet.host.cron.name} takes the number before it alone; {why}"
+                why = f"{sheet.host.cron.name} reads only the number before it; {why}"
             yield Fault(
-                WARNING, "crontab-minutes", line.entry.number, what, why, "name one minute for all nodes"
+                WARNING, "crontab-minutes", line.entry.number, what, why, "use the same minute on all nodes"
             )
 
 

@@ -29,22 +29,22 @@ def examine_clocks(examined: Sequence[Examined]) -> Iterator[Finding]:
     skews = {one.name: one.clocks[-1].ahead_ms for one in examined if one.clocks}
     typical = int(median(skews.values())) if skews else 0
     if abs(typical) > MOST_SKEW_MS:
-        yield _skewed("host-clock", "this machine", -typical, "most instances")
+        yield _skewed("host-clock", "this machine", -typical, "most Redis servers")
     for one in examined:
         if not one.clocks:
             continue
         away, slack = skews[one.name] - typical, one.clocks[-1].give_or_take_ms
         if abs(away) - slack > MOST_SKEW_MS:
-            yield _skewed("instance-clock", f"instance {one.name}", away, "the others")
+            yield _skewed("instance-clock", f"Redis server {one.name}", away, "the others")
         first, last = one.clocks[0], one.clocks[-1]
         jump = last.ahead_ms - first.ahead_ms
         if abs(jump) > JUMP_MS + first.give_or_take_ms + last.give_or_take_ms:
             yield Finding(
                 Severity.WARNING,
                 "instance-clock-jump",
-                f"the wall clock of instance {one.name}, or this machine's, "
+                f"the wall clock of Redis server {one.name}, or this machine's, "
                 f"jumped by {jump} ms during this check",
-                "leases are safe; ages in the registry and the times of ticks are wrong for a while",
+                "leases are safe; ages in the registry and the times of runs are wrong for a while",
                 "run chrony or systemd-timesyncd, and nothing else that sets the clock",
             )
 
@@ -55,7 +55,7 @@ def _skewed(code: str, whose: str, ahead_ms: int, than: str) -> Finding:
         Severity.WARNING,
         code,
         f"the wall clock of {whose} is {abs(ahead_ms) / 1000:.1f} s {way} that of {than}",
-        "leases do not depend on it, but ticks and the times in status and history do",
+        "leases do not depend on it, but scheduled runs and the times in status and history do",
         f"synchronise it: on {whose}, install and start chrony or systemd-timesyncd",
     )
 
@@ -123,8 +123,8 @@ def _vote(one: Examined, quorum: ExaminedQuorum) -> Iterator[Finding]:
         yield Finding(
             bad if one.problem else Severity.WARNING,
             "instance-rights",
-            f"instance {one.name} does not let user {one.user} do all that an agent does",
-            _standing(quorum) if one.problem else "calls of the agent or of its jobs fail there",
+            f"Redis server {one.name} denies user {one.user} permissions that an agent needs",
+            _standing(quorum) if one.problem else "requests from the agent or its jobs fail there",
             f"allow it there: ACL SETUSER {one.user} {one.missing.rules} (and keep it: ACL SAVE, "
             "or CONFIG REWRITE)",
         )
@@ -135,7 +135,7 @@ def _vote(one: Examined, quorum: ExaminedQuorum) -> Iterator[Finding]:
 
 def _standing(quorum: ExaminedQuorum) -> str:
     """Describe the impact of the unavailable servers on the quorum."""
-    spare, counted = quorum.spare, f"{len(quorum.votes)} of {len(quorum.examined)} instances vote"
+    spare, counted = quorum.spare, f"{len(quorum.votes)} of {len(quorum.examined)} Redis servers vote"
     if spare < 0:
         return f"{counted}: this node cannot lead without {-spare} more"
     return f"{counted}: " + (f"{spare} more may fail" if spare else "if one more fails, nobody can lead")
@@ -150,18 +150,18 @@ def _configuration(one: Examined, quorum: ExaminedQuorum) -> Iterator[Finding]:
     what = (
         f"the lease is {format_duration(kept.lease_ms)} there and {format_duration(own.lease_ms)} here"
         if kept.lease_ms != own.lease_ms
-        else "the list of instances is another one"
+        else "the list of Redis servers differs"
         if kept.fingerprint != own.fingerprint
         else f"the generation is {kept.generation} there and {own.generation} here"
     )
     yield Finding(
         Severity.CRITICAL,
         "instance-other-configuration",
-        f"instance {one.name} keeps another configuration than this node's, "
-        f"of node {one.configured_by}: {what}",
-        "nodes that differ in it cannot share a quorum: this node does not lead while the other one counts",
-        f"compare the [quorum] of {one.configured_by} and this node and make them the same; a change that is "
-        "meant goes by [quorum.previous], in two steps: see `leader quorum`",
+        f"Redis server {one.name} stores a different configuration from this node's, "
+        f"written by node {one.configured_by}: {what}",
+        "nodes that differ in it cannot share a quorum: this node does not lead while the other is active",
+        f"compare the [quorum] of {one.configured_by} and this node and make them the same; for a planned "
+        "change use [quorum.previous], in two steps: see `leader quorum`",
     )
 
 
@@ -171,9 +171,9 @@ def _speed(one: Examined, quorum: ExaminedQuorum) -> Iterator[Finding]:
         yield Finding(
             Severity.WARNING,
             "instance-slow",
-            f"instance {one.name} is slow for a lease of {format_duration(lease)}: a new connection took "
+            f"Redis server {one.name} is slow for a lease of {format_duration(lease)}: a new connection took "
             f"{_ms(one.connect_ns)} ms, the slowest answer {_ms(max(one.beats_ns, default=0))} ms",
-            "an agent waits for a tenth of the lease, so votes are missed, and the leader may change",
+            "requests time out after a tenth of the lease, so votes are missed, and the leader may change",
             f"raise quorum.lease to {format_duration(needed)} or more on every node, or find what is slow "
             "with: redis-cli --latency",
         )
@@ -185,7 +185,7 @@ def _version(one: Examined) -> Iterator[Finding]:
         yield Finding(
             Severity.WARNING,
             "instance-old",
-            f"instance {one.name} is {one.server}",
+            f"Redis server {one.name} is {one.server}",
             "leader needs Redis 6.2 or later, or Valkey; older versions are untested",
             "install a later version there",
         )
@@ -199,15 +199,15 @@ def _memory(one: Examined) -> Iterator[Finding]:
         yield Finding(
             Severity.WARNING,
             "instance-memory",
-            f"instance {one.name} uses {used / room:.0%} of its memory",
-            "a full server refuses writes, so it gives no vote",
+            f"Redis server {one.name} uses {used / room:.0%} of its memory",
+            "a full server refuses writes, so it cannot vote",
             "raise maxmemory there, or move other data elsewhere",
         )
     if not limit and policy.startswith("allkeys-"):
         yield Finding(
             Severity.INFO,
             "instance-policy",
-            f"instance {one.name} has maxmemory-policy {policy}, and no maxmemory yet",
+            f"Redis server {one.name} has maxmemory-policy {policy}, and no maxmemory yet",
             "it votes until somebody sets a maxmemory: then it could evict leases",
             "CONFIG SET maxmemory-policy noeviction there, and CONFIG REWRITE",
         )
@@ -223,7 +223,7 @@ def _persistence(one: Examined, quorum: ExaminedQuorum) -> Iterator[Finding]:
         yield Finding(
             Severity.WARNING,
             "instance-persistence",
-            f"instance {one.name} cannot save to its disk ({', '.join(failed)})",
+            f"Redis server {one.name} cannot save to its disk ({', '.join(failed)})",
             "with stop-writes-on-bgsave-error, or a failing append-only file, it refuses writes",
             "free space there and look into its log; leases do not need its disk: save '' turns saving off",
         )
@@ -232,8 +232,8 @@ def _persistence(one: Examined, quorum: ExaminedQuorum) -> Iterator[Finding]:
         yield Finding(
             Severity.WARNING,
             "instance-fork",
-            f"instance {one.name} stood still for {fork_ms:.0f} ms at its last save",
-            f"an agent waits for {patience_ms:.0f} ms, a tenth of the lease",
+            f"Redis server {one.name} paused for {fork_ms:.0f} ms at its last save",
+            f"requests time out after {patience_ms:.0f} ms, a tenth of the lease",
             "turn saving off there (leases do not need it), move other data elsewhere, or raise quorum.lease",
         )
 
@@ -245,17 +245,17 @@ def _company(one: Examined) -> Iterator[Finding]:
         yield Finding(
             Severity.WARNING,
             "instance-replicas",
-            f"instance {one.name} has replicas: {replicas}",
-            "if a fail-over puts one in its place, votes that had not reached it are forgotten",
-            "let it have none (REPLICAOF NO ONE on each), and no Sentinel or operator that fails over",
+            f"Redis server {one.name} has replicas: {replicas}",
+            "if a failover promotes a replica, votes that were not yet replicated are lost",
+            "detach them (REPLICAOF NO ONE on each), and use no Sentinel or operator that fails over",
         )
     clients, most = _number(one, "connected_clients"), _number(one, "maxclients")
     if most and clients > NEARLY * most:
         yield Finding(
             Severity.WARNING,
             "instance-clients",
-            f"instance {one.name} has {clients} of at most {most} clients",
-            "if none is free, an agent that was cut off for a moment gets no vote there",
+            f"Redis server {one.name} has {clients} of at most {most} clients",
+            "at the limit, an agent that loses its connection cannot reconnect",
             "raise maxclients there, or close idle clients with its timeout",
         )
 
@@ -268,7 +268,7 @@ def _certificate(one: Examined, wall_ms: int) -> Iterator[Finding]:
         yield Finding(
             Severity.WARNING,
             "instance-certificate",
-            f"the certificate of instance {one.name} expires in {days:.1f} days",
+            f"the certificate of Redis server {one.name} expires in {days:.1f} days",
             "from then on no agent connects to it",
             "renew it there, and let the server load it (CONFIG SET tls-cert-file, or a restart)",
         )
@@ -282,7 +282,7 @@ def _duplicates(quorum: ExaminedQuorum) -> Iterator[Finding]:
             yield Finding(
                 Severity.CRITICAL,
                 "instance-duplicate",
-                f"instances {one.name} ({one.url}) and {other.name} ({other.url}) are the same server",
+                f"addresses {one.name} ({one.url}) and {other.name} ({other.url}) are the same server",
                 "it votes twice, so a majority may be fewer servers than it seems",
                 "list an independent server in place of one of them, in quorum.instances on every node",
             )

@@ -103,9 +103,9 @@ def _misspelt(around: ClusterFacts) -> Iterator[Finding]:
         yield Finding(
             Severity.CRITICAL,
             "node-other-list",
-            f"this node lists {', '.join(sorted(around.unresolved))}, which has no address, where "
+            f"this node lists {', '.join(sorted(around.unresolved))}, which does not resolve, where "
             f"{', '.join(others)} use {', '.join(wanted)} instead",
-            "so its list is another one than theirs, and it does not vote with them",
+            "so its list differs from theirs, and it does not vote with them",
             "correct the host name in quorum.instances here, and reload the agent",
         )
 
@@ -132,7 +132,7 @@ def _twins(node: str, around: ClusterFacts) -> Iterator[Finding]:
                 Severity.CRITICAL,
                 "node-twin",
                 f"two agents run under the name {node}",
-                "each takes the other for itself: elections, status and history mix them up",
+                "they cannot be told apart: elections, status and history mix them up",
                 "give each machine a name of its own: node.name in its file, or LEADER_NODE; "
                 "look for machines that were cloned",
             )
@@ -144,8 +144,8 @@ def _gone(node: str, sight: NodeSight) -> Finding:
         Severity.INFO,
         "node-gone",
         f"node {node} was last seen {format_duration(sight.age_ms // 1000 * 1000)} ago",
-        "its agent does not run, or reaches no instance; it cannot take over",
-        f"start its agent, or run `leader doctor` on {node}; an old entry goes after a day",
+        "its agent does not run, or reaches no Redis server; it cannot take over",
+        f"start its agent, or run `leader doctor` on {node}; an old entry expires after a day",
     )
 
 
@@ -158,7 +158,7 @@ def _unknown(node: str) -> Finding:
     return Finding(
         Severity.CRITICAL,
         "node-unknown",
-        f"node {node} uses this cluster's name, and shares no election and no instance's address",
+        f"node {node} uses this cluster's name, and shares no election and no Redis address",
         "another cluster of the same name on the same servers writes into this one's keys",
         f'give one of them another name: cluster = "…" in the file of {node} and of all that belong to it',
     )
@@ -173,7 +173,7 @@ def _servers(entry: Entry, around: ClusterFacts) -> Iterator[Finding]:
         yield Finding(
             Severity.CRITICAL,
             "node-other-list",
-            f"node {entry.node} uses instances that this node does not list: {', '.join(more)}",
+            f"node {entry.node} uses Redis servers that this node does not list: {', '.join(more)}",
             "two lists may have two majorities, and so two leaders; agents refuse to vote with both",
             f"make quorum.instances the same on {entry.node} and here, in any order",
         )
@@ -183,8 +183,8 @@ def _servers(entry: Entry, around: ClusterFacts) -> Iterator[Finding]:
             yield Finding(
                 Severity.CRITICAL,
                 "node-other-server",
-                f"node {entry.node} reaches another server than this node under the address {address}",
-                "each counts the vote of its own server, so a majority may be had twice",
+                f"node {entry.node} reaches a different server than this node at {address}",
+                "each counts the vote of its own server, so both may get a majority",
                 f"compare what the address means on {entry.node} and here (DNS, /etc/hosts, localhost, a "
                 "proxy), and write one that means the same server everywhere",
             )
@@ -198,13 +198,13 @@ def _other_generation(entry: Entry, around: ClusterFacts) -> Finding:
             "node-step",
             f"{what}{around.generation}",
             "the quorum is being changed, and the next step may not begin before every node runs this one",
-            "bring the node that is behind to the later step: its file, then `systemctl reload leader`",
+            "update the file on the node that is behind, then run `systemctl reload leader`",
         )
     return Finding(
         Severity.CRITICAL,
         "node-other-generation",
         f"{what}{around.generation}",
-        "two steps of a change need not share an instance, so both could have a leader",
+        "two steps of a change need not share a Redis server, so both could have a leader",
         f"stop the agent of {entry.node} or this one, whichever is wrong, and give it the file of the others",
     )
 
@@ -214,7 +214,7 @@ def _state(entry: Entry, around: ClusterFacts) -> Iterator[Finding]:
         yield Finding(
             Severity.WARNING,
             "node-minority",
-            f"node {entry.node} reaches no majority of the instances",
+            f"node {entry.node} reaches no majority of the Redis servers",
             "it cannot take over",
             f"run `leader doctor` on {entry.node}",
         )
@@ -230,7 +230,7 @@ def _state(entry: Entry, around: ClusterFacts) -> Iterator[Finding]:
         yield Finding(
             Severity.INFO,
             "node-aside",
-            f"node {entry.node} does not contend: {entry.reason or 'paused'}",
+            f"node {entry.node} is not a candidate: {entry.reason or 'paused'}",
             "it cannot take over meanwhile",
             f"on {entry.node}: `leader status` says why; `leader resume` ends a pause",
         )

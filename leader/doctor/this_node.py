@@ -62,7 +62,7 @@ def _version(view: AgentView, version: str) -> Iterator[Finding]:
             "agent-version",
             f"the agent runs leader {view.version}, and {version} is installed",
             "it was not reloaded after the upgrade",
-            "reload it: systemctl reload leader, or SIGHUP (it goes on leading)",
+            "reload it: systemctl reload leader, or SIGHUP (it keeps leading)",
         )
 
 
@@ -73,10 +73,10 @@ def _configuration(facts: AgentFacts, view: AgentView, config: Config) -> Iterat
         yield Finding(
             Severity.WARNING,
             "agent-configuration",
-            f"the agent (pid {facts.pid}, uid {facts.uid}) uses another configuration than "
+            f"the agent (pid {facts.pid}, uid {facts.uid}) uses a different configuration from "
             f"{config.source}: {'; '.join(differences)}",
             "the file was changed after the agent had read it, or the agent reads another one",
-            f"if the file is right, {_RELOAD} (a lease or list of instances changes in two steps: see "
+            f"if the file is right, {_RELOAD} (a lease or server list changes in two steps: see "
             "`leader quorum`); else name the agent's own file with --config",
         )
 
@@ -131,7 +131,7 @@ def _jobs(view: AgentView) -> Iterator[Finding]:
             Severity.WARNING,
             "agent-jobs",
             f"{len(view.jobs)} jobs of `leader once` exist, and only {MOST_JOBS} of them are remembered",
-            "a job whose last start is forgotten may run twice in one tick, when a node calls late",
+            "a job whose last start is forgotten may repeat a scheduled run when a node calls late",
             "guard some of them by `leader is-leader`, or give them a cluster of their own",
         )
 
@@ -141,10 +141,8 @@ def _obstacle(node: NodeView, lease_ms: int) -> str:
     if node.seen_ms_ago >= lease_ms:
         return f"{node.name} was last seen {format_duration(node.seen_ms_ago // 1000 * 1000)} ago"
     if node.paused or not node.fit:
-        return (
-            f"{node.name} is {'paused' if node.paused else 'unfit'}: {node.reason or 'no reason was given'}"
-        )
-    return "" if node.sees_majority else f"{node.name} sees no majority of the instances"
+        return f"{node.name} is {'paused' if node.paused else 'unhealthy'}: {node.reason or 'unknown reason'}"
+    return "" if node.sees_majority else f"{node.name} sees no majority of the Redis servers"
 
 
 def _aside(view: AgentView) -> Iterator[Finding]:
@@ -154,16 +152,16 @@ def _aside(view: AgentView) -> Iterator[Finding]:
             Severity.WARNING,
             "agent-paused",
             f"this node is paused: {view.pause.reason or 'no reason was given'} (by {view.pause.by})",
-            "it leads nothing and takes over nothing until it is resumed",
+            "it cannot lead until it is resumed",
             "leader resume",
         )
     if view.unfit:
         yield Finding(
             Severity.WARNING,
             "agent-unfit",
-            f"this node is unfit: {view.unfit}",
-            "it leads nothing and takes over nothing until that is over",
-            "fix what it names, or change the limit under [fitness], or the mode under [watchdog]",
+            f"this node is unhealthy: {view.unfit}",
+            "it cannot lead until its health check passes",
+            "fix the cause, or change the limit under [fitness], or the mode under [watchdog]",
         )
 
 
@@ -175,9 +173,9 @@ def _incidents(history: HistoryView | None) -> Iterator[Finding]:
                 Severity.WARNING,
                 f"agent-{incident.kind}",
                 f"{incident.sentence} (at {incident.at})",
-                "a node that stands still for longer than the lease loses what it leads",
+                "a node that freezes for longer than the lease loses leadership",
                 "see what the machine or its hypervisor did then: suspend, migration, snapshots, swapping, "
-                "a clock that is set; `leader history` has all of them",
+                "a clock change; `leader history` lists all incidents",
             )
 
 
@@ -222,7 +220,7 @@ def _clocks(facts: HostFacts) -> Iterator[Finding]:
         yield Finding(
             Severity.INFO if facts.in_container else Severity.WARNING,
             "host-unsynchronised",
-            "the kernel knows of nothing that synchronises this machine's clock (adjtimex)",
+            "the kernel reports that this machine's clock is not synchronised (adjtimex)",
             "leases do not depend on it, but nodes whose clocks differ start jobs at different times",
             ("on the host of this container, " if facts.in_container else "")
             + "install and start chrony or systemd-timesyncd; if chrony runs already, add "
@@ -258,7 +256,7 @@ def _files(facts: HostFacts) -> Iterator[Finding]:
             Severity.WARNING,
             "host-files",
             f"the agent may open {facts.file_limit} files",
-            "without a free one it neither reconnects to an instance nor answers a job",
+            "at the limit it can neither reconnect to Redis nor respond to jobs",
             f"set LimitNOFILE={FEWEST_FILES} or more in its unit, and restart it",
         )
 
@@ -268,7 +266,7 @@ def _watchdog(facts: HostFacts) -> Iterator[Finding]:
         yield Finding(
             Severity.WARNING,
             "host-watchdog",
-            f"the watchdog {facts.missing_watchdog} is not there",
-            "nothing resets this machine if it stands still as leader; where it is required, it never leads",
+            f"the watchdog {facts.missing_watchdog} does not exist",
+            "nothing resets this machine if it freezes as leader; where it is required, it never leads",
             "load a driver (modprobe softdog, where the board has none), or change [watchdog]",
         )

@@ -19,7 +19,7 @@ def here() -> Config:
     """Load this machine's configuration."""
     if files.CONFIGURATION not in files.present():
         raise ConfigurationError(
-            f"{HERE} is not there: begin with `leader setup ADDRESS…` on one machine, and join it from the "
+            f"{HERE} does not exist: begin with `leader setup ADDRESS…` on one machine, and join it from the "
             "others with `leader setup --join`"
         )
     return load(HERE, {})
@@ -34,7 +34,7 @@ def shared() -> files.Files:
     named = {quorum.password_file, tls.ca_file, tls.cert_file, tls.key_file, tls.pinned_file, HERE} - {""}
     there = {f"{files.FOLDER}/{name}": (name, text) for name, text in files.present().items()}
     if missing := named - set(there):
-        raise Refused(f"a token does not carry {min(missing)}: copy that and {files.FOLDER} by hand")
+        raise Refused(f"a join token cannot include {min(missing)}: copy that and {files.FOLDER} by hand")
     return dict(there[path] for path in named)
 
 
@@ -42,14 +42,14 @@ def begin(addresses: Sequence[str], read_password: Callable[[], str]) -> None:
     """Write the files of a new cluster, unless they already exist."""
     if len(addresses) not in COUNTS:
         raise UsageError(
-            f"{len(addresses)} servers survive no more failures than one fewer: list 1, 3 or 5; beside two "
+            f"{len(addresses)} is not a supported number of Redis servers: list 1, 3 or 5; with two "
             "machines, a small third one without jobs is enough"
         )
     are_there = any("://" in address for address in addresses)
     urls = list(addresses) if are_there else [url_of(address) for address in addresses]
     listed = from_document({"cluster": "new", "quorum": {"instances": urls}}, "leader setup").quorum
     if any(parse_address(url).on_this_machine for url in urls):
-        raise UsageError("other machines cannot reach an address such as 127.0.0.1: give that of the network")
+        raise UsageError("other machines cannot reach an address such as 127.0.0.1: use a network address")
     if files.CONFIGURATION in files.present():
         if here().quorum.fingerprint != listed.fingerprint:
             raise Refused(f"{HERE} lists other servers: to change them, see `man leader-quorum`")
@@ -79,7 +79,7 @@ def for_servers_there(listed: Sequence[InstanceConfig], read_password: Callable[
     """Build the configuration files for externally managed Redis servers."""
     users = {instance.username for instance in listed}
     if len(users) > 1 or any(instance.has_own_password for instance in listed):
-        raise UsageError("write the same user into each URL, or none, and no password: that is asked for")
+        raise UsageError("write the same user into each URL, or none, and no password: setup prompts for it")
     password = read_password()
     urls = [instance.url for instance in listed]
     text = files.configuration(urls, *users, password=bool(password), certificate=False)

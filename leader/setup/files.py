@@ -60,10 +60,10 @@ def new_secrets() -> Files:
     """Generate a password and a certificate with its key, reusing those of an interrupted setup."""
     there = present()
     if not shutil.which(OPENSSL[0]):
-        raise Refused("openssl is not installed, which makes the servers' certificate: apt install openssl")
+        raise Refused("openssl is not installed, and the TLS certificate needs it: apt install openssl")
     made = subprocess.run(OPENSSL, input=EXTENSIONS, capture_output=True, text=True, check=False)  # noqa: S603
     if made.returncode != 0:
-        raise Refused(f"openssl made no certificate: {made.stderr.strip() or 'it does not say why'}")
+        raise Refused(f"openssl could not create a certificate: {made.stderr.strip() or 'no error output'}")
     return {PASSWORD: secrets.token_urlsafe(32), CERTIFICATE: made.stdout, **there}
 
 
@@ -99,7 +99,7 @@ def check_others(files: Files) -> None:
     for name, text in present().items():
         if text != files.get(name):
             raise Refused(
-                f"this machine has {FOLDER}/{name} of another cluster: if it is to leave that one, run "
+                f"this machine has {FOLDER}/{name} of another cluster: to leave that cluster, run "
                 "`apt purge leader`, install it again and join"
             )
 
@@ -142,6 +142,6 @@ def files_in(token: str) -> Files:
         files = None
     if not isinstance(files, dict) or not {CONFIGURATION} <= set(files) <= set(NAMES):
         raise Refused(
-            "this is no whole token: copy all of the line that `leader setup --token` prints on a node"
+            "the join token is invalid or incomplete: copy the whole output of `leader setup --token`"
         )
     return files

@@ -56,7 +56,7 @@ def settings(config: Config) -> str:
     listed = quorum.instances[0]
     if not (runs_servers(config) and listed.username and listed.password):
         raise ConfigurationError(
-            f"{config.source} lists servers that others run: `leader redis` needs username, password_file "
+            f"{config.source} lists externally managed servers: `leader redis` needs username, password_file "
             "and tls.pinned_file under [quorum], as `leader setup` writes them"
         )
     own, address = own_server(config) or (listed, EVERYWHERE)

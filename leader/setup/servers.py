@@ -43,7 +43,7 @@ def check_own(config: Config) -> None:
         return
     if not isinstance(ask(config)[instance.name], Reply):
         raise Refused(
-            f"a program has port {instance.port} of {address}, which this machine's Redis server needs: "
+            f"another program uses port {instance.port} of {address}, which the local Redis server needs: "
             f"find it with `ss -ltnp sport = :{instance.port}`, and end it"
         )
 
@@ -87,7 +87,9 @@ def check_cluster(config: Config) -> None:
     problems = [answer for answer in found if isinstance(answer, Problem)]
     strange = [problem for problem in problems if problem.kind not in SILENT]
     if strange and not replies:
-        raise Refused(f"this token is old, or another cluster's, for its servers refuse it: {strange[0]}")
+        raise Refused(
+            f"this join token is outdated or from another cluster; the servers reject it: {strange[0]}"
+        )
     if not replies and own_server(config) is None:
         raise Refused(f"no server of this token's cluster can be reached from here: {problems[0]}")
     for reply in replies:
@@ -99,5 +101,5 @@ def _check_kept(config: Config, reply: Reply) -> None:
     if kept and kept != own and (kept.generation > own.generation or not kept.is_beside(own)):
         raise Refused(
             f"node {reply.configured_by} has led cluster {config.cluster} there with other servers or "
-            "another lease: take what `leader setup --token` prints on that node"
+            "another lease: use the join token from `leader setup --token` on that node"
         )

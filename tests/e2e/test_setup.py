@@ -55,22 +55,22 @@ def test_a_wrong_first_call_is_refused(nodes: list[Shell]) -> None:
         f"{NOT_ROOT} leader setup {ADDRESS}": "run it as root, as in",
         "leader setup": "begin with `leader setup ADDRESS…` on one machine",
         f"leader setup --join {ADDRESS}": "are for different machines: give one",
-        f"leader setup {ADDRESS} {NOBODYS}": "list 1, 3 or 5; beside two machines",
+        f"leader setup {ADDRESS} {NOBODYS}": "list 1, 3 or 5; with two machines",
         "leader setup 10.0.0.256": "must have an IPv4 address of four numbers",
         "leader setup 127.0.0.1": "other machines cannot reach an address such as",
         "leader setup nobody.invalid": "nobody.invalid",
         f"leader setup redis://:sesame@{ADDRESS}": "write the same user into each URL, or none",
         f"leader setup redis://{ADDRESS} < /dev/null": "refuses connections at",
-        "echo sesame | leader setup --join": "this is no whole token: copy all",
-        "leader setup --join < /dev/zero": "this is no whole token: copy all",
-        f"mv /usr/bin/openssl /run; leader setup {ADDRESS}": "openssl is not installed, which makes",
-        f"ln -s /usr/bin/false /usr/bin/openssl; leader setup {ADDRESS}": "openssl made no certificate: ",
+        "echo sesame | leader setup --join": "the join token is invalid",
+        "leader setup --join < /dev/zero": "the join token is invalid",
+        f"mv /usr/bin/openssl /run; leader setup {ADDRESS}": "openssl is not installed",
+        f"ln -s /usr/bin/false /usr/bin/openssl; leader setup {ADDRESS}": "openssl could not create",
         f"mv /run/openssl /usr/bin; mv /usr/bin/redis-* /run; leader setup {ADDRESS}": NO_SERVER,
     }.items():
         refuse(node, line, told)
     node.run("mv /run/redis-* /usr/bin")
     node.run(f"python3 -m http.server --bind {ADDRESS} 7380 > /dev/null 2>&1 & sleep 1")
-    refuse(node, f"leader setup {ADDRESS}", f"a program has port 7380 of {ADDRESS}, which")
+    refuse(node, f"leader setup {ADDRESS}", f"another program uses port 7380 of {ADDRESS}, which")
     assert node.run(f"kill %1; wait %1; leader setup {ADDRESS}").code == 0
 
 
@@ -88,13 +88,13 @@ def test_a_node_takes_no_other_cluster_and_gives_no_token_that_others_cannot_use
     first.run(f'sed -i \'s/"5s"/"7s"/\' {STORED}')
     other = first.run("leader setup --token").said.strip()
     refuse(second, f"echo {other} | leader setup --join", "there with other servers or another lease")
-    refuse(second, f"echo {token[:400]} | leader setup --join", "this is no whole token: copy all")
+    refuse(second, f"echo {token[:400]} | leader setup --join", "the join token is invalid")
     assert second.run(f"echo {token} | leader setup --join").code == 0
-    refuse(second, f"echo {other} | leader setup --join", "of another cluster: if it is to leave")
+    refuse(second, f"echo {other} | leader setup --join", "of another cluster: to leave")
 
     second.run(f"cp /etc/leader/* /run; printf '[node]\\nname = \"web\"\\n' >> {STORED}")
     refuse(second, "leader setup --token", "names this node, and a token is for others")
     second.run(f"sed 's|/etc/leader/server.pem|/run/server.pem|' /run/leader.toml > {STORED}")
-    refuse(second, "leader setup --token", "a token does not carry /run/server.pem")
+    refuse(second, "leader setup --token", "a join token cannot include /run/server.pem")
     second.run(f"grep -v -e tls -e user -e password /run/leader.toml > {STORED}")
-    refuse(second, "leader redis", "lists servers that others run")
+    refuse(second, "leader redis", "lists externally managed servers")

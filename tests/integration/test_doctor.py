@@ -64,7 +64,7 @@ def test_a_sound_system_gets_one_line_that_says_what_was_checked() -> None:
             asked = node.run("doctor", "--json", "--config", str(node.config))
             assert planted(asked.output) == {}
             instances, nodes, *others = json.loads(asked.output)["checked"]
-            assert instances.startswith("3 instances (slowest answer ")
+            assert instances.startswith("3 Redis servers (slowest answer ")
             assert (nodes, others) == (f"other nodes: {other}", ["the agent", "this machine"])
 
 
@@ -116,7 +116,7 @@ def test_each_fault_of_an_instance_is_told_with_a_remedy_that_mends_it() -> None
                 "instance-refused",
             }
             assert (
-                "2 of 9 instances vote: this node cannot lead without 3 more"
+                "2 of 9 Redis servers vote: this node cannot lead without 3 more"
                 in found["instance-refused"][0]["why"]
             )
             mend(quorum, found)
@@ -261,7 +261,7 @@ def test_two_agents_of_one_name_and_a_file_that_the_agent_does_not_go_by_are_tol
             assert f"pid {node.pid}" in told
             assert "lease 2s there, 3s in the file" in told
             assert "default 100 there, default 7 in the file" in told
-            assert "by [quorum.previous], in two steps" in found["instance-other-configuration"][0]["remedy"]
+            assert "use [quorum.previous], in two steps" in found["instance-other-configuration"][0]["remedy"]
 
 
 def put_out_of_step(quorum: EmbeddedQuorum, clone: Node) -> None:
@@ -301,7 +301,7 @@ def test_who_may_not_read_a_file_is_sent_to_who_may(tmp_path: Path) -> None:
         os.seteuid(0)
     assert finding.what.endswith("(Permission denied): it must be a file that user nobody can read")
     assert "no agent of user nobody starts with it" in finding.why
-    assert "only root or the agent's user is to read" in finding.remedy
+    assert "only root or the agent's user may read" in finding.remedy
     assert configuration(str(file))[0] is not None
 
 

@@ -44,7 +44,7 @@ def test_a_node_that_is_ahead_is_to_be_followed() -> None:
 def test_a_majority_of_the_old_list_alone_is_not_enough() -> None:
     """The first leader after the next step might share no instance with the last one before."""
     (sentence,) = told(*"yz", a=2)
-    assert "2 of 5 instances keep generation 2: a leader that runs it has to renew at 2 more" in sentence
+    assert "2 of 5 servers store generation 2: a leader that runs it has to renew at 2 more" in sentence
 
 
 def test_while_the_old_list_alone_may_know_of_a_tick_it_is_waited_for() -> None:
@@ -52,7 +52,7 @@ def test_while_the_old_list_alone_may_know_of_a_tick_it_is_waited_for() -> None:
     late = {"a": RUNNING, "b": replace(RUNNING, started_ms=WALL_MS - 7_000)}
     kept = dict.fromkeys("xyzvw", STEP)
     (sentence,) = obstacles(STEP, VOTERS, kept, late, WALL_MS)
-    assert "node b runs generation 2 for 7s only" in sentence
+    assert "node b has run generation 2 for only 7s" in sentence
     assert "wait for 45s" in sentence
     assert obstacles(STEP, Voters((LIST, LIST)), kept, late, WALL_MS) == []
 

@@ -73,8 +73,8 @@ def test_an_election_that_nobody_leads_is_told_with_what_keeps_each_candidate_fr
         return [finding.what for finding in findings]
 
     each = (
-        "web-1 is paused: an upgrade; web-2 is unfit: its disk is full; "
-        "web-3 sees no majority of the instances; web-4 was last seen 1m10s ago"
+        "web-1 is paused: an upgrade; web-2 is unhealthy: its disk is full; "
+        "web-3 sees no majority of the Redis servers; web-4 was last seen 1m10s ago"
     )
     assert found(paused, unfit, cut_off, gone) == [f"nobody leads default: {each}"]
     ready = replace(paused, paused=False)

@@ -41,8 +41,8 @@ def quorum_of(*examined: Examined) -> ExaminedQuorum:
 @pytest.mark.parametrize(
     ("others", "what_it_means"),
     [
-        (2, "2 of 3 instances vote: if one more fails, nobody can lead"),
-        (4, "4 of 5 instances vote: 1 more may fail"),
+        (2, "2 of 3 Redis servers vote: if one more fails, nobody can lead"),
+        (4, "4 of 5 Redis servers vote: 1 more may fail"),
     ],
 )
 def test_an_instance_that_gives_no_vote_says_what_that_means_for_the_others(
@@ -67,7 +67,7 @@ def test_nothing_is_found_in_what_is_sound() -> None:
         (
             {"clocks": (ClockSample(5000, 1),) * 2},
             "instance-clock",
-            "on instance r1, install and start chrony",
+            "on Redis server r1, install and start chrony",
         ),
         (
             {"clocks": (ClockSample(0, 1), ClockSample(900, 1))},

@@ -39,7 +39,7 @@ def test_a_mistyped_host_name_is_one_finding_whatever_follows_from_it() -> None:
     (told,) = examine(around(*others))
     assert (told.severity, told.code) == (Severity.CRITICAL, "node-other-list")
     assert told.what == (
-        "this node lists rr1:6379/0, which has no address, where web-1, web-2 use r1:6379/0 instead"
+        "this node lists rr1:6379/0, which does not resolve, where web-1, web-2 use r1:6379/0 instead"
     )
     assert len(examine(around(*others, unresolved=[]))) == 2
     assert misspelt(around(replace(ENTRY, processes={"r1:6379/0": "p", "r3:6379/0": "p"}))) == {}
