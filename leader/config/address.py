@@ -69,7 +69,7 @@ def parse_address(url: str) -> Address:
     """
     url = url.strip()
     if _SEVERAL.search(url) or ("," in url and "@" not in url):
-        raise ValueError("must be one URL without a comma (LEADER_QUORUM has blanks between them)")
+        raise ValueError("must be one URL without a comma (LEADER_QUORUM separates URLs with spaces)")
     parts = _split(url)
     path = unquote(parts.path)
     if parts.scheme == "unix":
@@ -151,8 +151,8 @@ def _check_ipv4(host: str) -> None:
         raise ValueError("must have an IPv4 address of four numbers from 0 to 255") from None
     if any(len(part) > 1 and part[0] == "0" and part.isdigit() for part in host.split(".")):
         raise ValueError(
-            "must have an IPv4 address without zeros before its numbers: "
-            "resolvers take those for octal, and so for another machine"
+            "must have an IPv4 address without leading zeros: "
+            "resolvers read them as octal, which gives a different address"
         )
     if packed[0] == 0 and any(packed):
         raise ValueError("must name a host before its port, as redis://10.0.0.11:6379")
@@ -181,7 +181,7 @@ def _database(parts: SplitResult, from_path: str) -> int:
     query = parse_qsl(parts.query, keep_blank_values=True)
     unknown = [key for key, _ in query if key != "db"]
     if unknown or len(query) > 1 or (query and from_path):
-        raise ValueError("must have no options but one db (passwords belong into quorum.password_file)")
+        raise ValueError("must have no options but one db (passwords belong in quorum.password_file)")
     text = query[0][1] if query else from_path or "0"
     if not (text.isascii() and text.isdigit()) or int(text) > LARGEST_DB:
         raise ValueError("must end in a database number, as in redis://10.0.0.11:6379/0")

@@ -74,17 +74,15 @@ def _load_pair(context: ssl.SSLContext, cert_file: str, key_file: str) -> None:
         """Fail instead of letting OpenSSL block on a terminal prompt."""
         raise UnusableTlsError(
             *holder_of_key,
-            "has a passphrase, which nobody can type for an agent; store the key without one, "
-            "for the agent's user alone to read",
+            "has a passphrase, which an agent cannot enter; store the key without one, "
+            "readable only by the agent's user",
         )
 
     try:
         context.load_cert_chain(cert_file, key_file or None, refuse_passphrase)
     except ssl.SSLError as error:
         if error.reason == "KEY_VALUES_MISMATCH":
-            raise UnusableTlsError(
-                *holder_of_key, f"holds the key of another certificate than {cert_file}"
-            ) from error
+            raise UnusableTlsError(*holder_of_key, f"holds a key that does not match {cert_file}") from error
         try:
             ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(cert_file)
         except ssl.SSLError:

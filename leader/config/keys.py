@@ -73,7 +73,7 @@ QUORUM = (
         "a list of URLs, or a table of names and URLs",
         "",
         "The servers: redis://[USER[:PASSWORD]@]HOST[:PORT][/DB], rediss:// for TLS, or unix:///PATH[?db=N]. "
-        "Of three one may fail, of five two. Every node must list the same servers, by addresses "
+        "Three tolerate one failure, five two. Every node must list the same servers, by addresses "
         "that mean the same server everywhere.",
         INSTANCES,
         is_on=True,
@@ -159,14 +159,14 @@ ELECTION = (
         "preempt",
         "true or false",
         "false",
-        "Whether this node, while it leads, makes room for a node of higher priority.",
+        "Whether this node, while it leads, hands over to a node of higher priority.",
         "true",
     ),
     Key(
         "preempt_delay",
         "a duration from 1s to 24h",
         "three leases",
-        "How long that node must have been able to lead before this one makes room.",
+        "How long that node must have been able to lead before this one hands over.",
         '"30s"',
     ),
     Key(
@@ -190,9 +190,9 @@ ELECTION = (
 FITNESS = (
     Key(
         "command",
-        "a list of words, without a shell",
+        "a list of arguments, without a shell",
         "[]",
-        "A command that exits 0 while this node is fit; otherwise its last line is shown as the reason.",
+        "A command that exits 0 while this node is healthy; otherwise its last line is shown as the reason.",
         '["/usr/local/bin/fit"]',
     ),
     Key("interval", A_WHILE, '"10s"', "How often everything in this table is checked."),
@@ -201,13 +201,13 @@ FITNESS = (
         "rise",
         "a whole number from 1 to 1000",
         "2",
-        "After this many good checks in a row the node is fit again.",
+        "After this many good checks in a row the node is healthy again.",
     ),
     Key(
         "fall",
         "a whole number from 1 to 1000",
         "3",
-        "After this many failed checks in a row the node is unfit.",
+        "After this many failed checks in a row the node is unhealthy.",
     ),
     Key(
         "max_load_per_cpu",
@@ -283,8 +283,8 @@ JOBS = (
         "on_trouble",
         COMMANDS,
         "[]",
-        "Commands for /bin/sh -c that tell somebody when a job under leader once has failed, was stopped, "
-        "interrupted or missed, and when it runs well again. LEADER_SUMMARY, a line, and LEADER_TEXT, a line "
+        "Commands for /bin/sh -c that send an alert when a job under leader once has failed, was stopped, "
+        "interrupted or missed, and when it recovers. LEADER_SUMMARY, a line, and LEADER_TEXT, a line "
         "for each job, are in their environment.",
         """['curl -fsS -d "$LEADER_SUMMARY" https://ntfy.example.org/ops']""",
     ),
@@ -309,7 +309,7 @@ API = (
         "socket_mode",
         "octal permissions",
         '"0666"',
-        "Who may open the agent's socket, and so ask it.",
+        "The permissions of the agent's socket, which control who can query it.",
     ),
 )
 
@@ -343,16 +343,16 @@ SECTIONS = (
     ),
     Section(
         "fitness",
-        "What makes this node unfit: it then hands over what it leads, and does not lead.",
+        "Health checks. An unhealthy node hands over its leaderships and does not lead.",
         FITNESS,
     ),
     Section(
         "watchdog",
-        "A device that resets this machine if its agent stands still while it leads.",
+        "A device that resets this machine if its agent hangs while it leads.",
         WATCHDOG,
     ),
-    Section("jobs", "Who may run jobs under leader once, and who hears of those that go wrong.", JOBS),
-    Section("api", "Who may ask this node's agent, and where.", API),
+    Section("jobs", "Permissions and alerts for jobs under leader once.", JOBS),
+    Section("api", "The address and permissions of this node's API.", API),
 )
 
 VARIABLES = tuple(key.variable for section in SECTIONS for key in section.keys if key.variable)

@@ -166,7 +166,7 @@ def _read_file(path: str) -> dict[str, object]:
     except tomllib.TOMLDecodeError as error:
         raise ConfigurationError(f"{path} is not TOML: {_syntax_error(error, text)}") from None
     except RecursionError:
-        raise ConfigurationError(f"{path} has too many brackets within brackets: write fewer") from None
+        raise ConfigurationError(f"{path} is nested too deeply: use fewer brackets") from None
 
 
 def _read_text(path: str) -> str:
@@ -203,7 +203,7 @@ def _syntax_error(error: tomllib.TOMLDecodeError, text: str) -> str:
 def _cluster(table: ConfigTable, findings: Findings) -> str:
     if "cluster" not in table and not findings.environ.get("LEADER_CLUSTER"):
         findings.refuse(
-            "cluster", 'is missing; name what the nodes share, as in cluster = "prod", or set LEADER_CLUSTER'
+            "cluster", 'is missing; name the cluster, as in cluster = "prod", or set LEADER_CLUSTER'
         )
     return table.take("cluster", rules.name, "", "LEADER_CLUSTER")
 

@@ -65,7 +65,7 @@ def read_quorum(table: ConfigTable, findings: Findings) -> QuorumConfig:
     if any(instance.tls for instance in quorum.all_instances):
         _check_tls(tls, findings)
     elif "tls" in table:
-        findings.note("quorum.tls", "has no effect, because no instance is rediss://")
+        findings.note("quorum.tls", "has no effect, because no server uses rediss://")
     table.refuse_the_rest()
     return quorum
 
@@ -88,7 +88,7 @@ def _previous(
         _check_list(listed, key, findings)
         instances = tuple(_the_same(_instance(entry, login), now, entry.key, findings) for entry in listed)
     if previous_lease_ms == lease_ms and {i.canonical for i in instances} == {i.canonical for i in now}:
-        findings.refuse(_PREVIOUS, "says the same list and lease as [quorum]: give those before the change")
+        findings.refuse(_PREVIOUS, "has the same servers and lease as [quorum]: give the old values")
     return PreviousQuorum(instances, previous_lease_ms)
 
 
@@ -163,7 +163,7 @@ def _parsed(entries: Iterable[tuple[str, str, object]], findings: Findings) -> l
             findings.refuse_value(key, shown_url, str(broken))
             continue
         if address.password:
-            findings.note(key, "holds a password in clear; a quorum.password_file is safer")
+            findings.note(key, "holds a plain-text password; a quorum.password_file is safer")
         elif address.username:
             findings.note(
                 key,
@@ -180,7 +180,7 @@ def _check_list(listed: list[Listed], key: str, findings: Findings) -> None:
         host, port, db = entry.address.canonical
         earlier = first.setdefault((host, port), entry)
         if earlier is not entry:
-            rule = f"must not be the same server as {earlier.key}, for one server has one vote"
+            rule = f"must not be the same server as {earlier.key}, because each server has one vote"
             if db != earlier.address.db:
                 rule += ", whatever the number of its database"
             findings.refuse_value(entry.key, entry.address.name, rule)
@@ -196,9 +196,11 @@ def _check_list(listed: list[Listed], key: str, findings: Findings) -> None:
 
 def _check_count(count: int, key: str, findings: Findings) -> None:
     if count > MOST_INSTANCES:
-        findings.refuse(key, f"must be at most {MOST_INSTANCES} instances, and {count} are listed")
+        findings.refuse(key, f"must be at most {MOST_INSTANCES} servers, and {count} are listed")
     elif count == 1:
-        findings.note(key, "is one alone: nobody leads while it is down; three survive the loss of one")
+        findings.note(
+            key, "has only one server: no node leads while it is down; three survive the loss of one"
+        )
     elif count and count % 2 == 0:
         survives = count - (count // 2 + 1)
         better = f"as {count - 1} would: list {count - 1} or {count + 1}"

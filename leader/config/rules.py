@@ -30,7 +30,7 @@ def _is_text(value: object) -> TypeGuard[str]:
 def text(value: object) -> str:
     """Validate a non-empty string."""
     if not _is_text(value):
-        raise ValueError("must be a text that is not empty, without NUL")
+        raise ValueError("must be a non-empty string, without NUL")
     return value
 
 
@@ -89,7 +89,7 @@ def duration(least_ms: int, greatest_ms: int) -> Callable[[object], int]:
 def texts(value: object) -> tuple[str, ...]:
     """Validate a list of non-empty strings."""
     if not isinstance(value, list) or not all(_is_text(item) for item in value):
-        raise ValueError("must be a list of texts that are not empty, without NUL")
+        raise ValueError("must be a list of non-empty strings, without NUL")
     return tuple(value)
 
 

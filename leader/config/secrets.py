@@ -87,7 +87,7 @@ def _password(path: str, key: str, findings: Findings) -> str:
     """Read and check the password. On failure, record an error and return an empty string."""
     try:
         if not stat.S_ISREG(Path(path).stat().st_mode):
-            findings.refuse_value(key, path, "must be a file, for it is read again at each reload")
+            findings.refuse_value(key, path, "must be a file, because it is read again at each reload")
             return ""
         password = password_in(path)
         warn_of_readers(path, key, findings)
@@ -110,9 +110,9 @@ def _oddities(password: str) -> Iterator[str]:
     if first != password:
         yield "has more than one line"
     if first != first.strip():
-        yield "has a blank before or after the password"
+        yield "has a space before or after the password"
     elif not first.isprintable():
-        yield "has a sign that cannot be seen"
+        yield "has an invisible character"
     if len(first) > 1 and first[0] == first[-1] and first[0] in "\"'":
         yield "has quotation marks around the password"
     if re.match(r"(export )?\w*PASS\w*=", first, re.ASCII | re.IGNORECASE):

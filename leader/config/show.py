@@ -25,7 +25,7 @@ from leader.sanitize import NAME_CHARACTERS
 HEAD = f"""\
 # The configuration of this node's leader agent. To set a key, remove the # in front of it.
 # Check it with `leader config check`, see what is in effect with `leader config show`.
-# In the environment these win: {", ".join(VARIABLES)}.
+# Environment overrides: {", ".join(VARIABLES)}.
 """
 _WIDTH = 108
 

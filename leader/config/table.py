@@ -150,7 +150,7 @@ class ConfigTable:
             if section.name and any(key == known.name for known in section.keys):
                 return f"it belongs under [{section.name}]"
         near = get_close_matches(key, self._known, n=1)
-        return f'did you mean "{near[0]}"?' if near else f"known are {', '.join(sorted(self._known))}"
+        return f'did you mean "{near[0]}"?' if near else f"valid keys are {', '.join(sorted(self._known))}"
 
     def _parse(self, key: str, variable: str, value: object, rule: Callable[[object], T], default: T) -> T:
         findings = self._findings

@@ -205,7 +205,7 @@ def _last_words(directory: Path) -> str:
         words = log.read_text(errors="replace").strip().splitlines()
     except OSError:
         words = []
-    return f"the --dev quorum in {directory} did not start: {words[-1] if words else 'it left no word'}"
+    return f"the --dev quorum in {directory} did not start: {words[-1] if words else 'its log is empty'}"
 
 
 # The process that owns the servers.

@@ -273,7 +273,7 @@ class _Server:
 
     def _last_words(self) -> str:
         words = self._words()[self._logged_before :].strip().splitlines()
-        return words[-1] if words else f"no word in its log {self._log}; try it by hand"
+        return words[-1] if words else f"nothing in its log {self._log}; try it by hand"
 
 
 def _free_ports(count: int) -> list[int]:

@@ -64,14 +64,15 @@ class Row:
     sentence: str
 
 
-_NOT_ALLOWED = "instance {name} does not let user {user} "
+_NOT_ALLOWED = "Redis server {name} does not let user {user} "
 _GRANT = "; allow it there: ACL SETUSER {user} "
 _A_CLUSTER = (
-    "instance {name} is a node of a Redis Cluster, which forgets writes at a fail-over, so it cannot vote; "
+    "Redis server {name} is a node of a Redis Cluster, which can lose writes in a "
+    "failover, so it cannot vote; "
     "list an independent server instead"
 )
 _A_REPLICA = (
-    "instance {name} is a replica, so it cannot vote; list an independent master instead, "
+    "Redis server {name} is a replica, so it cannot vote; list an independent master instead, "
     "or make it one with REPLICAOF NO ONE"
 )
 
@@ -79,19 +80,19 @@ ANSWERS: tuple[Row, ...] = (
     Row(
         Kind.KEY,
         r"LEADERKEY wrongtype (?P<key>\S+)",
-        "instance {name} keeps something foreign under the key {key}; move that program elsewhere, "
+        "Redis server {name} has another program's data under the key {key}; move that program elsewhere, "
         "then remove it with: DEL {key}",
     ),
     Row(
         Kind.KEY,
         r"LEADERKEY unreadable (?P<key>\S+)",
-        "instance {name} keeps something under the key {key} that leader did not write; "
+        "Redis server {name} has data under the key {key} that leader did not write; "
         "find out which program did, then remove it with: DEL {key}",
     ),
     Row(
         Kind.KEY,
         r"LEADERKEY newer (?P<key>\S+)",
-        "instance {name} keeps a record of a later version of leader under {key}; upgrade this node's",
+        "Redis server {name} has a record from a newer version of leader under {key}; upgrade this node",
     ),
     Row(
         Kind.NO_PERMISSION,
@@ -121,143 +122,146 @@ ANSWERS: tuple[Row, ...] = (
     Row(
         Kind.NO_PERMISSION,
         r"NOPERM|ACL failure",
-        _NOT_ALLOWED + "do all that an agent does" + _GRANT + MINIMAL_ACL,
+        _NOT_ALLOWED + "run all commands that an agent needs" + _GRANT + MINIMAL_ACL,
     ),
     Row(
         Kind.PROTECTED,
         r"DENIED|protected mode",
-        "instance {name} is in protected mode, so it serves its own machine only; set a password there "
+        "Redis server {name} is in protected mode, so it serves its own machine only; set a password there "
         "(requirepass) and here (password_file), or protected-mode no there in a network that you trust",
     ),
     Row(
         Kind.NO_PASSWORD_SET,
         r"without any password configured|no password is set",
-        "instance {name} has no password, but this node sends one; set requirepass there, "
+        "Redis server {name} has no password, but this node sends one; set requirepass there, "
         "or remove password_file and the password in the URL here",
     ),
     Row(
         Kind.WRONG_PASSWORD,
         r"WRONGPASS|(?i:invalid password|invalid username)",
-        "instance {name} refuses the password of user {user}, or has disabled that user; "
+        "Redis server {name} refuses the password of user {user}, or has disabled that user; "
         "correct username and password_file under [quorum], or the URL",
     ),
     Row(
         Kind.NOT_AUTHENTICATED,
         r"NOAUTH|(?i:authentication required)",
-        "instance {name} wants a password; set password_file (and username, with an ACL user) under [quorum]",
+        "Redis server {name} requires a password; "
+        "set password_file (and username, with an ACL user) under [quorum]",
     ),
     Row(
         Kind.REPLICA,
         r"MASTERDOWN",
-        "instance {name} is a replica that has lost its master, so it cannot vote; "
+        "Redis server {name} is a replica that has lost its master, so it cannot vote; "
         "list an independent master instead",
     ),
     Row(Kind.REPLICA, r"READONLY", _A_REPLICA),
     Row(
         Kind.LOADING,
         r"LOADING",
-        "instance {name} is still loading its data from disk; wait until it has, or empty it: "
-        "an instance needs no data to vote",
+        "Redis server {name} is still loading its data from disk; wait until it has, or empty it: "
+        "a server needs no data to vote",
     ),
     Row(
         Kind.BUSY,
         r"\bBUSY\b.*[Yy]ou can only call (?P<ends>[A-Z][A-Z ]*[A-Z](?: or [A-Z][A-Z ]*[A-Z])*)",
-        "instance {name} is blocked by a script or function that runs for too long; end it there, "
+        "Redis server {name} is blocked by a script or function that runs for too long; end it there, "
         "as the server says, with {ends}",
     ),
     Row(
         Kind.BUSY,
         r"\bBUSY\b",
-        "instance {name} is blocked by a script that runs for too long; end it there with SCRIPT KILL",
+        "Redis server {name} is blocked by a script that runs for too long; end it there with SCRIPT KILL",
     ),
     Row(
         Kind.OUT_OF_MEMORY,
         r"\bOOM\b|(?i:out of memory)",
-        "instance {name} is full and refuses writes; raise maxmemory there, or move other data elsewhere",
+        "Redis server {name} is full and refuses writes; raise maxmemory there, or move other data elsewhere",
     ),
     Row(
         Kind.CANNOT_SAVE,
         r"MISCONF.* AOF",
-        "instance {name} refuses writes because it cannot write its append-only file; free space there, "
+        "Redis server {name} refuses writes because it cannot write its append-only file; free space there, "
         "or CONFIG SET appendonly no (and CONFIG REWRITE): leases do not need its disk",
     ),
     Row(
         Kind.CANNOT_SAVE,
         r"MISCONF",
-        "instance {name} refuses writes because it cannot save to its disk; free space there, "
+        "Redis server {name} refuses writes because it cannot save to its disk; free space there, "
         "or set stop-writes-on-bgsave-error no: leases do not need its disk",
     ),
     Row(
         Kind.TOO_FEW_REPLICAS,
         r"NOREPLICAS",
-        "instance {name} refuses writes for lack of replicas; set min-replicas-to-write 0 there: "
+        "Redis server {name} refuses writes for lack of replicas; set min-replicas-to-write 0 there: "
         "leases do not need replicas",
     ),
     Row(
         Kind.SCRIPT_WRITES,
         r"(?i)write commands not allowed after non deterministic commands",
-        "instance {name} does not let scripts write that have read its clock; "
+        "Redis server {name} does not let scripts write after calling TIME; "
         "CONFIG SET lua-replicate-commands yes there (and CONFIG REWRITE)",
     ),
     Row(Kind.CLUSTER, r"CLUSTERDOWN|\bMOVED\b|CROSSSLOT|\bASK\b|TRYAGAIN|(?i:same slot)", _A_CLUSTER),
     Row(
         Kind.SCRIPT_FORGOTTEN,
         r"NOSCRIPT|No matching script",
-        "instance {name} forgets scripts as soon as they are loaded; list a plain server, "
+        "Redis server {name} forgets scripts as soon as they are loaded; list a plain server, "
         "not a proxy that spreads commands over several",
     ),
     Row(
         Kind.KEY,
         r"WRONGTYPE",
-        "instance {name} keeps something foreign under one of the keys leader:{cluster}:*; "
+        "Redis server {name} has another program's data under one of the keys leader:{cluster}:*; "
         "find it with: redis-cli --scan --pattern 'leader:{cluster}:*', then remove it with DEL",
     ),
     Row(
         Kind.TOO_MANY_CLIENTS,
         r"max number of clients",
-        "instance {name} has as many clients as it allows; raise maxclients there, or close idle clients",
+        "Redis server {name} has reached its client limit; raise maxclients there, or close idle clients",
     ),
     Row(
         Kind.UNKNOWN_COMMAND,
         r"(?i:unknown command)\W+(?P<command>[\w|]+)",
-        "instance {name} does not know the command {COMMAND}, so it cannot vote: it is a Sentinel, a proxy, "
+        "Redis server {name} does not know the command {COMMAND}, so it cannot vote: it "
+        "is a Sentinel, a proxy, "
         "or renames commands; list a plain server",
     ),
     Row(
         Kind.UNKNOWN_COMMAND,
         r"(?i:unknown (?:Redis |Valkey )?command|command is not allowed from script)",
-        "instance {name} does not let scripts run all that leader's does; list a plain server",
+        "Redis server {name} blocks commands that leader's scripts need; list a plain server",
     ),
     Row(
         Kind.DATABASE,
         r"(?i:DB index|invalid database)",
-        "instance {name} has no such database; correct the number at the end of its URL, "
+        "Redis server {name} has no such database; correct the number at the end of its URL, "
         "or raise databases there",
     ),
 )
 
-UNEXPECTED = (
-    "instance {name} answered with an error that leader does not know ({text}); see its log and its version"
-)
+UNEXPECTED = "Redis server {name} answered with an unexpected error ({text}); see its log and its version"
 
 ELIGIBILITIES = {
     "replica": (Kind.REPLICA, _A_REPLICA),
     "cluster": (Kind.CLUSTER, _A_CLUSTER),
     "sentinel": (
         Kind.SENTINEL,
-        "instance {name} is a Sentinel, which stores no data, so it cannot vote; list a plain server instead",
+        (
+            "Redis server {name} is a Sentinel, which stores no data, so it cannot vote; "
+            "list a plain server instead"
+        ),
     ),
     "evicts": (
         Kind.EVICTS,
         (
-            "instance {name} may evict leases (maxmemory-policy {detail}), so it cannot vote; "
+            "Redis server {name} may evict leases (maxmemory-policy {detail}), so it cannot vote; "
             "set maxmemory-policy noeviction or a volatile one there"
         ),
     ),
     "mode": (
         Kind.UNEXPECTED,
         (
-            "instance {name} runs in a mode that leader does not know ({detail}), so it cannot vote; "
+            "Redis server {name} runs in a mode that leader does not know ({detail}), so it cannot vote; "
             "list a plain server"
         ),
     ),

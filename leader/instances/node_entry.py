@@ -139,7 +139,7 @@ def _priority(value: object) -> int:
 
 def _whole(value: object) -> int:
     if not isinstance(value, int) or not 0 <= value <= LARGEST_NUMBER:
-        raise ValueError("no whole number, or one out of bounds")
+        raise ValueError("invalid or out-of-range integer")
     return value
 
 
@@ -152,7 +152,7 @@ def _perhaps_negative(value: object) -> int | None:
 def _figure(value: float) -> float:
     """Reject NaN and infinity, which the JSON status cannot represent."""
     if not math.isfinite(value):
-        raise ValueError("no figure")
+        raise ValueError("not a finite number")
     return float(value)
 
 

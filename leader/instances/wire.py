@@ -303,7 +303,7 @@ def texts(value: object) -> list[str]:
 def whole(said: str, greatest: int = LARGEST_TERM) -> int:
     """Parse ASCII digits as an integer up to `maximum`, or raise ValueError."""
     if not (said.isascii() and said.isdecimal()) or len(said) > _LONGEST_NUMBER or int(said) > greatest:
-        raise ValueError("no whole number, or one out of bounds")
+        raise ValueError("invalid or out-of-range integer")
     return int(said)
 
 
@@ -320,14 +320,14 @@ def instant(said: str) -> int:
 def name(said: str) -> str:
     """Return the string if it is a valid name, or raise ValueError."""
     if not is_name(said):
-        raise ValueError("no name")
+        raise ValueError("invalid name")
     return said
 
 
 def word(said: str) -> str:
     """Return the string if it is short and has no control characters, or raise ValueError."""
     if len(said) > _LONGEST_WORD or not said.isprintable():
-        raise ValueError("no word")
+        raise ValueError("string too long or not printable")
     return said
 
 

@@ -115,7 +115,9 @@ async def test_a_foreign_key_is_named_and_nothing_is_written(
 ) -> None:
     """Something that is no hash where a record belongs."""
     admin(server, "SET", f"leader:test:{key}", "mine")
-    with pytest.raises(Ineligible, match=f"keeps something foreign under the key leader:test:{key}; .*DEL"):
+    with pytest.raises(
+        Ineligible, match=f"has another program's data under the key leader:test:{key}; .*DEL"
+    ):
         await hand.send(hand.call(Observe()), registration="me")
     assert admin(server, "KEYS", "*") == [f"leader:test:{key}"]
 
@@ -125,7 +127,7 @@ async def test_a_foreign_key_is_named_and_nothing_is_written(
     [
         ("sequence", "many", "that leader did not write"),
         ("state", "asleep", "that leader did not write"),
-        ("format", "2", "upgrade this node's"),
+        ("format", "2", "upgrade this node"),
     ],
 )
 async def test_an_unreadable_record_is_named(

@@ -265,7 +265,7 @@ async def test_a_server_that_starts_is_no_stranger_afterwards(program: str) -> N
             quorum.kill(0)
             with pytest.raises(NoAnswer):
                 await hand.send()
-            with pytest.raises(NoAnswer, match="nobody listens on the socket"):
+            with pytest.raises(NoAnswer, match="nothing is listening on the socket"):
                 await hand.send()
             quorum.restart(0, keep_data=False)
             assert (await hand.ask(Observe())).verdict is Verdict.OBSERVED

@@ -94,7 +94,7 @@ async def test_a_certificate_that_was_made_for_something_else_is_told(authority:
     with server_of(authority, names=f"{VALID_NAMES}\nextendedKeyUsage=clientAuth") as port:
         problem = await problem_of(f"rediss://localhost:{port}", Credentials(ca_file=authority.ca_file))
         assert problem.kind is Kind.CERTIFICATE
-        assert "anew with the extensions of its kind" in problem.sentence
+        assert "with the required extensions" in problem.sentence
 
 
 async def test_an_expired_certificate_is_not_trusted(authority: Authority) -> None:
@@ -114,7 +114,7 @@ async def test_beside_ones_own_authority_no_other_is_trusted(
     with server_of(authority) as port:
         assert await votes(f"rediss://localhost:{port}", Credentials())
         problem = await problem_of(f"rediss://localhost:{port}", Credentials(ca_file=other.ca_file))
-        assert "of an authority that this node does not trust" in problem.sentence
+        assert "from an authority that this node does not trust" in problem.sentence
 
 
 @pytest.mark.parametrize("days", [2, -1])
@@ -148,7 +148,7 @@ async def test_a_key_with_a_passphrase_is_told_and_nobody_is_asked_for_it(author
     with server_of(authority) as port:
         problem = await problem_of(f"rediss://localhost:{port}", credentials)
         assert problem.kind is Kind.UNUSABLE_FILE
-        assert "has a passphrase, which nobody can type for an agent" in problem.sentence
+        assert "has a passphrase, which an agent cannot enter" in problem.sentence
 
 
 async def test_a_server_may_ask_for_a_client_certificate(authority: Authority) -> None:

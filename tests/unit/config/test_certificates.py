@@ -78,7 +78,7 @@ def test_each_file_that_holds_something_else_is_named_with_the_reason(good: File
         ),
         ({"cert_file": changed(cert, lambda text: text.replace(b"M", b"", 1))}, "tls.cert_file = "),
         ({"key_file": changed(key, lambda text: text.replace(b"M", b"", 1))}, "tls.key_file = "),
-        ({"key_file": encrypted(key)}, "has a passphrase, which nobody can type for an agent"),
+        ({"key_file": encrypted(key)}, "has a passphrase, which an agent cannot enter"),
     ]
     for files, told in cases:
         said = problems(good | files)
@@ -101,7 +101,7 @@ def test_a_key_of_another_certificate_is_told(good: Files) -> None:
     """As after a renewal that replaced one of the two."""
     _, other = Authority(good["ca_file"].parent, "another").issue("other")
     said = problems(good | {"key_file": other})
-    assert f'key_file = "{other}": holds the key of another certificate than {good["cert_file"]}' in said
+    assert f'key_file = "{other}": holds a key that does not match {good["cert_file"]}' in said
 
 
 def test_files_that_no_instance_needs_are_not_examined(good: Files) -> None:

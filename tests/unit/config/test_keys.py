@@ -36,7 +36,8 @@ def known(section: str) -> set[str]:
     with pytest.raises(ConfigurationError) as refusal:
         from_document(with_key(section, "zzzz", 1), "test")
     told = (
-        re.search(r"zzzz = 1: no such key; known are (.*)", problem) for problem in refusal.value.problems
+        re.search(r"zzzz = 1: no such key; valid keys are (.*)", problem)
+        for problem in refusal.value.problems
     )
     (found,) = filter(None, told)
     return set(found[1].split(", "))

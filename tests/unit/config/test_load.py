@@ -213,7 +213,7 @@ class TestWhatIsRefused:
             ('cluster = ""', 'cluster = "": must be'),
             ("cluster = 3", "cluster = 3: must be 1 to 64 letters"),
             ('clutser = "x"', 'clutser = "x": no such key; did you mean "cluster"?'),
-            ("zzz = 1", "zzz = 1: no such key; known are api, cluster, elections"),
+            ("zzz = 1", "zzz = 1: no such key; valid keys are api, cluster, elections"),
             ("instances = []", "instances = …: no such key; it belongs under [quorum]"),
             ("priority = 3", "priority = 3: no such key; it belongs under [elections.default]"),
             ('[node]\nlease = "9s"', 'node.lease = "9s": no such key; it belongs under [quorum]'),
@@ -228,7 +228,7 @@ class TestWhatIsRefused:
             ),
             ("[elections.x]\npriority = true", "elections.x.priority = true: must be a whole number"),
             ("[elections.x]\npreempt = 1", "elections.x.preempt = 1: must be true or false"),
-            ('[elections.x]\non_gained = "x"', 'on_gained = "x": must be a list of texts'),
+            ('[elections.x]\non_gained = "x"', 'on_gained = "x": must be a list of non-empty strings'),
             ('[elections.x]\non_gian = ["x"]', 'no such key; did you mean "on_gained"?'),
             ('[elections.x]\nhook_timeout = "1ms"', "must be from 100ms to 1h"),
             ('[fitness]\nmax_memory = "101%"', 'fitness.max_memory = "101%": must be a percentage'),
@@ -238,10 +238,10 @@ class TestWhatIsRefused:
             ('[fitness]\nmin_free_disk = { "/\\u0000" = "2%" }', "must be an absolute path, without NUL"),
             (
                 '[fitness]\ncommand = ["/fit", "\\u0000"]',
-                "must be a list of texts that are not empty, without",
+                "must be a list of non-empty strings, without",
             ),
-            ('[elections.x]\non_lost = ["\\u0000"]', "must be a list of texts that are not empty, without"),
-            ('[api]\ngroup = "\\u0000"', "must be a text that is not empty, without NUL"),
+            ('[elections.x]\non_lost = ["\\u0000"]', "must be a list of non-empty strings, without"),
+            ('[api]\ngroup = "\\u0000"', "must be a non-empty string, without NUL"),
             ('[api]\nlisten = "8009"', 'api.listen = "8009": must be host and port'),
             ('[api]\nlisten = "web..example:8009"', "must be host and port"),
             (f'[api]\nlisten = "{"x" * 64}:8009"', "must be host and port"),
@@ -425,7 +425,7 @@ class TestNotes:
 
     def test_the_number_of_instances(self) -> None:
         """One is a single point of failure; an even number is one too many."""
-        assert "nobody leads while it is down" in read(instances=THREE[:1]).notes[0]
+        assert "no node leads while it is down" in read(instances=THREE[:1]).notes[0]
         assert (
             "are 2, which survive the loss of none, as 1 would: list 1 or 3"
             in read(instances=THREE[:2]).notes[0]
@@ -436,7 +436,7 @@ class TestNotes:
     def test_passwords_that_others_can_see(self, tmp_path: Path) -> None:
         """In the file itself, or in one that everybody can read."""
         note = read(instances=["redis://:topsecret@10.0.0.1", *THREE[1:]]).notes[0]
-        assert "quorum.instances[0]: holds a password in clear" in note
+        assert "quorum.instances[0]: holds a plain-text password" in note
         assert "topsecret" not in note
         file = tmp_path / "password"
         file.write_text("secret")
@@ -453,7 +453,7 @@ class TestNotes:
         """Files for TLS and no instance that uses it."""
         tls = {"ca_file": str(Authority(tmp_path).ca_file)}
         assert read(tls=tls).notes == ()
-        assert "no instance is rediss://" in read(tls=tls, instances=["redis://10.0.0.1"] * 1).notes[-1]
+        assert "no server uses rediss://" in read(tls=tls, instances=["redis://10.0.0.1"] * 1).notes[-1]
 
 
 class TestShow:

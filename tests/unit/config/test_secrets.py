@@ -110,9 +110,9 @@ def test_a_byte_order_mark_and_the_end_of_the_line_are_no_password(tmp_path: Pat
 @pytest.mark.parametrize(
     ("saved", "told"),
     [
-        (f"{SECRET} \n", "has a blank before or after the password"),
-        (f"{SECRET}\u00a0", "has a blank before or after the password"),
-        (f"{SECRET}\u200b", "has a sign that cannot be seen"),
+        (f"{SECRET} \n", "has a space before or after the password"),
+        (f"{SECRET}\u00a0", "has a space before or after the password"),
+        (f"{SECRET}\u200b", "has an invisible character"),
         (f"{SECRET}\n# of the test servers\n", "has more than one line"),
         (f'"{SECRET}"\n', "has quotation marks around the password"),
         (f"REDIS_PASSWORD={SECRET}\n", "has a variable's name before the password"),
@@ -139,7 +139,7 @@ def test_what_is_no_file_is_not_waited_for(tmp_path: Path) -> None:
     pipe = tmp_path / "pipe"
     os.mkfifo(pipe)
     for path in (pipe, tmp_path):
-        assert "must be a file, for it is read again at each reload" in refused(password_file=str(path))
+        assert "must be a file, because it is read again at each reload" in refused(password_file=str(path))
 
 
 @pytest.mark.parametrize(
