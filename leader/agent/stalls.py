@@ -45,7 +45,7 @@ class Stall:
         seconds = f"{abs(self.duration_ms) / 1000:.1f} s"
         match self.kind:
             case "frozen":
-                return f"this agent was frozen for {seconds}"
+                return f"this agent stalled for {seconds}"
             case "suspended":
                 return f"this machine was suspended for {seconds}"
             case _:

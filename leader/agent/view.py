@@ -103,8 +103,10 @@ def _quorum_obstacle(electorate: Electorate, now: Instant) -> str:
     """Return the problem with the Redis servers that prevents leading, or an empty string."""
     answering = [witness.name for witness in electorate.witnesses.values() if not witness.silent]
     if (spare := electorate.voters.spare(answering)) < 0:
-        return f"{len(answering)} of {len(electorate.witnesses)} Redis servers respond, "
-        f"at least {-spare} more must"
+        return (
+            f"{len(answering)} of {len(electorate.witnesses)} Redis servers respond, "
+            f"at least {-spare} more must"
+        )
     barred = electorate.bar(now)
     return bar_sentence(barred) if barred else ""
 

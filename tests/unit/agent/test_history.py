@@ -120,10 +120,10 @@ async def test_a_restart_remembers_and_invents_nothing(history_file: HistoryFile
     kept = History(history_file, "a", "prod")
     kept.seen("default", held("b", 5), 0)
     kept.began("reports", 9, "a", 0)
-    kept.happened("frozen", 1500, "this agent was frozen for 1.5 s")
+    kept.happened("frozen", 1500, "this agent stalled for 1.5 s")
     history_file.close()
     again = of(tmp_path)
-    assert again.incidents()[0].sentence == "this agent was frozen for 1.5 s"
+    assert again.incidents()[0].sentence == "this agent stalled for 1.5 s"
     again.began("reports", 9, "a", SECOND)
     again.seen("default", held("c", 6), SECOND, BLIND)
     assert causes(again.leaderships(SECOND)) == [(6, "c", ""), (9, "a", ""), (5, "b", "unseen")]

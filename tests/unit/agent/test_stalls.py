@@ -64,7 +64,7 @@ def test_a_clock_that_is_slewed_has_not_jumped(passed_ms: int, rate: float) -> N
 @pytest.mark.parametrize(
     ("happening", "sentence"),
     [
-        (Stall("frozen", 12_340), "this agent was frozen for 12.3 s"),
+        (Stall("frozen", 12_340), "this agent stalled for 12.3 s"),
         (Stall("suspended", 60_000), "this machine was suspended for 60.0 s"),
         (Stall("clock-jumped", 2000), "the wall clock jumped 2.0 s ahead"),
         (Stall("clock-jumped", -2000), "the wall clock jumped 2.0 s back"),
