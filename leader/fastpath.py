@@ -159,7 +159,7 @@ def ask(path: str, election: str, deadline_ns: int) -> tuple[int, dict[str, str]
         return *parse_response(received)[:2], sent_ns
     except ValueError:
         raise Unknown(
-            f"what answers at {path} is not a leader agent: check --socket and LEADER_SOCKET"
+            f"the process at {path} is not a leader agent: check --socket and LEADER_SOCKET"
         ) from None
 
 
@@ -211,7 +211,7 @@ def judge(election: str, status: int, headers: dict[str, str], sent_ns: int, for
         raise Usage(f"there is no election {election!r} here; there is: {there}")
     remaining = headers.get("leader-remaining-ms", "")
     if status not in (LEADING, NOT_LEADING) or not remaining.isdecimal():
-        raise Unknown(f"the agent gave no answer but status {status}: see its log")
+        raise Unknown(f"the agent responded with unexpected status {status}: see its log")
     node, holder = headers.get("leader-node", "this node"), headers.get("leader-holder", "")
     if status == NOT_LEADING:
         unknown = headers.get("leader-unknown")
@@ -219,7 +219,7 @@ def judge(election: str, status: int, headers: dict[str, str], sent_ns: int, for
         return LEADS_NOT, f"{node} does not lead {election}; {who}"
     left_ns = int(remaining) * MILLISECOND_NS - (now_ns() - sent_ns)
     if left_ns <= 0:
-        raise Outdated("the answer is too old: the lease may have ended since; ask again")
+        raise Outdated("the answer is too old: the lease may have expired; try again")
     left = f"for {left_ns // MILLISECOND_NS / 1000:.3f} s more at least"
     if left_ns < for_ms * MILLISECOND_NS:
         return LEADS_NOT, f"{node} leads {election}, but only {left}"
@@ -261,11 +261,17 @@ SENTENCES = (
         ConnectionRefusedError,
         "no agent listens at {path}: start `leader agent`, or name its socket with --socket or LEADER_SOCKET",
     ),
-    (PermissionError, "this user may not open {path}: widen the mode of its directory, or [api] socket_mode"),
-    (TimeoutError, "the agent at {path} did not answer in time: see whether it hangs, or raise --timeout"),
+    (
+        PermissionError,
+        "this user may not open {path}: check the permissions of its directory and [api] socket_mode",
+    ),
+    (
+        TimeoutError,
+        "the agent at {path} did not answer in time: check whether it is hung, or raise --timeout",
+    ),
     (
         ConnectionError,
-        "the agent at {path} closed the connection without an answer: ask again, or see its log",
+        "the agent at {path} closed the connection without an answer: try again, or see its log",
     ),
 )
 

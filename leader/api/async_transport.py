@@ -138,7 +138,7 @@ async def _exchange(sock: socket.socket, asked: bytes, longest: int | None) -> b
     while more := await loop.sock_recv(sock, LONGEST_ANSWER):
         answer += more
         if longest is not None and len(answer) > longest:
-            raise ValueError("the answer has no end")
+            raise ValueError("the response is too large")
     if not answer:
         raise ConnectionResetError
     return bytes(answer)

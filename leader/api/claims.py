@@ -97,7 +97,9 @@ class OnceCall:
             raise Refused(sentence)
         if status == WRONG:
             raise UsageError(sentence)
-        raise AgentUnreachable(f"the agent at {self.path} decided nothing: {sentence or f'status {status}'}")
+        raise AgentUnreachable(
+            f"the agent at {self.path} did not decide the claim: {sentence or f'status {status}'}"
+        )
 
 
 def checked_name(name: object, what: str) -> str:
@@ -129,7 +131,7 @@ def read_head(path: str, head: bytes) -> tuple[int, Headers]:
     except ConnectionResetError as error:
         raise Unanswered(why_not(path, error)) from None
     except ValueError:
-        raise AgentUnreachable(f"what answers at {path} is not a leader agent: check --socket") from None
+        raise AgentUnreachable(f"the process at {path} is not a leader agent: check --socket") from None
 
 
 # The claim.
@@ -250,7 +252,7 @@ def exchange(path: str, request: bytes, deadline_ns: int) -> bytes:
             wait_for_word(sock, path, deadline_ns)
             return receive(sock, deadline_ns)
     except TimeoutError:
-        raise problem(f"the agent at {path} did not answer in time: see whether it hangs") from None
+        raise problem(f"the agent at {path} did not answer in time: check whether it is hung") from None
     except OSError as error:
         raise problem(why_not(path, error)) from None
 

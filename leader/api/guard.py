@@ -42,7 +42,7 @@ def joined(received: bytes) -> tuple[GuardedBy, bytes] | None:
     first, end, rest = body.partition(b"\n")
     if not end:
         if len(received) > LONGEST_HEAD:
-            raise ValueError("its answer has no end")
+            raise ValueError("its response is too large")
         return None
     told = json.loads(first)
     try:

@@ -63,8 +63,8 @@ class Terms:
         wait_ms = None if self.wait is None else milliseconds(self.wait, "wait")
         if wait_ms is not None and wait_ms > longest_wait_ms(gap_ms):
             raise UsageError(
-                f"wait {self.wait:g} is more than gap less 10 s, {longest_wait_ms(gap_ms) / SECOND_MS:g}: "
-                "a late waiter could start the tick again; use a shorter one, or a longer gap"
+                f"wait {self.wait:g} is more than gap minus 10 s, {longest_wait_ms(gap_ms) / SECOND_MS:g}: "
+                "a late caller could start the run again; use a shorter one, or a longer gap"
             )
         if self.overlap not in ("allow", "skip"):
             raise UsageError(f"overlap is {self.overlap!r}: use allow or skip")
@@ -79,7 +79,7 @@ def milliseconds(seconds: float, what: str) -> int:
         UsageError: the value is out of range.
     """
     if not 0 <= seconds <= LONGEST_S:
-        raise UsageError(f"{what} is {seconds!r}: say seconds, 0 or more")
+        raise UsageError(f"{what} is {seconds!r}: use 0 or more seconds")
     return round(seconds * SECOND_MS)
 
 

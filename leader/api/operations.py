@@ -225,7 +225,7 @@ def judge_of(won: SureAnswer, lease_ms: int, grace_s: float | None) -> Judge:
     """
     if grace_s is not None and not 0 <= grace_s <= lease_ms / 2000:
         raise UsageError(
-            f"a grace of {grace_s:g} s is not between nothing and half of the lease, "
+            f"a grace of {grace_s:g} s is not between 0 and half of the lease, "
             f"{format_duration(lease_ms)}: "
             "use a shorter one, or raise quorum.lease"
         )

@@ -27,7 +27,7 @@ class Token:
                 f"this node no longer leads {mine}; {answer.who('does')}: stop, and let the next leader do it"
             )
         if answer.term != self.term:
-            return f"this node no longer leads {mine} but with {answer.term}: stop, and begin anew under it"
+            return f"this node no longer leads {mine} but with {answer.term}: stop, and restart in that term"
         if answer.remaining_ms < for_s * SECOND_MS:
             left = f"{answer.remaining_ms / SECOND_MS:.3f} s more"
             return f"this node leads {mine}, but only for {left}: ask for less than {for_s:g} s, or wait"
@@ -54,7 +54,7 @@ def token(environ: Mapping[str, str], election: str | None = None, term: int | N
         )
     text = environ.get("LEADER_TERM", "")
     if not (text.isascii() and text.isdecimal()):
-        said = f"LEADER_TERM is {text!r} and no number" if text else "LEADER_TERM is not set"
+        said = f"LEADER_TERM is {text!r} and not a number" if text else "LEADER_TERM is not set"
         raise UsageError(f"{said}: start this program with `leader run`, or give the term")
     return Token(election or own or "default", int(text))
 

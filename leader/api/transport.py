@@ -119,7 +119,7 @@ class SureAnswer:
         """
         remaining_ms = max(0, (self.until_ns - now_ns()) // MILLISECOND_NS)
         if self.leadership.leader and remaining_ms == 0:
-            raise AgentUnreachable("the answer is too old: the lease may have ended since; ask again")
+            raise AgentUnreachable("the answer is too old: the lease may have expired; try again")
         return replace(self.leadership, remaining_ms=remaining_ms)
 
 
@@ -188,4 +188,4 @@ def unreachable(socket_path: str, error: Exception) -> AgentUnreachable:
     """Convert a socket or parsing error to `AgentUnreachable`."""
     if isinstance(error, OSError):
         return AgentUnreachable(why_not(socket_path, error))
-    return AgentUnreachable(f"what answers at {socket_path} is not a leader agent: check --socket")
+    return AgentUnreachable(f"the process at {socket_path} is not a leader agent: check --socket")

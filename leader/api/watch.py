@@ -16,7 +16,7 @@ from leader.api.transport import SureAnswer
 from leader.clock import MILLISECOND_NS, SECOND_NS, now_ns
 from leader.errors import AgentUnreachable, LeadershipLost, UnknownElection
 
-FAILED = "watching it failed"
+FAILED = "monitoring the lease failed"
 
 
 class KnownLeadership:

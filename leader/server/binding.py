@@ -66,7 +66,7 @@ def cannot_listen(target: Path, error: OSError) -> Refused:
     """Build the error for a socket that could not be created."""
     return Refused(
         f"the agent cannot listen at {target}: {error.strerror or error}; "
-        "give this user the directory, or name another socket with --socket or LEADER_SOCKET"
+        "give this user write access to the directory, or name another socket with --socket or LEADER_SOCKET"
     )
 
 

@@ -254,9 +254,9 @@ class Connection(asyncio.BufferedProtocol):
         is_of_page = any(name == b"origin" for name, _ in self._request.headers)
         response = self._host.respond(Request(method, target, self._body, self.peer, is_of_page))
         if response.later is not None and not self._host.may_defer(self):
-            response = refusal(503, "too many clients wait for an answer: ask again later")
+            response = refusal(503, "too many clients are waiting: try again later")
         if response.joins is not None and not self._is_head and not self._host.may_stream(self):
-            response = refusal(503, "too many clients follow the changes: end one, or ask /v1/status")
+            response = refusal(503, "too many clients are streaming: close one, or poll /v1/status")
         if response.later is not None:
             self._defer(response.later())
         elif response.joins is not None:

@@ -30,7 +30,7 @@ def steer(source: Source, request: Request, parts: list[str]) -> Response | None
         return None
     path = "/".join(parts)
     if request.method != "POST":
-        return refusal(405, f"{path} changes something: use POST", (("Allow", "POST"),))
+        return refusal(405, f"{path} changes state: use POST", (("Allow", "POST"),))
     forbidden = source.forbids(request.peer)
     if forbidden or request.peer is None:
         source.control().deny(path, forbidden, request.peer)

@@ -38,7 +38,7 @@ def change(source: Source, request: Request, parts: list[str]) -> Response | Non
     match parts:
         case ["", "v1", "jobs", job, what] if what in CHANGES:
             if request.method != "POST":
-                return refusal(405, f"{'/'.join(parts)} changes something: use POST", (("Allow", "POST"),))
+                return refusal(405, f"{'/'.join(parts)} changes state: use POST", (("Allow", "POST"),))
             if forbidden := source.forbids_claims(request.peer):
                 return refused(403, forbidden)
             try:
@@ -74,7 +74,7 @@ def _wish(source: Source, job: str, body: Body) -> Wish:
     wait_ms = body.number("wait_ms", default_wait_ms(gap_ms, source.about().lease_ms), LONGEST_GAP_MS)
     most_ms = longest_wait_ms(gap_ms)
     if body.has("wait_ms") and wait_ms > most_ms:
-        raise Unfit(f"wait_ms {wait_ms} is more than {most_ms}: a late waiter could start the tick again")
+        raise Unfit(f"wait_ms {wait_ms} is more than {most_ms}: a late caller could start the run again")
     return Wish(
         job=name_of(job, "job"),
         nonce=body.name("nonce", token_hex(16)),
@@ -99,7 +99,7 @@ async def _decided(source: Source, wish: Wish) -> Response:
     tick = await source.claim(wish)
     if tick is None or tick.decision is None:
         return _told(
-            wish, "undecided", error="the agent stops or restarts before this tick is decided: ask again"
+            wish, "undecided", error="the agent stops or restarts before this run is decided: try again"
         )
     decision = str(tick.decision)
     if tick.decision is Decision.YOURS:
@@ -135,7 +135,7 @@ def _told(wish: Wish, claim: str, **more: str | int) -> Response:
 
 def _run(source: Source, job: str, body: Body, state: RunState) -> Run:
     if not body.has("nonce"):
-        raise Unfit("the nonce of the claim is missing: say which run it is")
+        raise Unfit("the nonce of the claim is missing: send it to identify the run")
     return Run(
         job=name_of(job, "job"),
         nonce=body.name("nonce", ""),
@@ -203,7 +203,7 @@ def one_job(source: Source, job: str) -> Response:
     async def later() -> Response:
         found: tuple[JobView, ...] = await source.jobs(job)
         if not found:
-            return refusal(404, f"no tick of job {job!r} is known: see /v1/jobs")
+            return refusal(404, f"no run of job {job!r} is known: see /v1/jobs")
         return document(200, found[0])
 
     return deferred(later)

@@ -54,7 +54,7 @@ class Scrape(Collector):
         yield from _jobs(view, figures)
         yield _counter(
             "leader_clock_incidents_total",
-            "How often the agent stood still, or the wall clock jumped, by kind.",
+            "How often the agent stalled, or the wall clock jumped, by kind.",
             "kind",
             dict.fromkeys(INCIDENTS, 0) | dict(figures.incidents),
         )
@@ -91,7 +91,7 @@ def _elections(view: AgentView) -> Iterator[Metric]:
     yield _by_election("leader_term", "The highest term that this node knows.", view, lambda e: e.term)
     yield _by_election(
         "leader_lease_remaining_seconds",
-        "How long this node's lease is still sure; 0 if it does not lead.",
+        "How long this node's lease remains valid; 0 if it does not lead.",
         view,
         lambda e: e.remaining_ms / SECOND_MS,
     )
@@ -158,7 +158,7 @@ def _instances(instances: tuple[InstanceView, ...], figures: Figures) -> Iterato
 def _jobs(view: AgentView, figures: Figures) -> Iterator[Metric]:
     runs = CounterMetricFamily(
         "leader_job_runs_total",
-        "Ticks of `leader once` on any node that this node heard of, by result.",
+        "Runs of `leader once` on any node that were reported to this node, by result.",
         labels=[JOB, "result"],
     )
     for (job, result), count in figures.runs.items():

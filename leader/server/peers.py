@@ -68,7 +68,7 @@ def why_forbidden(peer: Peer | None, group: str) -> str:
     Supplementary groups count as they were when the process connected.
     """
     if peer is None:
-        return "nobody can tell who asks: use the Unix socket"
+        return "the caller cannot be identified: use the Unix socket"
     if peer.uid in (0, os.geteuid()) or group_id(group) in peer.groups:
         return ""
     user = _user_name(peer.uid)

@@ -24,7 +24,7 @@ class Body:
         except (ValueError, RecursionError):
             content = None
         if not isinstance(content, dict):
-            raise Unfit("the body is no JSON object: send one, such as {}")
+            raise Unfit("the body is not a JSON object: send one, such as {}")
         self._content: Mapping[str, object] = content
 
     def number(self, name: str, default: int, greatest: int = LONGEST_MS) -> int:

@@ -30,7 +30,7 @@ def respond(source: Source, request: Request) -> Response:
     parts = parts_of(request.target)
     path = "/".join(parts)
     if request.is_of_page and request.method not in READ:
-        sentence = "a web page may change nothing here, whoever reads it: send no Origin header"
+        sentence = "a web page may not make changes: send no Origin header"
         return refusal(403, sentence, (("Leader-Error", sentence),))
     change = job_routes.change(source, request, parts) or steer(source, request, parts)
     if change is not None:
@@ -40,7 +40,7 @@ def respond(source: Source, request: Request) -> Response:
         there = "/, /v1/status, /v1/history, /v1/jobs, /v1/events, /leader, /livez, /readyz, /metrics"
         return refusal(404, f"there is no {path}: see {there}")
     if request.method not in READ:
-        return refusal(405, f"{path} is only read: use GET", (("Allow", ", ".join(READ)),))
+        return refusal(405, f"{path} is read-only: use GET", (("Allow", ", ".join(READ)),))
     return answer
 
 
@@ -126,7 +126,7 @@ def page(source: Source, query: str) -> Response:
     if query:
         name, _, every = query.partition("=")
         if name != "every" or not every.isdecimal() or not 0 < int(every) <= LONGEST_EVERY_S:
-            return refusal(400, f"/?{query} is no page: use /, or /?every=10 for one that reloads itself")
+            return refusal(400, f"/?{query} is not a page: use /, or /?every=10 for one that reloads itself")
         headers.append(("Refresh", every))
     text = write_page(source.view(), source.history(), clock.utc_iso(clock.wall_ms()))
     return Response(200, text.encode(), tuple(headers), kind="text/html; charset=utf-8")

@@ -120,7 +120,7 @@ def refuse(request: Request, parts: list[str]) -> Response | None:
     if request.method not in READ:
         return refusal(
             405,
-            "Unix socket only: nothing is changed over the network, where nobody can tell who asks",
+            "Unix socket only: changes are not accepted over TCP, which has no authentication",
             (("Allow", ", ".join(READ)),),
         )
     match parts:

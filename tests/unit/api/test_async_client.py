@@ -338,7 +338,7 @@ async def test_a_watch_that_cannot_go_on_is_a_loss(path: Path, monkeypatch: pyte
     """Nobody may work unwatched."""
     asyncio.get_running_loop().set_exception_handler(lambda _loop, _context: None)
     async with serving(path, source()):
-        with pytest.raises(LeadershipLost, match="watching it failed"):
+        with pytest.raises(LeadershipLost, match="monitoring the lease failed"):
             async with AsyncClient(path).run_while_leader() as lead:
                 monkeypatch.setattr(lead._judge, "hear", None)
                 await asyncio.Event().wait()

@@ -148,7 +148,7 @@ def test_an_agent_that_hangs_is_told_of_however_long_the_gap(
     with socket.socket(socket.AF_UNIX) as hung:
         hung.bind(str(path))
         hung.listen()
-        with pytest.raises(AgentUnreachable, match="did not answer in time: see whether it hangs"):
+        with pytest.raises(AgentUnreachable, match="did not answer in time: check whether it is hung"):
             block(path, never, gap=3600)
 
 
@@ -214,8 +214,8 @@ def test_an_unknown_election_is_told_with_those_that_exist(path: Path, block: Bl
         ({"gap": float("nan")}, "gap is nan"),
         ({"gap": float("inf")}, "gap is inf"),
         ({"wait": -0.5}, "wait is -0.5"),
-        ({"wait": 40}, "wait 40 is more than gap less 10 s, 35: a late waiter"),
-        ({"gap": 5, "wait": 0.1}, "a late waiter could start the tick again"),
+        ({"wait": 40}, "wait 40 is more than gap minus 10 s, 35: a late caller"),
+        ({"gap": 5, "wait": 0.1}, "a late caller could start the run again"),
         ({"overlap": "maybe"}, "use allow or skip"),
     ],
 )

@@ -41,9 +41,9 @@ def test_the_token_is_what_leader_run_says(started: Started) -> None:
     [
         ({}, "LEADER_TERM is not set: start this program with `leader run`"),
         ({"LEADER_TERM": ""}, "not set"),
-        ({"LEADER_TERM": "-1"}, "'-1' and no number"),
-        ({"LEADER_TERM": "x", "LEADER_ELECTION": "default"}, "'x' and no number"),
-        ({"LEADER_TERM": "٣"}, "no number"),
+        ({"LEADER_TERM": "-1"}, "'-1' and not a number"),
+        ({"LEADER_TERM": "x", "LEADER_ELECTION": "default"}, "'x' and not a number"),
+        ({"LEADER_TERM": "٣"}, "not a number"),
         ({"LEADER_TERM": "7", "LEADER_ELECTION": "reports"}, "the term of 'reports' and not of 'default'"),
     ],
 )

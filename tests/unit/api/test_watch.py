@@ -192,7 +192,7 @@ def test_a_watch_that_cannot_go_on_is_a_loss(path: Path, monkeypatch: pytest.Mon
     reported: list[object] = []
     monkeypatch.setattr(threading, "excepthook", reported.append)
     client = Client(path)
-    with thread(path, source()), pytest.raises(LeadershipLost, match="watching it failed"):
+    with thread(path, source()), pytest.raises(LeadershipLost, match="monitoring the lease failed"):
         with client.run_while_leader() as lead:
             monkeypatch.setattr(lead._judge, "hear", None)
             assert lead.lost.wait(10)

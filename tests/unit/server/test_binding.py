@@ -104,7 +104,7 @@ def test_the_longest_path_works(tmp_path: Path) -> None:
 def test_a_directory_that_cannot_be_made_is_one_sentence(tmp_path: Path) -> None:
     """What happened, and what to do."""
     (tmp_path / "file").write_text("")
-    with pytest.raises(Refused, match=r"cannot listen at .*; give this user the directory"):
+    with pytest.raises(Refused, match=r"cannot listen at .*; give this user write access to the directory"):
         bind_socket(tmp_path / "file" / "leader.sock")
 
 

@@ -74,7 +74,7 @@ async def test_who_may_not_is_told_so_and_logged(target: str) -> None:
         (STEP_DOWN, {"to": 7}, "to"),
         (STEP_DOWN, {"drain": "yes"}, "drain must be true or false"),
         (STEP_DOWN, {"timeout_ms": -1}, "timeout_ms must be a whole number"),
-        (STEP_DOWN, [], "no JSON object"),
+        (STEP_DOWN, [], "not a JSON object"),
         ("/v1/pause", {"reason": "two\nlines"}, "reason must be one line"),
         ("/v1/pause", {"reason": "x" * 201}, "reason must be one line of at most 200 characters"),
         ("/v1/pause", {"for_ms": 0}, "for_ms must be more than 0"),

@@ -148,7 +148,7 @@ async def test_waiting_claims_are_bounded_so_that_others_are_still_answered(path
         waiting = [asyncio.create_task(ask(path, "/v1/jobs/report/claim", {})) for _ in range(2)]
         await eventually(lambda: len(source.wishes) == 2)
         status, said = await ask(path, "/v1/jobs/report/claim", {})
-        assert (status, "too many clients wait" in said["error"]) == (503, True)
+        assert (status, "too many clients are waiting" in said["error"]) == (503, True)
         assert (await ask(path, "/leader", method="GET"))[0] == 200
         source.decides.set()
         assert [(await task)[0] for task in waiting] == [200, 200]
@@ -168,12 +168,12 @@ async def test_a_connection_goes_on_after_a_claim(path: Path, source: HandmadeSo
 @pytest.mark.parametrize(
     ("target", "body", "told"),
     [
-        ("report/claim", b"{", "no JSON object"),
-        ("report/claim", [], "no JSON object"),
+        ("report/claim", b"{", "not a JSON object"),
+        ("report/claim", [], "not a JSON object"),
         ("report/claim", {"gap_ms": "45s"}, "gap_ms"),
         ("report/claim", {"gap_ms": True}, "gap_ms"),
         ("report/claim", {"gap_ms": -1}, "gap_ms"),
-        ("report/claim", {"gap_ms": 45_000, "wait_ms": 35_001}, "a late waiter could start the tick again"),
+        ("report/claim", {"gap_ms": 45_000, "wait_ms": 35_001}, "a late caller could start the run again"),
         ("report/claim", {"overlap": "maybe"}, "allow, skip"),
         ("report/claim", {"rerun_interrupted": 1}, "true or false"),
         ("report/claim", {"nonce": "a b"}, "cannot be a name"),

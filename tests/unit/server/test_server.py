@@ -94,7 +94,7 @@ async def test_a_web_page_may_change_nothing(path: Path, target: str) -> None:
             headers = f"Origin: {origin}\r\nContent-Length: 2\r\n{CLOSE}"
             answer = await talk(path, request(target, "POST", headers) + b"{}")
             assert answer.startswith(b"HTTP/1.1 403 ")
-            assert b"a web page may change nothing here" in answer
+            assert b"a web page may not make changes" in answer
             assert (await talk(path, request("/leader", headers=headers) + b"{}")).startswith(
                 b"HTTP/1.1 200 "
             )
