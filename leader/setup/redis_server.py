@@ -1,6 +1,5 @@
 """Find and configure this machine's own Redis server."""
 
-import shutil
 import socket
 from hashlib import sha256
 from ipaddress import ip_address
@@ -8,6 +7,7 @@ from ipaddress import ip_address
 from leader.config.model import Config, InstanceConfig
 from leader.errors import ConfigurationError, InstanceError
 from leader.instances.error_replies import MINIMAL_ACL
+from leader.instances.executable import find_system_server, server_name
 
 SETTINGS = """\
 port 0
@@ -26,7 +26,6 @@ user default off
 user {user} on #{digest} {rights}
 """
 EVERYWHERE = "* -::*"
-PROGRAMS = ("redis-server", "valkey-server")
 
 
 def find_program() -> tuple[str, str]:
@@ -37,10 +36,8 @@ def find_program() -> tuple[str, str]:
     Raises:
         InstanceError: neither Redis nor Valkey is installed.
     """
-    for name in PROGRAMS:
-        for program in (name, name.replace("server", "check-rdb")):
-            if found := shutil.which(program):
-                return found, name
+    if program := find_system_server():
+        return str(program), server_name(program)
     raise InstanceError(
         "no Redis or Valkey server was found on this machine: apt install redis-tools, or dnf install valkey"
     )

@@ -60,7 +60,7 @@ def test_findings_stand_in_groups_and_the_worst_first() -> None:
         for severity, code in zip(Severity, ("instance-a", "instance-b", "crontab-c"), strict=True)
     )
     assert plain(*report([info, critical, warning], ["3 instances"])).splitlines() == [
-        "Instances",
+        "Redis servers",
         "  WARNING instance-b: what-warning",
         "      why: why",
         "      do:  remedy",
