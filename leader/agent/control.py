@@ -21,6 +21,7 @@ from leader.agent.pause import Pause, PauseStore
 from leader.agent.runs import Jobs
 from leader.agent.scheduling import happens, on_a_thread
 from leader.agent.shutdown import Departure, drain
+from leader.clock import SECOND_MS
 from leader.durations import format_duration
 from leader.errors import Refused
 from leader.protocol import successors
@@ -35,7 +36,6 @@ LOOK_S = 0.05
 LONGEST_SLEEP_S = 60.0
 """The maximum interval between checks of a pause's expiry, since the wall clock may be set."""
 
-MS_PER_S = 1000
 
 Done = TypeVar("Done")
 
@@ -95,7 +95,7 @@ class Steering:
                 await self._time_is_over(pause)
                 continue
             left_ms = pause.left_ms if pause is not None else None
-            sleep_s = None if left_ms is None else min(left_ms / MS_PER_S, LONGEST_SLEEP_S)
+            sleep_s = None if left_ms is None else min(left_ms / SECOND_MS, LONGEST_SLEEP_S)
             await happens(self._changed, sleep_s)
 
     async def _time_is_over(self, pause: Pause) -> None:
@@ -222,7 +222,7 @@ class Steering:
         await self._steered.jobs.look()  # includes runs from before a restart
         log.info("draining: no new jobs start here until the running ones finish", extra=fields)
         try:
-            async with asyncio.timeout(order.timeout_ms / MS_PER_S):
+            async with asyncio.timeout(order.timeout_ms / SECOND_MS):
                 while not holds():
                     with contextlib.suppress(TimeoutError):
                         async with asyncio.timeout(LOOK_S):

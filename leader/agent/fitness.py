@@ -19,11 +19,11 @@ from leader.agent.vitals import (
     missing,
     read_vitals,
 )
+from leader.clock import SECOND_MS
 from leader.config.model import FitnessConfig
 from leader.protocol.events import Cause
 from leader.protocol.snapshot import VitalsView
 
-MS_PER_S = 1000
 ONLY_SHOWN_MS = 60_000
 """The minimum interval between samples if vitals are only displayed."""
 NOT_YET = "its first health check has not finished yet"
@@ -70,8 +70,8 @@ class Fitness:
         interval_ms = limits.interval_ms
         if not limits.asks_for_something:
             interval_ms = max(interval_ms, ONLY_SHOWN_MS)
-        self._interval_s = interval_ms / MS_PER_S
-        self._timeout_s = limits.timeout_ms / MS_PER_S
+        self._interval_s = interval_ms / SECOND_MS
+        self._timeout_s = limits.timeout_ms / SECOND_MS
         self._load = Load()
         self._reading: asyncio.Future[list[str]] | None = None
         self._asking: asyncio.Task[subprocesses.Ended] | None = None

@@ -9,10 +9,9 @@ from collections.abc import Callable, Mapping
 
 from leader.agent import subprocesses
 from leader.agent.logs import log
+from leader.clock import SECOND_MS
 from leader.config.model import ElectionConfig
 from leader.protocol.member import RunHooks
-
-MS_PER_S = 1000
 
 
 class Hooks:
@@ -56,7 +55,7 @@ class Hooks:
         fields = {"election": election, "event": occasion.event, "term": occasion.term}
         for command in settings.on_gained if occasion.event == "gained" else settings.on_lost:
             await carry_out(
-                command, settings.hook_timeout_ms / MS_PER_S, {**self._environment, **about}, fields
+                command, settings.hook_timeout_ms / SECOND_MS, {**self._environment, **about}, fields
             )
         self.ended(election)
 

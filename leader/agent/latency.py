@@ -4,12 +4,12 @@ from bisect import bisect_left
 from collections import deque
 from itertools import accumulate
 
+from leader.clock import SECOND_NS
 from leader.server.source import Histogram
 
 REMEMBERED = 200
 BOUNDS_S = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5)
 """Histogram buckets, from a local server up to the request timeout of a 25 s lease."""
-NS_PER_S = 1_000_000_000
 
 
 class RoundTrips:
@@ -23,14 +23,14 @@ class RoundTrips:
     def add(self, round_trip_ns: int) -> None:
         """Record one round-trip time."""
         self._last.append(round_trip_ns)
-        self._counts[bisect_left(BOUNDS_S, round_trip_ns / NS_PER_S)] += 1
+        self._counts[bisect_left(BOUNDS_S, round_trip_ns / SECOND_NS)] += 1
         self._total_ns += round_trip_ns
 
     @property
     def histogram(self) -> Histogram:
         """The histogram of all round-trip times since startup, in seconds."""
         *sums, count = accumulate(self._counts)
-        return Histogram(tuple(zip(BOUNDS_S, sums, strict=True)), count, self._total_ns / NS_PER_S)
+        return Histogram(tuple(zip(BOUNDS_S, sums, strict=True)), count, self._total_ns / SECOND_NS)
 
     def last_ns(self, most: int) -> list[int]:
         """Return up to `limit` recent round-trip times in nanoseconds, newest last."""

@@ -20,8 +20,10 @@ AT = "called at 1970-01-01T00:00:00Z"
         (News(FAILED, 0, 1, 1, False), f"failed on web-1 with exit code 3, {AT}"),
         (
             News(FAILED, 0, 4, 10, True),
-            f"failed on web-1 with exit code 3, {AT}, and has recovered "
-            "(4 of its last 10 runs did not succeed)",
+            (
+                f"failed on web-1 with exit code 3, {AT}, and has recovered "
+                "(4 of its last 10 runs did not succeed)"
+            ),
         ),
         (
             News(replace(FAILED, state=RunState.MISSED, code=0), 0, 1, 1, False),
