@@ -12,6 +12,7 @@ import tomllib
 import unicodedata
 from collections.abc import Mapping
 
+from leader.clock import SECOND_MS
 from leader.config import rules
 from leader.config.keys import VARIABLES
 from leader.config.model import (
@@ -31,7 +32,6 @@ from leader.errors import ConfigurationError
 from leader.files import read_limited
 from leader.paths import is_there
 
-MS_PER_S = 1000
 LEAST_MARGIN_MS = 100
 LONGEST_MARGIN_MS = 600_000
 ROOMY_LEASE = "4s"
@@ -48,8 +48,8 @@ def read_watchdog(table: ConfigTable, findings: Findings, lease_ms: int) -> Watc
         max(LEAST_MARGIN_MS, lease_ms // 10),
     )
     table.refuse_the_rest()
-    timeout_s = lease_ms * 8 // 10 // MS_PER_S
-    most_ms = timeout_s * MS_PER_S - lease_ms // 2
+    timeout_s = lease_ms * 8 // 10 // SECOND_MS
+    most_ms = timeout_s * SECOND_MS - lease_ms // 2
     if mode is WatchdogMode.OFF:
         return WatchdogConfig(device=device, margin_ms=margin_ms)
     if most_ms < lease_ms // 10:

@@ -109,7 +109,6 @@ async def _refusal(link: Link, command: list[str]) -> str:
 
 NOTHING_MISSING = Missing()
 
-_NS_PER_S = 1_000_000_000
 WATCHED_LEASES = 1.25 / 3
 """Sampling time in leases: just over one heartbeat, so that every agent registers, duplicates included."""
 _LONGEST_LINE = 200
@@ -180,7 +179,7 @@ class Examiner:
         self._resolver = Resolver(self._endpoint.address.host, self._endpoint.address.port)
         self._caller = caller
         self._elections = list(elections)
-        self._timeout_ns = _NS_PER_S
+        self._timeout_ns = clock.SECOND_NS
         self._watch_s = caller.configuration.lease_ms / 1000 * WATCHED_LEASES
         user = self._endpoint.credentials.username or "default"
         self._subject = Subject(name, self._endpoint.place, caller.cluster, user, tls=self._endpoint.tls)
@@ -264,9 +263,9 @@ class Examiner:
 
     async def _beside(self, ask: Callable[[Link], Awaitable[None]], more_s: float = 0) -> None:
         """Run a check on a separate connection, ignoring failures."""
-        link = Link(self._endpoint, self._resolver, self._timeout_ns / _NS_PER_S / _PATIENCE_SHARE)
+        link = Link(self._endpoint, self._resolver, self._timeout_ns / clock.SECOND_NS / _PATIENCE_SHARE)
         try:
-            async with asyncio.timeout(self._timeout_ns / _NS_PER_S + more_s):
+            async with asyncio.timeout(self._timeout_ns / clock.SECOND_NS + more_s):
                 await link.open()
                 await ask(link)
         except (RedisError, OSError, ValueError):  # includes TimeoutError; the heartbeat reports it

@@ -263,18 +263,18 @@ class TestWhatIsRefused:
             ({"generation": 0}, "quorum.generation = 0: must be a whole number from 1"),
             ({"instances": []}, "quorum.instances = []: must list the URL of at least one"),
             ({"instances": "redis://h"}, 'quorum.instances = "redis://h": must be a list'),
-            ({"instances": [3]}, "quorum.instances[0] = 3: must be a text"),
+            ({"instances": [3]}, "quorum.instances[0] = 3: must be a non-empty string"),
             (
                 {"instances": ["10.0.0.1"]},
                 'quorum.instances[0] = "10.0.0.1": must begin with one of redis://',
             ),
             ({"instances": {"a b": THREE[0]}}, f'quorum.instances.a b = "{THREE[0]}": must be 1 to 64'),
-            ({"instances": [f"redis://10.0.0.{n}" for n in range(16)]}, "must be at most 15 instances"),
+            ({"instances": [f"redis://10.0.0.{n}" for n in range(16)]}, "must be at most 15 servers"),
             (
                 {"generation": 2, "previous": {"instances": THREE}},
-                "quorum.previous: says the same list",
+                "quorum.previous: has the same servers",
             ),
-            ({"generation": 2, "previous": {}}, "quorum.previous: says the same list"),
+            ({"generation": 2, "previous": {}}, "quorum.previous: has the same servers"),
             ({"previos": {}}, 'quorum.previos = …: no such key; did you mean "previous"?'),
             (
                 {"previous": {"lease": "5s"}},
