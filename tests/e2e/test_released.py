@@ -311,11 +311,14 @@ def upgrade_in_place(node: Node) -> None:
     """Replace the files under a leading agent and its jobs, then reload: the term and the jobs survive."""
     term = term_of(node)
     package = Path(node.environment["PYTHONPATH"])
-    finish = package.with_name("finish")
-    script = f"echo started; until [ -e {finish} ]; do sleep 0.1; done; echo finished"
-    commands = (("run",), ("once", "plain"), ("once", "guarded", "--stop-on-loss"))
-    jobs = [begin(node, node.program, *command, "--", "sh", "-c", script) for command in commands]
-    assert [job.stdout.readline() for job in jobs] == ["started\n"] * len(jobs)
+    finish = package.parent
+    script = ("sh", "-c", 'echo started; until [ -e "$0" ]; do sleep 0.1; done; echo finished')
+    lease_bound = {"service": ("run",), "guarded": ("once", "guarded", "--stop-on-loss")}
+    jobs = {
+        name: begin(node, node.program, *command, "--", *script, str(finish / name))
+        for name, command in {"plain": ("once", "plain"), **lease_bound}.items()
+    }
+    assert {job.stdout.readline() for job in jobs.values()} == {"started\n"}
 
     package.unlink()
     package.symlink_to(PROJECT)
@@ -326,14 +329,16 @@ def upgrade_in_place(node: Node) -> None:
     do(node, TODAY, "once", "before-reload", "--", "true")
     findings = end(begin(node, TODAY, "doctor", "--json"))[1]
     assert "agent-version" in findings
-    assert [job.poll() for job in jobs] == [None] * len(jobs)
+    for name in lease_bound:  # these must stop if a reload outlasts the lease, so they finish first
+        (finish / name).touch()
+        assert end(jobs[name]) == (0, "finished\n")
 
     node.reload()
     until(node.leads, "the agent resumes its lease")
     assert (term_of(node), node.status()["version"]) == (term, __version__)
     assert {node.get(route) for route in LAZY_ROUTES} == {200}
-    finish.touch()
-    assert [end(job) for job in jobs] == [(0, "finished\n")] * len(jobs)
+    (finish / "plain").touch()
+    assert end(jobs["plain"]) == (0, "finished\n")
     node.program = TODAY
 
 

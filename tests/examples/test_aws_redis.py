@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 import redis
 
-from leader.instances.embedded import find_server
 from tests.support.node import PROJECT
 from tests.support.polling import until
 from tests.support.processes import running
+from tests.support.servers import installed_servers, server_program
 
 SCRIPT = PROJECT / "examples" / "aws" / "redis.sh"
 CONFIGURATION = "/etc/redis/redis.conf"
@@ -34,7 +34,8 @@ def test_a_password_with_any_signs_opens_the_server(tmp_path: Path, password: st
     )
     assert password not in configuration.read_text()
     places = ["--port", "0", "--unixsocket", str(socket), "--dir", str(tmp_path)]
-    with running([str(find_server()), str(configuration), *places]):
+    program = installed_servers().get("redis") or server_program("valkey")
+    with running([str(program), str(configuration), *places]):
         until(socket.exists, "the server listens")
         with redis.Redis(unix_socket_path=str(socket), username="agent", password=password) as client:
             assert client.ping()

@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 import pytest
 
-from leader.instances.embedded import carried_by
+from leader.instances.executable import carried_by
 from tests.conftest import IN_CI, SYSTEM_PROGRAMS
 
 VARIABLE = "LEADER_TEST_SERVERS"
