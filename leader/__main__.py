@@ -22,15 +22,15 @@ def main() -> None:
         run_fast(*sys.argv[1:2])
         if sys.argv[1:2] == ["agent"]:
             if "--dev" not in sys.argv:
-                let_reload_wait()
-            leave_first_place()
+                block_sighup()
+            fork_if_pid1()
         from leader.cli.main import main as command_line
 
         sys.exit(command_line())
     except KeyboardInterrupt:
         sys.exit(INTERRUPTED)
     except OSError as error:  # from a fast path; the full CLI handles its own
-        sys.exit(give_up(error))
+        sys.exit(report_os_error(error))
     except ImportError as error:  # a Python that was built without a part of its library, such as ctypes
         sys.stderr.write(f"leader: this Python lacks a part of its library ({error}): install all of it\n")
         sys.exit(NOT_STARTED)
@@ -38,26 +38,26 @@ def main() -> None:
 
 def shell() -> None:
     """Run `leader-once`, the crontab shell, and exit."""
-    load_fast()
+    disable_gc()
     from leader.jobs.crontab_shell import PROGRAM
     from leader.jobs.crontab_shell import main as run
 
-    end_loading()
+    enable_gc()
     try:
         code = run(sys.argv[1:])
     except KeyboardInterrupt:
         code = INTERRUPTED
     except OSError as error:
-        code = give_up(error, PROGRAM)
+        code = report_os_error(error, PROGRAM)
     posix._exit(code)  # noqa: SLF001 - its public name
 
 
-def give_up(error: OSError, program: str = "") -> int:
+def report_os_error(error: OSError, program: str = "") -> int:
     """Print the OS error that prevented a job from starting, and return the exit code."""
-    from leader.errors import shortage
+    from leader.errors import describe_resource_error
 
-    told = shortage(error) or f"operating system error: {error}"
-    sys.stderr.write(f"{program or f'leader {sys.argv[1]}'}: {told}\n")
+    message = describe_resource_error(error) or f"operating system error: {error}"
+    sys.stderr.write(f"{program or f'leader {sys.argv[1]}'}: {message}\n")
     return NOT_STARTED
 
 
@@ -66,8 +66,8 @@ def run_fast(command: str = "") -> None:
     if command == "is-leader":
         from leader.fastpath import is_leader
 
-        end_fast(is_leader)
-    load_fast()
+        run_and_exit(is_leader)
+    disable_gc()
     if command == "run":
         from leader.jobs.run import main as run
     elif command == "once":
@@ -76,11 +76,11 @@ def run_fast(command: str = "") -> None:
         from leader.jobs.fence import main as run
     else:
         return
-    end_loading()
-    end_fast(run)
+    enable_gc()
+    run_and_exit(run)
 
 
-def load_fast() -> None:
+def disable_gc() -> None:
     """Disable garbage collection to speed up imports, which create no garbage.
 
     Long-running commands enable it again.
@@ -90,7 +90,7 @@ def load_fast() -> None:
     gc.disable()
 
 
-def end_loading() -> None:
+def enable_gc() -> None:
     """Enable garbage collection, excluding the loaded objects that a job's processes share."""
     import gc
 
@@ -98,7 +98,7 @@ def end_loading() -> None:
     gc.enable()
 
 
-def let_reload_wait() -> None:
+def block_sighup() -> None:
     """Block SIGHUP until the agent handles it, since it would kill the process.
 
     It is not ignored, because the configuration may already have been read. A development agent skips this,
@@ -109,15 +109,15 @@ def let_reload_wait() -> None:
     signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGHUP})
 
 
-def leave_first_place() -> None:
+def fork_if_pid1() -> None:
     """Continue in a child if this is a container's PID 1, forking while the process is small."""
     if posix.getpid() == 1:
-        from leader.cli.pid1 import go_on_as_child
+        from leader.cli.pid1 import fork_under_init
 
-        go_on_as_child()
+        fork_under_init()
 
 
-def end_fast(command: "Callable[[list[str]], int | None]") -> None:
+def run_and_exit(command: "Callable[[list[str]], int | None]") -> None:
     """Run a command and exit with its code, unless it returns None.
 
     Nothing is buffered or open by then, so interpreter shutdown is skipped.

@@ -14,7 +14,7 @@ SECOND_MS, MINUTE_MS = 1000, 60_000
 _SUSPEND_PROOF: int = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
 """Linux's boot clock; elsewhere the monotonic one, which on macOS goes on during sleep."""
 
-LATEST_MS = 253_402_300_799_999
+MAX_WALL_MS = 253_402_300_799_999
 """The end of the year 9999, the latest time that can be formatted."""
 
 
@@ -37,7 +37,7 @@ def uptime_ns() -> int:
     return (int(seconds) * 100 + int(hundredths)) * 10_000_000
 
 
-def is_the_machines() -> bool:
+def is_host_boot_clock() -> bool:
     """Return whether the boot clock is known to have no offset; see time_namespaces(7)."""
     try:
         return _read("/proc/self/timens_offsets").split()[3:] == [b"boottime", b"0", b"0"]
@@ -76,4 +76,4 @@ def wall_ms() -> int:
 
 def utc_iso(wall_ms: int) -> str:
     """Format Unix milliseconds as ISO 8601 in UTC: `2026-01-31T12:00:00Z`."""
-    return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(min(wall_ms, LATEST_MS) // 1000))
+    return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(min(wall_ms, MAX_WALL_MS) // 1000))

@@ -4,7 +4,7 @@ This module is on the fast path, so it imports nothing.
 """
 
 _UNITS_MS = {"d": 86_400_000, "h": 3_600_000, "m": 60_000, "s": 1_000, "ms": 1}
-_LONGEST_TEXT = 32
+_MAX_LENGTH = 32
 
 
 def parse_duration_ms(text: str) -> int:
@@ -15,7 +15,7 @@ def parse_duration_ms(text: str) -> int:
     Raises:
         ValueError: the text is not a duration; the message gives examples.
     """
-    if len(text) > _LONGEST_TEXT:
+    if len(text) > _MAX_LENGTH:
         raise _not_a_duration(text)
     total_ms, smallest, rest = 0, None, text
     while rest or not text:
@@ -61,5 +61,5 @@ def _exact_ms(text: str, number: str, unit_ms: int) -> int:
 
 
 def _not_a_duration(text: str) -> ValueError:
-    shown = text if len(text) <= _LONGEST_TEXT else text[:_LONGEST_TEXT] + "…"
+    shown = text if len(text) <= _MAX_LENGTH else text[:_MAX_LENGTH] + "…"
     return ValueError(f"{shown!r} is not a duration such as 500ms, 10s, 2m or 1h30m")

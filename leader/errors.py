@@ -20,7 +20,7 @@ as a refused call or a lost lease, are values of the protocol and not in this tr
 import errno
 from collections.abc import Iterable
 
-SCARCE = (errno.EAGAIN, errno.EMFILE, errno.ENFILE, errno.ENOMEM)
+RESOURCE_ERRNOS = (errno.EAGAIN, errno.EMFILE, errno.ENFILE, errno.ENOMEM)
 
 
 class LeaderError(Exception):
@@ -89,9 +89,9 @@ class InstanceError(LeaderError):
     """A Redis server cannot vote; the message names it and suggests a fix."""
 
 
-def shortage(error: OSError) -> str:
+def describe_resource_error(error: OSError) -> str:
     """Return a message if the error is a lack of processes, descriptors or memory, else ""."""
-    if error.errno not in SCARCE:
+    if error.errno not in RESOURCE_ERRNOS:
         return ""
     return (
         f"no process or open file is left here ({error.strerror}): raise `ulimit -u` or `ulimit -n`, or try "

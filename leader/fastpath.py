@@ -13,45 +13,45 @@ from os import environ
 from time import sleep
 
 from leader.clock import MILLISECOND_NS, SECOND_NS, now_ns
-from leader.paths import LONGEST_SOCKET_PATH, choose_client_socket, is_there
+from leader.paths import MAX_SOCKET_PATH_BYTES, choose_client_socket, may_exist
 
-LEADS, LEADS_NOT, WRONG, UNKNOWN = 0, 1, 2, 3
-LEADING, NOT_THERE, NOT_LEADING = 200, 404, 503
+EXIT_LEADER, EXIT_NOT_LEADER, EXIT_USAGE, EXIT_UNKNOWN = 0, 1, 2, 3
+LEADING, NOT_FOUND, NOT_LEADING = 200, 404, 503
 DEFAULT_TIMEOUT_MS = 1000
-LONGEST_ANSWER = 65536
+MAX_RESPONSE_BYTES = 65536
 HELP = ("--help", "-h")
-WITH_VALUE = ("--for", "--timeout", "--socket")
+VALUE_OPTIONS = ("--for", "--timeout", "--socket")
 
 
-class Usage(Exception):
+class ArgumentError(Exception):
     """The command-line arguments are invalid."""
 
 
-class Unknown(Exception):
+class LeadershipUnknownError(Exception):
     """It could not be determined whether this node leads."""
 
 
-class Outdated(Unknown):
+class StaleResponseError(LeadershipUnknownError):
     """The lease in a positive response expired before the response was read."""
 
 
 def is_leader(arguments: list[str]) -> int | None:
     """Run `leader is-leader` and return its exit code, or None if the full CLI must show help."""
     try:
-        options = parse(arguments)
+        options = parse_arguments(arguments)
         if options is None:
             return None
-        code, words = answer(options)
-    except Usage as wrong:
-        return complain(WRONG, str(wrong))
-    except Unknown as unknown:
-        return complain(UNKNOWN, f"unknown: {unknown}")
+        code, message = check_leadership(options)
+    except ArgumentError as error:
+        return report_error(EXIT_USAGE, str(error))
+    except LeadershipUnknownError as unknown:
+        return report_error(EXIT_UNKNOWN, f"unknown: {unknown}")
     if options["--verbose"]:
-        say(1, sys.stdout, words)
+        write_line(1, sys.stdout, message)
     return code
 
 
-def answer(options: "dict[str, str | None]") -> tuple[int, str]:
+def check_leadership(options: "dict[str, str | None]") -> tuple[int, str]:
     """Query the agent and return exit code 0 or 1 with the message for `--verbose`.
 
     Raises:
@@ -59,68 +59,72 @@ def answer(options: "dict[str, str | None]") -> tuple[int, str]:
         LeadershipUnknownError: the leadership could not be determined.
     """
     path = choose_client_socket(environ, options["--socket"])
-    timeout_ms = milliseconds(options, "--timeout", DEFAULT_TIMEOUT_MS)
-    for_ms = milliseconds(options, "--for", 0)
+    timeout_ms = duration_option_ms(options, "--timeout", DEFAULT_TIMEOUT_MS)
+    for_ms = duration_option_ms(options, "--for", 0)
     election = options["ELECTION"] or "default"
     deadline_ns = now_ns() + timeout_ms * MILLISECOND_NS
     try:
-        return judge(election, *ask(path, election, deadline_ns), for_ms)
-    except Outdated:  # the agent may have been restarting, and responds promptly now
+        return evaluate_response(election, *request_leadership(path, election, deadline_ns), for_ms)
+    except StaleResponseError:  # the agent may have been restarting, and responds promptly now
         if now_ns() >= deadline_ns:
             raise
-    return judge(election, *ask(path, election, deadline_ns), for_ms)
+    return evaluate_response(election, *request_leadership(path, election, deadline_ns), for_ms)
 
 
-def complain(code: int, words: str) -> int:
+def report_error(code: int, message: str) -> int:
     """Print the message to standard error and return `code`."""
-    say(2, sys.stderr, f"leader is-leader: {words}")
+    write_line(2, sys.stderr, f"leader is-leader: {message}")
     return code
 
 
-def parse(arguments: list[str]) -> "dict[str, str | None] | None":
+def parse_arguments(arguments: list[str]) -> "dict[str, str | None] | None":
     """Parse the arguments into values keyed by option name or ELECTION; return None for `--help`.
 
     Raises:
         ArgumentError: an option or a value is not known.
     """
-    options: dict[str, str | None] = dict.fromkeys((*WITH_VALUE, "--verbose", "ELECTION"))
+    options: dict[str, str | None] = dict.fromkeys((*VALUE_OPTIONS, "--verbose", "ELECTION"))
     left = list(arguments)
     only_names = False
     while left:
-        word = left.pop(0)
-        name, equals, value = word.partition("=")
-        if only_names or word == "-" or not word.startswith("-"):
-            take_election(options, word)
-        elif word in HELP:
+        argument = left.pop(0)
+        name, equals, value = argument.partition("=")
+        if only_names or argument == "-" or not argument.startswith("-"):
+            set_election(options, argument)
+        elif argument in HELP:
             return None
-        elif word == "--":
+        elif argument == "--":
             only_names = True
-        elif word in ("--verbose", "-v"):
+        elif argument in ("--verbose", "-v"):
             options["--verbose"] = "yes"
-        elif name in WITH_VALUE:
-            options[name] = value if equals else next_word(name, left)
+        elif name in VALUE_OPTIONS:
+            options[name] = value if equals else pop_value(name, left)
         else:
-            raise Usage(f"there is no option {word!r}: there are --for, --timeout, --socket and --verbose")
+            raise ArgumentError(
+                f"there is no option {argument!r}: there are --for, --timeout, --socket and --verbose"
+            )
     return options
 
 
-def take_election(options: "dict[str, str | None]", word: str) -> None:
+def set_election(options: "dict[str, str | None]", argument: str) -> None:
     """Store the election argument, rejecting an invalid name or a second election."""
     if options["ELECTION"] is not None:
-        raise Usage(f"one election at a time: leave out {word!r} or {options['ELECTION']!r}")
-    if not word or not word.isprintable():
-        raise Usage(f"{word!r} cannot be the name of an election: name one of those in the configuration")
-    options["ELECTION"] = word
+        raise ArgumentError(f"one election at a time: leave out {argument!r} or {options['ELECTION']!r}")
+    if not argument or not argument.isprintable():
+        raise ArgumentError(
+            f"{argument!r} cannot be the name of an election: name one of those in the configuration"
+        )
+    options["ELECTION"] = argument
 
 
-def next_word(name: str, left: list[str]) -> str:
+def pop_value(name: str, left: list[str]) -> str:
     """Remove and return the value that follows an option."""
     if not left:
-        raise Usage(f"{name} needs a value, as in {name} {'PATH' if name == '--socket' else '5s'}")
+        raise ArgumentError(f"{name} needs a value, as in {name} {'PATH' if name == '--socket' else '5s'}")
     return left.pop(0)
 
 
-def milliseconds(options: "dict[str, str | None]", name: str, default_ms: int) -> int:
+def duration_option_ms(options: "dict[str, str | None]", name: str, default_ms: int) -> int:
     """Return a duration option in milliseconds, importing the parser only if the option was given."""
     text = options[name]
     if text is None:
@@ -130,10 +134,10 @@ def milliseconds(options: "dict[str, str | None]", name: str, default_ms: int) -
     try:
         return parse_duration_ms(text)
     except ValueError as error:
-        raise Usage(f"{name}: {error}") from None
+        raise ArgumentError(f"{name}: {error}") from None
 
 
-def ask(path: str, election: str, deadline_ns: int) -> tuple[int, dict[str, str], int]:
+def request_leadership(path: str, election: str, deadline_ns: int) -> tuple[int, dict[str, str], int]:
     """Request the leadership state; return the status, the headers and the time just before sending.
 
     Raises:
@@ -143,36 +147,36 @@ def ask(path: str, election: str, deadline_ns: int) -> tuple[int, dict[str, str]
     try:
         sock = _socket.socket(_socket.AF_UNIX, _socket.SOCK_STREAM)
     except OSError as error:
-        told = f"no open file is left here ({error.strerror}): raise `ulimit -n`, or try again later"
-        raise Unknown(told) from None
+        description = f"no open file is left here ({error.strerror}): raise `ulimit -n`, or try again later"
+        raise LeadershipUnknownError(description) from None
     try:
         connect(sock, path, deadline_ns)
         sent_ns = now_ns()
-        sock.settimeout(patience_s(deadline_ns))
+        sock.settimeout(remaining_timeout_s(deadline_ns))
         sock.sendall(request)
-        received = receive(sock, deadline_ns)
+        received = receive_headers(sock, deadline_ns)
     except OSError as error:
-        raise Unknown(why_not(path, error)) from None
+        raise LeadershipUnknownError(describe_socket_error(path, error)) from None
     finally:
         sock.close()
     try:
         return *parse_response(received)[:2], sent_ns
     except ValueError:
-        raise Unknown(
+        raise LeadershipUnknownError(
             f"the process at {path} is not a leader agent: check --socket and LEADER_SOCKET"
         ) from None
 
 
-def receive(sock: _socket.socket, deadline_ns: int) -> bytes:
+def receive_headers(sock: _socket.socket, deadline_ns: int) -> bytes:
     """Read at least to the end of the headers, since partial headers could hold truncated numbers."""
-    answer = b""
-    while b"\r\n\r\n" not in answer:
-        sock.settimeout(patience_s(deadline_ns))
-        more = sock.recv(LONGEST_ANSWER)
-        if not more or len(answer) > LONGEST_ANSWER:
+    response = b""
+    while b"\r\n\r\n" not in response:
+        sock.settimeout(remaining_timeout_s(deadline_ns))
+        chunk = sock.recv(MAX_RESPONSE_BYTES)
+        if not chunk or len(response) > MAX_RESPONSE_BYTES:
             raise ConnectionResetError
-        answer += more
-    return answer
+        response += chunk
+    return response
 
 
 def build_request(method: str, target: str, body: bytes | None = None) -> bytes:
@@ -199,48 +203,50 @@ def parse_response(data: bytes) -> tuple[int, dict[str, str], bytes]:
     return int(status), {name.lower(): value.strip() for name, _, value in pairs}, body
 
 
-def judge(election: str, status: int, headers: dict[str, str], sent_ns: int, for_ms: int) -> tuple[int, str]:
+def evaluate_response(
+    election: str, status: int, headers: dict[str, str], sent_ns: int, for_ms: int
+) -> tuple[int, str]:
     """Return the exit code and message for a response, deducting the time since `sent_ns` from the lease.
 
     Raises:
         ArgumentError: there is no such election.
         LeadershipUnknownError: the response is stale or invalid.
     """
-    if status == NOT_THERE and "leader-elections" in headers:
-        there = headers["leader-elections"] or "none"
-        raise Usage(f"there is no election {election!r} here; there is: {there}")
+    if status == NOT_FOUND and "leader-elections" in headers:
+        available = headers["leader-elections"] or "none"
+        raise ArgumentError(f"there is no election {election!r} here; there is: {available}")
     remaining = headers.get("leader-remaining-ms", "")
     if status not in (LEADING, NOT_LEADING) or not remaining.isdecimal():
-        raise Unknown(f"the agent responded with unexpected status {status}: see its log")
+        raise LeadershipUnknownError(f"the agent responded with unexpected status {status}: see its log")
     node, holder = headers.get("leader-node", "this node"), headers.get("leader-holder", "")
     if status == NOT_LEADING:
         unknown = headers.get("leader-unknown")
-        who = f"who does is unknown: {unknown}" if unknown else f"{holder or 'nobody'} does"
-        return LEADS_NOT, f"{node} does not lead {election}; {who}"
+        leader_text = f"who does is unknown: {unknown}" if unknown else f"{holder or 'nobody'} does"
+        return EXIT_NOT_LEADER, f"{node} does not lead {election}; {leader_text}"
     left_ns = int(remaining) * MILLISECOND_NS - (now_ns() - sent_ns)
     if left_ns <= 0:
-        raise Outdated("the answer is too old: the lease may have expired; try again")
+        raise StaleResponseError("the answer is too old: the lease may have expired; try again")
     left = f"for {left_ns // MILLISECOND_NS / 1000:.3f} s more at least"
     if left_ns < for_ms * MILLISECOND_NS:
-        return LEADS_NOT, f"{node} leads {election}, but only {left}"
-    return LEADS, f"{node} leads {election} with term {headers.get('leader-term', '?')}, {left}"
+        return EXIT_NOT_LEADER, f"{node} leads {election}, but only {left}"
+    return EXIT_LEADER, f"{node} leads {election} with term {headers.get('leader-term', '?')}, {left}"
 
 
-def say(descriptor: int, stream: object, words: str) -> None:
+def write_line(descriptor: int, stream: object, message: str) -> None:
     """Write one unbuffered line, ignoring a closed or full stream."""
     if stream is None:
         return
     try:
-        posix.write(descriptor, f"{words}\n".encode("utf-8", "backslashreplace"))
+        posix.write(descriptor, f"{message}\n".encode("utf-8", "backslashreplace"))
     except OSError:
         return
 
 
 # Connection handling shared by all clients.
 
-FIRST_PAUSE_S = 0.001
-LONGEST_PAUSE_S = 0.02
-LONGEST_WAIT_S = 3600.0
+MIN_BACKOFF_S = 0.001
+MAX_BACKOFF_S = 0.02
+MAX_TIMEOUT_S = 3600.0
 WORD_BYTES = 8 if sys.maxsize > 2**32 else 4
 """Size of each field of the kernel's `struct timeval`: seconds and microseconds."""
 
@@ -252,9 +258,9 @@ NO_SOCKET = (
 UNITS = ("/usr/lib/systemd/system/leader.service", "/etc/systemd/system/leader.service")
 """Locations of the systemd unit. If one exists, an agent started by hand would conflict with it."""
 START_SERVICE = "start its service with systemctl start leader"
-USUAL_SOCKET = "/leader/leader.sock"
+DEFAULT_SOCKET_SUFFIX = "/leader/leader.sock"
 """Suffix of the default socket paths."""
-SENTENCES = (
+ERROR_MESSAGES = (
     (FileNotFoundError, NO_SOCKET),
     (NotADirectoryError, NO_SOCKET),
     (
@@ -276,7 +282,7 @@ SENTENCES = (
 )
 
 
-def patience_s(deadline_ns: int) -> float:
+def remaining_timeout_s(deadline_ns: int) -> float:
     """Return the seconds left until the deadline, for use as a socket timeout.
 
     Raises:
@@ -285,7 +291,7 @@ def patience_s(deadline_ns: int) -> float:
     left_ns = deadline_ns - now_ns()
     if left_ns <= 0:
         raise TimeoutError
-    return min(left_ns / SECOND_NS, LONGEST_WAIT_S)
+    return min(left_ns / SECOND_NS, MAX_TIMEOUT_S)
 
 
 def connect(sock: _socket.socket, path: str, deadline_ns: int) -> None:
@@ -294,19 +300,19 @@ def connect(sock: _socket.socket, path: str, deadline_ns: int) -> None:
     Raises:
         OSError: the connection failed; see `describe_socket_error`.
     """
-    pause_s = FIRST_PAUSE_S
+    delay_s = MIN_BACKOFF_S
     while True:
-        sock.settimeout(patience_s(deadline_ns))
+        sock.settimeout(remaining_timeout_s(deadline_ns))
         try:
             return sock.connect(path)
         except BlockingIOError:
-            if queue(sock, path, deadline_ns):
+            if connect_blocking(sock, path, deadline_ns):
                 return None
-            sleep(min(pause_s, patience_s(deadline_ns)))
-            pause_s = min(2 * pause_s, LONGEST_PAUSE_S)
+            sleep(min(delay_s, remaining_timeout_s(deadline_ns)))
+            delay_s = min(2 * delay_s, MAX_BACKOFF_S)
 
 
-def queue(sock: _socket.socket, path: str, deadline_ns: int) -> bool:
+def connect_blocking(sock: _socket.socket, path: str, deadline_ns: int) -> bool:
     """Connect by blocking in the kernel's queue; return False on timeout or on systems other than Linux.
 
     Blocked clients are served first, so many of them could starve a client that only polls.
@@ -316,7 +322,7 @@ def queue(sock: _socket.socket, path: str, deadline_ns: int) -> bool:
     """
     if sys.platform != "linux":
         return False
-    left_us = int(patience_s(deadline_ns) * 1_000_000)
+    left_us = int(remaining_timeout_s(deadline_ns) * 1_000_000)
     time = b"".join(part.to_bytes(WORD_BYTES, sys.byteorder) for part in divmod(left_us, 1_000_000))
     sock.settimeout(None)
     sock.setsockopt(SOL_SOCKET, SO_SNDTIMEO, time)
@@ -325,7 +331,7 @@ def queue(sock: _socket.socket, path: str, deadline_ns: int) -> bool:
     except BlockingIOError:
         return False
     finally:
-        sock.settimeout(patience_s(deadline_ns))
+        sock.settimeout(remaining_timeout_s(deadline_ns))
     return True
 
 
@@ -335,17 +341,17 @@ def quote(election: str) -> str:
     return "".join(chr(byte) if byte in UNRESERVED else f"%{byte:02X}" for byte in name)
 
 
-def why_not(path: str, error: OSError, units: "tuple[str, ...]" = UNITS) -> str:
+def describe_socket_error(path: str, error: OSError, units: "tuple[str, ...]" = UNITS) -> str:
     """Explain in one sentence why the agent at `path` did not respond, and how to fix it."""
-    for kind, sentence in SENTENCES:
+    for kind, message in ERROR_MESSAGES:
         if isinstance(error, kind):
-            if path.endswith(USUAL_SOCKET) and any(map(is_there, units)):
-                return sentence.replace("start `leader agent`", START_SERVICE).format(path=path)
-            return sentence.format(path=path)
-    if len(path.encode("utf-8", "surrogateescape")) > LONGEST_SOCKET_PATH:
-        return f"the path {path} is too long for a socket: name one of at most {LONGEST_SOCKET_PATH} bytes"
-    from leader.errors import shortage  # noqa: PLC0415 - kept off the hot path
+            if path.endswith(DEFAULT_SOCKET_SUFFIX) and any(map(may_exist, units)):
+                return message.replace("start `leader agent`", START_SERVICE).format(path=path)
+            return message.format(path=path)
+    if len(path.encode("utf-8", "surrogateescape")) > MAX_SOCKET_PATH_BYTES:
+        return f"the path {path} is too long for a socket: name one of at most {MAX_SOCKET_PATH_BYTES} bytes"
+    from leader.errors import describe_resource_error  # noqa: PLC0415 - kept off the hot path
 
-    if told := shortage(error):
-        return told
+    if description := describe_resource_error(error):
+        return description
     return f"the agent at {path} cannot be reached ({error.strerror or error}): check the path and the agent"

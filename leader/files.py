@@ -18,7 +18,7 @@ from leader.errors import AlreadyRunning, ConfigurationError, Refused
 
 MODE = 0o666
 """The default file mode, before the umask."""
-MOST_KEPT_BYTES = 32_000_000
+MAX_STATE_FILE_BYTES = 32_000_000
 """The size limit for an agent's own files: about ten times the longest history."""
 LOCK_MODE = 0o600
 """Owner only, because a read-only descriptor is enough to take the lock."""
@@ -26,7 +26,7 @@ LOCK_MODE = 0o600
 _CHUNK = 65_536
 
 
-def read_limited(path: str | Path, most_bytes: int) -> bytes:
+def read_limited(path: str | Path, max_bytes: int) -> bytes:
     """Read a whole file of at most `max_bytes`.
 
     Raises:
@@ -34,14 +34,14 @@ def read_limited(path: str | Path, most_bytes: int) -> bytes:
     """
     content = bytearray()
     with Path(path).open("rb") as file:
-        while chunk := file.read(min(_CHUNK, most_bytes + 1 - len(content))):
+        while chunk := file.read(min(_CHUNK, max_bytes + 1 - len(content))):
             content += chunk
-    if len(content) > most_bytes:
-        raise OSError(errno.EFBIG, f"it has more than {most_bytes:,} bytes", str(path))
+    if len(content) > max_bytes:
+        raise OSError(errno.EFBIG, f"it has more than {max_bytes:,} bytes", str(path))
     return bytes(content)
 
 
-def open_own(path: Path, flags: int, mode: int = MODE) -> int:
+def open_regular_file(path: Path, flags: int, mode: int = MODE) -> int:
     """Open a regular file, rejecting symbolic and hard links, and return its descriptor.
 
     Raises:
@@ -64,7 +64,7 @@ def replace(path: Path, text: str, *, durably: bool) -> None:
     new = path.with_suffix(".new")
     with contextlib.suppress(FileNotFoundError):
         new.unlink()  # left by a killed process
-    descriptor = open_own(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL)
+    descriptor = open_regular_file(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL)
     with os.fdopen(descriptor, "w", encoding="utf-8") as file:
         file.write(text)
         file.flush()
@@ -93,7 +93,7 @@ def _sync(directory: Path) -> None:
         os.close(descriptor)
 
 
-def check_place(directory: Path) -> None:
+def check_directory_owner(directory: Path) -> None:
     """Check that only this user or root controls the directory.
 
     Raises:
@@ -117,7 +117,7 @@ def check_place(directory: Path) -> None:
         )
 
 
-class Lock:
+class FileLock:
     """An exclusive lock on a path, held until `release` or process exit.
 
     The lock file is `lock` inside a directory, otherwise `<path>.lock`. To keep the lock across an exec, make
@@ -133,7 +133,7 @@ class Lock:
         """
         self.path = lock_file(path)
         try:
-            self.descriptor = open_own(self.path, os.O_RDWR | os.O_CREAT, LOCK_MODE)
+            self.descriptor = open_regular_file(self.path, os.O_RDWR | os.O_CREAT, LOCK_MODE)
         except OSError as error:
             raise Refused(
                 f"the lock {self.path} cannot be opened: {error.strerror}; "
@@ -152,10 +152,10 @@ class Lock:
             raise AlreadyRunning(
                 f"another agent{owner} uses {path}: stop it, or give this one another {other}"
             ) from None
-        self._sign()
+        self._write_pid()
 
     @classmethod
-    def inherited(cls, path: Path, descriptor: int) -> "Lock":
+    def inherited(cls, path: Path, descriptor: int) -> "FileLock":
         """Adopt a lock that is still held from before an exec."""
         lock = cls.__new__(cls)
         lock.path = lock_file(path)
@@ -163,7 +163,7 @@ class Lock:
         os.set_inheritable(descriptor, False)
         return lock
 
-    def stands(self) -> bool:
+    def is_intact(self) -> bool:
         """Return whether the lock file is still at its path; if not, another agent could lock it too."""
         try:
             return os.path.samestat(self.path.stat(), os.fstat(self.descriptor))
@@ -174,7 +174,7 @@ class Lock:
         """Release the lock. The file stays, because removing it would race."""
         os.close(self.descriptor)
 
-    def _sign(self) -> None:
+    def _write_pid(self) -> None:
         """Write the pid for other agents' error messages, tolerating a full disk."""
         try:
             os.ftruncate(self.descriptor, 0)

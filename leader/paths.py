@@ -14,7 +14,7 @@ if TYPE_CHECKING:  # importing collections.abc takes longer than this whole modu
 SOCKET_NAME = "leader.sock"
 SYSTEM_RUNTIME_DIR = "/run/leader"
 SYSTEM_STATE_DIR = "/var/lib/leader"
-LONGEST_SOCKET_PATH = 107
+MAX_SOCKET_PATH_BYTES = 107
 """Bytes. Source: unix(7), sun_path."""
 
 
@@ -67,7 +67,7 @@ def agent_socket(environ: "Mapping[str, str]", *, root: bool, option: str | None
         or environ.get("LEADER_SOCKET")
         or f"{agent_runtime_directory(environ, root=root)}/{SOCKET_NAME}"
     )
-    return _short_enough(path)
+    return _check_length(path)
 
 
 def client_socket(environ: "Mapping[str, str]", option: str | None = None) -> str:
@@ -79,7 +79,7 @@ def client_socket(environ: "Mapping[str, str]", option: str | None = None) -> st
     Raises:
         ConfigurationError: the path is too long for a socket.
     """
-    return _short_enough(choose_client_socket(environ, option))
+    return _check_length(choose_client_socket(environ, option))
 
 
 def choose_client_socket(environ: "Mapping[str, str]", option: str | None = None) -> str:
@@ -92,12 +92,12 @@ def choose_client_socket(environ: "Mapping[str, str]", option: str | None = None
         return f"{directory}/{SOCKET_NAME}"
     system = f"{SYSTEM_RUNTIME_DIR}/{SOCKET_NAME}"
     own = environ.get("XDG_RUNTIME_DIR")
-    if not own or is_there(system):
+    if not own or may_exist(system):
         return system
     return f"{own}/leader/{SOCKET_NAME}"
 
 
-def is_there(path: str) -> bool:
+def may_exist(path: str) -> bool:
     """Return whether the path exists, assuming that it does if permission is denied."""
     try:
         os.stat(path)
@@ -113,13 +113,13 @@ def _first_entry(environ: "Mapping[str, str]", variable: str) -> str:
     return environ.get(variable, "").split(":")[0]
 
 
-def _short_enough(path: str) -> str:
+def _check_length(path: str) -> str:
     length = len(os.fsencode(path))
-    if length > LONGEST_SOCKET_PATH:
+    if length > MAX_SOCKET_PATH_BYTES:
         from leader.errors import ConfigurationError  # noqa: PLC0415 - keeps the fast path small
 
         raise ConfigurationError(
-            f"the socket path {path} has {length} bytes, but the limit is {LONGEST_SOCKET_PATH}: "
+            f"the socket path {path} has {length} bytes, but the limit is {MAX_SOCKET_PATH_BYTES}: "
             "choose a shorter one with --socket, LEADER_SOCKET or LEADER_RUNTIME_DIR"
         )
     return path

@@ -5,24 +5,24 @@ appears in logs, terminals and headers, so it must contain no control characters
 is on the fast path, so it imports nothing.
 """
 
-LONGEST_NAME = 64
+MAX_NAME_LENGTH = 64
 NAME_CHARACTERS = frozenset("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._-")
-NAME_RULE = f"1 to {LONGEST_NAME} letters, digits, dots, dashes or underscores"
+NAME_RULE = f"1 to {MAX_NAME_LENGTH} letters, digits, dots, dashes or underscores"
 
 
-def is_name(value: object) -> bool:
+def is_valid_name(value: object) -> bool:
     """Return whether a value is a valid cluster, node, election, instance or job name."""
     return (
         isinstance(value, str)
-        and 1 <= len(value) <= LONGEST_NAME
+        and 1 <= len(value) <= MAX_NAME_LENGTH
         and set(value) <= NAME_CHARACTERS
         and value not in (".", "..")
     )
 
 
-def printable(text: str, longest: int | None = None) -> str:
+def printable(text: str, max_length: int | None = None) -> str:
     """Truncate text to `max_length` and replace unprintable characters with question marks."""
-    text = text[:longest]
+    text = text[:max_length]
     if text.isprintable():
         return text
     return "".join(char if char.isprintable() else "?" for char in text)

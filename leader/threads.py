@@ -9,7 +9,7 @@ import signal
 import threading
 
 
-def start_deaf(thread: threading.Thread) -> None:
+def start_with_signals_blocked(thread: threading.Thread) -> None:
     """Start a thread with all signals blocked from the outset.
 
     Raises:

@@ -86,7 +86,7 @@ def main() -> None:
 
 
 def own_architecture() -> str:
-    """This machine's package architecture."""
+    """Return this machine's package architecture."""
     return next(name for name, machine in MACHINES.items() if machine == os.uname().machine)
 
 
@@ -164,7 +164,7 @@ def trim(packages: Path, *, has_tools: bool) -> None:
 
 
 def add_files(root: Path, packages: Path, kind: str) -> None:
-    """The command, the units, manual pages, completions and documents."""
+    """Stage the command, the units, manual pages, completions and documents."""
     (root / "usr/bin").mkdir(parents=True)
     for name in COMMANDS:
         (root / "usr/bin" / name).symlink_to(f"../lib/leader/bin/{name}")
@@ -231,7 +231,7 @@ def write_compressed(path: Path, text: str) -> None:
 
 
 def copyright_of(packages: Path) -> str:
-    """The licence, and those of all that is in the environment."""
+    """Return the licence, and those of all that is in the environment."""
     listed = (metadata(folder) for folder in sorted(packages.glob("*.dist-info")))
     lines = [f"{name} {version}: {licence}" for name, version, licence in listed if name != "leader"]
     return COPYRIGHT.format(licence=(PROJECT / "LICENSE").read_text(), home=HOME, packages="\n".join(lines))
@@ -248,7 +248,7 @@ def metadata(folder: Path) -> tuple[str, str, str]:
 
 
 def debian_changelog() -> str:
-    """The mandatory Debian changelog entry, which refers to changelog.gz."""
+    """Return the mandatory Debian changelog entry, which refers to changelog.gz."""
     when = datetime.fromtimestamp(source_date(), UTC).strftime("%a, %d %b %Y %H:%M:%S +0000")
     entry = "  * What has changed stands in changelog.gz beside this file."
     return f"leader ({build_version()}-1) unstable; urgency=medium\n\n{entry}\n\n -- {maintainer()}  {when}\n"
@@ -279,7 +279,7 @@ def everything(root: Path) -> Iterator[Path]:
 
 
 def describe(root: Path, packages: Path, python: str, when: int, asked: argparse.Namespace) -> str:
-    """The nfpm configuration for the staged files."""
+    """Return the nfpm configuration for the staged files."""
     major, minor = python.split(".")
     values = {
         "arch": asked.arch,
@@ -305,13 +305,13 @@ def pack(description: Path, kind: str, when: int, to: Path) -> Path:
 
 
 def maintainer() -> str:
-    """The maintainer, from DEBFULLNAME and DEBEMAIL."""
+    """Return the maintainer, from DEBFULLNAME and DEBEMAIL."""
     name = os.environ.get("DEBFULLNAME", "the leader authors")
     return f"{name} <{os.environ.get('DEBEMAIL', 'leader@localhost')}>"
 
 
 def glibc(packages: Path) -> str:
-    """The oldest C library that all compiled modules run with, by the tags of their wheels."""
+    """Return the oldest C library that all compiled modules run with, by the tags of their wheels."""
     tags = (
         re.findall(r"manylinux_(\d+)_(\d+)_", file.read_text()) for file in packages.glob("*.dist-info/WHEEL")
     )
@@ -320,7 +320,7 @@ def glibc(packages: Path) -> str:
 
 
 def source_date() -> int:
-    """The timestamp for a reproducible build: SOURCE_DATE_EPOCH, the commit time, or the source's mtime."""
+    """Return the timestamp for a reproducible build: SOURCE_DATE_EPOCH, the commit time, or the source's mtime."""
     fallback = (PROJECT / "pyproject.toml").stat().st_mtime
     return int(os.environ.get("SOURCE_DATE_EPOCH") or commit_time() or fallback)
 

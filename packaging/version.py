@@ -22,7 +22,7 @@ RELEASE = runpy.run_path(str(PROJECT / VERSION_FILE))["__version__"]
 
 
 def commit_time() -> int | None:
-    """The Unix time of the source's commit, or None if it is unknown."""
+    """Return the Unix time of the source's commit, or None if it is unknown."""
     timestamp = (PROJECT / "packaging/commit-time").read_text().strip()  # filled in by `git archive`
     # Without the check for .git, git would report on any repository that encloses this directory.
     if (PROJECT / ".git").exists() and shutil.which("git"):
@@ -33,7 +33,7 @@ def commit_time() -> int | None:
 
 
 def build_version() -> str:
-    """The version recorded in an sdist, or else the release number with the commit time, if known."""
+    """Return the version recorded in an sdist, or else the release number with the commit time, if known."""
     sdist_metadata = PROJECT / "PKG-INFO"
     if sdist_metadata.exists():
         return HeaderParser().parsestr(sdist_metadata.read_text(encoding="utf-8"))["Version"]

@@ -16,11 +16,11 @@ from rich.console import Console, RenderableType
 from rich.text import Text
 
 from leader import clock
-from leader.cli.demo import staged
-from leader.cli.top import TopAgent
-from leader.demo.live import Director, Events
-from leader.tui.demo import live
-from leader.tui.top.app import Top
+from leader.cli.demo import running_cluster
+from leader.cli.top import TopSocketClient
+from leader.demo.live import ChapterRunner, DemoEventLog
+from leader.tui.demo import render_frame
+from leader.tui.top.app import TopApp
 from tests.e2e.terminal import on_terminal
 from tests.support.agents import PROJECT, Cluster, Settings, quorum_of, short_directory
 from tests.support.node import CLUSTER, Node
@@ -121,25 +121,25 @@ def _ran(node: Node, job: str, command: str) -> int:
 
 async def draw_top(node: Node) -> str:
     """The screen of `leader top`."""
-    app = Top(TopAgent(str(node.socket), 1.0), clock.now_ns)
+    app = TopApp(TopSocketClient(str(node.socket), 1.0), clock.now_ns)
     async with app.run_test(size=TOP_SIZE) as pilot:
-        await eventually(lambda: app.state.history.leaderships and app.state.ledger)
+        await eventually(lambda: app.state.history.leaderships and app.state.jobs)
         await pilot.pause()
         return without_font(app.export_screenshot(title="leader top"))
 
 
 def draw_demo() -> str:
     """The live display of `leader demo`, in the middle of its story."""
-    events = Events()
-    with staged(events.tell) as stage, Director(stage, events) as director:
+    events = DemoEventLog()
+    with running_cluster(events.log) as stage, ChapterRunner(stage, events) as director:
         until(
             lambda: director.chapter.endswith(": done") and _fail_overs(events) >= FAIL_OVERS, "it has played"
         )
-        return picture(live(director.view()), "leader demo")
+        return picture(render_frame(director.frame()), "leader demo")
 
 
-def _fail_overs(events: Events) -> int:
-    return sum("leads" in event for event in events.last())
+def _fail_overs(events: DemoEventLog) -> int:
+    return sum("leads" in event for event in events.recent())
 
 
 def main() -> None:

@@ -45,7 +45,7 @@ def main() -> None:
 
 
 def look(url: SplitResult) -> tuple[str, int]:
-    """The object's ETag and its term; an empty one and 0 if there is no object."""
+    """Return the object's ETag and its term; an empty one and 0 if there is no object."""
     status, etag, body = ask(url, "GET", {}, b"")
     if status == HTTPStatus.NOT_FOUND:
         return "", 0
@@ -85,7 +85,7 @@ def ask(url: SplitResult, method: str, headers: dict[str, str], body: bytes) -> 
 def signed(
     url: SplitResult, method: str, headers: dict[str, str], body: bytes, now: time.struct_time
 ) -> dict[str, str]:
-    """The headers with a signature, if there is a key to sign with. Source: AWS Signature Version 4."""
+    """Return the headers with a signature, if there is a key to sign with. Source: AWS Signature Version 4."""
     key = os.environ.get("AWS_ACCESS_KEY_ID")
     if not key:
         return headers

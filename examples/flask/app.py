@@ -18,7 +18,7 @@ app = Flask(__name__)
 
 
 def leader_only(command: Callable[..., None]) -> Callable[..., None]:
-    """A command that is called with the leadership that it works under, and only where there is one.
+    """Wrap a command so that it runs only on the leader, and receives the leadership.
 
     It exits 75 if the leadership was lost before the work was done, as `leader run` does.
     """

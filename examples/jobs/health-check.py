@@ -19,7 +19,7 @@ PATIENCE_S = 5
 
 
 def complaint(url: str) -> str:
-    """What is wrong with a service; nothing if it answers well."""
+    """Return the error of a service, or nothing if it is healthy."""
     try:
         with urllib.request.urlopen(url, timeout=PATIENCE_S):  # noqa: S310 - the URLs are the administrator's
             return ""
@@ -28,12 +28,12 @@ def complaint(url: str) -> str:
 
 
 def lasting_complaint(url: str) -> str:
-    """The same, after a second look at what seems wrong."""
+    """Return the error of a service only if a second check confirms it."""
     return complaint(url) and complaint(url)
 
 
 def known(state: Path) -> dict[str, str]:
-    """What was told last; nothing if that cannot be read."""
+    """Return the last reported state, or nothing if it cannot be read."""
     try:
         return dict(json.loads(state.read_text()))
     except (OSError, ValueError):

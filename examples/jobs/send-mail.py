@@ -19,7 +19,7 @@ PATIENCE_S = 30
 
 
 def message_in(file: Path, host: str) -> EmailMessage:
-    """The message, with a Message-ID that depends on nothing but the file."""
+    """Return the message, with a Message-ID that depends on nothing but the file."""
     message = message_from_bytes(file.read_bytes(), policy=policy.default)
     if not isinstance(message, EmailMessage) or not message["From"] or not message["To"]:
         raise ValueError(f"{file} has no From or no To")

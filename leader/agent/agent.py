@@ -16,55 +16,65 @@ from pathlib import Path
 from random import SystemRandom
 
 from leader import clock
-from leader.agent.api_backend import Answers, Parts
-from leader.agent.control import Steered, Steering
-from leader.agent.election_driver import Conductor
-from leader.agent.eligibility import Contention
-from leader.agent.event_bus import Changes
-from leader.agent.fitness import Fitness
-from leader.agent.history import History
+from leader.agent.api_backend import AgentApiBackend, AgentComponents
+from leader.agent.control import ControlledComponents, OperatorCommandHandler
+from leader.agent.election_driver import ElectionDriver
+from leader.agent.eligibility import ElectionEligibility
+from leader.agent.event_bus import AgentEventBus
+from leader.agent.fitness import HealthChecker
+from leader.agent.history import LeadershipHistory
 from leader.agent.history_file import HistoryFile
-from leader.agent.history_recorder import HistoryWriter
-from leader.agent.hooks import Hooks
-from leader.agent.instance_worker import Lane, ReadingTurns, SharedByLanes, answering
-from leader.agent.lease_files import Leases
+from leader.agent.history_recorder import HistoryRecorder
+from leader.agent.hooks import HookRunner
+from leader.agent.instance_worker import (
+    InstanceWorker,
+    InstanceWorkerContext,
+    RegistryReadRotation,
+    responding_workers,
+)
+from leader.agent.lease_files import LeaseFileWriter
 from leader.agent.logs import log
-from leader.agent.membership import OtherClusters, OwnEntry, Registry, Succession
-from leader.agent.notices import TOGETHER_S, HandOverNotices, Received, RecordNotices
-from leader.agent.notifications import Messages
+from leader.agent.membership import NodeEntryBuilder, NodeRegistry, OtherClusterDetector, SuccessorWaiter
+from leader.agent.notices import (
+    BATCH_DELAY_S,
+    HandoverAnnouncer,
+    LeaseNotificationBatcher,
+    ReceivedNotification,
+)
+from leader.agent.notifications import NotificationSender
 from leader.agent.pause import PauseStore
-from leader.agent.run_reports import JobLane
-from leader.agent.runs import Jobs, Quorum, Sight
-from leader.agent.scheduling import Beats
-from leader.agent.shutdown import Departure, Guards, Leaving, leave
-from leader.agent.stalls import Stall, Stalls
-from leader.agent.store import HolderStore, TermStore, boot_id, directory_id, machine_id
-from leader.agent.watchdog import Guarded, Watchdog, device_of
+from leader.agent.run_reports import JobRequestWorker
+from leader.agent.runs import ClusterStateCallbacks, JobCoordinator, JobQuorum
+from leader.agent.scheduling import HeartbeatSchedule
+from leader.agent.shutdown import JobGuardRegistry, ShutdownPlan, ShutdownSignal, shut_down
+from leader.agent.stalls import DetectedStall, StallDetector
+from leader.agent.store import LeaseHolderStore, TermStore, boot_id, directory_id, machine_id
+from leader.agent.watchdog import WatchdogContext, WatchdogController, configured_device
 from leader.config.model import Config
 from leader.errors import ConfigurationError
-from leader.instances.instance import Instance
-from leader.instances.problems import Ineligible, NoAnswer
-from leader.protocol.calls import Holder, Registration, State, Version, server_of
-from leader.protocol.elector import Elector, Identity
+from leader.instances.instance import RedisInstance
+from leader.instances.problems import IneligibleServerError, NoReplyError
+from leader.protocol.calls import LeaseHolder, LeaseState, NodeRegistration, RecordVersion, run_id_of
+from leader.protocol.elector import Elector, ElectorSettings
 from leader.protocol.events import (
     NS_PER_MS,
-    Cause,
-    Noticed,
-    RegistrySeen,
-    StepDownAsked,
+    LeadershipEndCause,
+    NodeRegistryRead,
+    RecordPublished,
+    StepDownRequested,
 )
-from leader.protocol.resume import Place
+from leader.protocol.resume import HolderFileScope
 
-LONGEST_SILENCE_LEASES, LEAST_SILENCE_NS = 3, 8_000_000_000
+MAX_SILENCE_LEASES, MIN_SILENCE_NS = 3, 8_000_000_000
 """How long a job may still be running on a silent node: a crashed agent is usually restarted."""
 
 
-async def _nobody() -> None:
+async def _no_clients() -> None:
     """Do nothing: an agent without an API server has no clients to disconnect."""
 
 
 @dataclass(frozen=True, slots=True)
-class Directories:
+class AgentDirectories:
     """The agent's runtime and state directories. The caller holds their locks."""
 
     runtime: Path
@@ -75,148 +85,164 @@ class Agent:
     """The daemon that takes part in elections and claims job runs on behalf of one node."""
 
     def __init__(
-        self, config: Config, directories: Directories, socket: Path, instances: Sequence[Instance]
+        self, config: Config, directories: AgentDirectories, socket: Path, instances: Sequence[RedisInstance]
     ) -> None:
         """Build the components. `socket` is the API socket's path, which is passed on to hooks."""
         self.config = config
-        self.changes = Changes(config.node.name)
+        self.event_bus = AgentEventBus(config.node.name)
         self._incarnation = secrets.token_hex(16)
-        addresses = {instance.name: instance.known_as for instance in config.quorum.all_instances}
-        self.registry = Registry({address: name for name, address in addresses.items()})
+        addresses = {instance.name: instance.canonical_name for instance in config.quorum.all_instances}
+        self.registry = NodeRegistry({address: name for name, address in addresses.items()})
         self._lease_ns = config.quorum.held_lease_ms * NS_PER_MS
-        self.departure = Departure()
-        self._goes_on = False
+        self.shutdown_signal = ShutdownSignal()
+        self._is_reloaded = False
         self._started_at = clock.now_ns()
-        self.beats = Beats(self._started_at, self._lease_ns // 3)
-        self._tells_twins_until = self._started_at + self._lease_ns
-        about = {
+        self.heartbeats = HeartbeatSchedule(self._started_at, self._lease_ns // 3)
+        self._duplicate_check_deadline = self._started_at + self._lease_ns
+        environment = {
             "LEADER_NODE": config.node.name,
             "LEADER_CLUSTER": config.cluster,
             "LEADER_SOCKET": str(socket),
         }
-        self.hooks = Hooks(config.elections, about)
-        self.conductor = self._make_conductor(directories, socket)
+        self.hooks = HookRunner(config.elections, environment)
+        self.driver = self._make_driver(directories, socket)
         self._history_file = HistoryFile(directories.state)
-        self.history = History(self._history_file, config.node.name, config.cluster)
-        self._history_writer = HistoryWriter(
-            self.history, self.conductor.electors, self.registry, self.changes
+        self.history = LeadershipHistory(self._history_file, config.node.name, config.cluster)
+        self._history_recorder = HistoryRecorder(
+            self.history, self.driver.electors, self.registry, self.event_bus
         )
-        self._notices = RecordNotices(config.node.name, self.conductor.electors, self._take_in, self._rest)
-        self._stalls = Stalls(self.beats, self._lease_ns, self._history_writer.look, self._happened)
-        self.contention = Contention(self.conductor.feed_all)
-        resumes = any(elector.tenure is not None for elector in self.conductor.electors.values())
-        self.fitness = Fitness(config.fitness, about, self.contention, self.changes, resumes=resumes)
-        self.succession = Succession(config.node.name, self.conductor.electors, self.registry, self._lease_ns)
-        self.lanes: dict[str, Lane] = {}
-        self._hand_overs = HandOverNotices(
-            config.node.name, self.lanes, self.conductor.feed_each, self._rest, self._lease_ns // 10
+        self._record_batcher = LeaseNotificationBatcher(
+            config.node.name, self.driver.electors, self._on_record_notifications, self._pause_subscriptions
         )
-        around = self._make_surroundings(addresses)
-        self.lanes |= {instance.name: Lane(instance, around) for instance in instances}
-        self._jobs = self._make_jobs(instances, around)
-        self._messages = Messages(config.jobs.on_trouble, about, self._jobs.led)
-        self._steering = self._make_steering(PauseStore(directories.state))
+        self._stall_detector = StallDetector(
+            self.heartbeats, self._lease_ns, self._history_recorder.update, self._on_stall
+        )
+        self.eligibility = ElectionEligibility(self.driver.feed_all)
+        resumes = any(elector.tenure is not None for elector in self.driver.electors.values())
+        self.health_checker = HealthChecker(
+            config.fitness, environment, self.eligibility, self.event_bus, resumes=resumes
+        )
+        self.successor_waiter = SuccessorWaiter(
+            config.node.name, self.driver.electors, self.registry, self._lease_ns
+        )
+        self.workers: dict[str, InstanceWorker] = {}
+        self._handovers = HandoverAnnouncer(
+            config.node.name,
+            self.workers,
+            self.driver.feed_each,
+            self._pause_subscriptions,
+            self._lease_ns // 10,
+        )
+        context = self._make_worker_context(addresses)
+        self.workers |= {instance.name: InstanceWorker(instance, context) for instance in instances}
+        self._jobs = self._make_jobs(instances, context)
+        self._notifications = NotificationSender(config.jobs.on_trouble, environment, self._jobs.led_jobs)
+        self._controller = self._make_controller(PauseStore(directories.state))
         self._watchdog = self._make_watchdog()
-        self._other_clusters = OtherClusters(
-            config.cluster, instances, self._alive_nodes, self.beats, self._lease_ns
+        self._other_clusters = OtherClusterDetector(
+            config.cluster, instances, self._alive_nodes, self.heartbeats, self._lease_ns
         )
-        self.answers = Answers(
-            Parts(
+        self.api_backend = AgentApiBackend(
+            AgentComponents(
                 config,
-                self.conductor,
-                self.contention,
-                self.lanes,
+                self.driver,
+                self.eligibility,
+                self.workers,
                 self.registry,
                 self._jobs,
-                self.changes,
+                self.event_bus,
                 self.history,
-                self._steering,
+                self._controller,
                 self._other_clusters,
-                self._messages,
+                self._notifications,
             )
         )
 
-    def _make_surroundings(self, addresses: Mapping[str, str]) -> SharedByLanes:
-        own_entry = OwnEntry(
+    def _make_worker_context(self, addresses: Mapping[str, str]) -> InstanceWorkerContext:
+        own_entry = NodeEntryBuilder(
             self.config,
             self._incarnation,
             addresses,
-            self.conductor.electors,
-            self.contention,
-            self.fitness,
+            self.driver.electors,
+            self.eligibility,
+            self.health_checker,
             self.history.own_ends,
-            self.lanes,
+            self.workers,
             self.registry,
-            self.succession,
+            self.successor_waiter,
         )
-        return SharedByLanes(
-            feed=self.conductor.feed_each,
+        return InstanceWorkerContext(
+            feed=self.driver.feed_each,
             registration=own_entry.text,
-            heard=self._check_distinct,
-            learned=self._learned,
-            turns=ReadingTurns(self.lanes, self._lease_ns // 3),
-            changes=self.changes,
+            on_reply=self._check_distinct,
+            on_registry=self._on_registry,
+            rotation=RegistryReadRotation(self.workers, self._lease_ns // 3),
+            event_bus=self.event_bus,
             lease_ns=self._lease_ns,
         )
 
-    def _make_jobs(self, instances: Sequence[Instance], around: SharedByLanes) -> Jobs:
-        lanes = {instance.name: JobLane(instance, around.patience_ns) for instance in instances}
-        return Jobs(
-            Quorum(
+    def _make_jobs(
+        self, instances: Sequence[RedisInstance], context: InstanceWorkerContext
+    ) -> JobCoordinator:
+        workers = {instance.name: JobRequestWorker(instance, context.timeout_ns) for instance in instances}
+        return JobCoordinator(
+            JobQuorum(
                 self.config.node.name,
-                lanes,
+                workers,
                 self.config.quorum.voters(),
                 self.config.quorum.held_lease_ms,
             ),
-            Sight(
+            ClusterStateCallbacks(
                 self._holder,
-                self._drains,
-                self._not_silent,
-                self._renewed_records,
+                self._is_draining,
+                self._responding_instances,
+                self._recreated_records,
                 self._alive_nodes,
-                self._nodes_seen_lately,
+                self._recently_seen_nodes,
             ),
-            self.conductor.guards,
-            self.changes,
-            self.beats,
+            self.driver.guards,
+            self.event_bus,
+            self.heartbeats,
         )
 
-    def _make_steering(self, pauses: PauseStore) -> Steering:
-        steered = Steered(
+    def _make_controller(self, pauses: PauseStore) -> OperatorCommandHandler:
+        components = ControlledComponents(
             self.config.node.name,
-            self.conductor,
-            self.contention,
+            self.driver,
+            self.eligibility,
             self._jobs,
             self.registry,
-            self.changes,
+            self.event_bus,
             self._forget,
             self._lease_ns,
-            self._hand_overs.announce,
-            self.departure,
+            self._handovers.announce,
+            self.shutdown_signal,
         )
-        return Steering(steered, pauses)
+        return OperatorCommandHandler(components, pauses)
 
-    def _make_watchdog(self) -> Watchdog | None:
-        device = device_of(self.config.watchdog)
-        guarded = Guarded(self.conductor, self.contention, self._lease_ns, self._started_at)
-        return Watchdog(self.config.watchdog, device, guarded) if device else None
+    def _make_watchdog(self) -> WatchdogController | None:
+        device = configured_device(self.config.watchdog)
+        context = WatchdogContext(self.driver, self.eligibility, self._lease_ns, self._started_at)
+        return WatchdogController(self.config.watchdog, device, context) if device else None
 
-    def _make_conductor(self, directories: Directories, socket: Path) -> Conductor:
+    def _make_driver(self, directories: AgentDirectories, socket: Path) -> ElectionDriver:
         terms = TermStore(directories.state, self.config.cluster)
-        holders = HolderStore(directories.runtime, self._place(directories.runtime), self.hooks.elections)
+        holders = LeaseHolderStore(
+            directories.runtime, self._resume_scope(directories.runtime), self.hooks.elections
+        )
         resumable = holders.load()
         electors = {
             name: Elector(
-                Identity(
+                ElectorSettings(
                     election=name,
                     node=self.config.node.name,
                     incarnation=self._incarnation,
-                    voters=self.config.quorum.voters(),
+                    quorum=self.config.quorum.voters(),
                     configuration=self.config.configuration(),
                     priority=election.priority,
                     preempt=election.preempt,
                     preempt_delay_ms=election.preempt_delay_ms,
-                    beat_offset_ns=self.beats.began % self.beats.length_ns,
+                    heartbeat_offset_ns=self.heartbeats.started_at % self.heartbeats.interval_ns,
                     reserve_ms=self.config.watchdog.reserve_ms(self.config.quorum.held_lease_ms),
                 ),
                 self._started_at,
@@ -226,13 +252,15 @@ class Agent:
             )
             for name, election in self.config.elections.items()
         }
-        guards = Guards(returning_until=self._started_at + self._lease_ns // 10 if resumable else 0)
+        guards = JobGuardRegistry(
+            reconnect_deadline=self._started_at + self._lease_ns // 10 if resumable else 0
+        )
         open_to_all = self.config.api.socket_mode & stat.S_IWOTH != 0
-        leases = Leases(socket, self.config.node.name, self._lease_ns, open_to_all=open_to_all)
-        return Conductor(electors, (terms, holders, leases), (guards, self.hooks), self.changes)
+        leases = LeaseFileWriter(socket, self.config.node.name, self._lease_ns, open_to_all=open_to_all)
+        return ElectionDriver(electors, (terms, holders, leases), (guards, self.hooks), self.event_bus)
 
-    def _place(self, runtime: Path) -> Place:
-        return Place(
+    def _resume_scope(self, runtime: Path) -> HolderFileScope:
+        return HolderFileScope(
             boot=boot_id(),
             machine=machine_id(),
             directory=directory_id(runtime),
@@ -243,7 +271,9 @@ class Agent:
 
     # Lifecycle.
 
-    async def run(self, see_off: Callable[[], Awaitable[None]] = _nobody, *, goes_on: bool = False) -> None:
+    async def run(
+        self, drain_clients: Callable[[], Awaitable[None]] = _no_clients, *, is_reloaded: bool = False
+    ) -> None:
         """Take part in elections until `shutdown_signal` is triggered, then hand over.
 
         `drain_clients` returns once API clients have their last responses; leases are renewed meanwhile.
@@ -252,176 +282,188 @@ class Agent:
         Raises:
             ExceptionGroup: a component of the agent failed.
         """
-        self._goes_on = goes_on
+        self._is_reloaded = is_reloaded
         async with asyncio.TaskGroup() as group:
-            lanes = self.lanes.values()
-            tasks = [group.create_task(lane.run(), name=f"worker {lane.name}") for lane in lanes]
+            workers = self.workers.values()
+            tasks = [group.create_task(worker.run(), name=f"worker {worker.name}") for worker in workers]
             tasks += [
                 group.create_task(
-                    lane.instance.listen(
-                        partial(self._notices.put, lane.name),
-                        self._jobs.heard,
-                        partial(self._hand_overs.hear, self.conductor.electors),
+                    worker.instance.listen(
+                        partial(self._record_batcher.put, worker.name),
+                        self._jobs.on_published_run,
+                        partial(self._handovers.on_announcement, self.driver.electors),
                     ),
-                    name=f"notices {lane.name}",
+                    name=f"notices {worker.name}",
                 )
-                for lane in lanes
+                for worker in workers
             ]
             tasks.append(group.create_task(self._jobs.run(), name="jobs"))
-            tasks.append(group.create_task(self.conductor.keep_time(), name="time"))
+            tasks.append(group.create_task(self.driver.run_timers(), name="time"))
             tasks.append(group.create_task(self.hooks.run(), name="hooks"))
-            tasks.append(group.create_task(self._messages.run(), name="notifications"))
-            tasks.append(group.create_task(self.fitness.run(), name="fitness"))
-            tasks.append(group.create_task(self._steering.run(), name="control"))
-            tasks.append(group.create_task(self._stalls.run(), name="stalls"))
+            tasks.append(group.create_task(self._notifications.run(), name="notifications"))
+            tasks.append(group.create_task(self.health_checker.run(), name="fitness"))
+            tasks.append(group.create_task(self._controller.run(), name="control"))
+            tasks.append(group.create_task(self._stall_detector.run(), name="stalls"))
             tasks.append(group.create_task(self._history_file.run(), name="history"))
             tasks.append(group.create_task(self._other_clusters.run(), name="other clusters"))
-            self.conductor.start(self.lanes)
+            self.driver.start(self.workers)
             if self._watchdog is not None:
-                self._watchdog.begin()
+                self._watchdog.start()
                 tasks.append(group.create_task(self._watchdog.run(), name="watchdog"))
-            self._steering.begin()
-            self.fitness.begin()
-            leaving = await self.departure.wait()
-            await self._leave(leaving, see_off)
+            self._controller.start()
+            self.health_checker.start()
+            plan = await self.shutdown_signal.wait()
+            await self._shut_down(plan, drain_clients)
             for task in tasks:
                 task.cancel()
-        await self._close(leaving)
+        await self._close(plan)
 
-    async def _leave(self, leaving: Leaving, see_off: Callable[[], Awaitable[None]]) -> None:
+    async def _shut_down(self, plan: ShutdownPlan, drain_clients: Callable[[], Awaitable[None]]) -> None:
         """Hand over the elections that no new process will resume, while all tasks still run."""
 
-        async def see_clients_off() -> None:
+        async def stop_serving() -> None:
             self._jobs.stop()  # a reloading leader claims ticks up to here, since no other node would
-            await see_off()
+            await drain_clients()
 
-        self.conductor.save_seen_terms()
-        electors = self.conductor.electors
-        holds = any(elector.tenure is not None for elector in electors.values())
-        if not leaving.keeps:
+        self.driver.flush_terms()
+        electors = self.driver.electors
+        was_leader = any(elector.tenure is not None for elector in electors.values())
+        if not plan.kept_elections:
             self._jobs.stop()
-            heirs = {name: elector.heir(None, clock.now_ns()).node for name, elector in electors.items()}
-            await self._hand_overs.announce({name: node for name, node in heirs.items() if node})
-            self.contention.forbid(Cause.RELEASED, leaving.why)
-        await leave(leaving, self.conductor, self._answered, see_clients_off)
-        if not leaving.keeps:
-            await self._leave_registry(holds=holds)
+            successors = {
+                name: elector.choose_successor(None, clock.now_ns()).node
+                for name, elector in electors.items()
+            }
+            await self._handovers.announce({name: node for name, node in successors.items() if node})
+            self.eligibility.forbid(LeadershipEndCause.RELEASED, plan.reason)
+        await shut_down(plan, self.driver, self._wait_for_replies, stop_serving)
+        if not plan.kept_elections:
+            await self._deregister(was_leader=was_leader)
 
-    async def _close(self, leaving: Leaving) -> None:
+    async def _close(self, plan: ShutdownPlan) -> None:
         """Close all timers, files and connections."""
         if self._watchdog is not None:
-            self._watchdog.close(hands_on=bool(leaving.keeps), is_followed=leaving.is_followed)
-        self.conductor.close()
-        if not leaving.keeps:
-            self.conductor.take_leases_away()
-        self._notices.close()
-        self._history_writer.close()
+            self._watchdog.close(keeps_leading=bool(plan.kept_elections), is_reload=plan.is_reload)
+        self.driver.close()
+        if not plan.kept_elections:
+            self.driver.remove_lease_files()
+        self._record_batcher.close()
+        self._history_recorder.close()
         self._history_file.close()
-        for lane in self.lanes.values():
-            await lane.instance.close()
+        for worker in self.workers.values():
+            await worker.instance.close()
 
-    async def _leave_registry(self, *, holds: bool) -> None:
+    async def _deregister(self, *, was_leader: bool) -> None:
         """Remove this node from the registry. `was_leader` refers to the start of the shutdown."""
-        for lane in self.lanes.values():
-            lane.leave()
-        await self._answered()
-        silent = [lane.name for lane in self.lanes.values() if lane.problem or not lane.is_idle]
-        if holds and silent:
+        for worker in self.workers.values():
+            worker.deregister()
+        await self._wait_for_replies()
+        unresponsive = [
+            worker.name for worker in self.workers.values() if worker.problem or not worker.is_idle
+        ]
+        if was_leader and unresponsive:
             log.warning(
                 "%s did not respond during shutdown: this agent's lease there expires within one lease",
-                ", ".join(silent),
+                ", ".join(unresponsive),
             )
 
-    async def _answered(self) -> None:
+    async def _wait_for_replies(self) -> None:
         """Wait until no Redis request is pending, for a quarter of a lease at most."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(self._lease_ns / 1e9 / 4):
-                while waiting := [lane for lane in self.lanes.values() if not lane.is_idle]:
-                    await waiting[0].drained()
+                while pending := [worker for worker in self.workers.values() if not worker.is_idle]:
+                    await pending[0].wait_idle()
 
-    def _take_in(self, notices: Sequence[Received]) -> None:
-        self.conductor.feed_each((notice.election, Noticed(name, notice.record)) for name, notice in notices)
-        for _, notice in notices:
-            self._history_writer.notice(notice.election, notice.record)
-
-    def _rest(self) -> None:
-        """Pause all Pub/Sub subscriptions briefly while another node takes over."""
-        for lane in self.lanes.values():
-            lane.instance.rest(TOGETHER_S)
-
-    def _learned(self, instance: str, registrations: Sequence[Registration]) -> None:
-        self.registry.learn(instance, registrations, clock.now_ns())
-        node = self.config.node.name
-        candidates = {e: self.registry.candidates(e, node) for e in self.conductor.electors}
-        self.conductor.feed_each((election, RegistrySeen(seen)) for election, seen in candidates.items())
-
-    def _happened(self, happening: Stall) -> None:
-        """Log a stall and step down if the lease may have expired during it."""
-        self.changes.tell(
-            happening.kind, happening.sentence, level=logging.WARNING, duration_ms=happening.duration_ms
+    def _on_record_notifications(self, notifications: Sequence[ReceivedNotification]) -> None:
+        self.driver.feed_each(
+            (notification.election, RecordPublished(name, notification.record))
+            for name, notification in notifications
         )
-        self.history.happened(happening.kind, happening.duration_ms, happening.sentence)
-        if happening.unseats:
-            reason = f"{happening.sentence}, and its lease may have expired on the other nodes' clocks"
-            self.conductor.feed_all(StepDownAsked(reason, cause=happening.cause, rests=False))
+        for _, notification in notifications:
+            self._history_recorder.on_record(notification.election, notification.record)
 
-    def _check_distinct(self, lane: Lane) -> None:
+    def _pause_subscriptions(self) -> None:
+        """Pause all Pub/Sub subscriptions briefly while another node takes over."""
+        for worker in self.workers.values():
+            worker.instance.pause_notices(BATCH_DELAY_S)
+
+    def _on_registry(self, instance: str, registrations: Sequence[NodeRegistration]) -> None:
+        self.registry.update(instance, registrations, clock.now_ns())
+        node = self.config.node.name
+        candidates = {e: self.registry.candidates(e, node) for e in self.driver.electors}
+        self.driver.feed_each((election, NodeRegistryRead(seen)) for election, seen in candidates.items())
+
+    def _on_stall(self, stall: DetectedStall) -> None:
+        """Log a stall and step down if the lease may have expired during it."""
+        self.event_bus.publish(
+            stall.kind, stall.message, level=logging.WARNING, duration_ms=stall.duration_ms
+        )
+        self.history.record_incident(stall.kind, stall.duration_ms, stall.message)
+        if stall.forces_step_down:
+            reason = f"{stall.message}, and its lease may have expired on the other nodes' clocks"
+            self.driver.feed_all(StepDownRequested(reason, cause=stall.cause, cooldown=False))
+
+    def _check_distinct(self, worker: InstanceWorker) -> None:
         """Reject a Redis server that is listed twice, since it has only one vote (rule R7).
 
         After a reload, only warn: a server that reports another's identity must not stop a running agent.
         """
-        if clock.now_ns() >= self._tells_twins_until:
+        if clock.now_ns() >= self._duplicate_check_deadline:
             return
-        server = server_of(lane.process)
-        twins = [
+        server = run_id_of(worker.process)
+        duplicates = [
             other.name
-            for other in self.lanes.values()
-            if other is not lane and server_of(other.process) == server
+            for other in self.workers.values()
+            if other is not worker and run_id_of(other.process) == server
         ]
-        if not twins:
+        if not duplicates:
             return
-        sentence = f"{self.config.source}: [quorum] lists one server twice, as {twins[0]} and as {lane.name}"
-        if not self._goes_on:
-            raise ConfigurationError(f"{sentence}: list each server once")
-        self._tells_twins_until = 0
-        log.warning("%s: they have one vote together, so list each server once", sentence)
+        message = (
+            f"{self.config.source}: [quorum] lists one server twice, as {duplicates[0]} and as {worker.name}"
+        )
+        if not self._is_reloaded:
+            raise ConfigurationError(f"{message}: list each server once")
+        self._duplicate_check_deadline = 0
+        log.warning("%s: they have one vote together, so list each server once", message)
 
     async def _forget(self, node: str) -> dict[str, str]:
         """Remove a node from every Redis server's registry; return error messages by server name."""
-        patience_ns = self._lease_ns // 10
+        timeout_ns = self._lease_ns // 10
         failures = {}
-        for name, lane in self.lanes.items():
+        for name, worker in self.workers.items():
             try:
-                await lane.instance.forget(node, patience_ns)
-            except (NoAnswer, Ineligible) as error:
-                failures[name] = error.problem.sentence
+                await worker.instance.forget(node, timeout_ns)
+            except (NoReplyError, IneligibleServerError) as error:
+                failures[name] = error.problem.message
         return failures
 
     # Cluster state for the job coordinator.
 
-    def _holder(self, election: str) -> Holder | None:
+    def _holder(self, election: str) -> LeaseHolder | None:
         """Return this node's holder identity if it leads the election right now (rule R6)."""
-        elector = self.conductor.electors.get(election)
+        elector = self.driver.electors.get(election)
         leads = elector is not None and elector.leads(clock.now_ns())
         return elector.tenure.holder if leads and elector and elector.tenure else None
 
-    def _drains(self, election: str) -> bool:
-        return self._steering.drains(election)
+    def _is_draining(self, election: str) -> bool:
+        return self._controller.is_draining(election)
 
-    def _not_silent(self) -> frozenset[str]:
-        return frozenset(lane.name for lane in answering(self.lanes, clock.now_ns()))
+    def _responding_instances(self) -> frozenset[str]:
+        return frozenset(worker.name for worker in responding_workers(self.workers, clock.now_ns()))
 
-    def _renewed_records(self) -> frozenset[tuple[str, Version]]:
-        electorates = (elector.electorate for elector in self.conductor.electors.values())
-        witnesses = (witness for electorate in electorates for witness in electorate.witnesses.values())
-        records = ((witness.name, witness.record) for witness in witnesses)
-        return frozenset((name, r.version) for name, r in records if r is not None and r.state is State.FRESH)
+    def _recreated_records(self) -> frozenset[tuple[str, RecordVersion]]:
+        electorates = (elector.quorum_tracker for elector in self.driver.electors.values())
+        trackers = (tracker for electorate in electorates for tracker in electorate.trackers.values())
+        records = ((tracker.name, tracker.record) for tracker in trackers)
+        return frozenset(
+            (name, r.version) for name, r in records if r is not None and r.state is LeaseState.FRESH
+        )
 
     def _alive_nodes(self) -> frozenset[str]:
         now = clock.now_ns()
         seen = {node for node, (at, _) in self.registry.nodes().items() if now - at < self._lease_ns}
         return frozenset(seen | {self.config.node.name})
 
-    def _nodes_seen_lately(self) -> frozenset[str]:
-        silence_ns = max(LONGEST_SILENCE_LEASES * self._lease_ns, LEAST_SILENCE_NS)
+    def _recently_seen_nodes(self) -> frozenset[str]:
+        silence_ns = max(MAX_SILENCE_LEASES * self._lease_ns, MIN_SILENCE_NS)
         return self.registry.seen_since(clock.now_ns() - silence_ns) | {self.config.node.name}

@@ -11,129 +11,135 @@ from dataclasses import dataclass, replace
 
 from leader import __version__, clock
 from leader.agent import view
-from leader.agent.control import Steering
-from leader.agent.election_driver import Conductor
-from leader.agent.eligibility import Contention
-from leader.agent.event_bus import Change, Changes, Listener
-from leader.agent.history import History
-from leader.agent.instance_worker import Lane, answering
-from leader.agent.membership import OtherClusters, Registry
-from leader.agent.notifications import Messages
-from leader.agent.runs import Jobs
+from leader.agent.control import OperatorCommandHandler
+from leader.agent.election_driver import ElectionDriver
+from leader.agent.eligibility import ElectionEligibility
+from leader.agent.event_bus import AgentEvent, AgentEventBus, EventListener
+from leader.agent.history import LeadershipHistory
+from leader.agent.instance_worker import InstanceWorker, responding_workers
+from leader.agent.membership import NodeRegistry, OtherClusterDetector
+from leader.agent.notifications import NotificationSender
+from leader.agent.runs import JobCoordinator
 from leader.config.model import Config
 from leader.protocol.events import NS_PER_MS, Instant
-from leader.protocol.gap import LATE_MS
-from leader.protocol.runs import Run
-from leader.protocol.snapshot import AgentView, HistoryView, JobView, Leadership
-from leader.protocol.tick_claim import Tick, Wish
-from leader.server.peers import Peer, why_forbidden, why_not_claim
-from leader.server.source import INCIDENTS, About, Control, Figures
+from leader.protocol.gap import MAX_CLOCK_LAG_MS
+from leader.protocol.runs import RunRecord
+from leader.protocol.snapshot import AgentView, HistoryView, JobView, LeadershipStatus
+from leader.protocol.tick_claim import ClaimRequest, TickClaimer
+from leader.server.peers import PeerCredentials, claim_denial_reason, control_denial_reason
+from leader.server.source import INCIDENTS, AgentCounters, AgentIdentity, OperatorControl
 
 
 @dataclass(frozen=True, slots=True)
-class Parts:
+class AgentComponents:
     """The agent components that the API backend reads from."""
 
     config: Config
-    conductor: Conductor
-    contention: Contention
-    lanes: Mapping[str, Lane]
-    registry: Registry
-    jobs: Jobs
-    changes: Changes
-    history: History
-    steering: Steering
-    other_clusters: OtherClusters
-    messages: Messages
+    driver: ElectionDriver
+    eligibility: ElectionEligibility
+    workers: Mapping[str, InstanceWorker]
+    registry: NodeRegistry
+    jobs: JobCoordinator
+    event_bus: AgentEventBus
+    history: LeadershipHistory
+    controller: OperatorCommandHandler
+    other_clusters: OtherClusterDetector
+    notifications: NotificationSender
 
 
-class Answers:
+class AgentApiBackend:
     """Serve API requests from the current state of the agent."""
 
-    def __init__(self, parts: Parts) -> None:
-        self._config = parts.config
-        self._lease_ms = parts.config.quorum.held_lease_ms
-        self._voters = parts.config.quorum.voters()
-        self._conductor = parts.conductor
-        self._contention = parts.contention
-        self._lanes = parts.lanes
-        self._registry = parts.registry
-        self._jobs = parts.jobs
-        self._changes = parts.changes
-        self._history = parts.history
-        self._steering = parts.steering
-        self._other_clusters = parts.other_clusters
-        self._messages = parts.messages
-        self._counts = ChangeCounts(parts.changes)
+    def __init__(self, components: AgentComponents) -> None:
+        self._config = components.config
+        self._lease_ms = components.config.quorum.held_lease_ms
+        self._voters = components.config.quorum.voters()
+        self._driver = components.driver
+        self._eligibility = components.eligibility
+        self._workers = components.workers
+        self._registry = components.registry
+        self._jobs = components.jobs
+        self._event_bus = components.event_bus
+        self._history = components.history
+        self._controller = components.controller
+        self._other_clusters = components.other_clusters
+        self._notifications = components.notifications
+        self._counts = AgentEventCounters(components.event_bus)
 
-    def about(self) -> About:
+    def about(self) -> AgentIdentity:
         """Return the cluster name, node name and lease duration."""
-        return About(self._config.cluster, self._config.node.name, self._lease_ms)
+        return AgentIdentity(self._config.cluster, self._config.node.name, self._lease_ms)
 
-    def forbids(self, peer: Peer | None) -> str:
+    def control_denial_reason(self, peer: PeerCredentials | None) -> str:
         """Return why a client may not control the agent; empty for root, our user and `[api] group`."""
-        return why_forbidden(peer, self._config.api.group)
+        return control_denial_reason(peer, self._config.api.group)
 
-    def forbids_claims(self, peer: Peer | None) -> str:
+    def claim_denial_reason(self, peer: PeerCredentials | None) -> str:
         """Return why a client may not claim ticks; empty for administrators and `[jobs] users`."""
-        return why_not_claim(peer, self._config.api.group, self._config.jobs.users)
+        return claim_denial_reason(peer, self._config.api.group, self._config.jobs.users)
 
-    def control(self) -> Control:
+    def control(self) -> OperatorControl:
         """Return the handler for step-down, pause, resume and forget requests."""
-        return self._steering
+        return self._controller
 
-    async def claim(self, wish: Wish) -> Tick | None:
+    async def claim(self, request: ClaimRequest) -> TickClaimer | None:
         """Try to claim a tick and return the decided claim, or None if the agent stops first.
 
         While this node is resuming its leadership after a restart, even a non-blocking request waits
         briefly.
         """
-        if not self.is_known(wish.election):
-            wish = replace(wish, wait_ms=max(wish.wait_ms, min(self._lease_ms // 5, LATE_MS // 2)))
-        return await self._jobs.claim(wish)
+        if not self.is_known(request.election):
+            request = replace(
+                request, wait_ms=max(request.wait_ms, min(self._lease_ms // 5, MAX_CLOCK_LAG_MS // 2))
+            )
+        return await self._jobs.claim(request)
 
-    def why_not_claimed(self, election: str) -> str:
+    def unclaimed_reason(self, election: str) -> str:
         """Explain why no node claimed a tick of this election."""
         now = clock.now_ns()
-        elector = self._conductor.electors[election]
-        answer = view.leadership(elector, now)
-        return view.why_not(elector, answer, now) if not answer.leader else "no majority accepted the claim"
+        elector = self._driver.electors[election]
+        status = view.leadership(elector, now)
+        return (
+            view.explain_not_leader(elector, status, now)
+            if not status.leader
+            else "no majority accepted the claim"
+        )
 
-    def run_connected(self, run: Run) -> Callable[[], None]:
+    def run_connected(self, run: RunRecord) -> Callable[[], None]:
         """Mark a run's `once` client as connected until the returned function is called."""
         return self._jobs.connect(run)
 
-    def run_ended(self, run: Run) -> asyncio.Event:
+    def run_ended(self, run: RunRecord) -> asyncio.Event:
         """Report a run's result; return an event that is set once a majority has stored it."""
-        return self._jobs.ended(run)
+        return self._jobs.report_end(run)
 
     async def jobs(self, only: str = "") -> tuple[JobView, ...]:
         """Fetch the recent runs of all jobs, or of the named job, from Redis."""
-        await self._jobs.look(only)
+        await self._jobs.refresh(only)
         return self._jobs.views(only)
 
     def elections(self) -> Collection[str]:
         """Return the names of the elections that this node takes part in."""
-        return self._conductor.electors.keys()
+        return self._driver.electors.keys()
 
     def is_known(self, election: str) -> bool:
         """Return False while the agent is still trying to resume leadership after a restart."""
-        return not self._conductor.resumes(election)
+        return not self._driver.is_resuming(election)
 
-    async def known(self, election: str) -> None:
+    async def wait_until_known(self, election: str) -> None:
         """Wait until resuming after a restart has succeeded or failed, which takes one lease at most."""
-        await self._conductor.resumed(election)
+        await self._driver.wait_resumed(election)
 
-    def leadership(self, election: str) -> Leadership:
+    def leadership(self, election: str) -> LeadershipStatus:
         """Return this node's leadership status, computed now (rule R6)."""
-        return view.leadership(self._conductor.electors[election], clock.now_ns())
+        return view.leadership(self._driver.electors[election], clock.now_ns())
 
     def view(self) -> AgentView:
         """Return a snapshot of elections, Redis servers, nodes and jobs."""
         now = clock.now_ns()
-        quorum, pause = self._config.quorum, self._steering.pause_now
-        spare = self._spare(now)
-        elections = tuple(view.election_view(elector, now) for elector in self._conductor.electors.values())
+        quorum, pause = self._config.quorum, self._controller.current_pause
+        spare = self._spare_instances(now)
+        elections = tuple(view.election_view(elector, now) for elector in self._driver.electors.values())
         return AgentView(
             cluster=self._config.cluster,
             node=self._config.node.name,
@@ -143,89 +149,89 @@ class Answers:
             changes=quorum.changes,
             majority=quorum.majority,
             tolerates=max(-1, spare),
-            verdict=verdict(len(answering(self._lanes, now)), len(self._lanes), spare),
+            verdict=quorum_summary(len(responding_workers(self._workers, now)), len(self._workers), spare),
             pause=pause.view() if pause else None,
-            unfit=self._contention.unfit,
+            unfit=self._eligibility.unhealthy_reason,
             elections=elections,
-            instances=tuple(view.instance_view(lane, now) for lane in self._lanes.values()),
-            nodes=view.with_roles_now(self._registry.views(now), elections),
-            jobs=self._jobs.views(most=1),
+            instances=tuple(view.instance_view(worker, now) for worker in self._workers.values()),
+            nodes=view.with_current_roles(self._registry.views(now), elections),
+            jobs=self._jobs.views(limit=1),
             other_clusters=self._other_clusters.names,
-            untold=self._messages.problem,
+            untold=self._notifications.problem,
         )
 
     def history(self) -> HistoryView:
         """Return the past leaderships and incidents that this node recorded."""
         return HistoryView(self._history.leaderships(clock.now_ns()), self._history.incidents())
 
-    def figures(self) -> Figures:
+    def counters(self) -> AgentCounters:
         """Return the metrics collected since the agent started."""
         counts, runs = self._counts, self._jobs.ledger.counts
-        return Figures(
+        return AgentCounters(
             gained=counts.gained,
             resumed=counts.resumed,
             lost=counts.lost,
             failed_claims=counts.failed_claims,
             incidents=counts.incidents,
-            round_trips={lane.name: lane.round_trips.histogram for lane in self._lanes.values()},
+            round_trips={worker.name: worker.round_trips.histogram for worker in self._workers.values()},
             runs={(job, str(state)): n for job, states in runs.items() for state, n in states.items()},
         )
 
-    def unready(self) -> list[str]:
+    def unready_reasons(self) -> list[str]:
         """List reasons for not being ready; empty if a majority responds and accepts the configuration."""
         now = clock.now_ns()
         reasons = []
-        if (spare := self._spare(now)) < 0:
-            voting = len(answering(self._lanes, now))
+        if (spare := self._spare_instances(now)) < 0:
+            voting = len(responding_workers(self._workers, now))
             reasons.append(
-                f"{voting} of {len(self._lanes)} Redis servers responded within the last lease, "
+                f"{voting} of {len(self._workers)} Redis servers responded within the last lease, "
                 f"{-spare} too few"
             )
-        barred = (elector.electorate.bar(now) for elector in self._conductor.electors.values())
-        reasons += {view.bar_sentence(bar): None for bar in barred if bar}
+        barred = (elector.quorum_tracker.claim_block(now) for elector in self._driver.electors.values())
+        reasons += {view.describe_conflict(bar): None for bar in barred if bar}
         return reasons
 
-    def _spare(self, now: Instant) -> int:
+    def _spare_instances(self, now: Instant) -> int:
         """Return how many more Redis servers may fail; negative if the majority is already lost."""
-        return self._voters.spare([lane.name for lane in answering(self._lanes, now)])
+        return self._voters.spare_votes([worker.name for worker in responding_workers(self._workers, now)])
 
     def alive(self) -> bool:
         """Return whether the agent is making progress: no elector's timer is a lease overdue."""
-        return clock.now_ns() - self._conductor.wake_at < self._lease_ms * NS_PER_MS
+        return clock.now_ns() - self._driver.wake_at < self._lease_ms * NS_PER_MS
 
-    def guard(self, election: str, listener: Listener) -> Callable[[], None]:
+    def guard(self, election: str, listener: EventListener) -> Callable[[], None]:
         """Make handovers wait for a job until the returned function is called."""
-        return self._conductor.guards.join(election, listener)
+        return self._driver.guards.register(election, listener)
 
-    def subscribe(self, listener: Listener) -> Callable[[], None]:
+    def subscribe(self, listener: EventListener) -> Callable[[], None]:
         """Pass each agent event to the listener until the returned function is called."""
-        return self._changes.subscribe(listener)
+        return self._event_bus.subscribe(listener)
 
 
-def verdict(answering: int, instances: int, spare: int) -> str:
+def quorum_summary(responding: int, instances: int, spare: int) -> str:
     """Summarize in one line whether there is a majority and how many more servers may fail."""
     if spare < 0:
         return (
-            f"no majority: {answering} of {instances} Redis servers respond, "
+            f"no majority: {responding} of {instances} Redis servers respond, "
             "and this node cannot lead without "
             f"{-spare} more"
         )
     more = "none may fail" if spare == 0 else f"{spare} more may fail"
-    return f"{answering} of {instances} Redis servers respond; {more}"
+    return f"{responding} of {instances} Redis servers respond; {more}"
 
 
-class ChangeCounts:
+class AgentEventCounters:
     """Counters of leadership changes, failed claims and incidents since the process started."""
 
-    def __init__(self, changes: Changes) -> None:
+    def __init__(self, event_bus: AgentEventBus) -> None:
         self.gained: Counter[str] = Counter()
         self.resumed: Counter[str] = Counter()
         self.lost: Counter[tuple[str, str]] = Counter()
         self.failed_claims: Counter[str] = Counter()
         self.incidents: Counter[str] = Counter()
-        changes.subscribe(self._count)
+        event_bus.subscribe(self._count)
 
-    def _count(self, change: Change) -> None:
+    def _count(self, change: AgentEvent) -> None:
         event, election = str(change["event"]), str(change.get("election", ""))
         match event:
             case "gained":

@@ -12,270 +12,275 @@ from dataclasses import dataclass, replace
 from typing import Any, TypeVar
 
 from leader import clock
-from leader.agent.election_driver import Conductor
-from leader.agent.eligibility import Contention
-from leader.agent.event_bus import Changes
+from leader.agent.election_driver import ElectionDriver
+from leader.agent.eligibility import ElectionEligibility
+from leader.agent.event_bus import AgentEventBus
 from leader.agent.logs import log
-from leader.agent.membership import Registry
-from leader.agent.pause import Pause, PauseStore
-from leader.agent.runs import Jobs
-from leader.agent.scheduling import happens, on_a_thread
-from leader.agent.shutdown import Departure, drain
+from leader.agent.membership import NodeRegistry
+from leader.agent.pause import NodePause, PauseStore
+from leader.agent.runs import JobCoordinator
+from leader.agent.scheduling import run_in_thread, wait_for_event
+from leader.agent.shutdown import ShutdownSignal, drain
 from leader.clock import SECOND_MS
 from leader.durations import format_duration
 from leader.errors import Refused
 from leader.protocol import successors
-from leader.protocol.calls import Holder
-from leader.protocol.events import Cause, Instant, StepDownAsked
-from leader.server.peers import Peer
-from leader.server.source import HandedOver, Paused, StepDown, Work
+from leader.protocol.calls import LeaseHolder
+from leader.protocol.events import Instant, LeadershipEndCause, StepDownRequested
+from leader.server.peers import PeerCredentials
+from leader.server.source import HandoverResult, PauseResult, RunningWork, StepDownRequest
 
-LOOK_S = 0.05
+DRAIN_POLL_INTERVAL_S = 0.05
 """How often a drain checks whether the jobs have finished."""
 
-LONGEST_SLEEP_S = 60.0
+MAX_SLEEP_S = 60.0
 """The maximum interval between checks of a pause's expiry, since the wall clock may be set."""
 
 
-Done = TypeVar("Done")
+ResultT = TypeVar("ResultT")
 
-Forget = Callable[[str], Awaitable[dict[str, str]]]
+ForgetNode = Callable[[str], Awaitable[dict[str, str]]]
 """Removes a node from every Redis server's registry and returns error messages by server name."""
 
-Announce = Callable[[Mapping[str, str]], Awaitable[None]]
+AnnounceHandover = Callable[[Mapping[str, str]], Awaitable[None]]
 """Notifies the successors, given by election, so that they can prepare for a handover."""
 
 
 @dataclass(frozen=True, slots=True)
-class Steered:
+class ControlledComponents:
     """The components that operator commands act on. A node seen within `lease_ns` is alive."""
 
     node: str
-    conductor: Conductor
-    contention: Contention
-    jobs: Jobs
-    registry: Registry
-    changes: Changes
-    forget: Forget
+    driver: ElectionDriver
+    eligibility: ElectionEligibility
+    jobs: JobCoordinator
+    registry: NodeRegistry
+    event_bus: AgentEventBus
+    forget: ForgetNode
     lease_ns: int
-    announce: Announce
-    departure: Departure
+    announce: AnnounceHandover
+    shutdown_signal: ShutdownSignal
 
 
-class Steering:
+class OperatorCommandHandler:
     """Execute step-down, pause, resume and forget commands on the agent."""
 
-    def __init__(self, steered: Steered, store: PauseStore) -> None:
+    def __init__(self, components: ControlledComponents, store: PauseStore) -> None:
         """Load the saved pause, if any.
 
         Raises:
             ConfigurationError: the pause file cannot be read.
         """
-        self._steered = steered
+        self._components = components
         self._store = store
         self._changed = asyncio.Event()
-        self._turn = asyncio.Lock()
+        self._pause_lock = asyncio.Lock()
         """Serializes changes to the pause, so that file and memory agree."""
-        self._working: set[asyncio.Task[Any]] = set()
-        self.pause_now = store.load()
+        self._tasks: set[asyncio.Task[Any]] = set()
+        self.current_pause = store.load()
 
     # Lifecycle.
 
-    def begin(self) -> None:
+    def start(self) -> None:
         """Apply a pause that was saved before the agent started."""
-        if self.pause_now is not None and not self.pause_now.is_over:
-            self._steered.contention.forbid(Cause.PAUSED, self.pause_now.sentence)
+        if self.current_pause is not None and not self.current_pause.is_expired:
+            self._components.eligibility.forbid(LeadershipEndCause.PAUSED, self.current_pause.description)
 
     async def run(self) -> None:
         """End each pause when it expires, until cancelled."""
         while True:
             self._changed.clear()
-            pause = self.pause_now
-            if pause is not None and pause.is_over:
-                await self._time_is_over(pause)
+            pause = self.current_pause
+            if pause is not None and pause.is_expired:
+                await self._expire_pause(pause)
                 continue
-            left_ms = pause.left_ms if pause is not None else None
-            sleep_s = None if left_ms is None else min(left_ms / SECOND_MS, LONGEST_SLEEP_S)
-            await happens(self._changed, sleep_s)
+            left_ms = pause.remaining_ms if pause is not None else None
+            sleep_s = None if left_ms is None else min(left_ms / SECOND_MS, MAX_SLEEP_S)
+            await wait_for_event(self._changed, sleep_s)
 
-    async def _time_is_over(self, pause: Pause) -> None:
+    async def _expire_pause(self, pause: NodePause) -> None:
         """End an expired pause unless it was replaced. A leftover file is harmless by now."""
-        async with self._turn:
-            if self.pause_now is not pause:
+        async with self._pause_lock:
+            if self.current_pause is not pause:
                 return
             try:
-                await on_a_thread(self._store.remove)
+                await run_in_thread(self._store.remove)
             except OSError as error:
-                log.warning("%s; the pause has expired and has no effect", _not_kept("ended", error))
-            self._contend("the pause expired")
+                log.warning(
+                    "%s; the pause has expired and has no effect", _pause_error_message("ended", error)
+                )
+            self._clear_pause("the pause expired")
 
     # Stepping down.
 
-    async def step_down(self, order: StepDown, peer: Peer) -> HandedOver:
+    async def step_down(self, request: StepDownRequest, peer: PeerCredentials) -> HandoverResult:
         """Hand over leadership, draining jobs first if requested. Cancelling a drain keeps leadership.
 
         Raises:
             Refused: the step-down is not possible; nothing has changed.
         """
-        await self._look_round(order.election)
+        await self._wait_until_ready(request.election)
         try:
-            heir = self._heir(order)
-            if order.drains:
-                holder, successor = await self._drain(order, peer)
+            chosen = self._choose_successor(request)
+            if request.drains:
+                holder, successor = await self._drain(request, peer)
             else:
-                if heir:
-                    await self._steered.announce({order.election: heir})
-                holder, successor = self._hand_over(order, peer)
+                if chosen:
+                    await self._components.announce({request.election: chosen})
+                holder, successor = self._hand_over(request, peer)
         except Refused as error:
-            self.deny(f"to step down from {order.election}", str(error), peer)
+            self.log_denied(f"to step down from {request.election}", str(error), peer)
             raise
-        await self._steered.conductor.over(order.election, holder)
-        return HandedOver(order.election, self._steered.node, holder.term, successor)
+        await self._components.driver.wait_ended(request.election, holder)
+        return HandoverResult(request.election, self._components.node, holder.term, successor)
 
-    def _hand_over(self, order: StepDown, peer: Peer) -> tuple[Holder, str]:
+    def _hand_over(self, request: StepDownRequest, peer: PeerCredentials) -> tuple[LeaseHolder, str]:
         """Start the handover; return the outgoing holder and the successor's name.
 
         Raises:
             Refused: this node does not lead, or there is no successor.
         """
-        successor = self._heir(order)
-        tenure = self._steered.conductor.electors[order.election].tenure
+        successor = self._choose_successor(request)
+        tenure = self._components.driver.electors[request.election].tenure
         assert tenure is not None
-        self._steered.changes.tell(
+        self._components.event_bus.publish(
             "step-down",
             "this node was asked to step down",
-            election=order.election,
+            election=request.election,
             to=successor,
             uid=peer.uid,
             pid=peer.pid,
         )
-        self._steered.conductor.feed(
-            order.election, StepDownAsked(f"{_who(peer)} asked this node to step down", successor or None)
+        self._components.driver.feed(
+            request.election,
+            StepDownRequested(f"{_describe_peer(peer)} asked this node to step down", successor or None),
         )
         return tenure.holder, successor
 
-    async def _look_round(self, election: str) -> None:
+    async def _wait_until_ready(self, election: str) -> None:
         """Wait until a restarted agent has resumed its leadership and read the node registry."""
-        await self._steered.conductor.resumed(election)
+        await self._components.driver.wait_resumed(election)
         with contextlib.suppress(TimeoutError):  # the registry may be unreadable everywhere
-            async with asyncio.timeout(self._steered.lease_ns / 1e9):
-                await self._steered.conductor.until(lambda: bool(self._steered.registry.nodes()))
+            async with asyncio.timeout(self._components.lease_ns / 1e9):
+                await self._components.driver.wait_until(lambda: bool(self._components.registry.nodes()))
 
-    def _heir(self, order: StepDown) -> str:
+    def _choose_successor(self, request: StepDownRequest) -> str:
         """Return the successor's name, which may be empty for a forced step-down.
 
         Raises:
             Refused: this node does not lead, or there is no successor.
         """
-        elector = self._steered.conductor.electors[order.election]
+        elector = self._components.driver.electors[request.election]
         now = clock.now_ns()
-        heir = elector.heir(order.to, now)
-        if heir.node:
-            return heir.node
+        choice = elector.choose_successor(request.to, now)
+        if choice.node:
+            return choice.node
         if not elector.leads(now):
-            holder = elector.electorate.standing_holder(now)
-            where = f"; run this on {holder.node}" if holder and holder.node != self._steered.node else ""
-            raise Refused(f"{heir.refusal}{where}")
-        others = {candidate.node for candidate in elector.electorate.candidates}
-        if order.to is not None and order.to not in others:
-            raise Refused(heir.refusal)
-        if not order.is_forced:
-            raise Refused(f"{heir.refusal}; --force steps down anyway")
-        return order.to or ""
+            holder = elector.quorum_tracker.current_holder(now)
+            hint = f"; run this on {holder.node}" if holder and holder.node != self._components.node else ""
+            raise Refused(f"{choice.refusal}{hint}")
+        others = {candidate.node for candidate in elector.quorum_tracker.candidates}
+        if request.to is not None and request.to not in others:
+            raise Refused(choice.refusal)
+        if not request.is_forced:
+            raise Refused(f"{choice.refusal}; --force steps down anyway")
+        return request.to or ""
 
-    async def _drain(self, order: StepDown, peer: Peer) -> tuple[Holder, str]:
+    async def _drain(self, request: StepDownRequest, peer: PeerCredentials) -> tuple[LeaseHolder, str]:
         """Block new jobs, wait for the running ones to finish, then hand over.
 
         Raises:
             Refused: the drain timed out, the agent is shutting down, or no successor is left.
         """
-        election, departure = order.election, self._steered.departure
+        election, shutdown_signal = request.election, self._components.shutdown_signal
         fields = {"fields": {"election": election, "uid": peer.uid, "pid": peer.pid}}
         try:
             handed_over = await drain(
                 election,
-                self._steered.conductor.member,
-                runs=lambda: bool(self._other_work(order)),
-                leaves=lambda: departure.leaving is not None,
-                until=lambda holds: self._wait(order, holds, fields),
-                hand_over=lambda: self._hand_over(order, peer),
+                self._components.driver.member,
+                has_jobs=lambda: bool(self._jobs_to_drain(request)),
+                is_shutting_down=lambda: shutdown_signal.plan is not None,
+                wait_until=lambda condition: self._poll_until(request, condition, fields),
+                hand_over=lambda: self._hand_over(request, peer),
             )
         except asyncio.CancelledError:
             log.warning("the drain is cancelled: the command that requested it has exited", extra=fields)
             raise
         finally:
-            self._steered.jobs.look_again()
+            self._components.jobs.wake_claims()
         if handed_over is None:
-            assert departure.leaving is not None
+            assert shutdown_signal.plan is not None
             raise Refused(
-                f"{departure.leaving.why}, and no longer waits for jobs of {election}: "
+                f"{shutdown_signal.plan.reason}, and no longer waits for jobs of {election}: "
                 "check the leader with `leader status`, and retry if necessary"
             )
         return handed_over
 
-    async def _wait(self, order: StepDown, holds: Callable[[], bool], fields: Mapping[str, object]) -> None:
+    async def _poll_until(
+        self, request: StepDownRequest, condition: Callable[[], bool], fields: Mapping[str, object]
+    ) -> None:
         """Poll until the condition is true, because guards, runs and claims end in many places.
 
         Raises:
             Refused: the drain timed out.
         """
-        await self._steered.jobs.look()  # includes runs from before a restart
+        await self._components.jobs.refresh()  # includes runs from before a restart
         log.info("draining: no new jobs start here until the running ones finish", extra=fields)
         try:
-            async with asyncio.timeout(order.timeout_ms / SECOND_MS):
-                while not holds():
+            async with asyncio.timeout(request.timeout_ms / SECOND_MS):
+                while not condition():
                     with contextlib.suppress(TimeoutError):
-                        async with asyncio.timeout(LOOK_S):
-                            await self._steered.departure.wait()
+                        async with asyncio.timeout(DRAIN_POLL_INTERVAL_S):
+                            await self._components.shutdown_signal.wait()
         except TimeoutError:
             raise Refused(
-                f"after {format_duration(order.timeout_ms)} the drain is still waiting for "
-                f"{self._other_work(order)}; "
-                f"{self._steered.node} remains the leader of {order.election}; end it, "
+                f"after {format_duration(request.timeout_ms)} the drain is still waiting for "
+                f"{self._jobs_to_drain(request)}; "
+                f"{self._components.node} remains the leader of {request.election}; end it, "
                 "or use a longer --timeout"
             ) from None
 
-    def _other_work(self, order: StepDown) -> Work:
+    def _jobs_to_drain(self, request: StepDownRequest) -> RunningWork:
         """Return the jobs that a drain waits for, excluding the one that requested the drain."""
-        work, tenure = self.work(order.election), self._steered.conductor.electors[order.election].tenure
-        if tenure is None or tenure.holder.term != order.within_term:
+        work, tenure = self.work(request.election), self._components.driver.electors[request.election].tenure
+        if tenure is None or tenure.holder.term != request.within_term:
             return work
-        if order.within_job:
-            return replace(work, jobs=tuple(job for job in work.jobs if job != order.within_job))
+        if request.within_job:
+            return replace(work, jobs=tuple(job for job in work.jobs if job != request.within_job))
         return replace(work, guarded=max(0, work.guarded - 1))
 
-    def work(self, election: str) -> Work:
+    def work(self, election: str) -> RunningWork:
         """Return the jobs running on this node under its leadership of an election."""
-        guards = self._steered.conductor.guards
+        guards = self._components.driver.guards
         count = guards.count(election)
-        is_returning = count == 0 and not guards.are_gone(election)
-        return Work(election, count, self._steered.jobs.running(election), is_returning)
+        is_reconnecting = count == 0 and not guards.are_gone(election)
+        return RunningWork(election, count, self._components.jobs.running(election), is_reconnecting)
 
-    def drains(self, election: str) -> bool:
+    def is_draining(self, election: str) -> bool:
         """Return whether a drain currently blocks new jobs in the election."""
-        return self._steered.conductor.member.drains(election)
+        return self._components.driver.member.is_draining(election)
 
     # Pausing.
 
-    async def pause(self, reason: str, for_ms: int | None, peer: Peer) -> Paused:
+    async def pause(self, reason: str, for_ms: int | None, peer: PeerCredentials) -> PauseResult:
         """Withdraw this node from all elections, replacing any existing pause.
 
         Raises:
             Refused: the pause cannot be saved to disk.
         """
-        return await self._carried_through(self._pause(reason, for_ms, peer))
+        return await self._run_shielded(self._pause(reason, for_ms, peer))
 
-    async def _pause(self, reason: str, for_ms: int | None, peer: Peer) -> Paused:
+    async def _pause(self, reason: str, for_ms: int | None, peer: PeerCredentials) -> PauseResult:
         now_ms = clock.wall_ms()
-        pause = Pause(reason, _who(peer), now_ms, None if for_ms is None else now_ms + for_ms)
-        async with self._turn:
+        pause = NodePause(reason, _describe_peer(peer), now_ms, None if for_ms is None else now_ms + for_ms)
+        async with self._pause_lock:
             try:
-                await on_a_thread(lambda: self._store.save(pause))
+                await run_in_thread(lambda: self._store.save(pause))
             except OSError as error:
-                raise Refused(_not_kept("saved", error)) from error
-            self.pause_now = pause
+                raise Refused(_pause_error_message("saved", error)) from error
+            self.current_pause = pause
             self._changed.set()
-            self._steered.changes.tell(
+            self._components.event_bus.publish(
                 "paused",
                 "this node is paused" + (f" for {format_duration(for_ms)}" if for_ms else ""),
                 level=logging.WARNING,
@@ -283,73 +288,77 @@ class Steering:
                 uid=peer.uid,
                 pid=peer.pid,
             )
-            warning = self._nobody_else()
-            self._steered.contention.forbid(Cause.PAUSED, pause.sentence)
-        return Paused(pause.view(), warning)
+            warning = self._no_candidate_warning()
+            self._components.eligibility.forbid(LeadershipEndCause.PAUSED, pause.description)
+        return PauseResult(pause.view(), warning)
 
-    async def resume(self, peer: Peer) -> bool:
+    async def resume(self, peer: PeerCredentials) -> bool:
         """End the pause; return False if there was none.
 
         Raises:
             Refused: the pause file cannot be removed, so the pause continues.
         """
-        return await self._carried_through(self._resume(peer))
+        return await self._run_shielded(self._resume(peer))
 
-    async def _resume(self, peer: Peer) -> bool:
-        async with self._turn:
-            if self.pause_now is None:
+    async def _resume(self, peer: PeerCredentials) -> bool:
+        async with self._pause_lock:
+            if self.current_pause is None:
                 return False
             try:
-                await on_a_thread(self._store.remove)
+                await run_in_thread(self._store.remove)
             except OSError as error:
-                raise Refused(_not_kept("ended", error)) from error
-            self._contend("resumed", uid=peer.uid, pid=peer.pid)
+                raise Refused(_pause_error_message("ended", error)) from error
+            self._clear_pause("resumed", uid=peer.uid, pid=peer.pid)
             return True
 
-    async def _carried_through(self, work: Coroutine[Any, Any, Done]) -> Done:
+    async def _run_shielded(self, work: Coroutine[Any, Any, ResultT]) -> ResultT:
         """Run a coroutine to completion even if the caller is cancelled, and return its result."""
         task = asyncio.create_task(work)
-        self._working.add(task)
-        task.add_done_callback(self._working.discard)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
         return await asyncio.shield(task)
 
-    def _contend(self, why: str, **by: int) -> None:
+    def _clear_pause(self, reason: str, **fields: int) -> None:
         """Clear the pause and rejoin the elections."""
-        self.pause_now = None
+        self.current_pause = None
         self._changed.set()
-        self._steered.contention.allow(Cause.PAUSED)
-        self._steered.changes.tell("resumed", "this node is no longer paused", reason=why, **by)
+        self._components.eligibility.allow(LeadershipEndCause.PAUSED)
+        self._components.event_bus.publish(
+            "resumed", "this node is no longer paused", reason=reason, **fields
+        )
 
-    def _nobody_else(self) -> str:
+    def _no_candidate_warning(self) -> str:
         """Return a warning if an election is known to have no other candidate, else an empty string."""
-        if not self._steered.registry.nodes():
+        if not self._components.registry.nodes():
             return ""
         now = clock.now_ns()
-        left = [
+        leaderless = [
             election
-            for election, elector in self._steered.conductor.electors.items()
-            if elector.identity.priority > 0
-            and not successors.live(elector.electorate.candidates, now, self._steered.lease_ns)
+            for election, elector in self._components.driver.electors.items()
+            if elector.settings.priority > 0
+            and not successors.live_candidates(
+                elector.quorum_tracker.candidates, now, self._components.lease_ns
+            )
         ]
-        return f"no other node is able to lead {', '.join(left)}: nobody will" if left else ""
+        return f"no other node is able to lead {', '.join(leaderless)}: nobody will" if leaderless else ""
 
     # Forgetting.
 
-    async def forget(self, node: str, peer: Peer) -> None:
+    async def forget(self, node: str, peer: PeerCredentials) -> None:
         """Remove a dead node from the registry.
 
         Raises:
             Refused: the node is alive or unknown, or some Redis server did not remove it.
         """
-        nodes = self._steered.registry.nodes()
+        nodes = self._components.registry.nodes()
         try:
             self._check_gone(node, nodes, clock.now_ns())
-            self._check_dropped(node, await self._steered.forget(node))
+            self._check_dropped(node, await self._components.forget(node))
         except Refused as error:
-            self.deny(f"to forget {node}", str(error), peer)
+            self.log_denied(f"to forget {node}", str(error), peer)
             raise
-        self._steered.registry.drop(node)
-        self._steered.changes.tell(
+        self._components.registry.drop(node)
+        self._components.event_bus.publish(
             "forgotten", f"{node} was removed from the registry", dropped=node, uid=peer.uid, pid=peer.pid
         )
 
@@ -359,30 +368,34 @@ class Steering:
                 f"no node is called {node}: the known nodes are {', '.join(sorted(nodes)) or 'none'}"
             )
         unseen_ns = now - nodes[node][0]
-        if unseen_ns < self._steered.lease_ns or node == self._steered.node:
+        if unseen_ns < self._components.lease_ns or node == self._components.node:
             raise Refused(f"{node} is alive, and would reappear at once: stop its agent first")
 
     @staticmethod
     def _check_dropped(node: str, failures: Mapping[str, str]) -> None:
         if failures:
-            why = "; ".join(failures.values())
-            raise Refused(f"{node} could not be removed from every Redis server, so try again later: {why}")
+            reason = "; ".join(failures.values())
+            raise Refused(
+                f"{node} could not be removed from every Redis server, so try again later: {reason}"
+            )
 
-    def deny(self, what: str, why: str, peer: Peer | None) -> None:
+    def log_denied(self, action: str, reason: str, peer: PeerCredentials | None) -> None:
         """Log a refused command with the client's uid and pid."""
         log.warning(
             "refused %s: %s",
-            what,
-            why,
+            action,
+            reason,
             extra={
                 "fields": {"uid": peer.uid if peer else "unknown", "pid": peer.pid if peer else "unknown"}
             },
         )
 
 
-def _not_kept(what: str, error: OSError) -> str:
-    return f"the pause cannot be {what} ({error.strerror}): make the state directory writable, and try again"
+def _pause_error_message(action: str, error: OSError) -> str:
+    return (
+        f"the pause cannot be {action} ({error.strerror}): make the state directory writable, and try again"
+    )
 
 
-def _who(peer: Peer) -> str:
+def _describe_peer(peer: PeerCredentials) -> str:
     return f"uid {peer.uid}, pid {peer.pid}"

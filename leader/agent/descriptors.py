@@ -13,28 +13,28 @@ from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from leader.server.limits import REMOTE, Limits
+from leader.server.limits import TCP_LIMITS, ServerLimits
 
-AT_FIRST = resource.getrlimit(resource.RLIMIT_NOFILE)
+ORIGINAL_LIMIT = resource.getrlimit(resource.RLIMIT_NOFILE)
 """The soft and hard limits that this process started with."""
 
-KEPT_BACK = 128
+RESERVED_FILES = 128
 """Descriptors reserved for the agent and its child processes."""
-FOR_AN_INSTANCE = 8
+FILES_PER_INSTANCE = 8
 """Per Redis server: two connections, their replacements, and DNS lookups."""
-USEFUL = 16_384
+MAX_USEFUL_FILES = 16_384
 """The agent never needs more, and some systems allow a billion."""
 
 
 def raise_limit() -> None:
     """Raise the soft open-file limit as far as the system allows."""
-    now, most = AT_FIRST
-    wanted = most if most != resource.RLIM_INFINITY else max(now, USEFUL)
+    soft, hard = ORIGINAL_LIMIT
+    wanted = hard if hard != resource.RLIM_INFINITY else max(soft, MAX_USEFUL_FILES)
     with contextlib.suppress(OSError, ValueError):
-        resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, most))
+        resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
 
 
-def open_files() -> int:
+def open_file_limit() -> int:
     """Return the current soft open-file limit."""
     return resource.getrlimit(resource.RLIMIT_NOFILE)[0]
 
@@ -42,10 +42,10 @@ def open_files() -> int:
 def restore_limit() -> None:
     """Restore the original open-file limit before re-executing."""
     with contextlib.suppress(OSError, ValueError):
-        resource.setrlimit(resource.RLIMIT_NOFILE, AT_FIRST)
+        resource.setrlimit(resource.RLIMIT_NOFILE, ORIGINAL_LIMIT)
 
 
-def with_first_limit(command: Sequence[str]) -> list[str]:
+def with_original_limit(command: Sequence[str]) -> list[str]:
     """Wrap a command to run with the original open-file limit: some programs loop over all descriptors.
 
     Raises:
@@ -54,23 +54,23 @@ def with_first_limit(command: Sequence[str]) -> list[str]:
     if shutil.which(command[0]) is None:
         code = errno.EACCES if Path(command[0]).is_file() else errno.ENOENT
         raise OSError(code, os.strerror(code), command[0])
-    return ["/bin/sh", "-c", 'ulimit -S -n "$0"; exec "$@"', _said(AT_FIRST[0]), *command]
+    return ["/bin/sh", "-c", 'ulimit -S -n "$0"; exec "$@"', _format_limit(ORIGINAL_LIMIT[0]), *command]
 
 
-def _said(limit: int) -> str:
+def _format_limit(limit: int) -> str:
     return "unlimited" if limit == resource.RLIM_INFINITY else str(limit)
 
 
-def shared_out(files: int, instances: int) -> tuple[Limits, Limits]:
+def connection_limits(files: int, instances: int) -> tuple[ServerLimits, ServerLimits]:
     """Return the API connection limits for the Unix socket and TCP that fit an open-file limit."""
-    room = max(files // 4, files - KEPT_BACK - FOR_AN_INSTANCE * instances)
-    local, remote = Limits(), REMOTE
-    if room >= local.connections + remote.connections:
+    available = max(files // 4, files - RESERVED_FILES - FILES_PER_INSTANCE * instances)
+    local, remote = ServerLimits(), TCP_LIMITS
+    if available >= local.connections + remote.connections:
         return local, remote
-    return _cut(local, room * 7 // 8), _cut(remote, room // 8)
+    return _scale_limits(local, available * 7 // 8), _scale_limits(remote, available // 8)
 
 
-def _cut(limits: Limits, connections: int) -> Limits:
+def _scale_limits(limits: ServerLimits, connections: int) -> ServerLimits:
     """Scale all limits proportionally to the given number of connections."""
     share = connections / limits.connections
     return replace(

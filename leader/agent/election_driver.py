@@ -12,76 +12,76 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import assert_never
 
 from leader import clock
-from leader.agent.event_bus import Changes
-from leader.agent.hooks import Hooks
-from leader.agent.instance_worker import Lane
-from leader.agent.lease_files import Leases, SureUntil
+from leader.agent.event_bus import AgentEventBus
+from leader.agent.hooks import HookRunner
+from leader.agent.instance_worker import InstanceWorker
+from leader.agent.lease_files import LeaseDeadline, LeaseFileWriter
 from leader.agent.logs import log
-from leader.agent.shutdown import Guards
-from leader.agent.store import HolderStore, TermStore, TermWriter
-from leader.agent.view import bar_sentence
+from leader.agent.shutdown import JobGuardRegistry
+from leader.agent.store import BackgroundTermWriter, LeaseHolderStore, TermStore
+from leader.agent.view import describe_conflict
 from leader.errors import UnsavedTerm
-from leader.protocol.calls import Holder
+from leader.protocol.calls import LeaseHolder
 from leader.protocol.elector import Elector
 from leader.protocol.events import (
-    Barred,
     ClaimFailed,
+    ClaimsBlocked,
+    ClaimsUnblocked,
+    ElectorEvent,
     EndJobs,
-    Event,
-    Gained,
     HolderNotSaved,
     HolderSaved,
     Instant,
     JobsEnded,
-    Lost,
+    LeadershipEnded,
+    LeadershipGained,
     SaveHolder,
     SaveTerm,
-    Send,
+    SendCall,
     TermNotSaved,
     TermSaved,
-    Ticked,
-    Unbarred,
+    TimerFired,
 )
-from leader.protocol.member import HooksEnded, Member, MemberEffect, MemberEvent, RunHooks
+from leader.protocol.member import ClusterMember, HooksEnded, MemberEffect, MemberEvent, RunHooks
 
 
-class Conductor:
+class ElectionDriver:
     """Feed events to the election state machines and execute the resulting effects."""
 
     def __init__(
         self,
         electors: Mapping[str, Elector],
-        stores: tuple[TermStore, HolderStore, Leases],
-        jobs: tuple[Guards, Hooks],
-        changes: Changes,
+        stores: tuple[TermStore, LeaseHolderStore, LeaseFileWriter],
+        jobs: tuple[JobGuardRegistry, HookRunner],
+        event_bus: AgentEventBus,
     ) -> None:
-        terms, holders, self._leases = stores
+        terms, holders, self._lease_files = stores
         self.guards, self.hooks = jobs
-        self.guards.ended = lambda election, term: self._soon(election, JobsEnded(term))
-        self.hooks.ended = lambda election: self._soon(election, HooksEnded())
-        self.member = Member(electors, holders.set_up)
+        self.guards.on_finished = lambda election, term: self._feed_later(election, JobsEnded(term))
+        self.hooks.on_finished = lambda election: self._feed_later(election, HooksEnded())
+        self.member = ClusterMember(electors, holders.hook_terms)
         self.electors = electors
-        self.lanes: dict[str, Lane] = {}
-        self.changed: Callable[[], None] | None = None
+        self.workers: dict[str, InstanceWorker] = {}
+        self.on_change: Callable[[], None] | None = None
         """Called after each batch of events has been fully processed."""
         self._holders = holders
-        self._changes = changes
+        self._event_bus = event_bus
         self._events: deque[tuple[str, MemberEvent]] = deque()
-        self._writer = TermWriter(terms, self._term_written)
+        self._writer = BackgroundTermWriter(terms, self._on_term_written)
         self._timer: asyncio.TimerHandle | None = None
         self._armed_for: Instant = 0
         self._due = asyncio.Event()
         self._progress = asyncio.Event()
-        self._draining = False
+        self._processing = False
         self._disk_fails = False
 
-    def start(self, lanes: Mapping[str, Lane]) -> None:
+    def start(self, workers: Mapping[str, InstanceWorker]) -> None:
         """Start the electors, sending their requests through the given workers."""
-        self.lanes = dict(lanes)
+        self.workers = dict(workers)
         self._writer.start()
         for election in self.electors:
-            self._carry_out(election, self.member.start(election, clock.now_ns()))
-        self._drain()
+            self._execute(election, self.member.start(election, clock.now_ns()))
+        self._process_events()
 
     def feed(self, election: str, event: MemberEvent) -> None:
         """Pass an event to one elector and execute all resulting effects."""
@@ -90,37 +90,39 @@ class Conductor:
     def feed_each(self, events: Iterable[tuple[str, MemberEvent]]) -> None:
         """Pass (election, event) pairs to the electors in order and execute all resulting effects."""
         self._events.extend(events)
-        self._drain()
+        self._process_events()
 
-    def feed_all(self, event: Event) -> None:
+    def feed_all(self, event: ElectorEvent) -> None:
         """Give every elector the same event."""
         self.feed_each((election, event) for election in self.electors)
 
-    def _soon(self, election: str, event: MemberEvent) -> None:
+    def _feed_later(self, election: str, event: MemberEvent) -> None:
         """Queue an event for a later loop iteration, since the caller may not be reentrant."""
         self._events.append((election, event))
         self._due.set()
 
-    def _drain(self) -> None:
-        if self._draining:
+    def _process_events(self) -> None:
+        if self._processing:
             return
-        self._draining = True
-        moved = set()
+        self._processing = True
+        updated = set()
         try:
             while self._events:
                 election, event = self._events.popleft()
-                self._carry_out(election, self.member.handle(election, event, clock.now_ns()))
-                moved.add(election)
+                self._execute(election, self.member.handle(election, event, clock.now_ns()))
+                updated.add(election)
         finally:
-            self._draining = False
+            self._processing = False
         now = clock.now_ns()
-        self._leases.show({election: sure(self.electors[election], now) for election in moved})
+        self._lease_files.publish(
+            {election: lease_deadline(self.electors[election], now) for election in updated}
+        )
         self._progress.set()
-        if self.changed is not None:
-            self.changed()
-        self._arm()
+        if self.on_change is not None:
+            self.on_change()
+        self._arm_timer()
 
-    def _arm(self) -> None:
+    def _arm_timer(self) -> None:
         """Set the timer to the earliest elector deadline, which most events leave unchanged."""
         wake_at = self.wake_at
         if self._timer is not None:
@@ -129,9 +131,9 @@ class Conductor:
             self._timer.cancel()
         self._armed_for = wake_at
         delay_ns = wake_at - clock.now_ns()
-        self._timer = asyncio.get_running_loop().call_later(max(0, delay_ns) / 1e9, self._ring)
+        self._timer = asyncio.get_running_loop().call_later(max(0, delay_ns) / 1e9, self._on_timer)
 
-    def _ring(self) -> None:
+    def _on_timer(self) -> None:
         self._timer = None
         self._due.set()
 
@@ -140,35 +142,35 @@ class Conductor:
         """The earliest time at which an elector needs a timer event."""
         return self.member.wake_at
 
-    async def keep_time(self) -> None:
+    async def run_timers(self) -> None:
         """Deliver timer events to the electors when due, until cancelled."""
         while True:
             await self._due.wait()
             self._due.clear()
-            self.feed_each((election, Ticked()) for election in self.member.due(clock.now_ns()))
+            self.feed_each((election, TimerFired()) for election in self.member.due(clock.now_ns()))
 
-    async def until(self, holds: Callable[[], bool]) -> None:
+    async def wait_until(self, condition: Callable[[], bool]) -> None:
         """Wait until the condition is true, checking it after each batch of events."""
-        while not holds():
+        while not condition():
             self._progress.clear()
             await self._progress.wait()
 
-    async def resumed(self, election: str) -> None:
+    async def wait_resumed(self, election: str) -> None:
         """Wait until resuming leadership after a restart has succeeded or failed."""
-        await self.until(lambda: not self.resumes(election))
+        await self.wait_until(lambda: not self.is_resuming(election))
 
-    def resumes(self, election: str) -> bool:
+    def is_resuming(self, election: str) -> bool:
         """Return whether this node is still trying to resume its leadership after a restart."""
-        return self.electors[election].resumes
+        return self.electors[election].is_resuming
 
-    async def over(self, election: str, holder: Holder) -> None:
+    async def wait_ended(self, election: str, holder: LeaseHolder) -> None:
         """Wait until this node has released or lost the given leadership."""
         elector = self.electors[election]
-        await self.until(lambda: elector.tenure is None or elector.tenure.holder != holder)
+        await self.wait_until(lambda: elector.tenure is None or elector.tenure.holder != holder)
 
-    def save_seen_terms(self) -> None:
+    def flush_terms(self) -> None:
         """Queue all deferred terms for writing now."""
-        self._writer.hurry()
+        self._writer.flush()
 
     def close(self) -> None:
         """Cancel the timer and stop the term writer without waiting for it."""
@@ -176,7 +178,7 @@ class Conductor:
             self._timer.cancel()
         self._writer.close()
 
-    def file_again(self, directory: str) -> None:
+    def rewrite_holders(self, directory: str) -> None:
         """Rewrite the holders file after the runtime directory was recreated.
 
         Raises:
@@ -184,37 +186,43 @@ class Conductor:
         """
         self._holders.move(directory)
 
-    def take_leases_away(self) -> None:
+    def remove_lease_files(self) -> None:
         """Remove all lease files."""
-        self._leases.close()
+        self._lease_files.close()
 
-    def _carry_out(self, election: str, effects: list[MemberEffect]) -> None:
+    def _execute(self, election: str, effects: list[MemberEffect]) -> None:
         for effect in effects:
             match effect:
-                case Send():
-                    self.lanes[effect.instance].put(effect.call)
+                case SendCall():
+                    self.workers[effect.instance].put(effect.call)
                 case SaveTerm():
-                    self._writer.save(election, effect.term, at_once=effect.claims)
+                    self._writer.save(election, effect.term, immediately=effect.urgent)
                 case SaveHolder():
                     self._events.append((election, self._save_holder(election, effect)))
                 case EndJobs():
-                    self.guards.end(election, effect.term)
+                    self.guards.stop_jobs(election, effect.term)
                 case RunHooks():
                     with contextlib.suppress(OSError):  # `_save_holder` logs write errors for the same file
-                        self._holders.save_hooks(election, effect.set_up)
-                    self.hooks.begin(election, effect)
-                case Gained() | Lost() | ClaimFailed() | Barred() | Unbarred():
-                    if isinstance(effect, Gained):
-                        self.guards.begin(election)
-                    elif isinstance(effect, Lost):
-                        self._leases.show({election: None})
-                    self._tell(election, effect)
+                        self._holders.save_hooks(election, effect.hook_term)
+                    self.hooks.enqueue(election, effect)
+                case (
+                    LeadershipGained()
+                    | LeadershipEnded()
+                    | ClaimFailed()
+                    | ClaimsBlocked()
+                    | ClaimsUnblocked()
+                ):
+                    if isinstance(effect, LeadershipGained):
+                        self.guards.begin_term(election)
+                    elif isinstance(effect, LeadershipEnded):
+                        self._lease_files.publish({election: None})
+                    self._publish(election, effect)
                 case _:
                     assert_never(effect)
 
-    def _save_holder(self, election: str, effect: SaveHolder) -> Event:
+    def _save_holder(self, election: str, effect: SaveHolder) -> ElectorEvent:
         try:
-            self._leases.withdraw(election)
+            self._lease_files.withdraw(election)
         except OSError as error:
             log.error(
                 "the lease file of %s cannot be removed (%s): this node's lease expires instead of being "
@@ -234,21 +242,25 @@ class Conductor:
             return HolderNotSaved()
         return HolderSaved(effect.holders)
 
-    def _term_written(self, election: str, term: int, error: UnsavedTerm | None) -> None:
+    def _on_term_written(self, election: str, term: int, error: UnsavedTerm | None) -> None:
         if error is not None and not self._disk_fails:
             log.error("%s", error)
         self._disk_fails = error is not None
         self.feed(election, TermNotSaved(term) if error else TermSaved(term))
 
-    def _tell(self, election: str, effect: Gained | Lost | ClaimFailed | Barred | Unbarred) -> None:
+    def _publish(
+        self,
+        election: str,
+        effect: LeadershipGained | LeadershipEnded | ClaimFailed | ClaimsBlocked | ClaimsUnblocked,
+    ) -> None:
         match effect:
-            case Gained(holder, resumed):
-                how = "resumed the leadership after a restart" if resumed else "leads"
-                self._changes.tell(
-                    "gained", f"this node {how}", election=election, term=holder.term, resumed=resumed
+            case LeadershipGained(holder, resumed):
+                action = "resumed the leadership after a restart" if resumed else "leads"
+                self._event_bus.publish(
+                    "gained", f"this node {action}", election=election, term=holder.term, resumed=resumed
                 )
-            case Lost(holder, reason, cause):
-                self._changes.tell(
+            case LeadershipEnded(holder, reason, cause):
+                self._event_bus.publish(
                     "lost",
                     "this node no longer leads",
                     level=logging.WARNING,
@@ -258,7 +270,7 @@ class Conductor:
                     cause=str(cause),
                 )
             case ClaimFailed(term, granted, refused, unknown):
-                self._changes.tell(
+                self._event_bus.publish(
                     "claim-failed",
                     "a claim did not reach a majority and will be retried",
                     election=election,
@@ -267,21 +279,21 @@ class Conductor:
                     refused=refused,
                     unknown=unknown,
                 )
-            case Barred(bar, instance):
-                self._changes.tell(
+            case ClaimsBlocked(bar, instance):
+                self._event_bus.publish(
                     "barred",
-                    f"this node cannot become leader: {bar_sentence(effect)}",
+                    f"this node cannot become leader: {describe_conflict(effect)}",
                     level=logging.WARNING,
                     election=election,
                     why=str(bar),
                     instance=instance,
                 )
-            case Unbarred():
-                self._changes.tell("unbarred", "this node can become leader again", election=election)
+            case ClaimsUnblocked():
+                self._event_bus.publish("unbarred", "this node can become leader again", election=election)
 
 
-def sure(elector: Elector, now: Instant) -> SureUntil | None:
+def lease_deadline(elector: Elector, now: Instant) -> LeaseDeadline | None:
     """Return the term and deadline for the lease file, or None if this node does not lead (rule R6)."""
     tenure = elector.tenure
-    until = tenure.told_until(now) if tenure is not None else None
-    return SureUntil(tenure.holder.term, until) if tenure is not None and until is not None else None
+    until = tenure.publishable_deadline(now) if tenure is not None else None
+    return LeaseDeadline(tenure.holder.term, until) if tenure is not None and until is not None else None

@@ -2,48 +2,60 @@
 
 from collections.abc import Callable, Mapping
 
-from leader.protocol.events import Cause, ContentionChanged
+from leader.protocol.events import EligibilityChanged, LeadershipEndCause
 
-ORDER = (Cause.RELEASED, Cause.PAUSED, Cause.UNFIT, Cause.UNGUARDED)
+CAUSE_PRIORITY = (
+    LeadershipEndCause.RELEASED,
+    LeadershipEndCause.PAUSED,
+    LeadershipEndCause.UNFIT,
+    LeadershipEndCause.UNGUARDED,
+)
 """If several causes apply, the longest-lasting one is reported."""
 
-BEFORE = {Cause.RELEASED: "", Cause.PAUSED: "paused ", Cause.UNFIT: "unfit: ", Cause.UNGUARDED: "unfit: "}
+REASON_PREFIXES = {
+    LeadershipEndCause.RELEASED: "",
+    LeadershipEndCause.PAUSED: "paused ",
+    LeadershipEndCause.UNFIT: "unfit: ",
+    LeadershipEndCause.UNGUARDED: "unfit: ",
+}
 """The prefix of each cause's reason when it is shown without context."""
 
 
-class Contention:
+class ElectionEligibility:
     """Track the reasons that keep this node out of elections, such as a pause or bad health."""
 
-    def __init__(self, feed: Callable[[ContentionChanged], None]) -> None:
+    def __init__(self, feed: Callable[[EligibilityChanged], None]) -> None:
         """Start as eligible. `feed` passes each change to all elections."""
         self._feed = feed
-        self._reasons: dict[Cause, str] = {}
+        self._reasons: dict[LeadershipEndCause, str] = {}
 
     @property
-    def reasons(self) -> Mapping[Cause, str]:
+    def reasons(self) -> Mapping[LeadershipEndCause, str]:
         """The causes that currently keep this node from leading, each with its message."""
         return self._reasons
 
     @property
-    def unfit(self) -> str:
+    def unhealthy_reason(self) -> str:
         """The reason why this node is unhealthy, or an empty string."""
-        return self._reasons.get(Cause.UNFIT, self._reasons.get(Cause.UNGUARDED, ""))
+        return self._reasons.get(
+            LeadershipEndCause.UNFIT, self._reasons.get(LeadershipEndCause.UNGUARDED, "")
+        )
 
-    def forbid(self, cause: Cause, reason: str) -> None:
+    def forbid(self, cause: LeadershipEndCause, reason: str) -> None:
         """Withdraw this node from all elections, handing over its leaderships."""
         if self._reasons.get(cause) != reason:
             self._reasons[cause] = reason
-            self._tell()
+            self._publish()
 
-    def allow(self, cause: Cause) -> None:
+    def allow(self, cause: LeadershipEndCause) -> None:
         """Lift the restriction that `forbid` set for this cause."""
         if self._reasons.pop(cause, None) is not None:
-            self._tell()
+            self._publish()
 
-    def _tell(self) -> None:
-        for cause in ORDER:
+    def _publish(self) -> None:
+        for cause in CAUSE_PRIORITY:
             if cause in self._reasons:
-                reason = BEFORE[cause] + self._reasons[cause]
-                self._feed(ContentionChanged(allowed=False, reason=reason, cause=cause))
+                reason = REASON_PREFIXES[cause] + self._reasons[cause]
+                self._feed(EligibilityChanged(allowed=False, reason=reason, cause=cause))
                 return
-        self._feed(ContentionChanged(allowed=True, reason=""))
+        self._feed(EligibilityChanged(allowed=True, reason=""))

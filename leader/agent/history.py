@@ -10,20 +10,20 @@ from collections.abc import Iterable
 from dataclasses import asdict, dataclass, fields
 
 from leader import clock
-from leader.agent.history_file import HistoryFile, Line
-from leader.instances.node_entry import LARGEST_NUMBER, EndTold, as_many_as_are_read
-from leader.protocol.calls import Holder
-from leader.protocol.events import NS_PER_MS, Cause, Instant
+from leader.agent.history_file import HistoryFile, HistoryLine
+from leader.instances.node_entry import MAX_NUMBER, PublishedLeadershipEnd, trim_ends
+from leader.protocol.calls import LeaseHolder
+from leader.protocol.events import NS_PER_MS, Instant, LeadershipEndCause
 from leader.protocol.snapshot import IncidentView, LeadershipView
 
-MOST_LEADERSHIPS = 1000
-MOST_INCIDENTS = 200
-SLACK = 100
+MAX_LEADERSHIPS = 1000
+MAX_INCIDENTS = 200
+COMPACTION_SLACK = 100
 """The file is compacted when it exceeds twice the live entries by this many lines."""
-LONGEST_MS = 10 * 366 * 24 * 3600 * 1000
+MAX_LEADERSHIP_MS = 10 * 366 * 24 * 3600 * 1000
 """No leadership lasts longer, so an older term is not a timestamp."""
-TOLD = 5
-FRESH_MS = 120_000
+MIN_PUBLISHED_ENDS = 5
+RECENT_END_MS = 120_000
 """A node publishes its last few ended leaderships plus all recent ones, because the leader of many elections
 loses them all at once."""
 
@@ -32,11 +32,11 @@ EXPIRED = "it was neither renewed nor released, and its node has not reported wh
 DOWN = "its agent was down, and did not come back in time"
 UNSEEN = "its end was not observed: this node's agent was down, frozen, or had no majority"
 
-_OF_THIS_PROCESS = ("since", "renewed", "released")
+_TRANSIENT_FIELDS = ("since", "renewed", "released")
 
 
 @dataclass(slots=True)
-class KeptLeadership:
+class LeadershipHistoryEntry:
     """One node's period of leadership, as stored in the history.
 
     `since` (the start) and `renewed` (the last observed renewal) use the boot clock and are not saved. The
@@ -58,16 +58,18 @@ class KeptLeadership:
     unseen: bool = False
     """Whether this node missed its end or the next start, which leaves the leaderless gap unknown."""
 
-    def line(self) -> Line:
+    def line(self) -> HistoryLine:
         """Return the fields that are saved in the history file."""
-        return {"line": "leadership", **{name: getattr(self, name) for name in _WRITTEN}}
+        return {"line": "leadership", **{name: getattr(self, name) for name in _SAVED_FIELDS}}
 
 
-_WRITTEN = tuple(field.name for field in fields(KeptLeadership) if field.name not in _OF_THIS_PROCESS)
+_SAVED_FIELDS = tuple(
+    field.name for field in fields(LeadershipHistoryEntry) if field.name not in _TRANSIENT_FIELDS
+)
 
 
 @dataclass(frozen=True, slots=True)
-class Incident:
+class StallHistoryEntry:
     """A freeze, suspend or clock jump of this node, as stored in the history."""
 
     kind: str
@@ -77,7 +79,7 @@ class Incident:
 
 
 @dataclass(frozen=True, slots=True)
-class Evidence:
+class LeaseObservation:
     """When a lease renewal was last observed, and whether observation was interrupted.
 
     `blind` means that no majority was reachable for more than a lease, up to this observation.
@@ -87,203 +89,211 @@ class Evidence:
     blind: bool = False
 
 
-CLEAR = Evidence()
+UNINTERRUPTED = LeaseObservation()
 
 
-class History:
+class LeadershipHistory:
     """The cluster's past and current leaderships and this node's incidents, oldest first."""
 
     def __init__(self, history_file: HistoryFile, node: str, cluster: str) -> None:
         self._history_file = history_file
         self._node = node
         self._cluster = cluster
-        self._says_cluster = False
+        self._has_cluster_header = False
         """Whether the file's last cluster header names this cluster."""
-        self._kept: dict[tuple[str, int], KeptLeadership] = {}
-        self._open: dict[str, KeptLeadership] = {}
+        self._entries: dict[tuple[str, int], LeadershipHistoryEntry] = {}
+        self._ongoing: dict[str, LeadershipHistoryEntry] = {}
         """The ongoing leadership of each election."""
-        self._incidents: list[Incident] = []
-        self._told: dict[tuple[str, int], EndTold] = {}
+        self._incidents: list[StallHistoryEntry] = []
+        self._unmatched_ends: dict[tuple[str, int], PublishedLeadershipEnd] = {}
         self._load(history_file.read())
 
-    def _load(self, lines: list[Line]) -> None:
+    def _load(self, lines: list[HistoryLine]) -> None:
         """Load the lines, skipping leaderships recorded under a different cluster name."""
         names = [line.get("name") for line in lines if line.get("line") == "cluster"]
         current = names[0] if names else self._cluster
-        self._says_cluster = bool(names) and names[-1] == self._cluster
+        self._has_cluster_header = bool(names) and names[-1] == self._cluster
         for line in lines:
             if line.get("line") == "cluster":
                 current = line.get("name")
             elif line.get("line") != "leadership" or current == self._cluster:
                 with contextlib.suppress(KeyError, TypeError, ValueError):
-                    self._take_line(line)
-        for kept in self._kept.values():
-            if kept.ended_ms is None:
-                self._open[kept.election] = kept
-        self._forget_the_oldest()
+                    self._load_line(line)
+        for entry in self._entries.values():
+            if entry.ended_ms is None:
+                self._ongoing[entry.election] = entry
+        self._trim()
 
-    def _take_line(self, line: Line) -> None:
+    def _load_line(self, line: HistoryLine) -> None:
         """Load one line; raise KeyError, TypeError or ValueError if it is malformed."""
-        values = {key: value for key, value in line.items() if key not in ("line", *_OF_THIS_PROCESS)}
+        values = {key: value for key, value in line.items() if key not in ("line", *_TRANSIENT_FIELDS)}
         if line["line"] == "leadership":
-            kept = KeptLeadership(**values)  # type: ignore[arg-type]
-            ended_ms = kept.began_ms if kept.ended_ms is None else kept.ended_ms
-            numbers = (kept.term, kept.began_ms, ended_ms, kept.lasted_ms)
-            _check((kept.election, kept.node, kept.cause, kept.reason), numbers)
-            self._kept[kept.election, kept.term] = kept
+            entry = LeadershipHistoryEntry(**values)  # type: ignore[arg-type]
+            ended_ms = entry.began_ms if entry.ended_ms is None else entry.ended_ms
+            numbers = (entry.term, entry.began_ms, ended_ms, entry.lasted_ms)
+            _check((entry.election, entry.node, entry.cause, entry.reason), numbers)
+            self._entries[entry.election, entry.term] = entry
         else:
-            incident = Incident(**values)  # type: ignore[arg-type]
+            incident = StallHistoryEntry(**values)  # type: ignore[arg-type]
             _check((incident.kind, incident.sentence), (incident.at_ms, abs(incident.duration_ms)))
             self._incidents.append(incident)
 
-    def _write(self, line: Line) -> None:
+    def _write(self, line: HistoryLine) -> None:
         """Append a line, and compact the file once most of it is outdated."""
-        if not self._says_cluster:
-            self._says_cluster = True
+        if not self._has_cluster_header:
+            self._has_cluster_header = True
             self._history_file.add(self._cluster_line())
         self._history_file.add(line)
-        if self._history_file.length > 2 * (len(self._kept) + len(self._incidents)) + SLACK:
-            self._history_file.renew(self._lines)
+        if self._history_file.length > 2 * (len(self._entries) + len(self._incidents)) + COMPACTION_SLACK:
+            self._history_file.compact(self._lines)
 
-    def _lines(self) -> list[Line]:
-        leaderships = (kept.line() for kept in self._all())
+    def _lines(self) -> list[HistoryLine]:
+        leaderships = (entry.line() for entry in self._all())
         return [self._cluster_line(), *map(_incident_line, self._incidents), *leaderships]
 
-    def _cluster_line(self) -> Line:
+    def _cluster_line(self) -> HistoryLine:
         """Return the header that assigns the following leaderships to this cluster."""
         return {"line": "cluster", "name": self._cluster}
 
     # Recording.
 
-    def began(self, election: str, term: int, node: str, now: Instant, *, blind: bool = False) -> bool:
+    def record_start(self, election: str, term: int, node: str, now: Instant, *, blind: bool = False) -> bool:
         """Record a leadership's start; return False if already known. `blind` means observed late."""
-        known = self._open.get(election)
+        known = self._ongoing.get(election)
         if known is not None and known.term >= term:
             return False
         if known is not None:
             self._end_unseen(known, now, blind=blind)
-        if (election, term) in self._kept:
+        if (election, term) in self._entries:
             return False
         if blind and known is None:
-            self._lose_the_gap(election)
-        earlier_ms = _earlier_ms(term) if blind else 0
-        kept = KeptLeadership(
-            election, term, node, clock.wall_ms() - earlier_ms, since=now - earlier_ms * NS_PER_MS
+            self._mark_gap_unknown(election)
+        age_ms = _estimate_age_ms(term) if blind else 0
+        entry = LeadershipHistoryEntry(
+            election, term, node, clock.wall_ms() - age_ms, since=now - age_ms * NS_PER_MS
         )
-        self._kept[election, term] = self._open[election] = kept
-        self._write(kept.line())
-        self._forget_the_oldest()
-        told = self._told.pop((election, term), None)
-        if told is not None:
-            self.told(node, told, now)
+        self._entries[election, term] = self._ongoing[election] = entry
+        self._write(entry.line())
+        self._trim()
+        reported_end = self._unmatched_ends.pop((election, term), None)
+        if reported_end is not None:
+            self.record_reported_end(node, reported_end, now)
         return True
 
-    def _lose_the_gap(self, election: str) -> None:
+    def _mark_gap_unknown(self, election: str) -> None:
         """Mark the leaderless gap after the election's last leadership as unknown."""
-        last = next((kept for kept in reversed(self._all()) if kept.election == election), None)
+        last = next((entry for entry in reversed(self._all()) if entry.election == election), None)
         if last is not None:
             last.unseen = True
             self._write(last.line())
 
-    def ended(self, end: EndTold, at: Instant) -> None:
+    def record_end(self, end: PublishedLeadershipEnd, at: Instant) -> None:
         """Record when and why a leadership ended, or update the reason."""
-        kept = self._kept.get((end.election, end.term))
-        if kept is None or (kept.cause, kept.reason) == (end.cause, end.reason):
+        entry = self._entries.get((end.election, end.term))
+        if entry is None or (entry.cause, entry.reason) == (end.cause, end.reason):
             return
-        if kept.ended_ms is None:
-            kept.ended_ms = clock.wall_ms() - (clock.now_ns() - at) // NS_PER_MS
-            lasted_ms = kept.ended_ms - kept.began_ms
-            kept.lasted_ms = max(0, lasted_ms if kept.since is None else (at - kept.since) // NS_PER_MS)
-            if self._open.get(kept.election) is kept:
-                del self._open[kept.election]
-        kept.cause, kept.reason = end.cause, end.reason
-        self._write(kept.line())
+        if entry.ended_ms is None:
+            entry.ended_ms = clock.wall_ms() - (clock.now_ns() - at) // NS_PER_MS
+            lasted_ms = entry.ended_ms - entry.began_ms
+            entry.lasted_ms = max(0, lasted_ms if entry.since is None else (at - entry.since) // NS_PER_MS)
+            if self._ongoing.get(entry.election) is entry:
+                del self._ongoing[entry.election]
+        entry.cause, entry.reason = end.cause, end.reason
+        self._write(entry.line())
 
-    def seen(self, election: str, holder: Holder | None, now: Instant, sight: Evidence = CLEAR) -> bool:
+    def record_holder(
+        self,
+        election: str,
+        holder: LeaseHolder | None,
+        now: Instant,
+        observation: LeaseObservation = UNINTERRUPTED,
+    ) -> bool:
         """Record the holder that a majority names; return True if another node has become leader."""
-        known = self._open.get(election) or self._back(election, holder)
+        known = self._ongoing.get(election) or self._reopen(election, holder)
         if known is not None and holder is not None and known.term == holder.term:
-            known.renewed = sight.renewed
+            known.renewed = observation.renewed
             return False
         if holder is not None:
-            is_new = self.began(election, holder.term, holder.node, now, blind=sight.blind)
+            is_new = self.record_start(election, holder.term, holder.node, now, blind=observation.blind)
             return is_new and holder.node != self._node
         if known is not None and known.node != self._node:
-            self._end_unseen(known, now, blind=sight.blind)
+            self._end_unseen(known, now, blind=observation.blind)
         return False
 
-    def _back(self, election: str, holder: Holder | None) -> KeptLeadership | None:
+    def _reopen(self, election: str, holder: LeaseHolder | None) -> LeadershipHistoryEntry | None:
         """Reopen and return the last leadership if it was presumed over but is observed again."""
-        last = self._kept.get((election, holder.term)) if holder else None
+        last = self._entries.get((election, holder.term)) if holder else None
         if last is None or holder is None or last.node != holder.node or last.node == self._node:
             return None
-        is_last = all(k.term <= last.term for k in self._kept.values() if k.election == election)
-        if not is_last or last.cause not in (Cause.EXPIRED, Cause.UNSEEN):
+        is_last = all(k.term <= last.term for k in self._entries.values() if k.election == election)
+        if not is_last or last.cause not in (LeadershipEndCause.EXPIRED, LeadershipEndCause.UNSEEN):
             return None
         last.ended_ms, last.lasted_ms, last.cause, last.reason, last.unseen = None, 0, "", "", False
-        self._open[election] = last
+        self._ongoing[election] = last
         self._write(last.line())
         return last
 
-    def knows(self, election: str, term: int) -> bool:
+    def contains(self, election: str, term: int) -> bool:
         """Return whether the history contains a leadership with this term."""
-        return (election, term) in self._kept
+        return (election, term) in self._entries
 
-    def saw_release(self, election: str, term: int) -> None:
+    def record_release(self, election: str, term: int) -> None:
         """Record that a Redis server reported this term as released."""
-        known = self._open.get(election)
+        known = self._ongoing.get(election)
         if known is not None and known.term == term:
             known.released = True
 
-    def told(self, node: str, end: EndTold, now: Instant) -> None:
+    def record_reported_end(self, node: str, end: PublishedLeadershipEnd, now: Instant) -> None:
         """Record another node's report of why one of its own leaderships ended."""
-        kept = self._kept.get((end.election, end.term))
-        if kept is None:
-            self._told[end.election, end.term] = end
-            if len(self._told) > MOST_LEADERSHIPS:
-                del self._told[next(iter(self._told))]
-        elif kept.node == node:
-            self.ended(end, now)
+        entry = self._entries.get((end.election, end.term))
+        if entry is None:
+            self._unmatched_ends[end.election, end.term] = end
+            if len(self._unmatched_ends) > MAX_LEADERSHIPS:
+                del self._unmatched_ends[next(iter(self._unmatched_ends))]
+        elif entry.node == node:
+            self.record_end(end, now)
 
-    def happened(self, kind: str, duration_ms: int, sentence: str) -> None:
+    def record_incident(self, kind: str, duration_ms: int, message: str) -> None:
         """Record an incident of this node."""
-        incident = Incident(kind, clock.wall_ms(), duration_ms, sentence)
+        incident = StallHistoryEntry(kind, clock.wall_ms(), duration_ms, message)
         self._incidents.append(incident)
         self._write(_incident_line(incident))
-        self._forget_the_oldest()
+        self._trim()
 
-    def _end_unseen(self, kept: KeptLeadership, now: Instant, *, blind: bool) -> None:
+    def _end_unseen(self, entry: LeadershipHistoryEntry, now: Instant, *, blind: bool) -> None:
         """End a leadership that is no longer observed: now if released, else at its last renewal."""
-        cause, reason, at = Cause.EXPIRED, EXPIRED, max(kept.renewed or now, kept.since or 0)
-        if kept.released:
-            cause, reason, at = Cause.RELEASED, RELEASED, now
-        elif kept.since is None and kept.node == self._node:
-            reason, kept.unseen = DOWN, True
+        cause, reason, at = LeadershipEndCause.EXPIRED, EXPIRED, max(entry.renewed or now, entry.since or 0)
+        if entry.released:
+            cause, reason, at = LeadershipEndCause.RELEASED, RELEASED, now
+        elif entry.since is None and entry.node == self._node:
+            reason, entry.unseen = DOWN, True
         elif blind:
-            cause, reason, kept.unseen = Cause.UNSEEN, UNSEEN, True
-        self.ended(EndTold(kept.election, kept.term, cause, reason), at)
+            cause, reason, entry.unseen = LeadershipEndCause.UNSEEN, UNSEEN, True
+        self.record_end(PublishedLeadershipEnd(entry.election, entry.term, cause, reason), at)
 
-    def _forget_the_oldest(self) -> None:
-        for key in list(self._kept)[: max(0, len(self._kept) - MOST_LEADERSHIPS)]:
-            del self._kept[key]
-        del self._incidents[:-MOST_INCIDENTS]
+    def _trim(self) -> None:
+        for key in list(self._entries)[: max(0, len(self._entries) - MAX_LEADERSHIPS)]:
+            del self._entries[key]
+        del self._incidents[:-MAX_INCIDENTS]
 
     # Queries.
 
-    def own_ends(self) -> tuple[EndTold, ...]:
+    def own_ends(self) -> tuple[PublishedLeadershipEnd, ...]:
         """Return how this node's recent leaderships ended, for its registry entry."""
-        own = [kept for kept in self._all() if kept.node == self._node and kept.cause]
-        fresh_ms = clock.wall_ms() - FRESH_MS
-        worth = [kept for kept in own[:-TOLD] if (kept.ended_ms or 0) > fresh_ms] + own[-TOLD:]
-        return as_many_as_are_read([EndTold(k.election, k.term, k.cause, k.reason) for k in worth])
+        own = [entry for entry in self._all() if entry.node == self._node and entry.cause]
+        fresh_ms = clock.wall_ms() - RECENT_END_MS
+        recent = [entry for entry in own[:-MIN_PUBLISHED_ENDS] if (entry.ended_ms or 0) > fresh_ms] + own[
+            -MIN_PUBLISHED_ENDS:
+        ]
+        return trim_ends([PublishedLeadershipEnd(k.election, k.term, k.cause, k.reason) for k in recent])
 
     def leaderships(self, now: Instant) -> tuple[LeadershipView, ...]:
         """Return all leaderships, newest first."""
         views = []
         next_began: dict[str, int] = {}
-        for kept in reversed(self._all()):
-            views.append(_view(kept, next_began.get(kept.election), now))
-            next_began[kept.election] = kept.began_ms
+        for entry in reversed(self._all()):
+            views.append(_view(entry, next_began.get(entry.election), now))
+            next_began[entry.election] = entry.began_ms
         return tuple(views)
 
     def incidents(self) -> tuple[IncidentView, ...]:
@@ -300,43 +310,45 @@ class History:
             for incident in reversed(self._incidents)
         )
 
-    def _all(self) -> list[KeptLeadership]:
-        return list(self._kept.values())
+    def _all(self) -> list[LeadershipHistoryEntry]:
+        return list(self._entries.values())
 
 
-def _earlier_ms(term: int) -> int:
+def _estimate_age_ms(term: int) -> int:
     """Estimate a leadership's age in milliseconds from its term, or return 0 if implausible.
 
     Terms usually come from the Redis servers' clocks (rule R2), but may run ahead of them.
     """
     ago_ms = clock.wall_ms() - term
-    return ago_ms if 0 < ago_ms < LONGEST_MS else 0
+    return ago_ms if 0 < ago_ms < MAX_LEADERSHIP_MS else 0
 
 
-def _view(kept: KeptLeadership, next_began_ms: int | None, now: Instant) -> LeadershipView:
-    lasted_ms = kept.lasted_ms
-    if kept.ended_ms is None:
-        lasted_ms = clock.wall_ms() - kept.began_ms if kept.since is None else (now - kept.since) // NS_PER_MS
-    is_unseen = kept.ended_ms is None or next_began_ms is None or kept.unseen
+def _view(entry: LeadershipHistoryEntry, next_began_ms: int | None, now: Instant) -> LeadershipView:
+    lasted_ms = entry.lasted_ms
+    if entry.ended_ms is None:
+        lasted_ms = (
+            clock.wall_ms() - entry.began_ms if entry.since is None else (now - entry.since) // NS_PER_MS
+        )
+    is_unseen = entry.ended_ms is None or next_began_ms is None or entry.unseen
     return LeadershipView(
-        election=kept.election,
-        term=kept.term,
-        node=kept.node,
-        began=clock.utc_iso(kept.began_ms),
-        ended="" if kept.ended_ms is None else clock.utc_iso(kept.ended_ms),
+        election=entry.election,
+        term=entry.term,
+        node=entry.node,
+        began=clock.utc_iso(entry.began_ms),
+        ended="" if entry.ended_ms is None else clock.utc_iso(entry.ended_ms),
         lasted_ms=max(0, lasted_ms),
-        cause=kept.cause,
-        reason=kept.reason,
-        gap_ms=None if is_unseen else max(0, (next_began_ms or 0) - (kept.ended_ms or 0)),
+        cause=entry.cause,
+        reason=entry.reason,
+        gap_ms=None if is_unseen else max(0, (next_began_ms or 0) - (entry.ended_ms or 0)),
     )
 
 
 def _check(texts: Iterable[object], numbers: Iterable[object]) -> None:
     """Raise ValueError unless all texts are strings and all numbers are integers in range."""
     are_texts = all(isinstance(text, str) for text in texts)
-    if not are_texts or not all(isinstance(n, int) and 0 <= n <= LARGEST_NUMBER for n in numbers):
+    if not are_texts or not all(isinstance(n, int) and 0 <= n <= MAX_NUMBER for n in numbers):
         raise ValueError("a damaged line")
 
 
-def _incident_line(incident: Incident) -> Line:
+def _incident_line(incident: StallHistoryEntry) -> HistoryLine:
     return {"line": "incident", **asdict(incident)}

@@ -13,14 +13,14 @@ from functools import partial
 from pathlib import Path
 
 from leader.agent.logs import log
-from leader.agent.scheduling import on_a_thread
-from leader.files import MOST_KEPT_BYTES, open_own, read_limited, replace
+from leader.agent.scheduling import run_in_thread
+from leader.files import MAX_STATE_FILE_BYTES, open_regular_file, read_limited, replace
 
 FILE = "history.jsonl"
-WRITING_WAITS_S = 0.5
+WRITE_DELAY_S = 0.5
 """Writes are delayed by this long, so that lines are batched."""
 
-Line = Mapping[str, object]
+HistoryLine = Mapping[str, object]
 
 
 class HistoryFile:
@@ -28,92 +28,92 @@ class HistoryFile:
 
     def __init__(self, directory: Path) -> None:
         self._path = directory / FILE
-        self._waiting: list[Line] = []
-        self._whole: Callable[[], list[Line]] | None = None
+        self._pending: list[HistoryLine] = []
+        self._snapshot: Callable[[], list[HistoryLine]] | None = None
         """If compaction is pending, returns the lines that replace the file's content."""
         self.length = 0
         """The number of lines in the file, including pending ones."""
-        self._wanted = asyncio.Event()
-        self._fails = False
+        self._wakeup = asyncio.Event()
+        self._failing = False
 
-    def read(self) -> list[Line]:
+    def read(self) -> list[HistoryLine]:
         """Return all valid lines in order."""
         try:
-            texts = read_limited(self._path, MOST_KEPT_BYTES).decode(errors="replace").splitlines()
+            texts = read_limited(self._path, MAX_STATE_FILE_BYTES).decode(errors="replace").splitlines()
         except FileNotFoundError:
             return []
         except OSError as error:
-            self._complain(error)
+            self._log_failure(error)
             return []
         self.length = len(texts)
-        return [line for text in texts if (line := _parsed(text)) is not None]
+        return [line for text in texts if (line := _parse_line(text)) is not None]
 
-    def add(self, line: Line) -> None:
+    def add(self, line: HistoryLine) -> None:
         """Queue a line for appending."""
-        self._waiting.append(line)
+        self._pending.append(line)
         self.length += 1
-        self._wanted.set()
+        self._wakeup.set()
 
-    def renew(self, whole: Callable[[], list[Line]]) -> None:
+    def compact(self, snapshot: Callable[[], list[HistoryLine]]) -> None:
         """Schedule a rewrite of the file with the lines that the callback returns at that time."""
-        self._whole = whole
-        self._wanted.set()
+        self._snapshot = snapshot
+        self._wakeup.set()
 
     async def run(self) -> None:
         """Write pending lines in batches until cancelled."""
         while True:
-            await self._wanted.wait()
-            await asyncio.sleep(WRITING_WAITS_S)
-            self._wanted.clear()
+            await self._wakeup.wait()
+            await asyncio.sleep(WRITE_DELAY_S)
+            self._wakeup.clear()
             try:
-                await on_a_thread(self._task())
+                await run_in_thread(self._prepare_write())
             except OSError as error:
-                self._complain(error)
+                self._log_failure(error)
             else:
-                self._fails = False
+                self._failing = False
 
     def close(self) -> None:
         """Write the pending lines synchronously."""
         try:
-            self._task()()
+            self._prepare_write()()
         except OSError as error:
-            self._complain(error)
+            self._log_failure(error)
 
-    def _task(self) -> Callable[[], None]:
+    def _prepare_write(self) -> Callable[[], None]:
         """Take all pending changes and return a blocking function that writes them."""
-        lines, whole = self._waiting, self._whole
-        self._waiting, self._whole = [], None
-        if whole is None:
+        lines, snapshot = self._pending, self._snapshot
+        self._pending, self._snapshot = [], None
+        if snapshot is None:
             return partial(self._append, lines)
-        lines = whole()
+        lines = snapshot()
         self.length = len(lines)
-        return lambda: replace(self._path, _text(lines), durably=True)
+        return lambda: replace(self._path, _encode_lines(lines), durably=True)
 
-    def _append(self, lines: Iterable[Line]) -> None:
-        text = _text(lines)
+    def _append(self, lines: Iterable[HistoryLine]) -> None:
+        text = _encode_lines(lines)
         if not text:
             return
-        descriptor = open_own(self._path, os.O_RDWR | os.O_CREAT | os.O_APPEND)
+        descriptor = open_regular_file(self._path, os.O_RDWR | os.O_CREAT | os.O_APPEND)
         with os.fdopen(descriptor, "a+b") as file:
             size = file.tell()
             is_torn = size > 0 and os.pread(file.fileno(), 1, size - 1) != b"\n"
             file.write((b"\n" if is_torn else b"") + text.encode())
 
-    def _complain(self, error: OSError) -> None:
-        if not self._fails:
+    def _log_failure(self, error: OSError) -> None:
+        if not self._failing:
             log.warning(
                 "the history in %s cannot be saved (%s): free up space, or make it writable",
                 self._path,
                 error.strerror,
             )
-        self._fails = True
+        self._failing = True
 
 
-def _text(lines: Iterable[Line]) -> str:
+def _encode_lines(lines: Iterable[HistoryLine]) -> str:
     return "".join(f"{json.dumps(line, separators=(',', ':'))}\n" for line in lines)
 
 
-def _parsed(text: str) -> Line | None:
+def _parse_line(text: str) -> HistoryLine | None:
     try:
         line = json.loads(text)
     except (ValueError, RecursionError):

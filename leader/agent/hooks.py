@@ -14,7 +14,7 @@ from leader.config.model import ElectionConfig
 from leader.protocol.member import RunHooks
 
 
-class Hooks:
+class HookRunner:
     """Run the `on_gained` and `on_lost` commands of all elections."""
 
     def __init__(
@@ -23,67 +23,67 @@ class Hooks:
         environment: Mapping[str, str],
     ) -> None:
         """Set up the queue. `environment` is added for each hook; `on_finished` follows each request."""
-        self.ended: Callable[[str], None] = lambda _election: None
+        self.on_finished: Callable[[str], None] = lambda _election: None
         self._elections = elections
         self._environment = environment
-        self._begun: asyncio.Queue[tuple[str, RunHooks]] = asyncio.Queue()
+        self._queue: asyncio.Queue[tuple[str, RunHooks]] = asyncio.Queue()
 
     @property
     def elections(self) -> list[str]:
         """The names of the elections that have hooks."""
         return [name for name, settings in self._elections.items() if settings.on_gained or settings.on_lost]
 
-    def begin(self, election: str, occasion: RunHooks) -> None:
+    def enqueue(self, election: str, request: RunHooks) -> None:
         """Queue the hooks for one gain or loss of leadership, to be run in order."""
-        self._begun.put_nowait((election, occasion))
+        self._queue.put_nowait((election, request))
 
     async def run(self) -> None:
         """Run queued hooks until cancelled. Different elections run concurrently."""
         async with asyncio.TaskGroup() as group:
             while True:
-                election, occasion = await self._begun.get()
-                group.create_task(self._work(election, occasion), name=f"hooks {election}")
+                election, request = await self._queue.get()
+                group.create_task(self._run_hooks(election, request), name=f"hooks {election}")
 
-    async def _work(self, election: str, occasion: RunHooks) -> None:
+    async def _run_hooks(self, election: str, request: RunHooks) -> None:
         settings = self._elections[election]
-        about = {
+        variables = {
             "LEADER_ELECTION": election,
-            "LEADER_EVENT": occasion.event,
-            "LEADER_TERM": str(occasion.term),
-            "LEADER_REASON": occasion.reason,
+            "LEADER_EVENT": request.event,
+            "LEADER_TERM": str(request.term),
+            "LEADER_REASON": request.reason,
         }
-        fields = {"election": election, "event": occasion.event, "term": occasion.term}
-        for command in settings.on_gained if occasion.event == "gained" else settings.on_lost:
-            await carry_out(
-                command, settings.hook_timeout_ms / SECOND_MS, {**self._environment, **about}, fields
+        fields = {"election": election, "event": request.event, "term": request.term}
+        for command in settings.on_gained if request.event == "gained" else settings.on_lost:
+            await run_hook(
+                command, settings.hook_timeout_ms / SECOND_MS, {**self._environment, **variables}, fields
             )
-        self.ended(election)
+        self.on_finished(election)
 
 
-async def carry_out(
+async def run_hook(
     command: str,
     timeout_s: float,
     environment: Mapping[str, str],
     fields: Mapping[str, object],
     *,
-    limit: str = "hook_timeout",
-    leaves_nothing: bool = False,
+    timeout_name: str = "hook_timeout",
+    contained: bool = False,
 ) -> bool:
     """Run a shell command with a timeout, log any failure, and return whether it succeeded.
 
     `timeout_name` names the timeout in the log. For `contained`, see `subprocesses.run`.
     """
-    about = {"fields": fields}
+    extra = {"fields": fields}
     try:
-        ended = await subprocesses.run(
-            ("/bin/sh", "-c", command), timeout_s, environment, leaves_nothing=leaves_nothing
+        result = await subprocesses.run(
+            ("/bin/sh", "-c", command), timeout_s, environment, contained=contained
         )
     except OSError as error:
-        log.error("the hook %s cannot be started (%s)", command, error.strerror, extra=about)
+        log.error("the hook %s cannot be started (%s)", command, error.strerror, extra=extra)
         return False
-    if ended.code is None:
-        log.error("the hook %s was killed: it ran longer than %s", command, limit, extra=about)
-    elif ended.code != 0:
-        said = f": {ended.said}" if ended.said else ""
-        log.warning("the hook %s %s%s", command, ended.outcome, said, extra=about)
-    return ended.code == 0
+    if result.code is None:
+        log.error("the hook %s was killed: it ran longer than %s", command, timeout_name, extra=extra)
+    elif result.code != 0:
+        output = f": {result.last_line}" if result.last_line else ""
+        log.warning("the hook %s %s%s", command, result.outcome, output, extra=extra)
+    return result.code == 0

@@ -34,34 +34,34 @@ from pathlib import Path
 
 from leader import clock
 from leader.agent.logs import log
-from leader.files import check_place
+from leader.files import check_directory_owner
 from leader.protocol.events import NS_PER_MS, Instant
-from leader.threads import start_deaf
+from leader.threads import start_with_signals_blocked
 
 SUFFIX = ".leases"
 DIRECTORY_MODE = 0o755
 SEPARATOR = ":"
 """Never occurs in an election or node name."""
 
-TICK_NS = 10 * NS_PER_MS
+UPTIME_RESOLUTION_NS = 10 * NS_PER_MS
 """The resolution of `/proc/uptime`."""
 MARGIN_NS = 10 * NS_PER_MS
 """The minimum lease time that must remain when a reader checks the clock."""
 DRIFT_NS = 20 * NS_PER_MS
 """The allowed difference of `/proc/uptime` from the boot clock: its resolution plus read time."""
-SPARED_SHARE = 10
+MIN_EXTENSION_DIVISOR = 10
 """A file is not renamed for an extension shorter than the lease divided by this."""
 
 
 @dataclass(frozen=True, slots=True)
-class SureUntil:
+class LeaseDeadline:
     """A term and the time until which this node is certain to lead in it."""
 
     term: int
     until: Instant
 
 
-class Leases:
+class LeaseFileWriter:
     """Maintain the lease files next to the agent's socket. The caller holds the socket's lock.
 
     If `open_to_all` is false, no files are written, so that they cannot bypass the socket's permissions.
@@ -73,52 +73,56 @@ class Leases:
         Raises:
             ConfigurationError: other users control the directory.
         """
-        self._directory = directory_of(socket)
+        self._directory = lease_directory(socket)
         self._node = node
-        self._spared_ns = lease_ns // SPARED_SHARE
+        self._min_extension_ns = lease_ns // MIN_EXTENSION_DIVISOR
         self._names: dict[str, str] = {}
         """File names by election. A file may be empty or missing."""
-        self._shown: dict[str, SureUntil] = {}
+        self._published: dict[str, LeaseDeadline] = {}
         """The deadlines that readers may see, including those of files that could not be withdrawn."""
-        self._sign = own_sign() if open_to_all else ""
-        self._fails = False
+        self._marker = process_marker() if open_to_all else ""
+        self._failing = False
         try:
             self._prepare()
         except OSError as error:
-            self._sign = ""
-            self._complain(error)
+            self._marker = ""
+            self._log_failure(error)
 
     def _prepare(self) -> None:
-        if self._sign:
+        if self._marker:
             self._directory.mkdir(DIRECTORY_MODE, exist_ok=True)
         elif not self._directory.exists():
             return
-        check_place(self._directory)
+        check_directory_owner(self._directory)
         self._directory.chmod(DIRECTORY_MODE)
         for path in self._directory.iterdir():
             path.unlink(missing_ok=True)
 
-    def show(self, sure: Mapping[str, SureUntil | None]) -> None:
+    def publish(self, deadlines: Mapping[str, LeaseDeadline | None]) -> None:
         """Update the lease files of the given elections; None means that this node does not lead.
 
         Small extensions are skipped. A file that cannot be updated keeps its old deadline or is removed.
         """
-        due = {election: news for election, news in sure.items() if self._is_due(election, news)}
+        due = {
+            election: deadline
+            for election, deadline in deadlines.items()
+            if self._needs_update(election, deadline)
+        }
         if due and not clocks_agree():
             due = dict.fromkeys(due)
-        for election, news in due.items():
-            if news is None:
+        for election, deadline in due.items():
+            if deadline is None:
                 self._withdraw_if_possible(election)
             else:
-                self._try_to_write(election, news)
+                self._try_to_write(election, deadline)
 
-    def _is_due(self, election: str, news: SureUntil | None) -> bool:
-        shown = self._shown.get(election)
-        if news is None or not self._sign:
-            return shown is not None
-        if shown is None or shown.term != news.term:
+    def _needs_update(self, election: str, deadline: LeaseDeadline | None) -> bool:
+        published = self._published.get(election)
+        if deadline is None or not self._marker:
+            return published is not None
+        if published is None or published.term != deadline.term:
             return True
-        return news.until < shown.until or news.until - shown.until >= self._spared_ns
+        return deadline.until < published.until or deadline.until - published.until >= self._min_extension_ns
 
     def withdraw(self, election: str) -> None:
         """Remove the election's lease file, or empty it if it cannot be removed.
@@ -135,7 +139,7 @@ class Leases:
         except OSError:
             with contextlib.suppress(FileNotFoundError):
                 os.close(os.open(path, os.O_WRONLY | os.O_TRUNC | os.O_NOFOLLOW | os.O_CLOEXEC))
-        self._shown.pop(election, None)
+        self._published.pop(election, None)
 
     def close(self) -> None:
         """Remove all lease files and their directory."""
@@ -149,71 +153,78 @@ class Leases:
         try:
             self.withdraw(election)
         except OSError as error:
-            self._complain(error)
+            self._log_failure(error)
 
-    def _try_to_write(self, election: str, news: SureUntil) -> None:
+    def _try_to_write(self, election: str, deadline: LeaseDeadline) -> None:
         try:
-            self._write(election, news)
+            self._write(election, deadline)
         except OSError as error:
-            self._complain(error)
-            shown = self._shown.get(election)
-            if shown is not None and (shown.term != news.term or shown.until > news.until):
+            self._log_failure(error)
+            published = self._published.get(election)
+            if published is not None and (
+                published.term != deadline.term or published.until > deadline.until
+            ):
                 self._withdraw_if_possible(election)
         else:
-            self._shown[election] = news
-            self._fails = False
+            self._published[election] = deadline
+            self._failing = False
 
-    def _write(self, election: str, news: SureUntil) -> None:
-        since, until = clock.now_ns() // TICK_NS, (news.until - MARGIN_NS) // TICK_NS
-        name = SEPARATOR.join((election, str(news.term), self._node, str(since), str(until), self._sign))
+    def _write(self, election: str, deadline: LeaseDeadline) -> None:
+        since, until = (
+            clock.now_ns() // UPTIME_RESOLUTION_NS,
+            (deadline.until - MARGIN_NS) // UPTIME_RESOLUTION_NS,
+        )
+        name = SEPARATOR.join(
+            (election, str(deadline.term), self._node, str(since), str(until), self._marker)
+        )
         if election in self._names:
             try:
                 os.rename(f"{self._directory}/{self._names[election]}", f"{self._directory}/{name}")
             except FileNotFoundError:  # removed by another process
-                self._shown.pop(election, None)
+                self._published.pop(election, None)
         self._names[election] = name
-        if election not in self._shown:
+        if election not in self._published:
             with contextlib.suppress(FileExistsError):  # recreate the directory if it was removed
                 self._directory.mkdir(DIRECTORY_MODE)
                 self._directory.chmod(DIRECTORY_MODE)
             (self._directory / name).write_bytes(b"\n")
 
-    def _complain(self, error: OSError) -> None:
-        if not self._fails:
+    def _log_failure(self, error: OSError) -> None:
+        if not self._failing:
             log.warning(
                 "the lease files in %s cannot be updated (%s), so `leader is-leader` takes longer: "
                 "give this agent's user write permission there",
                 self._directory,
                 error.strerror,
             )
-        self._fails = True
+        self._failing = True
 
 
-def directory_of(socket: Path) -> Path:
+def lease_directory(socket: Path) -> Path:
     """Return the lease file directory that belongs to an agent's socket."""
     return socket.with_name(f"{socket.name}{SUFFIX}")
 
 
 @cache
-def own_sign() -> str:
+def process_marker() -> str:
     """Start the uniquely named marker thread and return `THREAD:SIGN`; empty if unsupported."""
-    if not clock.is_the_machines():
+    if not clock.is_host_boot_clock():
         return ""
-    sign = f"lease-{secrets.token_hex(4)}"
-    thread = threading.Thread(target=threading.Event().wait, name=sign, daemon=True)
+    marker = f"lease-{secrets.token_hex(4)}"
+    thread = threading.Thread(target=threading.Event().wait, name=marker, daemon=True)
     try:
-        start_deaf(thread)
-        Path(f"/proc/self/task/{thread.native_id}/comm").write_text(sign, encoding="ascii")
+        start_with_signals_blocked(thread)
+        Path(f"/proc/self/task/{thread.native_id}/comm").write_text(marker, encoding="ascii")
     except OSError:
         return ""
-    return f"{thread.native_id}{SEPARATOR}{sign}"
+    return f"{thread.native_id}{SEPARATOR}{marker}"
 
 
 def clocks_agree() -> bool:
     """Return whether `/proc/uptime` matches the boot clock; a container may virtualize it."""
     before = clock.now_ns()
     try:
-        shown = clock.uptime_ns()
+        uptime = clock.uptime_ns()
     except (OSError, ValueError):
         return False
-    return before - DRIFT_NS <= shown <= clock.now_ns() + DRIFT_NS
+    return before - DRIFT_NS <= uptime <= clock.now_ns() + DRIFT_NS

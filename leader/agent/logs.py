@@ -20,27 +20,27 @@ from typing import TextIO
 
 from leader import clock
 from leader.sanitize import printable
-from leader.threads import start_deaf
+from leader.threads import start_with_signals_blocked
 
-MOST_WAITING = 1000
-PATIENCE_S = 2.0
+MAX_PENDING_LINES = 1000
+FLUSH_TIMEOUT_S = 2.0
 """How long process exit waits for a line, counted from when it reached the head of the queue."""
 
 
-class LogWriter(io.BufferedIOBase):
+class BackgroundLogWriter(io.BufferedIOBase):
     """A non-blocking stream that queues lines and writes them in order on a background thread."""
 
     name = "<stderr>"
 
-    def __init__(self, to: TextIO, tell_lost: Callable[[int], str]) -> None:
+    def __init__(self, stream: TextIO, format_dropped: Callable[[int], str]) -> None:
         """Start the thread. `format_dropped` builds the line that reports a number of dropped lines."""
-        self._to = to
-        self._tell_lost = tell_lost
-        self._waiting: deque[bytes | int] = deque()
+        self._stream = stream
+        self._format_dropped = format_dropped
+        self._pending: deque[bytes | int] = deque()
         """Lines, and counts of lines dropped between them. The first item is being written."""
-        self._first_since = 0
+        self._head_since = 0
         self._changed = threading.Condition()
-        start_deaf(threading.Thread(target=self._work, name="log", daemon=True))
+        start_with_signals_blocked(threading.Thread(target=self._write_loop, name="log", daemon=True))
 
     def writable(self) -> bool:
         """Return True: the stream always accepts lines."""
@@ -49,56 +49,60 @@ class LogWriter(io.BufferedIOBase):
     def write(self, line: bytes, /) -> int:  # type: ignore[override]  # nothing else comes from a text stream
         """Queue a line, or drop and count it if the queue is full."""
         with self._changed:
-            if not self._waiting:
-                self._first_since = clock.now_ns()
-            if len(self._waiting) < MOST_WAITING:
-                self._waiting.append(line)
-            elif isinstance(self._waiting[-1], int):
-                self._waiting[-1] += 1
+            if not self._pending:
+                self._head_since = clock.now_ns()
+            if len(self._pending) < MAX_PENDING_LINES:
+                self._pending.append(line)
+            elif isinstance(self._pending[-1], int):
+                self._pending[-1] += 1
             else:
-                self._waiting.append(1)
+                self._pending.append(1)
             self._changed.notify_all()
         return len(line)
 
     def finish(self) -> None:
         """Wait until the queue is empty or the flush timeout expires."""
         with self._changed:
-            waited_s = (clock.now_ns() - self._first_since) / 1e9
-            self._changed.wait_for(lambda: not self._waiting, PATIENCE_S - waited_s)
+            waited_s = (clock.now_ns() - self._head_since) / 1e9
+            self._changed.wait_for(lambda: not self._pending, FLUSH_TIMEOUT_S - waited_s)
 
-    def _work(self) -> None:
-        lost = 0
+    def _write_loop(self) -> None:
+        dropped = 0
         while True:
             with self._changed:
-                self._changed.wait_for(lambda: self._waiting)
-                first = self._waiting[0]
-            lost = self._put(b"", lost + first) if isinstance(first, int) else self._put(first, lost)
+                self._changed.wait_for(lambda: self._pending)
+                first = self._pending[0]
+            dropped = (
+                self._write_line(b"", dropped + first)
+                if isinstance(first, int)
+                else self._write_line(first, dropped)
+            )
             with self._changed:
-                self._waiting.popleft()
-                self._first_since = clock.now_ns()
+                self._pending.popleft()
+                self._head_since = clock.now_ns()
                 self._changed.notify_all()
 
-    def _put(self, line: bytes, lost: int) -> int:
+    def _write_line(self, line: bytes, dropped: int) -> int:
         """Write the count of dropped lines, then this line; return the count still unreported."""
-        text = (self._tell_lost(lost).encode() if lost else b"") + line
+        text = (self._format_dropped(dropped).encode() if dropped else b"") + line
         try:
             while text:
-                text = text[os.write(self._to.fileno(), text) :]
+                text = text[os.write(self._stream.fileno(), text) :]
         except OSError:  # the disk is full, or the reader gone
-            return lost + bool(line)
+            return dropped + bool(line)
         return 0
 
 
-MOST_AT_ONCE = 20
-PACE_NS = 10_000_000_000
+RATE_LIMIT_BURST = 20
+RATE_LIMIT_INTERVAL_NS = 10_000_000_000
 """The rate limit for similar lines: an initial burst, then one per interval."""
 
-MOST_KINDS = 256
+MAX_BUCKETS = 256
 
 log = logging.getLogger("leader")
 
 
-class TextFormatter(logging.Formatter):
+class TextLogFormatter(logging.Formatter):
     """Format log records as `TIME LEVEL message key=value …`, optionally without the time."""
 
     def __init__(self, *, with_time: bool) -> None:
@@ -107,12 +111,12 @@ class TextFormatter(logging.Formatter):
 
     def format(self, record: logging.LogRecord) -> str:
         """Format the record as one line of printable text."""
-        fields = "".join(f" {key}={_quoted(value)}" for key, value in fields_of(record).items())
+        fields = "".join(f" {key}={_quote(value)}" for key, value in fields_of(record).items())
         stamp = f"{clock.utc_iso(int(record.created * 1000))} " if self._with_time else ""
         return printable(f"{stamp}{record.levelname.lower():<7} {record.getMessage()}{fields}")
 
 
-class JsonFormatter(logging.Formatter):
+class JsonLogFormatter(logging.Formatter):
     """Format log records as JSON objects with time, level, message and fields."""
 
     def format(self, record: logging.LogRecord) -> str:
@@ -127,7 +131,7 @@ class JsonFormatter(logging.Formatter):
         return printable(json.dumps(line, ensure_ascii=False, default=str))
 
 
-class Restraint(logging.Filter):
+class LogRateLimiter(logging.Filter):
     """Rate-limit similar log records, and add the number dropped to the next one that passes.
 
     Records are similar if they share the source line, event, Redis server, election and user.
@@ -135,45 +139,45 @@ class Restraint(logging.Filter):
 
     def __init__(self) -> None:
         super().__init__()
-        self._kinds: dict[tuple[object, ...], _Kind] = {}
+        self._buckets: dict[tuple[object, ...], _TokenBucket] = {}
 
     def filter(self, record: logging.LogRecord) -> bool:
         """Return whether the record is within the rate limit."""
         now, fields = clock.now_ns(), fields_of(record)
-        about = (
+        labels = (
             getattr(record, "event", ""),
             fields.get("instance"),
             fields.get("uid"),
             fields.get("election"),
         )
-        key = (record.pathname, record.lineno, *about)
-        kind = self._kinds.pop(key, None) or _Kind(now)
-        self._kinds[key] = kind  # keeps the least recently used bucket first
-        if len(self._kinds) > MOST_KINDS:
-            del self._kinds[next(iter(self._kinds))]
-        left_out = kind.left_out
-        if not kind.takes(now):
+        key = (record.pathname, record.lineno, *labels)
+        bucket = self._buckets.pop(key, None) or _TokenBucket(now)
+        self._buckets[key] = bucket  # keeps the least recently used bucket first
+        if len(self._buckets) > MAX_BUCKETS:
+            del self._buckets[next(iter(self._buckets))]
+        dropped = bucket.dropped
+        if not bucket.try_acquire(now):
             return False
-        if left_out:
-            record.fields = {**fields, "left_out": left_out}
+        if dropped:
+            record.fields = {**fields, "left_out": dropped}
         return True
 
 
-class _Kind:
+class _TokenBucket:
     """The token bucket that enforces the rate limit for one kind of log record."""
 
     def __init__(self, now: int) -> None:
-        self.left_out = 0
-        self._left, self._since = MOST_AT_ONCE, now
+        self.dropped = 0
+        self._tokens, self._refilled_at = RATE_LIMIT_BURST, now
 
-    def takes(self, now: int) -> bool:
-        regained = (now - self._since) // PACE_NS
-        self._left = min(MOST_AT_ONCE, self._left + regained)
-        self._since += regained * PACE_NS
-        if self._left == 0:
-            self.left_out += 1
+    def try_acquire(self, now: int) -> bool:
+        refill = (now - self._refilled_at) // RATE_LIMIT_INTERVAL_NS
+        self._tokens = min(RATE_LIMIT_BURST, self._tokens + refill)
+        self._refilled_at += refill * RATE_LIMIT_INTERVAL_NS
+        if self._tokens == 0:
+            self.dropped += 1
             return False
-        self._left, self.left_out = self._left - 1, 0
+        self._tokens, self.dropped = self._tokens - 1, 0
         return True
 
 
@@ -183,23 +187,25 @@ def fields_of(record: logging.LogRecord) -> dict[str, object]:
     return fields
 
 
-def _quoted(value: object) -> str:
+def _quote(value: object) -> str:
     text = str(value)
     return json.dumps(text, ensure_ascii=False) if not text or " " in text or '"' in text else text
 
 
-class Handler(logging.StreamHandler[TextIO]):
+class NonBlockingLogHandler(logging.StreamHandler[TextIO]):
     """A log handler that writes on a thread. `logging.shutdown` waits briefly for it at exit."""
 
-    def __init__(self, to: TextIO, formatter: logging.Formatter) -> None:
-        def tell_lost(count: int) -> str:
+    def __init__(self, stream: TextIO, formatter: logging.Formatter) -> None:
+        def format_dropped(count: int) -> str:
             lines = "1 line was" if count == 1 else f"{count} lines were"
-            words = f"{lines} lost: the log was not read, or could not be written"
-            record = logging.LogRecord(log.name, logging.WARNING, __file__, 0, words, None, None)
+            message = f"{lines} lost: the log was not read, or could not be written"
+            record = logging.LogRecord(log.name, logging.WARNING, __file__, 0, message, None, None)
             return f"{formatter.format(record)}\n"
 
-        self._writer = LogWriter(to, tell_lost)
-        super().__init__(TextIOWrapper(self._writer, to.encoding, "backslashreplace", line_buffering=True))
+        self._writer = BackgroundLogWriter(stream, format_dropped)
+        super().__init__(
+            TextIOWrapper(self._writer, stream.encoding, "backslashreplace", line_buffering=True)
+        )
         self.setFormatter(formatter)
 
     def close(self) -> None:
@@ -213,13 +219,15 @@ def set_up(style: str) -> None:
 
     `sys.stderr` is redirected through the same queue, so that other output cannot block either.
     """
-    to = sys.stderr
-    under_journal = "JOURNAL_STREAM" in os.environ and not to.isatty()
-    handler = Handler(to, JsonFormatter() if style == "json" else TextFormatter(with_time=not under_journal))
+    stream = sys.stderr
+    under_journal = "JOURNAL_STREAM" in os.environ and not stream.isatty()
+    handler = NonBlockingLogHandler(
+        stream, JsonLogFormatter() if style == "json" else TextLogFormatter(with_time=not under_journal)
+    )
     sys.stderr = handler.stream
-    restraint = Restraint()
-    handler.addFilter(restraint)
-    logging.getLogger("asyncio").addFilter(restraint)  # it warns at each write to a closed client
+    rate_limiter = LogRateLimiter()
+    handler.addFilter(rate_limiter)
+    logging.getLogger("asyncio").addFilter(rate_limiter)  # it warns at each write to a closed client
     log.handlers[:] = [handler]
     log.setLevel(logging.INFO)
     log.propagate = False

@@ -9,62 +9,62 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from leader import __version__, clock
-from leader.agent.eligibility import Contention
-from leader.agent.fitness import Fitness
-from leader.agent.instance_worker import Lane, answering
+from leader.agent.eligibility import ElectionEligibility
+from leader.agent.fitness import HealthChecker
+from leader.agent.instance_worker import InstanceWorker, responding_workers
 from leader.agent.logs import log
-from leader.agent.scheduling import Beats
+from leader.agent.scheduling import HeartbeatSchedule
 from leader.clock import SECOND_NS
 from leader.config.model import Config
-from leader.instances.instance import Instance
+from leader.instances.instance import RedisInstance
 from leader.instances.node_entry import (
-    EndTold,
-    Entry,
+    NodeEntry,
+    PublishedLeadershipEnd,
     decode,
     encode,
 )
-from leader.instances.problems import Ineligible, NoAnswer
-from leader.protocol.calls import Registration
+from leader.instances.problems import IneligibleServerError, NoReplyError
+from leader.protocol.calls import NodeRegistration
 from leader.protocol.elector import Elector
-from leader.protocol.events import NS_PER_MS, Candidate, Cause, Instant
+from leader.protocol.events import NS_PER_MS, CandidateNode, Instant, LeadershipEndCause
 from leader.protocol.quorum import lower_median
 from leader.protocol.snapshot import NodeView, VitalsView
 
 
-class _Read(NamedTuple):
+class _DecodedNodeEntry(NamedTuple):
     """A registry entry's text, its decoded form if valid, and the Redis processes that it reports."""
 
     text: str
-    entry: Entry | None
+    entry: NodeEntry | None
     processes: tuple[tuple[str, str], ...]
 
 
-class Registry:
+class NodeRegistry:
     """The cluster's nodes, merged from all Redis servers by keeping each node's newest entry."""
 
     def __init__(self, names: Mapping[str, str] | None = None) -> None:
         """Start empty. `names` maps server addresses, which all nodes share, to local server names."""
         self._names = names or {}
-        self._seen: dict[str, dict[str, tuple[Instant, str]]] = {}
+        self._registrations: dict[str, dict[str, tuple[Instant, str]]] = {}
         """The registration time and text of each node, by the server that they were last read from."""
-        self._read: dict[str, _Read] = {}
+        self._decoded: dict[str, _DecodedNodeEntry] = {}
         """Decoded entries by node, cached because they rarely change."""
-        self._nodes: dict[str, tuple[Instant, Entry]] = {}
+        self._nodes: dict[str, tuple[Instant, NodeEntry]] = {}
         self._seen_at: dict[str, Instant] = {}
         """When each node was last seen, including nodes that have left."""
 
-    def learn(self, instance: str, registrations: Iterable[Registration], now: Instant) -> None:
+    def update(self, instance: str, registrations: Iterable[NodeRegistration], now: Instant) -> None:
         """Replace the registrations known from one Redis server."""
-        self._seen[instance] = {r.node: (now - r.age_ms * NS_PER_MS, r.text) for r in registrations}
-        self._put_together()
+        self._registrations[instance] = {r.node: (now - r.age_ms * NS_PER_MS, r.text) for r in registrations}
+        self._merge()
 
     def drop(self, node: str) -> None:
         """Forget one node."""
-        for kept in self._seen.values():
-            kept.pop(node, None)
-        self._put_together()
+        for by_node in self._registrations.values():
+            by_node.pop(node, None)
+        self._merge()
 
-    def nodes(self) -> Mapping[str, tuple[Instant, Entry]]:
+    def nodes(self) -> Mapping[str, tuple[Instant, NodeEntry]]:
         """Return each node's last-seen time and entry, by name."""
         return self._nodes
 
@@ -72,42 +72,42 @@ class Registry:
         """Return the nodes seen after the given time, including those that have left since."""
         return frozenset(node for node, at in self._seen_at.items() if at > moment)
 
-    def _put_together(self) -> None:
+    def _merge(self) -> None:
         """Rebuild the node list from each node's newest registration or deregistration."""
-        youngest: dict[str, tuple[Instant, str]] = {}
-        for kept in self._seen.values():
-            for node, sight in kept.items():
-                known = youngest.get(node)
-                if known is None or sight[0] > known[0]:
-                    youngest[node] = sight
-        self._seen_at = {node: at for node, (at, _) in youngest.items()}
-        self._read = {node: self._reading(node, text) for node, (_, text) in youngest.items() if text}
+        newest: dict[str, tuple[Instant, str]] = {}
+        for by_node in self._registrations.values():
+            for node, observation in by_node.items():
+                known = newest.get(node)
+                if known is None or observation[0] > known[0]:
+                    newest[node] = observation
+        self._seen_at = {node: at for node, (at, _) in newest.items()}
+        self._decoded = {node: self._decode(node, text) for node, (_, text) in newest.items() if text}
         self._nodes = {
-            node: (youngest[node][0], read.entry)
-            for node, read in self._read.items()
+            node: (newest[node][0], read.entry)
+            for node, read in self._decoded.items()
             if read.entry is not None
         }
 
-    def _reading(self, node: str, text: str) -> _Read:
-        known = self._read.get(node)
+    def _decode(self, node: str, text: str) -> _DecodedNodeEntry:
+        known = self._decoded.get(node)
         if known is not None and known.text == text:
             return known
         entry, names = decode(node, text), self._names
         at = entry.processes.items() if entry else ()
-        return _Read(
+        return _DecodedNodeEntry(
             text, entry, tuple((names[address], process) for address, process in at if address in names)
         )
 
-    def candidates(self, election: str, this_node: str) -> tuple[Candidate, ...]:
+    def candidates(self, election: str, this_node: str) -> tuple[CandidateNode, ...]:
         """Return the other nodes that take part in an election."""
         return tuple(
-            Candidate(
+            CandidateNode(
                 node=node,
                 priority=entry.priorities[election],
                 contends=entry.contends,
                 sees_majority=entry.sees_majority,
                 seen_at=seen_at,
-                processes=self._read[node].processes,
+                processes=self._decoded[node].processes,
                 incarnation=entry.incarnation,
                 paused=entry.paused,
                 fit=entry.fit,
@@ -140,18 +140,20 @@ class Registry:
         )
 
 
-MOST_LEASES = 4
+SUCCESSOR_TIMEOUT_LEASES = 4
 """The timeout for finding a successor, in leases: with several leaders, one must restart first."""
 
 
-class Succession:
+class SuccessorWaiter:
     """Delay a quorum change until another node can take over this node's leaderships.
 
     `is_waiting` is published in the registry, so that two departing leaders do not choose each other.
     """
 
-    def __init__(self, node: str, electors: Mapping[str, Elector], registry: Registry, lease_ns: int) -> None:
-        self.waits = False
+    def __init__(
+        self, node: str, electors: Mapping[str, Elector], registry: NodeRegistry, lease_ns: int
+    ) -> None:
+        self.is_waiting = False
         self._node = node
         self._electors = electors
         self._registry = registry
@@ -163,75 +165,75 @@ class Succession:
         `watch_ns` is how long a candidate must observe the lease records. A node not seen since the wait
         began does not count, because it may be about to restart too.
         """
-        asked_at, self.waits = clock.now_ns(), True
-        since = asked_at + self._lease_ns // 3
-        while (now := clock.now_ns()) - asked_at < MOST_LEASES * self._lease_ns:
+        started_at, self.is_waiting = clock.now_ns(), True
+        since = started_at + self._lease_ns // 3
+        while (now := clock.now_ns()) - started_at < SUCCESSOR_TIMEOUT_LEASES * self._lease_ns:
             held = [elector for elector in self._electors.values() if elector.leads(now)]
-            if all(elector.can_be_followed(since, watch_ns, now) for elector in held):
+            if all(elector.has_ready_successor(since, watch_ns, now) for elector in held):
                 return
-            if not self._may_be_followed(since, now):
+            if not self._expects_successor(since, now):
                 return
-            if now - asked_at < self._lease_ns // 50:
+            if now - started_at < self._lease_ns // 50:
                 log.info("the quorum changes: this node remains the leader until another one can take over")
             await asyncio.sleep(self._lease_ns / 1e9 / 50)
 
-    def _may_be_followed(self, since: Instant, now: Instant) -> bool:
+    def _expects_successor(self, since: Instant, now: Instant) -> bool:
         """Return whether another node is a candidate, or left recently and may return."""
-        there = self._registry.nodes()
-        others = self._registry.seen_since(now - MOST_LEASES * self._lease_ns) - {self._node}
-        hopeful = [node for node in others if node not in there or there[node][1].contends]
-        return bool(hopeful if now > since + self._lease_ns else others)
+        nodes = self._registry.nodes()
+        others = self._registry.seen_since(now - SUCCESSOR_TIMEOUT_LEASES * self._lease_ns) - {self._node}
+        candidates = [node for node in others if node not in nodes or nodes[node][1].contends]
+        return bool(candidates if now > since + self._lease_ns else others)
 
 
-FRESH_NS = 20 * NS_PER_MS
+ENTRY_CACHE_NS = 20 * NS_PER_MS
 """How long an encoded entry is reused: a heartbeat goes to all servers at once."""
 
-LEAST_SECONDS = 60
+MIN_VITALS_INTERVAL_S = 60
 
 
-def told_each_ns(nodes: int) -> int:
+def vitals_interval_ns(nodes: int) -> int:
     """Return the interval for republishing vitals in a cluster of this size, in nanoseconds.
 
     Every node reads every changed entry, so this limits each node to one such read per second.
     """
-    return max(LEAST_SECONDS, nodes) * SECOND_NS
+    return max(MIN_VITALS_INTERVAL_S, nodes) * SECOND_NS
 
 
 @dataclass(slots=True)
-class OwnEntry:
+class NodeEntryBuilder:
     """Build this node's registry entry. `addresses` maps Redis server names to addresses."""
 
     config: Config
     incarnation: str
     addresses: Mapping[str, str]
     electors: Mapping[str, Elector]
-    contention: Contention
-    fitness: Fitness
-    own_ends: Callable[[], tuple[EndTold, ...]]
-    lanes: Mapping[str, Lane]
-    registry: Registry
-    succession: Succession
+    eligibility: ElectionEligibility
+    health_checker: HealthChecker
+    own_ends: Callable[[], tuple[PublishedLeadershipEnd, ...]]
+    workers: Mapping[str, InstanceWorker]
+    registry: NodeRegistry
+    successor_waiter: SuccessorWaiter
     _started_ms: int = field(default_factory=clock.wall_ms)
-    _told: Entry | None = None
+    _last_entry: NodeEntry | None = None
     _text: str = ""
-    _made_at: Instant = 0
+    _built_at: Instant = 0
     _vitals: VitalsView | None = None
     _vitals_at: Instant = 0
 
     def text(self) -> str:
         """Return this node's current registry entry, encoded."""
         now = clock.now_ns()
-        if not self._text or now - self._made_at > FRESH_NS:
-            entry, self._made_at = self._entry(now), now
-            if entry != self._told:
-                self._told, self._text = entry, encode(entry)
+        if not self._text or now - self._built_at > ENTRY_CACHE_NS:
+            entry, self._built_at = self._build(now), now
+            if entry != self._last_entry:
+                self._last_entry, self._text = entry, encode(entry)
         return self._text
 
-    def _entry(self, now: Instant) -> Entry:
-        answers = answering(self.lanes, now)
-        not_asked_yet = [lane for lane in self.lanes.values() if not (lane.problem or lane.answered_at)]
-        forbidden = self.contention.reasons
-        return Entry(
+    def _build(self, now: Instant) -> NodeEntry:
+        responding = responding_workers(self.workers, now)
+        untried = [worker for worker in self.workers.values() if not (worker.problem or worker.replied_at)]
+        forbidden = self.eligibility.reasons
+        return NodeEntry(
             node=self.config.node.name,
             version=__version__,
             generation=self.config.quorum.generation,
@@ -240,57 +242,59 @@ class OwnEntry:
             contends=all(
                 elector.may_contend(now) and not elector.disk_fails(now)
                 for elector in self.electors.values()
-                if elector.identity.priority > 0
+                if elector.settings.priority > 0
             ),
-            paused=Cause.PAUSED in forbidden,
-            fit=not self.contention.unfit,
-            reason=forbidden.get(Cause.PAUSED, self.contention.unfit),
+            paused=LeadershipEndCause.PAUSED in forbidden,
+            fit=not self.eligibility.unhealthy_reason,
+            reason=forbidden.get(LeadershipEndCause.PAUSED, self.eligibility.unhealthy_reason),
             vitals=self._recent_vitals(now),
-            sees_majority=self.config.quorum.voters().spare(lane.name for lane in (*answers, *not_asked_yet))
+            sees_majority=self.config.quorum.voters().spare_votes(
+                worker.name for worker in (*responding, *untried)
+            )
             >= 0,
-            priorities={name: elector.identity.priority for name, elector in self.electors.items()},
+            priorities={name: elector.settings.priority for name, elector in self.electors.items()},
             roles={name: str(elector.role(now)) for name, elector in self.electors.items()},
-            processes={self.addresses[lane.name]: lane.process for lane in answers},
+            processes={self.addresses[worker.name]: worker.process for worker in responding},
             ended=self.own_ends(),
             ahead_s=self._ahead_s(),
-            leaves=self.succession.waits,
+            leaves=self.successor_waiter.is_waiting,
         )
 
     def _ahead_s(self) -> int | None:
         """Return the clock's offset from Redis, truncated to seconds so that jitter changes no entry."""
-        clocks = [shown for lane in self.lanes.values() if (shown := lane.instance.wall_ms())]
+        clocks = [wall_ms for worker in self.workers.values() if (wall_ms := worker.instance.wall_ms())]
         return int((clock.wall_ms() - lower_median(clocks)) / 1000) if clocks else None
 
     def _recent_vitals(self, now: Instant) -> VitalsView | None:
-        if self._vitals is None or now - self._vitals_at > told_each_ns(len(self.registry.nodes())):
-            self._vitals, self._vitals_at = self.fitness.vitals, now
+        if self._vitals is None or now - self._vitals_at > vitals_interval_ns(len(self.registry.nodes())):
+            self._vitals, self._vitals_at = self.health_checker.vitals, now
         return self._vitals
 
 
-class OtherClusters:
+class OtherClusterDetector:
     """Warn if this node is alone while other clusters use its Redis servers, as after a name typo."""
 
     def __init__(
         self,
         cluster: str,
-        instances: Sequence[Instance],
+        instances: Sequence[RedisInstance],
         alive: Callable[[], Collection[str]],
-        beats: Beats,
+        heartbeats: HeartbeatSchedule,
         lease_ns: int,
     ) -> None:
         """Set up the detector. `alive` returns this cluster's live nodes, including this one."""
         self.names: tuple[str, ...] = ()
         self._cluster = cluster
-        self._askable = list(instances)
+        self._instances = list(instances)
         self._alive = alive
-        self._beats = beats
+        self._heartbeats = heartbeats
         self._lease_ns = lease_ns
 
     async def run(self) -> None:
         """Check once per lease, which gives other nodes time to register, until cancelled."""
         while True:
-            await self._beats.next(self._lease_ns)
-            names = await self._look() if len(self._alive()) == 1 else ()
+            await self._heartbeats.sleep(self._lease_ns)
+            names = await self._fetch_names() if len(self._alive()) == 1 else ()
             if names and names != self.names:
                 log.warning(
                     "this node is alone in cluster %s, and its Redis servers also serve %s; if they belong "
@@ -300,14 +304,14 @@ class OtherClusters:
                 )
             self.names = names
 
-    async def _look(self) -> tuple[str, ...]:
+    async def _fetch_names(self) -> tuple[str, ...]:
         """Fetch other cluster names from the first server that replies; never retry one that refuses."""
-        for instance in tuple(self._askable):
+        for instance in tuple(self._instances):
             try:
                 names = await instance.other_clusters(self._lease_ns // 10)
-            except (NoAnswer, Ineligible):
+            except (NoReplyError, IneligibleServerError):
                 continue
             if names is not None:
                 return names
-            self._askable.remove(instance)
+            self._instances.remove(instance)
         return ()

@@ -12,157 +12,161 @@ import contextlib
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from leader import clock
-from leader.agent.instance_worker import Lane
-from leader.agent.scheduling import Soon
-from leader.instances.problems import Ineligible, NoAnswer
-from leader.protocol.calls import Announcement, Holder, Notice, Record, State
+from leader.agent.instance_worker import InstanceWorker
+from leader.agent.scheduling import CoalescingTimer
+from leader.instances.problems import IneligibleServerError, NoReplyError
+from leader.protocol.calls import HandoverAnnouncement, LeaseHolder, LeaseRecord, LeaseState, PublishedRecord
 from leader.protocol.elector import Elector
-from leader.protocol.events import NS_PER_MS, Announced, Event, Instant
+from leader.protocol.events import NS_PER_MS, ElectorEvent, HandoverAnnounced, Instant
 
-TOGETHER_S = 0.02
+BATCH_DELAY_S = 0.02
 """How long a notification may wait to be batched; small compared with the shortest lease."""
-MOST_WAITING = 1000
+MAX_PENDING = 1000
 """Bounds memory use if a server publishes without end."""
 
-Received = tuple[str, Notice]
+ReceivedNotification = tuple[str, PublishedRecord]
 """A Redis server's name and the notification that it published."""
 
 
-class RecordNotices:
+class LeaseNotificationBatcher:
     """Batch notifications about lease records and deliver them in order."""
 
     def __init__(
         self,
         node: str,
         electors: Mapping[str, Elector],
-        take_in: Callable[[Sequence[Received]], None],
-        passed_on: Callable[[], None],
+        deliver: Callable[[Sequence[ReceivedNotification]], None],
+        on_other_successor: Callable[[], None],
     ) -> None:
         """Set up the batch. `on_other_successor` is called at the first sign of a release to another node."""
         self._node = node
         self._electors = electors
-        self._take_in = take_in
-        self._passed_on = passed_on
-        self._waiting: list[Received] = []
-        self._released: dict[str, Holder | None] = {}
+        self._deliver = deliver
+        self._on_other_successor = on_other_successor
+        self._pending: list[ReceivedNotification] = []
+        self._released: dict[str, LeaseHolder | None] = {}
         """The last holder seen releasing to another node, by election."""
-        self._soon = Soon(self._empty)
+        self._timer = CoalescingTimer(self._flush)
 
-    def put(self, instance: str, notice: Notice) -> None:
+    def put(self, instance: str, notification: PublishedRecord) -> None:
         """Queue a notification, unless this node is not in its election.
 
         Other nodes' changes are delayed briefly. Renewals are not: they cost less than an extra wakeup.
         """
-        if notice.election not in self._electors:
+        if notification.election not in self._electors:
             return
-        self._waiting.append((instance, notice))
-        if self._is_urgent(notice.record) or len(self._waiting) >= MOST_WAITING:
-            self._soon.now()
-        elif self._renews(instance, notice):
-            self._soon.ask(0)
+        self._pending.append((instance, notification))
+        if self._is_urgent(notification.record) or len(self._pending) >= MAX_PENDING:
+            self._timer.flush()
+        elif self._is_renewal(instance, notification):
+            self._timer.schedule(0)
         else:
-            self._soon.ask(TOGETHER_S)
-            self._look_for_release(instance, notice)
+            self._timer.schedule(BATCH_DELAY_S)
+            self._check_release(instance, notification)
 
-    def _look_for_release(self, instance: str, notice: Notice) -> None:
-        record = notice.record
-        if record.state is State.RELEASED and self._released.get(notice.election) != record.holder:
-            self._released[notice.election] = record.holder
-            if not self._gives_up_more(instance, notice):
-                self._passed_on()
+    def _check_release(self, instance: str, notification: PublishedRecord) -> None:
+        record = notification.record
+        if record.state is LeaseState.RELEASED and self._released.get(notification.election) != record.holder:
+            self._released[notification.election] = record.holder
+            if not self._holds_other_election(instance, notification):
+                self._on_other_successor()
 
-    def _gives_up_more(self, instance: str, notice: Notice) -> bool:
+    def _holds_other_election(self, instance: str, notification: PublishedRecord) -> bool:
         """Return whether the releasing node also holds another election on that server.
 
         It may be about to hand that one over to this node.
         """
-        holder = notice.record.holder
-        others = (elector for election, elector in self._electors.items() if election != notice.election)
+        holder = notification.record.holder
+        others = (
+            elector for election, elector in self._electors.items() if election != notification.election
+        )
         return holder is not None and any(
-            elector.electorate.witnesses[instance].is_of(holder.node) for elector in others
+            elector.quorum_tracker.trackers[instance].is_held_by_node(holder.node) for elector in others
         )
 
     def close(self) -> None:
         """Cancel the pending delivery."""
-        self._soon.cancel()
+        self._timer.cancel()
 
-    def _is_urgent(self, record: Record) -> bool:
+    def _is_urgent(self, record: LeaseRecord) -> bool:
         """Return whether the record was released to this node or to no node in particular."""
-        return record.state is State.RELEASED and (not record.successor or record.successor == self._node)
+        return record.state is LeaseState.RELEASED and (
+            not record.successor or record.successor == self._node
+        )
 
-    def _renews(self, instance: str, notice: Notice) -> bool:
+    def _is_renewal(self, instance: str, notification: PublishedRecord) -> bool:
         """Return whether the notification names the same holder as the server's previous record."""
-        record, elector = notice.record, self._electors[notice.election]
-        if record.state is not State.HELD or record.holder is None:
+        record, elector = notification.record, self._electors[notification.election]
+        if record.state is not LeaseState.HELD or record.holder is None:
             return False
-        return elector.electorate.witnesses[instance].names(record.holder)
+        return elector.quorum_tracker.trackers[instance].is_held_by(record.holder)
 
-    def _empty(self) -> None:
-        waiting, self._waiting = self._waiting, []
-        self._take_in(waiting)
+    def _flush(self) -> None:
+        pending, self._pending = self._pending, []
+        self._deliver(pending)
 
 
-HEADS_UP_S = 0.004
+ANNOUNCEMENT_LEAD_S = 0.004
 """How early a handover is announced: enough for one message and one disk flush."""
 
-ALL_TELL_NS = 500 * NS_PER_MS
+DUPLICATE_WINDOW_NS = 500 * NS_PER_MS
 """Announcements within this window are duplicates from other servers."""
 
-NEAR_NS = 3 * NS_PER_MS
+MAX_ROUND_TRIP_NS = 3 * NS_PER_MS
 """A slower server would still be busy with the announcement when the release arrives."""
 
 
-class HandOverNotices:
+class HandoverAnnouncer:
     """Announce this node's upcoming handovers and react to those of other nodes."""
 
     def __init__(
         self,
         node: str,
-        lanes: Mapping[str, Lane],
-        feed: Callable[[Sequence[tuple[str, Event]]], None],
-        passed_on: Callable[[], None],
-        patience_ns: int,
+        workers: Mapping[str, InstanceWorker],
+        feed: Callable[[Sequence[tuple[str, ElectorEvent]]], None],
+        on_other_successor: Callable[[], None],
+        timeout_ns: int,
     ) -> None:
         """Set up; `workers` may be filled later. Handovers to other nodes call `on_other_successor`."""
         self._node = node
-        self._lanes = lanes
+        self._workers = workers
         self._feed = feed
-        self._passed_on = passed_on
-        self._patience_ns = patience_ns
-        self._telling: set[asyncio.Task[None]] = set()
-        self._passed_on_at: Instant | None = None
+        self._on_other_successor = on_other_successor
+        self._timeout_ns = timeout_ns
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._last_announcement_at: Instant | None = None
 
-    async def announce(self, heirs: Mapping[str, str]) -> None:
+    async def announce(self, successors: Mapping[str, str]) -> None:
         """Notify the successors, given by election, and wait briefly so that they can prepare."""
-        near = [lane for lane in self._lanes.values() if _is_near(lane)]
-        if not heirs or not near:
+        near = [worker for worker in self._workers.values() if _has_low_latency(worker)]
+        if not successors or not near:
             return
-        for lane in near:
-            task = asyncio.create_task(self._tell(lane, Announcement(self._node, heirs)))
-            self._telling.add(task)
-            task.add_done_callback(self._telling.discard)
-        await asyncio.sleep(HEADS_UP_S)
+        for worker in near:
+            task = asyncio.create_task(self._send(worker, HandoverAnnouncement(self._node, successors)))
+            self._tasks.add(task)
+            task.add_done_callback(self._tasks.discard)
+        await asyncio.sleep(ANNOUNCEMENT_LEAD_S)
 
-    def hear(self, elections: Iterable[str], announcement: Announcement) -> None:
+    def on_announcement(self, elections: Iterable[str], announcement: HandoverAnnouncement) -> None:
         """Prepare to take over the elections in which the announcement names this node as successor."""
-        ours = [election for election in elections if announcement.heirs.get(election) == self._node]
+        ours = [election for election in elections if announcement.successors.get(election) == self._node]
         if ours:
-            self._feed([(election, Announced()) for election in ours])
+            self._feed([(election, HandoverAnnounced()) for election in ours])
         elif announcement.node != self._node:
-            self._pass_on(clock.now_ns())
+            self._notify_once(clock.now_ns())
 
-    def _pass_on(self, now: Instant) -> None:
+    def _notify_once(self, now: Instant) -> None:
         """Call `on_other_successor` once per announcement, although every server delivers a copy."""
-        if self._passed_on_at is None or now - self._passed_on_at > ALL_TELL_NS:
-            self._passed_on_at = now
-            self._passed_on()
+        if self._last_announcement_at is None or now - self._last_announcement_at > DUPLICATE_WINDOW_NS:
+            self._last_announcement_at = now
+            self._on_other_successor()
 
-    async def _tell(self, lane: Lane, announcement: Announcement) -> None:
-        with contextlib.suppress(NoAnswer, Ineligible):
-            await lane.instance.announce(announcement, self._patience_ns)
+    async def _send(self, worker: InstanceWorker, announcement: HandoverAnnouncement) -> None:
+        with contextlib.suppress(NoReplyError, IneligibleServerError):
+            await worker.instance.announce(announcement, self._timeout_ns)
 
 
-def _is_near(lane: Lane) -> bool:
+def _has_low_latency(worker: InstanceWorker) -> bool:
     """Return whether the server is healthy and has low latency."""
-    round_trip_ns = lane.round_trips.median_ns
-    return lane.problem is None and round_trip_ns is not None and round_trip_ns <= NEAR_NS
+    round_trip_ns = worker.round_trips.median_ns
+    return worker.problem is None and round_trip_ns is not None and round_trip_ns <= MAX_ROUND_TRIP_NS

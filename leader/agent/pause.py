@@ -6,14 +6,14 @@ from pathlib import Path
 
 from leader import clock
 from leader.errors import ConfigurationError
-from leader.files import MOST_KEPT_BYTES, read_limited, remove_durably, replace
+from leader.files import MAX_STATE_FILE_BYTES, read_limited, remove_durably, replace
 from leader.protocol.snapshot import PauseView
 
 FILE = "pause.json"
 
 
 @dataclass(frozen=True, slots=True)
-class Pause:
+class NodePause:
     """An operator's pause of this node. Times are wall-clock milliseconds; None means no expiry."""
 
     reason: str
@@ -22,24 +22,24 @@ class Pause:
     until_ms: int | None
 
     @property
-    def left_ms(self) -> int | None:
+    def remaining_ms(self) -> int | None:
         """The remaining milliseconds, or None if the pause does not expire."""
         return None if self.until_ms is None else max(0, self.until_ms - clock.wall_ms())
 
     @property
-    def is_over(self) -> bool:
+    def is_expired(self) -> bool:
         """Whether the pause has expired."""
-        return self.left_ms == 0
+        return self.remaining_ms == 0
 
     @property
-    def sentence(self) -> str:
+    def description(self) -> str:
         """The pause's author, expiry and reason, phrased to follow the word `paused`."""
         until = "" if self.until_ms is None else f" until {clock.utc_iso(self.until_ms)}"
         return f"by {self.by}{until}" + (f": {self.reason}" if self.reason else "")
 
     def view(self) -> PauseView:
         """Return the pause for display."""
-        return PauseView(self.reason, self.by, clock.utc_iso(self.since_ms), self.left_ms)
+        return PauseView(self.reason, self.by, clock.utc_iso(self.since_ms), self.remaining_ms)
 
 
 class PauseStore:
@@ -48,16 +48,16 @@ class PauseStore:
     def __init__(self, directory: Path) -> None:
         self._path = directory / FILE
 
-    def load(self) -> Pause | None:
+    def load(self) -> NodePause | None:
         """Return the saved pause, which may have expired, or None.
 
         Raises:
             ConfigurationError: the file exists but cannot be read.
         """
         try:
-            values = json.loads(read_limited(self._path, MOST_KEPT_BYTES))
+            values = json.loads(read_limited(self._path, MAX_STATE_FILE_BYTES))
             until_ms = values["until_ms"]
-            return Pause(
+            return NodePause(
                 str(values["reason"]),
                 str(values["by"]),
                 int(values["since_ms"]),
@@ -71,7 +71,7 @@ class PauseStore:
                 "pause the node again with `leader pause` if it is not to lead"
             ) from error
 
-    def save(self, pause: Pause) -> None:
+    def save(self, pause: NodePause) -> None:
         """Save the pause durably.
 
         Raises:

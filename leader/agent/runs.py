@@ -9,54 +9,60 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 
 from leader import clock
-from leader.agent.event_bus import Changes
-from leader.agent.run_ledger import RunsShown
-from leader.agent.run_reports import Heard, JobLane, Reports
-from leader.agent.scheduling import Beats, happens
-from leader.agent.shutdown import Guards
-from leader.protocol.calls import Holder, Version
+from leader.agent.event_bus import AgentEventBus
+from leader.agent.run_ledger import JobRunLedger
+from leader.agent.run_reports import JobRequestWorker, JobWorkerReply, RunReportSender
+from leader.agent.scheduling import HeartbeatSchedule, wait_for_event
+from leader.agent.shutdown import JobGuardRegistry
+from leader.protocol.calls import LeaseHolder, RecordVersion
 from leader.protocol.events import NS_PER_MS, Instant
-from leader.protocol.quorum import Voters
+from leader.protocol.quorum import JointQuorum
 from leader.protocol.runs import (
-    LONGEST_LEDGER,
+    MAX_STORED_RUNS,
+    CachedRun,
     ClaimTick,
-    Job,
-    KnownRun,
-    Look,
-    Memory,
-    Report,
-    Run,
+    JobKey,
+    ReadRuns,
+    ReportRun,
+    RunCache,
+    RunRecord,
     RunState,
-    TickAnswer,
     TickCall,
+    TickCallResult,
 )
 from leader.protocol.snapshot import JobView
-from leader.protocol.tick_claim import Ask, Decision, Situation, Tick, Wish
+from leader.protocol.tick_claim import (
+    ClaimContext,
+    ClaimDecision,
+    ClaimRequest,
+    InstanceTickRequest,
+    TickClaimer,
+)
 
-RETURN_NS = 5_000_000_000
+RECONNECT_TIMEOUT_NS = 5_000_000_000
 """How long a run's `once` client may take to reconnect before the run counts as interrupted."""
 
-LOOK_NS = 60_000_000_000
+REFRESH_INTERVAL_NS = 60_000_000_000
 """How often all runs are fetched, in addition to Pub/Sub updates."""
 
-LONGEST_LOOK_S = 3.0
+FETCH_TIMEOUT_S = 3.0
 """The timeout for fetching runs. It is independent of the lease because users wait for it."""
 
-Leave = Callable[[], None]
+Unregister = Callable[[], None]
 
 
 @dataclass(frozen=True, slots=True)
-class Quorum:
+class JobQuorum:
     """The node name, workers, voters and lease duration shared by all tick claims."""
 
     node: str
-    lanes: Mapping[str, JobLane]
-    voters: Voters
+    workers: Mapping[str, JobRequestWorker]
+    voters: JointQuorum
     lease_ms: int
 
 
 @dataclass(frozen=True, slots=True)
-class Sight:
+class ClusterStateCallbacks:
     """Callbacks that give the job coordinator the current cluster state.
 
     In order, they return: this node's holder identity if it leads an election; whether the election is
@@ -64,167 +70,178 @@ class Sight:
     loss; the live nodes; and the recently seen nodes.
     """
 
-    holder: Callable[[str], Holder | None]
-    drains: Callable[[str], bool]
-    answering: Callable[[], frozenset[str]]
-    renewed: Callable[[], frozenset[tuple[str, Version]]]
+    holder: Callable[[str], LeaseHolder | None]
+    is_draining: Callable[[str], bool]
+    responding: Callable[[], frozenset[str]]
+    recreated_records: Callable[[], frozenset[tuple[str, RecordVersion]]]
     alive: Callable[[], frozenset[str]]
-    seen_lately: Callable[[], frozenset[str]]
+    recently_seen: Callable[[], frozenset[str]]
 
 
 @dataclass(slots=True)
-class Own:
+class LocalJobRun:
     """A run on this node, with its number of connected `once` clients and the last disconnect time."""
 
-    run: Run
+    run: RunRecord
     since: Instant
     connected: int
-    lonely_since: Instant
+    disconnected_at: Instant
 
 
-class Jobs:
+class JobCoordinator:
     """Claim ticks for `once` clients and track the resulting runs."""
 
-    def __init__(self, quorum: Quorum, sight: Sight, guards: Guards, changes: Changes, beats: Beats) -> None:
-        self._memory = Memory()
-        self.ledger = RunsShown(self._memory)
+    def __init__(
+        self,
+        quorum: JobQuorum,
+        cluster: ClusterStateCallbacks,
+        guards: JobGuardRegistry,
+        event_bus: AgentEventBus,
+        heartbeats: HeartbeatSchedule,
+    ) -> None:
+        self._run_cache = RunCache()
+        self.ledger = JobRunLedger(self._run_cache)
         self._quorum = quorum
-        self._sight = sight
+        self._cluster = cluster
         self._guards = guards
-        self._changes = changes
-        self._beats = beats
-        self._reports = Reports(beats.length_ns, quorum.voters)
-        self._ticks: dict[Tick, asyncio.Event] = {}
-        self._turns: dict[Job, Tick] = {}
+        self._event_bus = event_bus
+        self._heartbeats = heartbeats
+        self._reports = RunReportSender(heartbeats.interval_ns, quorum.voters)
+        self._claims: dict[TickClaimer, asyncio.Event] = {}
+        self._active_claims: dict[JobKey, TickClaimer] = {}
         """The claim that may currently proceed, by job."""
-        self._own: dict[str, Own] = {}
-        self._asking: set[asyncio.Task[None]] = set()
+        self._local_runs: dict[str, LocalJobRun] = {}
+        self._tasks: set[asyncio.Task[None]] = set()
         self._started_at = clock.now_ns()
-        self._stops = False
+        self._stopping = False
 
     # Lifecycle.
 
     async def run(self) -> None:
         """Run the workers, report delivery and periodic maintenance until cancelled."""
-        leave = self._changes.subscribe(self._on_change)
+        unregister = self._event_bus.subscribe(self._on_change)
         try:
             async with asyncio.TaskGroup() as group:
-                for lane in self._quorum.lanes.values():
-                    group.create_task(lane.run(), name=f"jobs {lane.name}")
-                group.create_task(self._reports.run(self._quorum.lanes), name="reports")
-                group.create_task(self._care(), name="runs")
+                for worker in self._quorum.workers.values():
+                    group.create_task(worker.run(), name=f"jobs {worker.name}")
+                group.create_task(self._reports.run(self._quorum.workers), name="reports")
+                group.create_task(self._maintain(), name="runs")
         finally:
-            leave()
+            unregister()
 
     def stop(self) -> None:
         """Abandon undecided claims once they have no request in flight; `once` will retry them."""
-        self._stops = True
-        self.look_again()
+        self._stopping = True
+        self.wake_claims()
 
     def _on_change(self, change: Mapping[str, object]) -> None:
         if change["event"] in ("gained", "lost"):
-            self.look_again()
+            self.wake_claims()
 
-    def heard(self, run: Run) -> None:
+    def on_published_run(self, run: RunRecord) -> None:
         """Record a run that a Redis server published."""
         now = clock.now_ns()
-        self._memory.notice(run, now)
-        self._tell_ticks((run,), now)
+        self._run_cache.on_published(run, now)
+        self._notify_claims((run,), now)
 
-    def _learn(self, instance: str, runs: tuple[Run, ...]) -> None:
+    def _record_runs(self, instance: str, runs: tuple[RunRecord, ...]) -> None:
         """Record the runs in a Redis server's reply."""
         now = clock.now_ns()
-        self._memory.show(instance, runs, now)
-        self._tell_ticks(runs, now)
+        self._run_cache.on_reply(instance, runs, now)
+        self._notify_claims(runs, now)
 
-    def _tell_ticks(self, runs: tuple[Run, ...], now: Instant) -> None:
+    def _notify_claims(self, runs: tuple[RunRecord, ...], now: Instant) -> None:
         self.ledger.count(runs, now)
         jobs = {(run.job, run.election) for run in runs}
-        for tick, event in self._ticks.items():
-            if tick.wish.of in jobs:
+        for tick, event in self._claims.items():
+            if tick.request.job_key in jobs:
                 for run in runs:
-                    if (run.job, run.election) == tick.wish.of:
-                        tick.notice(run, now)
+                    if (run.job, run.election) == tick.request.job_key:
+                        tick.on_published(run, now)
                 event.set()
 
-    def look_again(self) -> None:
+    def wake_claims(self) -> None:
         """Wake all waiting claims so that they check whether they can proceed."""
-        for event in self._ticks.values():
+        for event in self._claims.values():
             event.set()
 
     # Ticks.
 
-    async def claim(self, wish: Wish) -> Tick | None:
+    async def claim(self, request: ClaimRequest) -> TickClaimer | None:
         """Try to claim a tick and return the decided claim, or None if the agent stops first."""
         now = clock.now_ns()
-        tick = Tick(wish, self._quorum.voters, self._quorum.lease_ms, now, self._memory)
-        event = self._ticks[tick] = asyncio.Event()
-        leave: Leave | None = None
+        tick = TickClaimer(request, self._quorum.voters, self._quorum.lease_ms, now, self._run_cache)
+        event = self._claims[tick] = asyncio.Event()
+        unregister: Unregister | None = None
         try:
             while not self._is_over(tick):
                 event.clear()
-                leave = self._advance(tick, leave)
+                unregister = self._advance(tick, unregister)
                 if not self._is_over(tick):
-                    await happens(event, max(0.001, (tick.wake_at - clock.now_ns()) / 1e9))
+                    await wait_for_event(event, max(0.001, (tick.wake_at - clock.now_ns()) / 1e9))
         finally:
-            self._end(tick, leave)
+            self._finish_claim(tick, unregister)
         return tick if tick.decision is not None else None
 
-    def _is_over(self, tick: Tick) -> bool:
-        return tick.decision is not None or (self._stops and not tick.is_at_stake)
+    def _is_over(self, tick: TickClaimer) -> bool:
+        return tick.decision is not None or (self._stopping and not tick.is_in_flight)
 
-    def _advance(self, tick: Tick, leave: Leave | None) -> Leave | None:
+    def _advance(self, tick: TickClaimer, unregister: Unregister | None) -> Unregister | None:
         """Send the claim's due requests, and block handovers while it may still win."""
-        asks = tick.step(self._around(tick), clock.now_ns())
-        for ask in asks:
-            task = asyncio.create_task(self._carry(tick, ask))
-            self._asking.add(task)
-            task.add_done_callback(self._asking.discard)
-        if tick.is_at_stake and leave is None:
-            return self._guards.join(tick.wish.election, lambda _change: None)
-        if leave is not None and not tick.is_at_stake:
-            leave()
+        requests = tick.step(self._claim_context(tick), clock.now_ns())
+        for request in requests:
+            task = asyncio.create_task(self._send(tick, request))
+            self._tasks.add(task)
+            task.add_done_callback(self._tasks.discard)
+        if tick.is_in_flight and unregister is None:
+            return self._guards.register(tick.request.election, lambda _change: None)
+        if unregister is not None and not tick.is_in_flight:
+            unregister()
             return None
-        return leave
+        return unregister
 
-    def _around(self, tick: Tick) -> Situation:
-        may_claim = tick.is_at_stake or not self._sight.drains(tick.wish.election)
-        holder = self._sight.holder(tick.wish.election) if may_claim else None
-        if holder is not None and self._turns.setdefault(tick.wish.of, tick) is not tick:
+    def _claim_context(self, tick: TickClaimer) -> ClaimContext:
+        may_claim = tick.is_in_flight or not self._cluster.is_draining(tick.request.election)
+        holder = self._cluster.holder(tick.request.election) if may_claim else None
+        if holder is not None and self._active_claims.setdefault(tick.request.job_key, tick) is not tick:
             holder = None
-        return Situation(holder, self._sight.answering(), self._sight.alive(), self._sight.seen_lately())
+        return ClaimContext(
+            holder, self._cluster.responding(), self._cluster.alive(), self._cluster.recently_seen()
+        )
 
-    async def _carry(self, tick: Tick, ask: Ask) -> None:
-        heard = await self._quorum.lanes[ask.instance].ask(TickCall(tick.wish.job, ask.operation))
+    async def _send(self, tick: TickClaimer, request: InstanceTickRequest) -> None:
+        response = await self._quorum.workers[request.instance].request(
+            TickCall(tick.request.job, request.operation)
+        )
         now = clock.now_ns()
-        if heard is None:
-            tick.miss(ask.instance, now)
+        if response is None:
+            tick.on_timeout(request.instance, now)
         else:
-            self._learn(ask.instance, heard.answer.runs)
-            tick.hear(ask.instance, heard.process, heard.answer, now)
-        if tick in self._ticks:
-            self._ticks[tick].set()
-        elif isinstance(ask.operation, ClaimTick):
-            self._give_up(tick)
+            self._record_runs(request.instance, response.result.runs)
+            tick.on_reply(request.instance, response.process, response.result, now)
+        if tick in self._claims:
+            self._claims[tick].set()
+        elif isinstance(request.operation, ClaimTick):
+            self._report_not_started(tick)
 
-    def _end(self, tick: Tick, leave: Leave | None) -> None:
-        del self._ticks[tick]
-        if self._turns.get(tick.wish.of) is tick:
-            del self._turns[tick.wish.of]
-            self.look_again()
-        if leave is not None:
-            leave()
-        if tick.decision is Decision.YOURS:
-            self._begin(tick)
+    def _finish_claim(self, tick: TickClaimer, unregister: Unregister | None) -> None:
+        del self._claims[tick]
+        if self._active_claims.get(tick.request.job_key) is tick:
+            del self._active_claims[tick.request.job_key]
+            self.wake_claims()
+        if unregister is not None:
+            unregister()
+        if tick.decision is ClaimDecision.YOURS:
+            self._start_run(tick)
         else:
-            self._give_up(tick)
+            self._report_not_started(tick)
 
-    def _begin(self, tick: Tick) -> None:
+    def _start_run(self, tick: TickClaimer) -> None:
         now, term = clock.now_ns(), tick.term
-        run = tick.wish.run(RunState.RUNNING, term, (now - tick.called_at) // NS_PER_MS)
-        self._own[run.nonce] = Own(run, tick.called_at, 0, now)
-        self._memory.keep(run, tick.called_at)
-        self._changes.tell(
+        run = tick.request.run(RunState.RUNNING, term, (now - tick.called_at) // NS_PER_MS)
+        self._local_runs[run.nonce] = LocalJobRun(run, tick.called_at, 0, now)
+        self._run_cache.add_own(run, tick.called_at)
+        self._event_bus.publish(
             "tick-claimed",
             "a scheduled run was claimed",
             election=run.election,
@@ -233,125 +250,127 @@ class Jobs:
             nonce=run.nonce,
         )
 
-    def _give_up(self, tick: Tick) -> None:
+    def _report_not_started(self, tick: TickClaimer) -> None:
         """Report the outcome of a tick that did not start here, if other nodes need it."""
         report = tick.report(clock.now_ns())
         if report is not None:
-            self._put(report, tick.called_at)
+            self._report(report, tick.called_at)
 
-    def _put(self, report: Report, since: Instant) -> asyncio.Event:
-        self._memory.keep(report.run, since)
+    def _report(self, report: ReportRun, since: Instant) -> asyncio.Event:
+        self._run_cache.add_own(report.run, since)
         self.ledger.count((report.run,), clock.now_ns())
         return self._reports.put(report, since)
 
     # Runs.
 
-    def connect(self, run: Run) -> Leave:
+    def connect(self, run: RunRecord) -> Unregister:
         """Mark a run's `once` client as connected until the returned function is called.
 
         The client uses a separate connection for this, so the run's result may have arrived already.
         """
         now = clock.now_ns()
-        known = self._memory.find(run)
+        known = self._run_cache.find(run)
         if known is not None and known.run.state.is_end:
             return lambda: None
-        own = self._own.setdefault(run.nonce, Own(run, now - run.age_ms * NS_PER_MS, 0, now))
-        own.connected += 1
-        self._put(Report(replace(own.run, state=RunState.RUNNING)), own.since)
+        local = self._local_runs.setdefault(run.nonce, LocalJobRun(run, now - run.age_ms * NS_PER_MS, 0, now))
+        local.connected += 1
+        self._report(ReportRun(replace(local.run, state=RunState.RUNNING)), local.since)
 
-        def leave() -> None:
-            own.connected -= 1
-            own.lonely_since = clock.now_ns()
+        def unregister() -> None:
+            local.connected -= 1
+            local.disconnected_at = clock.now_ns()
 
-        return leave
+        return unregister
 
-    def ended(self, run: Run) -> asyncio.Event:
+    def report_end(self, run: RunRecord) -> asyncio.Event:
         """Report a run's result; return an event that is set once a majority has stored it."""
-        own = self._own.pop(run.nonce, None)
-        self._changes.tell(
+        local = self._local_runs.pop(run.nonce, None)
+        self._event_bus.publish(
             "job-ended", "a job has ended", job=run.job, state=str(run.state), code=run.code, nonce=run.nonce
         )
-        return self._put(Report(run), own.since if own else clock.now_ns() - run.age_ms * NS_PER_MS)
+        return self._report(ReportRun(run), local.since if local else clock.now_ns() - run.age_ms * NS_PER_MS)
 
-    async def _care(self) -> None:
+    async def _maintain(self) -> None:
         """Refresh all runs periodically and mark those without a client as interrupted.
 
         Data loss also triggers a refresh: the recreated lease record lasts a whole lease, so it cannot be
         missed. A server that does not reply is retried.
         """
-        looked_at: Instant = 0
-        cared_for: frozenset[tuple[str, Version]] = frozenset()
+        refreshed_at: Instant = 0
+        handled: frozenset[tuple[str, RecordVersion]] = frozenset()
         while True:
-            now, renewed = clock.now_ns(), self._sight.renewed()
-            if now - looked_at > LOOK_NS or renewed - cared_for:
-                answering = await self.look()
-                looked_at = now if self._quorum.voters.spare(answering) >= 0 else 0
-                cared_for = frozenset(one for one in renewed if one in cared_for or one[0] in answering)
-            for own in tuple(self._own.values()):
-                if not own.connected and now - own.lonely_since > RETURN_NS:
-                    del self._own[own.run.nonce]
-                    self._put(Report(replace(own.run, state=RunState.INTERRUPTED)), own.since)
-            if now - self._started_at > RETURN_NS:
-                self._interrupt_forgotten(now)
-            await self._beats.next(min(RETURN_NS, self._beats.length_ns))
+            now, recreated = clock.now_ns(), self._cluster.recreated_records()
+            if now - refreshed_at > REFRESH_INTERVAL_NS or recreated - handled:
+                responding = await self.refresh()
+                refreshed_at = now if self._quorum.voters.spare_votes(responding) >= 0 else 0
+                handled = frozenset(item for item in recreated if item in handled or item[0] in responding)
+            for local in tuple(self._local_runs.values()):
+                if not local.connected and now - local.disconnected_at > RECONNECT_TIMEOUT_NS:
+                    del self._local_runs[local.run.nonce]
+                    self._report(ReportRun(replace(local.run, state=RunState.INTERRUPTED)), local.since)
+            if now - self._started_at > RECONNECT_TIMEOUT_NS:
+                self._interrupt_orphans(now)
+            await self._heartbeats.sleep(min(RECONNECT_TIMEOUT_NS, self._heartbeats.interval_ns))
 
-    def _interrupt_forgotten(self, now: Instant) -> None:
+    def _interrupt_orphans(self, now: Instant) -> None:
         """Mark runs from before a restart as interrupted if their clients have not reconnected.
 
         Undecided claims are excluded, since they may still start.
         """
-        known = self._own.keys() | {tick.wish.nonce for tick in self._ticks}
-        for lost in self._memory.forsaken(self._quorum.node, known, now - RETURN_NS):
-            self._put(Report(replace(lost.run, state=RunState.INTERRUPTED)), lost.since)
+        known = self._local_runs.keys() | {tick.request.nonce for tick in self._claims}
+        for orphan in self._run_cache.orphaned_runs(self._quorum.node, known, now - RECONNECT_TIMEOUT_NS):
+            self._report(ReportRun(replace(orphan.run, state=RunState.INTERRUPTED)), orphan.since)
 
     # Queries.
 
     def running(self, election: str) -> tuple[str, ...]:
         """Return the names of the election's jobs that are running or about to start on this node."""
-        owned = {own.run.job for own in self._own.values() if own.run.election == election}
+        owned = {local.run.job for local in self._local_runs.values() if local.run.election == election}
         owned |= {
             run.job
-            for run in (known.run for known in self._memory.all())
+            for run in (known.run for known in self._run_cache.all())
             if (run.node, run.election, run.state) == (self._quorum.node, election, RunState.RUNNING)
         }
         claiming = {
-            tick.wish.job for tick in self._ticks if tick.wish.election == election and tick.is_at_stake
+            tick.request.job
+            for tick in self._claims
+            if tick.request.election == election and tick.is_in_flight
         }
         return tuple(sorted(owned | claiming))
 
-    async def look(self, job: str = "") -> Collection[str]:
+    async def refresh(self, job: str = "") -> Collection[str]:
         """Fetch the runs of one job or all jobs from every server; return the servers that replied."""
-        lanes = self._quorum.lanes
-        heard = await asyncio.gather(*(_looked(lane, job) for lane in lanes.values()))
-        answers = {name: a.answer for name, a in zip(lanes, heard, strict=True) if a is not None}
-        for name, answer in answers.items():
-            self._learn(name, answer.runs)
-        if self._quorum.voters.spare(answers) >= 0:
-            self._memory.forget_missed((run.nonce for a in answers.values() for run in a.runs), job)
+        workers = self._quorum.workers
+        response = await asyncio.gather(*(_fetch_runs(worker, job) for worker in workers.values()))
+        results = {name: a.result for name, a in zip(workers, response, strict=True) if a is not None}
+        for name, result in results.items():
+            self._record_runs(name, result.runs)
+        if self._quorum.voters.spare_votes(results) >= 0:
+            self._run_cache.forget_missed((run.nonce for a in results.values() for run in a.runs), job)
         if not job:
-            self._write_again(answers.values())
-        return answers.keys()
+            self._restore_lost_runs(results.values())
+        return results.keys()
 
-    def _write_again(self, answers: Iterable[TickAnswer]) -> None:
+    def _restore_lost_runs(self, results: Iterable[TickCallResult]) -> None:
         """Resend this node's runs if a server lost them, so that no late node starts one again."""
-        for answer in answers:
-            for known in self._memory.own_news(self._quorum.node, answer.runs):
-                self._reports.put(Report(known.run), known.since)
+        for result in results:
+            for known in self._run_cache.runs_to_rewrite(self._quorum.node, result.runs):
+                self._reports.put(ReportRun(known.run), known.since)
 
-    def led(self) -> Iterator[tuple[Job, list[KnownRun]]]:
+    def led_jobs(self) -> Iterator[tuple[JobKey, list[CachedRun]]]:
         """Return the recent runs of each job whose election this node leads."""
-        jobs = [job for job in self._memory.jobs() if self._sight.holder(job[1])]
-        return self.ledger.last_runs(jobs, self._sight.alive())
+        jobs = [job for job in self._run_cache.jobs() if self._cluster.holder(job[1])]
+        return self.ledger.last_runs(jobs, self._cluster.alive())
 
-    def views(self, only: str = "", most: int = LONGEST_LEDGER) -> tuple[JobView, ...]:
+    def views(self, only: str = "", limit: int = MAX_STORED_RUNS) -> tuple[JobView, ...]:
         """Return the jobs for display, each with up to `limit` recent runs."""
-        return self.ledger.views(self._sight.alive(), clock.now_ns(), only, most)
+        return self.ledger.views(self._cluster.alive(), clock.now_ns(), only, limit)
 
 
-async def _looked(lane: JobLane, job: str) -> Heard | None:
+async def _fetch_runs(worker: JobRequestWorker, job: str) -> JobWorkerReply | None:
     """Fetch the runs of one job or all jobs from a server; return None on failure or timeout."""
     try:
-        async with asyncio.timeout(LONGEST_LOOK_S):
-            return await lane.ask(TickCall(job, Look()))
+        async with asyncio.timeout(FETCH_TIMEOUT_S):
+            return await worker.request(TickCall(job, ReadRuns()))
     except TimeoutError:
         return None

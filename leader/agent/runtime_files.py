@@ -8,29 +8,29 @@ import socket
 from dataclasses import dataclass
 from pathlib import Path
 
-from leader.agent.agent import Directories
+from leader.agent.agent import AgentDirectories
 from leader.agent.logs import log
 from leader.agent.store import make_directory
 from leader.config.model import ApiConfig
-from leader.files import Lock
-from leader.server.binding import Door, bind_socket, make_place, set_rights
+from leader.files import FileLock
+from leader.server.binding import TcpListener, bind_socket, make_socket_directory, set_permissions
 from leader.server.peers import group_id
 
-OTHERS_MAY_ASK = 0o002
+WORLD_WRITABLE = 0o002
 
 
-def renew(path: Path, api: ApiConfig) -> None:
+def apply_permissions(path: Path, api: ApiConfig) -> None:
     """Apply the configured mode and group to the socket, logging any failure."""
     try:
-        set_rights(path, api.socket_mode, api.group)
+        set_permissions(path, api.socket_mode, api.group)
     except OSError as error:
         log.error("the permissions of %s cannot be changed (%s)", path, error.strerror)
 
 
-def warn_of_closed(path: Path, api: ApiConfig) -> None:
+def warn_if_inaccessible(path: Path, api: ApiConfig) -> None:
     """Warn if access to the socket depends on a group that the agent could not assign to it."""
     wanted, given = group_id(api.group), _group_of(path)
-    if api.socket_mode & OTHERS_MAY_ASK or wanted is None or given in {None, wanted}:
+    if api.socket_mode & WORLD_WRITABLE or wanted is None or given in {None, wanted}:
         return
     log.warning(
         "the socket %s stays closed to the group %s, which the agent's user is not in: make it a member, or "
@@ -53,18 +53,18 @@ RUNTIME_MODE = STATE_MODE = 0o755
 
 
 @dataclass(frozen=True, slots=True)
-class Places:
+class AgentPaths:
     """The paths of the agent's socket and directories."""
 
     socket: Path
-    directories: Directories
+    directories: AgentDirectories
 
     @property
     def locked(self) -> tuple[Path, Path, Path]:
         """The paths that an agent locks for its exclusive use."""
         return self.directories.runtime, self.directories.state, self.socket
 
-    def make(self) -> None:
+    def create_directories(self) -> None:
         """Create any missing directories.
 
         Raises:
@@ -72,16 +72,16 @@ class Places:
         """
         make_directory(self.directories.runtime, RUNTIME_MODE)
         make_directory(self.directories.state, STATE_MODE)
-        make_place(self.socket)
+        make_socket_directory(self.socket)
 
 
 @dataclass(slots=True)
-class Held:
+class SocketsAndLocks:
     """The listening sockets and locks that the agent keeps open, even across a reload."""
 
     listening: socket.socket
-    door: Door
-    locks: tuple[Lock, ...]
+    tcp_listener: TcpListener
+    locks: tuple[FileLock, ...]
     is_inherited: bool = False
     """Whether they were inherited through a reload."""
 
@@ -92,45 +92,47 @@ class Held:
     def release(self) -> None:
         """Close the sockets and release the locks."""
         self.listening.close()
-        self.door.close()
+        self.tcp_listener.close()
         for lock in self.locks:
             lock.release()
 
 
-class Upkeep:
+class RuntimeFileRestorer:
     """Detect and recreate a deleted socket, lock file or directory."""
 
-    def __init__(self, places: Places, held: Held, api: ApiConfig) -> None:
-        self._places = places
-        self._held = held
+    def __init__(self, paths: AgentPaths, resources: SocketsAndLocks, api: ApiConfig) -> None:
+        self._paths = paths
+        self._resources = resources
         self._api = api
-        self._socket = _inode(places.socket)
+        self._socket = _inode(paths.socket)
 
-    def is_due(self) -> bool:
+    def needs_restore(self) -> bool:
         """Return whether the socket or a lock file was deleted or replaced."""
-        return _inode(self._places.socket) != self._socket or not all(
-            lock.stands() for lock in self._held.locks
+        return _inode(self._paths.socket) != self._socket or not all(
+            lock.is_intact() for lock in self._resources.locks
         )
 
-    def mend(self) -> None:
+    def restore(self) -> None:
         """Recreate the missing directories, locks and socket without disconnecting clients.
 
         Raises:
             AlreadyRunning: another agent has acquired a lock.
             Refused: the system does not allow it.
         """
-        self._places.make()
-        self._held.locks = tuple(map(_taken_again, self._places.locked, self._held.locks))
-        if _inode(self._places.socket) != self._socket:
-            self._held.listening = bind_socket(self._places.socket, self._api.socket_mode, self._api.group)
-            self._socket = _inode(self._places.socket)
+        self._paths.create_directories()
+        self._resources.locks = tuple(map(_reacquire, self._paths.locked, self._resources.locks))
+        if _inode(self._paths.socket) != self._socket:
+            self._resources.listening = bind_socket(
+                self._paths.socket, self._api.socket_mode, self._api.group
+            )
+            self._socket = _inode(self._paths.socket)
 
 
-def _taken_again(place: Path, lock: Lock) -> Lock:
+def _reacquire(path: Path, lock: FileLock) -> FileLock:
     """Return the lock, or a newly acquired one if its file was deleted."""
-    if lock.stands():
+    if lock.is_intact():
         return lock
-    taken = Lock(place)
+    taken = FileLock(path)
     lock.release()
     return taken
 

@@ -19,58 +19,58 @@ from typing import NoReturn
 from leader import __version__
 from leader.agent import runtime_files
 from leader.agent.agent import Agent
-from leader.agent.descriptors import open_files, raise_limit, restore_limit, shared_out
+from leader.agent.descriptors import connection_limits, open_file_limit, raise_limit, restore_limit
 from leader.agent.logs import log
-from leader.agent.runtime_files import Held, Places, Upkeep
-from leader.agent.shutdown import Leaving
+from leader.agent.runtime_files import AgentPaths, RuntimeFileRestorer, SocketsAndLocks
+from leader.agent.shutdown import ShutdownPlan
 from leader.agent.store import directory_id
-from leader.agent.systemd import ServiceManager
+from leader.agent.systemd import SystemdNotifier
 from leader.config.model import Config
 from leader.errors import ConfigurationError, LeaderError, Refused
-from leader.files import Lock
-from leader.instances.instance import Instance
+from leader.files import FileLock
+from leader.instances.instance import RedisInstance
 from leader.protocol.events import NS_PER_MS
-from leader.server.binding import Door, bind_socket, remove_socket
-from leader.server.server import Server
+from leader.server.binding import TcpListener, bind_socket, remove_socket
+from leader.server.server import ApiServer
 
 INHERITED = "LEADER_INHERITED"
 """Lists the descriptors inherited at a reload: the socket, then the locks of `AgentPaths.locked`."""
 
-INHERITED_DOOR = "LEADER_INHERITED_TCP"
+INHERITED_TCP = "LEADER_INHERITED_TCP"
 """Holds the TCP socket inherited at a reload, if any, and its address."""
 
-LONGEST_LOOK_UP_S = 5.0
-SWITCH_S = 0.0001
-WITHOUT_WATCHDOG_S = 5.0
+MAX_DNS_TIMEOUT_S = 5.0
+THREAD_SWITCH_INTERVAL_S = 0.0001
+DEFAULT_NOTIFY_INTERVAL_S = 5.0
 """How often to notify systemd during shutdown if its watchdog is disabled."""
-MORE_TIME_US = 30_000_000
+TIMEOUT_EXTENSION_US = 30_000_000
 """The timeout extension requested while waiting for hooks and jobs. Source: sd_notify(3)."""
 SIGNALS = frozenset({signal.SIGTERM, signal.SIGINT, signal.SIGHUP})
 """The signals that the agent handles. During a reload they stay pending for the new process."""
 
-UPKEEP_NS = 5_000_000_000
+FILE_CHECK_INTERVAL_NS = 5_000_000_000
 """How often to check that the socket still exists."""
 
 
-class Service:
+class AgentService:
     """Run an agent in this process. `reload` rereads the configuration; None disables reloading."""
 
     def __init__(
         self,
         config: Config,
-        places: Places,
-        make_instances: Callable[[Config], list[Instance]],
+        paths: AgentPaths,
+        make_instances: Callable[[Config], list[RedisInstance]],
         reload: Callable[[], Config] | None,
     ) -> None:
         self._config = config
-        self._places = places
+        self._paths = paths
         self._make_instances = make_instances
         self._reload = reload
-        self._manager = ServiceManager()
-        self._next_door = Door()
-        self._leaving: Leaving | None = None
-        self._left_over: set[signal.Signals] = set()
-        self._succession: asyncio.Task[None] | None = None
+        self._systemd = SystemdNotifier()
+        self._next_tcp_listener = TcpListener()
+        self._shutdown_plan: ShutdownPlan | None = None
+        self._deferred_signals: set[signal.Signals] = set()
+        self._successor_task: asyncio.Task[None] | None = None
         """The task that waits for a successor before a quorum change."""
 
     def run(self) -> int:
@@ -80,71 +80,75 @@ class Service:
             LeaderError: the agent cannot start, or must not go on.
         """
         try:
-            held = self._hold()
+            resources = self._acquire_resources()
         except Refused as error:
             raise ConfigurationError(str(error)) from error
         try:
             raise_limit()
-            asyncio.run(self._serve(held))
-            if self._leaving is not None and self._leaving.is_followed:
-                self._take_own_place(held)
-            remove_socket(self._places.socket)
+            asyncio.run(self._serve(resources))
+            if self._shutdown_plan is not None and self._shutdown_plan.is_reload:
+                self._reexec(resources)
+            remove_socket(self._paths.socket)
         except BaseExceptionGroup as group:
-            raise _told(group) from group
+            raise _user_facing_error(group) from group
         finally:
-            held.release()
+            resources.release()
         return 0
 
-    def _hold(self) -> Held:
+    def _acquire_resources(self) -> SocketsAndLocks:
         inherited = os.environ.pop(INHERITED, "")
-        directories = self._places.directories
+        directories = self._paths.directories
         if inherited:
             listening, *descriptors = (int(descriptor) for descriptor in inherited.split(","))
             os.set_inheritable(listening, False)
-            pairs = zip(self._places.locked, descriptors, strict=True)
-            locks = tuple(Lock.inherited(*pair) for pair in pairs)
-            runtime_files.renew(self._places.socket, self._config.api)
-            return Held(socket.socket(fileno=listening), self._inherited_door(), locks, is_inherited=True)
-        self._places.make()
+            pairs = zip(self._paths.locked, descriptors, strict=True)
+            locks = tuple(FileLock.inherited(*pair) for pair in pairs)
+            runtime_files.apply_permissions(self._paths.socket, self._config.api)
+            return SocketsAndLocks(
+                socket.socket(fileno=listening), self._inherited_tcp_listener(), locks, is_inherited=True
+            )
+        self._paths.create_directories()
         if directories.runtime.samefile(directories.state):
             raise ConfigurationError(
                 f"{directories.state} is the directory for both runtime and state: name another one for one "
                 "of them with LEADER_RUNTIME_DIR or LEADER_STATE_DIR"
             )
-        locks = tuple(Lock(place) for place in self._places.locked)
-        door = Door.opened(self._config.api.listen)
+        locks = tuple(FileLock(path) for path in self._paths.locked)
+        tcp_listener = TcpListener.open(self._config.api.listen)
         api = self._config.api
-        return Held(bind_socket(self._places.socket, api.socket_mode, api.group), door, locks)
+        return SocketsAndLocks(
+            bind_socket(self._paths.socket, api.socket_mode, api.group), tcp_listener, locks
+        )
 
-    def _inherited_door(self) -> Door:
+    def _inherited_tcp_listener(self) -> TcpListener:
         """Return the inherited TCP listener, rebound if the configured address has changed.
 
         If the new address is unavailable, keep the old one.
         """
-        door = Door.inherited(os.environ.pop(INHERITED_DOOR, ""))
+        tcp_listener = TcpListener.inherited(os.environ.pop(INHERITED_TCP, ""))
         try:
-            wanted = door.moved(self._config.api.listen, self._resolver_patience_s)
+            wanted = tcp_listener.rebind(self._config.api.listen, self._dns_timeout_s)
         except ConfigurationError as error:
             log.error("the agent keeps its old address: %s", error)
-            return door
-        if wanted is not door:
-            door.close()
+            return tcp_listener
+        if wanted is not tcp_listener:
+            tcp_listener.close()
         return wanted
 
     @property
-    def _resolver_patience_s(self) -> float:
+    def _dns_timeout_s(self) -> float:
         """The DNS timeout during a reload, short because the lookup blocks renewals and requests."""
-        return min(self._config.quorum.held_lease_ms / 10_000, LONGEST_LOOK_UP_S)
+        return min(self._config.quorum.held_lease_ms / 10_000, MAX_DNS_TIMEOUT_S)
 
-    async def _serve(self, held: Held) -> None:
+    async def _serve(self, resources: SocketsAndLocks) -> None:
         agent = Agent(
-            self._config, self._places.directories, self._places.socket, self._make_instances(self._config)
+            self._config, self._paths.directories, self._paths.socket, self._make_instances(self._config)
         )
-        limits, remote_limits = shared_out(open_files(), len(agent.lanes))
-        server = Server(agent.answers, limits)
-        self._on_signals(agent, held)
-        make_prompt()
-        runtime_files.warn_of_closed(self._places.socket, self._config.api)
+        limits, remote_limits = connection_limits(open_file_limit(), len(agent.workers))
+        server = ApiServer(agent.api_backend, limits)
+        self._install_signal_handlers(agent, resources)
+        tune_interpreter()
+        runtime_files.warn_if_inaccessible(self._paths.socket, self._config.api)
         log.info(
             "agent starts",
             extra={
@@ -152,138 +156,141 @@ class Service:
                     "node": self._config.node.name,
                     "cluster": self._config.cluster,
                     "version": __version__,
-                    "socket": self._places.socket,
-                    **({"listen": held.door.address} if held.door.address else {}),
-                    "instances": len(agent.lanes),
+                    "socket": self._paths.socket,
+                    **({"listen": resources.tcp_listener.address} if resources.tcp_listener.address else {}),
+                    "instances": len(agent.workers),
                 }
             },
         )
-        server.serve(held.listening)
-        if held.door.listening is not None:
-            server.serve_remotely(held.door.listening, remote_limits)
-        self._manager.tell(
+        server.serve(resources.listening)
+        if resources.tcp_listener.listening is not None:
+            server.serve_remotely(resources.tcp_listener.listening, remote_limits)
+        self._systemd.notify(
             "READY=1", f"STATUS=node {self._config.node.name} of cluster {self._config.cluster}"
         )
-        beside = [asyncio.create_task(work) for work in (self._watch(agent), self._keep(agent, held, server))]
+        background = [
+            asyncio.create_task(work)
+            for work in (self._ping_systemd(agent), self._restore_files(agent, resources, server))
+        ]
         try:
-            await agent.run(server.see_off, goes_on=held.is_inherited)
+            await agent.run(server.drain, is_reloaded=resources.is_inherited)
         finally:
-            for task in beside:
+            for task in background:
                 task.cancel()
-            await asyncio.gather(*beside, return_exceptions=True)
+            await asyncio.gather(*background, return_exceptions=True)
             await server.close()
-        if is_followed := self._leaving is not None and self._leaving.is_followed:
-            await _keep_signals()
-        log.info("agent re-executes" if is_followed else "agent stopped")
+        if is_reload := self._shutdown_plan is not None and self._shutdown_plan.is_reload:
+            await _block_signals()
+        log.info("agent re-executes" if is_reload else "agent stopped")
 
-    async def _watch(self, agent: Agent) -> None:
+    async def _ping_systemd(self, agent: Agent) -> None:
         """Ping systemd's watchdog while the agent is live, and extend the timeout during shutdown."""
-        watched_s = self._manager.watchdog_seconds()
+        interval_s = self._systemd.watchdog_seconds()
         while True:
-            if agent.answers.alive():
-                if watched_s is not None:
-                    self._manager.tell("WATCHDOG=1")
-                if self._leaving is not None and not self._leaving.is_followed:
-                    self._manager.tell(f"EXTEND_TIMEOUT_USEC={MORE_TIME_US}")
-            await agent.beats.next(int((watched_s or WITHOUT_WATCHDOG_S) * 1e9))
+            if agent.api_backend.alive():
+                if interval_s is not None:
+                    self._systemd.notify("WATCHDOG=1")
+                if self._shutdown_plan is not None and not self._shutdown_plan.is_reload:
+                    self._systemd.notify(f"EXTEND_TIMEOUT_USEC={TIMEOUT_EXTENSION_US}")
+            await agent.heartbeats.sleep(int((interval_s or DEFAULT_NOTIFY_INTERVAL_S) * 1e9))
 
-    async def _keep(self, agent: Agent, held: Held, server: Server) -> None:
+    async def _restore_files(self, agent: Agent, resources: SocketsAndLocks, server: ApiServer) -> None:
         """Recreate the socket and directories whenever they are deleted, and log it."""
-        upkeep = Upkeep(self._places, held, self._config.api)
-        told = ""
+        restorer = RuntimeFileRestorer(self._paths, resources, self._config.api)
+        last_error = ""
         while True:
-            await agent.beats.next(UPKEEP_NS)
-            if not upkeep.is_due():
+            await agent.heartbeats.sleep(FILE_CHECK_INTERVAL_NS)
+            if not restorer.needs_restore():
                 continue
-            before = held.listening
+            before = resources.listening
             try:
-                upkeep.mend()
-                agent.conductor.file_again(directory_id(self._places.directories.runtime))
+                restorer.restore()
+                agent.driver.rewrite_holders(directory_id(self._paths.directories.runtime))
             except (LeaderError, OSError) as error:
-                if str(error) != told:
-                    log.error("%s or its directory cannot be recreated: %s", self._places.socket, error)
-                told = str(error)
+                if str(error) != last_error:
+                    log.error("%s or its directory cannot be recreated: %s", self._paths.socket, error)
+                last_error = str(error)
                 continue
-            if held.listening is not before:
-                server.serve(held.listening)
-            log.warning("%s or its directory was removed and has been recreated", self._places.socket)
+            if resources.listening is not before:
+                server.serve(resources.listening)
+            log.warning("%s or its directory was removed and has been recreated", self._paths.socket)
 
     # Signals.
 
-    def _on_signals(self, agent: Agent, held: Held) -> None:
+    def _install_signal_handlers(self, agent: Agent, resources: SocketsAndLocks) -> None:
         loop = asyncio.get_running_loop()
         for number in (signal.SIGTERM, signal.SIGINT):
             loop.add_signal_handler(number, self._stop, agent, number)
-        loop.add_signal_handler(signal.SIGHUP, self._restart, agent, held)
+        loop.add_signal_handler(signal.SIGHUP, self._restart, agent, resources)
         signal.pthread_sigmask(signal.SIG_UNBLOCK, SIGNALS)
 
     def _stop(self, agent: Agent, number: signal.Signals) -> None:
-        is_second = self._leaving is not None and not self._leaving.is_followed
-        if is_second or self._left_over & {signal.SIGTERM, signal.SIGINT}:
+        is_second = self._shutdown_plan is not None and not self._shutdown_plan.is_reload
+        if is_second or self._deferred_signals & {signal.SIGTERM, signal.SIGINT}:
             log.warning(
                 "second signal: the agent exits immediately, and its leaderships end within one lease"
             )
             logging.shutdown()
             os._exit(128 + number)
-        if self._leaving is not None:
-            self._left_over.add(number)
+        if self._shutdown_plan is not None:
+            self._deferred_signals.add(number)
             return
-        self._manager.tell("STOPPING=1")
-        self._leave(agent, Leaving("this node's agent is stopping"))
+        self._systemd.notify("STOPPING=1")
+        self._begin_shutdown(agent, ShutdownPlan("this node's agent is stopping"))
 
-    def _restart(self, agent: Agent, held: Held, *, may_leave: bool = False) -> None:
+    def _restart(self, agent: Agent, resources: SocketsAndLocks, *, may_hand_over: bool = False) -> None:
         """Start a reload. If the quorum changes, first wait until another node can lead."""
-        if self._leaving is not None:
-            if self._leaving.is_followed:
-                self._left_over.add(signal.SIGHUP)
+        if self._shutdown_plan is not None:
+            if self._shutdown_plan.is_reload:
+                self._deferred_signals.add(signal.SIGHUP)
             return
         if self._reload is None:
             log.warning("a development agent does not reload: stop and start it")
             return
         try:
             config = self._reload()
-            self._next_door = held.door.moved(config.api.listen, self._resolver_patience_s)
+            self._next_tcp_listener = resources.tcp_listener.rebind(config.api.listen, self._dns_timeout_s)
         except ConfigurationError as error:
             log.error("not reloaded, the agent keeps its old configuration: %s", error)
             return
-        if _is_the_same_part(config, self._config):
-            keeps = frozenset(config.elections) & self._config.elections.keys()
-            leaving = Leaving("this node's agent is reloading", keeps, is_followed=True)
-        elif may_leave:
-            leaving = Leaving("this node's quorum configuration is changing", is_followed=True)
+        if _can_resume(config, self._config):
+            kept_elections = frozenset(config.elections) & self._config.elections.keys()
+            plan = ShutdownPlan("this node's agent is reloading", kept_elections, is_reload=True)
+        elif may_hand_over:
+            plan = ShutdownPlan("this node's quorum configuration is changing", is_reload=True)
         else:
-            self._wait_for_successors(agent, held, config)
+            self._wait_for_successors(agent, resources, config)
             return
         for note in (*config.warnings, *config.notes):
             log.warning("%s", note)
-        self._manager.tell_reloading()
-        self._leave(agent, leaving)
+        self._systemd.notify_reloading()
+        self._begin_shutdown(agent, plan)
 
-    def _leave(self, agent: Agent, leaving: Leaving) -> None:
-        self._leaving = leaving
-        agent.departure.begin(leaving)
+    def _begin_shutdown(self, agent: Agent, plan: ShutdownPlan) -> None:
+        self._shutdown_plan = plan
+        agent.shutdown_signal.trigger(plan)
 
-    def _wait_for_successors(self, agent: Agent, held: Held, config: Config) -> None:
+    def _wait_for_successors(self, agent: Agent, resources: SocketsAndLocks, config: Config) -> None:
         """Keep leading until a successor is available, then reload the configuration again."""
 
         async def restart_later() -> None:
-            await agent.succession.wait(config.configuration().watched_lease_ms * NS_PER_MS)
-            self._restart(agent, held, may_leave=True)
+            await agent.successor_waiter.wait(config.configuration().watched_lease_ms * NS_PER_MS)
+            self._restart(agent, resources, may_hand_over=True)
 
-        if self._succession is None:
-            self._succession = asyncio.create_task(restart_later())
+        if self._successor_task is None:
+            self._successor_task = asyncio.create_task(restart_later())
 
-    def _take_own_place(self, held: Held) -> NoReturn:
+    def _reexec(self, resources: SocketsAndLocks) -> NoReturn:
         """Re-execute this program, passing on its sockets and locks.
 
         Raises:
             LeaderError: the executable cannot be started.
         """
-        for descriptor in held.descriptors():
+        for descriptor in resources.descriptors():
             os.set_inheritable(descriptor, True)
-        os.environ[INHERITED] = ",".join(map(str, held.descriptors()))
-        os.environ[INHERITED_DOOR] = self._next_door.handed_on()
-        for number in self._left_over:
+        os.environ[INHERITED] = ",".join(map(str, resources.descriptors()))
+        os.environ[INHERITED_TCP] = self._next_tcp_listener.export_for_exec()
+        for number in self._deferred_signals:
             os.kill(os.getpid(), number)
         restore_limit()
         logging.shutdown()
@@ -296,7 +303,7 @@ class Service:
             ) from error
 
 
-async def _keep_signals() -> None:
+async def _block_signals() -> None:
     """Block signals so that they stay pending for the next process.
 
     No command starts after this, so none inherits the mask. A signal that just arrived is still handled:
@@ -307,35 +314,37 @@ async def _keep_signals() -> None:
         await asyncio.sleep(0)
 
 
-def _is_the_same_part(new: Config, old: Config) -> bool:
+def _can_resume(new: Config, old: Config) -> bool:
     """Return whether leaderships can be resumed across this configuration change (rule R5)."""
     return (new.cluster, new.node, new.configuration()) == (old.cluster, old.node, old.configuration())
 
 
-def make_prompt() -> None:
+def tune_interpreter() -> None:
     """Tune the interpreter so that it does not delay a handover.
 
     Exclude existing objects from garbage collection, and switch threads fifty times sooner than by default.
     """
     gc.freeze()
     gc.enable()
-    sys.setswitchinterval(SWITCH_S)
+    sys.setswitchinterval(THREAD_SWITCH_INTERVAL_S)
 
 
-def _told(group: BaseExceptionGroup[BaseException]) -> BaseException:
+def _user_facing_error(group: BaseExceptionGroup[BaseException]) -> BaseException:
     """Return the group's first error if it is user-facing, else a one-sentence crash report."""
     first: BaseException = group
     while isinstance(first, BaseExceptionGroup):
         first = first.exceptions[0]
     if isinstance(first, LeaderError):
         return first
-    where = first.__traceback__
-    while where is not None and where.tb_next is not None:
-        where = where.tb_next
-    place = (
-        f"{Path(where.tb_frame.f_code.co_filename).name}:{where.tb_lineno}" if where else "an unknown place"
+    traceback = first.__traceback__
+    while traceback is not None and traceback.tb_next is not None:
+        traceback = traceback.tb_next
+    location = (
+        f"{Path(traceback.tb_frame.f_code.co_filename).name}:{traceback.tb_lineno}"
+        if traceback
+        else "an unknown place"
     )
     return LeaderError(
-        f"the agent crashed at {place} ({type(first).__name__}: {first}): start it again to resume its "
+        f"the agent crashed at {location} ({type(first).__name__}: {first}): start it again to resume its "
         "leadership; please report this line"
     )

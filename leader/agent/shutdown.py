@@ -20,60 +20,60 @@ from dataclasses import dataclass
 from typing import Protocol, TypeVar
 
 from leader import clock
-from leader.agent.event_bus import Listener
+from leader.agent.event_bus import EventListener
 from leader.protocol.events import Instant
-from leader.protocol.member import Member, MemberEvent, Withdrawn
+from leader.protocol.member import ClusterMember, ElectionWithdrawn, MemberEvent
 
-HandedOver = TypeVar("HandedOver")
+ResultT = TypeVar("ResultT")
 
 
 @dataclass(frozen=True, slots=True)
-class Leaving:
+class ShutdownPlan:
     """The reason for a shutdown, the elections to resume afterwards, and whether it is a reload."""
 
-    why: str
-    keeps: frozenset[str] = frozenset()
-    is_followed: bool = False
+    reason: str
+    kept_elections: frozenset[str] = frozenset()
+    is_reload: bool = False
 
 
-class Departure:
+class ShutdownSignal:
     """An awaitable signal that the agent is shutting down. `plan` is None until then."""
 
     def __init__(self) -> None:
-        self.leaving: Leaving | None = None
-        self._begun = asyncio.Event()
+        self.plan: ShutdownPlan | None = None
+        self._triggered = asyncio.Event()
 
-    def begin(self, leaving: Leaving) -> None:
+    def trigger(self, plan: ShutdownPlan) -> None:
         """Start the shutdown and wake all waiters."""
-        self.leaving = leaving
-        self._begun.set()
+        self.plan = plan
+        self._triggered.set()
 
-    async def wait(self) -> Leaving:
+    async def wait(self) -> ShutdownPlan:
         """Wait until shutdown starts and return its plan."""
-        await self._begun.wait()
-        assert self.leaving is not None
-        return self.leaving
+        await self._triggered.wait()
+        assert self.plan is not None
+        return self.plan
 
 
-class Elections(Protocol):
+class ElectionDriverProtocol(Protocol):
     """The part of the election driver that a shutdown needs."""
 
     @property
-    def member(self) -> Member:
+    def member(self) -> ClusterMember:
         """The state machine for all of this node's elections."""
 
     def feed_each(self, events: Iterable[tuple[str, MemberEvent]]) -> None:
         """Pass (election, event) pairs to the electors in order."""
 
-    async def until(self, holds: Callable[[], bool]) -> None:
+    async def wait_until(self, condition: Callable[[], bool]) -> None:
         """Wait until the condition is true."""
 
 
-async def leave(
-    leaving: Leaving,
-    elections: Elections,
-    answered: Callable[[], Awaitable[None]],
-    see_off: Callable[[], Awaitable[None]],
+async def shut_down(
+    plan: ShutdownPlan,
+    elections: ElectionDriverProtocol,
+    wait_for_replies: Callable[[], Awaitable[None]],
+    drain_clients: Callable[[], Awaitable[None]],
 ) -> None:
     """Withdraw from the elections that are not kept, wait for the handovers, and drain the clients.
 
@@ -83,27 +83,27 @@ async def leave(
     member = elections.member
 
     def withdraw(names: Iterable[str], reason: str) -> None:
-        elections.feed_each([(name, Withdrawn(reason)) for name in names])
+        elections.feed_each([(name, ElectionWithdrawn(reason)) for name in names])
 
-    dropped = [name for name in member.electors if name not in leaving.keeps]
-    withdraw(dropped, "it was removed from this node's configuration" if leaving.keeps else leaving.why)
-    await answered()
-    while not member.is_at_rest:
-        await elections.until(lambda: member.is_at_rest)
-        await answered()
-    withdraw(member.unfiled, leaving.why)
-    await see_off()
-    await elections.until(lambda: member.is_at_rest)  # clients may have asked for a hand-over last
+    dropped = [name for name in member.electors if name not in plan.kept_elections]
+    withdraw(dropped, "it was removed from this node's configuration" if plan.kept_elections else plan.reason)
+    await wait_for_replies()
+    while not member.is_quiescent:
+        await elections.wait_until(lambda: member.is_quiescent)
+        await wait_for_replies()
+    withdraw(member.unpersisted_elections, plan.reason)
+    await drain_clients()
+    await elections.wait_until(lambda: member.is_quiescent)  # clients may have asked for a hand-over last
 
 
 async def drain(
     election: str,
-    member: Member,
-    runs: Callable[[], bool],
-    leaves: Callable[[], bool],
-    until: Callable[[Callable[[], bool]], Awaitable[None]],
-    hand_over: Callable[[], HandedOver],
-) -> HandedOver | None:
+    member: ClusterMember,
+    has_jobs: Callable[[], bool],
+    is_shutting_down: Callable[[], bool],
+    wait_until: Callable[[Callable[[], bool]], Awaitable[None]],
+    hand_over: Callable[[], ResultT],
+) -> ResultT | None:
     """Block new jobs in an election and hand it over once none is running.
 
     Return None if shutdown starts first; the next process does not continue the drain. A drain that fails
@@ -111,56 +111,56 @@ async def drain(
     """
     member.begin_drain(election)
     try:
-        await until(lambda: leaves() or not runs())
-        return None if runs() else hand_over()
+        await wait_until(lambda: is_shutting_down() or not has_jobs())
+        return None if has_jobs() else hand_over()
     finally:
         member.end_drain(election)
 
 
-class Guards:
+class JobGuardRegistry:
     """Track the running jobs that a handover must wait for.
 
     `on_finished` is called with the election and term once all jobs that had to stop are gone.
     """
 
-    def __init__(self, *, returning_until: Instant = 0) -> None:
+    def __init__(self, *, reconnect_deadline: Instant = 0) -> None:
         """Start empty. Guards from before a restart may reconnect until `reconnect_deadline`."""
-        self.ended: Callable[[str, int], None] = lambda _election, _term: None
-        self._returning_until = returning_until
-        self._guards: defaultdict[str, list[Listener]] = defaultdict(list)
+        self.on_finished: Callable[[str, int], None] = lambda _election, _term: None
+        self._reconnect_deadline = reconnect_deadline
+        self._guards: defaultdict[str, list[EventListener]] = defaultdict(list)
         self._terms: dict[str, int] = {}
         """The term whose jobs must stop, by election."""
 
-    def join(self, election: str, listener: Listener) -> Callable[[], None]:
+    def register(self, election: str, listener: EventListener) -> Callable[[], None]:
         """Make handovers wait for this guard until the returned function is called."""
         self._guards[election].append(listener)
         if election in self._terms:
-            listener(_must_end(election, self._terms[election]))
+            listener(_stop_event(election, self._terms[election]))
 
-        def leave() -> None:
+        def unregister() -> None:
             self._guards[election].remove(listener)
-            self._look(election)
+            self._check_finished(election)
 
-        return leave
+        return unregister
 
-    def begin(self, election: str) -> None:
+    def begin_term(self, election: str) -> None:
         """Stop waiting for the previous term's jobs, because a new leadership has begun."""
         self._terms.pop(election, None)
 
-    def end(self, election: str, term: int) -> None:
+    def stop_jobs(self, election: str, term: int) -> None:
         """Notify all guards of an election that their jobs must stop."""
         self._terms[election] = term
         for listener in tuple(self._guards[election]):
-            listener(_must_end(election, term))
-        left_ns = self._returning_until - clock.now_ns()
+            listener(_stop_event(election, term))
+        left_ns = self._reconnect_deadline - clock.now_ns()
         if left_ns > 0:
-            asyncio.get_running_loop().call_later(left_ns / 1e9, self._look, election)
-        self._look(election)
+            asyncio.get_running_loop().call_later(left_ns / 1e9, self._check_finished, election)
+        self._check_finished(election)
 
-    def _look(self, election: str) -> None:
+    def _check_finished(self, election: str) -> None:
         """Call `on_finished` if the election's jobs had to stop and are all gone."""
         if election in self._terms and self.are_gone(election):
-            self.ended(election, self._terms[election])
+            self.on_finished(election, self._terms[election])
 
     def count(self, election: str) -> int:
         """Return the number of guards registered for an election."""
@@ -168,8 +168,8 @@ class Guards:
 
     def are_gone(self, election: str) -> bool:
         """Return whether the election has no guard left and none can still reconnect."""
-        return not self._guards[election] and clock.now_ns() >= self._returning_until
+        return not self._guards[election] and clock.now_ns() >= self._reconnect_deadline
 
 
-def _must_end(election: str, term: int) -> dict[str, object]:
+def _stop_event(election: str, term: int) -> dict[str, object]:
     return {"event": "ends", "election": election, "term": term}

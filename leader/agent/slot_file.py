@@ -11,16 +11,16 @@ import zlib
 from dataclasses import dataclass
 from pathlib import Path
 
-from leader.files import MOST_KEPT_BYTES, open_own, read_limited, replace
+from leader.files import MAX_STATE_FILE_BYTES, open_regular_file, read_limited, replace
 
-BLOCK = 4096
+BLOCK_BYTES = 4096
 """The file system block size. A slot is one or more blocks."""
 
 SLOTS = 2
 
 
 @dataclass(frozen=True, slots=True)
-class _Place:
+class _SlotFileState:
     """The identity, slot size and latest sequence number of a two-slot file."""
 
     device: int
@@ -30,7 +30,7 @@ class _Place:
     """The sequence number of the current text. Its slot is this number modulo two."""
 
 
-class TwoSlots:
+class DoubleBufferedFile:
     """A single-writer file updated atomically by alternating between two checksummed slots.
 
     With `durably`, writes survive a machine crash.
@@ -39,7 +39,7 @@ class TwoSlots:
     def __init__(self, path: Path, *, durably: bool) -> None:
         self._path = path
         self._durably = durably
-        self._place: _Place | None = None
+        self._state: _SlotFileState | None = None
 
     def read(self) -> str:
         """Return the newest valid slot's text, or the whole file if it is not in slot format.
@@ -48,14 +48,14 @@ class TwoSlots:
             OSError: the file is missing, unreadable or too large.
             UnicodeDecodeError: the file is not text.
         """
-        content = read_limited(self._path, MOST_KEPT_BYTES)
+        content = read_limited(self._path, MAX_STATE_FILE_BYTES)
         slot_bytes = len(content) // SLOTS
         slots = [content[at : at + slot_bytes] for at in range(0, SLOTS * slot_bytes, slot_bytes or 1)]
-        texts = dict(filter(None, map(_parsed, slots)))
-        if not texts or slot_bytes % BLOCK:
+        texts = dict(filter(None, map(_parse_slot, slots)))
+        if not texts or slot_bytes % BLOCK_BYTES:
             return content.decode()
         newest = max(texts)
-        self._place = self._found(slot_bytes, newest)
+        self._state = self._stat(slot_bytes, newest)
         return texts[newest]
 
     def write(self, text: str) -> None:
@@ -64,67 +64,67 @@ class TwoSlots:
         Raises:
             OSError: the write failed; the previous text remains valid.
         """
-        place = self._place
-        if place is None or not self._overwrites(place, text):
-            self._place = None
-            self._place = self._made_anew(text, place.newest + 1 if place else 0)
+        state = self._state
+        if state is None or not self._try_overwrite(state, text):
+            self._state = None
+            self._state = self._recreate(text, state.newest + 1 if state else 0)
 
-    def _overwrites(self, place: _Place, text: str) -> bool:
+    def _try_overwrite(self, state: _SlotFileState, text: str) -> bool:
         """Overwrite the older slot; return False if the file was replaced or the text does not fit.
 
         After a partial write, the next write reuses the same sequence number and slot.
         """
-        number = place.newest + 1
-        slot = _slot(number, text, place.slot_bytes)
+        number = state.newest + 1
+        slot = _encode_slot(number, text, state.slot_bytes)
         if slot is None:
             return False
         try:
-            descriptor = open_own(self._path, os.O_WRONLY)
+            descriptor = open_regular_file(self._path, os.O_WRONLY)
         except FileNotFoundError:
             return False
         try:
             status = os.fstat(descriptor)
-            is_it = (status.st_dev, status.st_ino) == (place.device, place.inode)
-            if not is_it or status.st_size != SLOTS * place.slot_bytes:
+            is_same_file = (status.st_dev, status.st_ino) == (state.device, state.inode)
+            if not is_same_file or status.st_size != SLOTS * state.slot_bytes:
                 return False
-            if os.pwrite(descriptor, slot, number % SLOTS * place.slot_bytes) < len(slot):
+            if os.pwrite(descriptor, slot, number % SLOTS * state.slot_bytes) < len(slot):
                 raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC), str(self._path))
             if self._durably:
                 os.fdatasync(descriptor)
         finally:
             os.close(descriptor)
-        self._place = _Place(place.device, place.inode, place.slot_bytes, number)
+        self._state = _SlotFileState(state.device, state.inode, state.slot_bytes, number)
         return True
 
-    def _made_anew(self, text: str, number: int) -> _Place:
+    def _recreate(self, text: str, number: int) -> _SlotFileState:
         """Replace the file with a new one whose slots are large enough for the text."""
-        slot_bytes = BLOCK
-        while (slot := _slot(number, text, slot_bytes)) is None:
-            slot_bytes += BLOCK
+        slot_bytes = BLOCK_BYTES
+        while (slot := _encode_slot(number, text, slot_bytes)) is None:
+            slot_bytes += BLOCK_BYTES
         blank = b" " * (slot_bytes - 1) + b"\n"
         slots = [slot, blank] if number % SLOTS == 0 else [blank, slot]
         replace(self._path, b"".join(slots).decode(), durably=self._durably)
-        return self._found(slot_bytes, number)
+        return self._stat(slot_bytes, number)
 
-    def _found(self, slot_bytes: int, newest: int) -> _Place:
+    def _stat(self, slot_bytes: int, newest: int) -> _SlotFileState:
         status = self._path.stat()
-        return _Place(status.st_dev, status.st_ino, slot_bytes, newest)
+        return _SlotFileState(status.st_dev, status.st_ino, slot_bytes, newest)
 
 
-def _slot(number: int, text: str, slot_bytes: int) -> bytes | None:
+def _encode_slot(number: int, text: str, slot_bytes: int) -> bytes | None:
     """Encode sequence number, checksum and text, padded with spaces; return None if too long."""
     line = f"{number} {_checksum(number, text):08x} {text}".encode()
     return line.ljust(slot_bytes - 1) + b"\n" if len(line) < slot_bytes else None
 
 
-def _parsed(slot: bytes) -> tuple[int, str] | None:
+def _parse_slot(slot: bytes) -> tuple[int, str] | None:
     """Return a slot's sequence number and text, or None if it is corrupt."""
     try:
         number, checksum, text = slot.decode().rstrip().split(" ", 2)
-        is_whole = int(checksum, 16) == _checksum(int(number), text)
+        is_valid = int(checksum, 16) == _checksum(int(number), text)
     except ValueError:
         return None
-    return (int(number), text) if is_whole else None
+    return (int(number), text) if is_valid else None
 
 
 def _checksum(number: int, text: str) -> int:

@@ -9,18 +9,18 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from leader import clock
-from leader.agent.scheduling import Beats
-from leader.protocol.events import NS_PER_MS, Cause, Instant
+from leader.agent.scheduling import HeartbeatSchedule
+from leader.protocol.events import NS_PER_MS, Instant, LeadershipEndCause
 
-LONGEST_PAUSE_NS = 5_000_000_000
-SHORTEST_FREEZE_NS = 1_000_000_000
+MAX_CHECK_INTERVAL_NS = 5_000_000_000
+MIN_FREEZE_NS = 1_000_000_000
 """Ordinary scheduling delays on a loaded machine are shorter."""
-QUICK_NS = 2_000_000
-TRIES = 10
+MAX_READ_TIME_NS = 2_000_000
+MAX_READ_ATTEMPTS = 10
 
 
 @dataclass(frozen=True, slots=True)
-class Clocks:
+class ClockReadings:
     """Simultaneous readings of the boot, monotonic and wall clocks, in nanoseconds."""
 
     boot: Instant
@@ -29,7 +29,7 @@ class Clocks:
 
 
 @dataclass(frozen=True, slots=True)
-class Stall:
+class DetectedStall:
     """A detected freeze, suspend or clock jump, with its length.
 
     If `forces_step_down` is true, a leader steps down however much of its lease remains.
@@ -37,10 +37,10 @@ class Stall:
 
     kind: str
     duration_ms: int
-    unseats: bool = False
+    forces_step_down: bool = False
 
     @property
-    def sentence(self) -> str:
+    def message(self) -> str:
         """A description of the stall for the log."""
         seconds = f"{abs(self.duration_ms) / 1000:.1f} s"
         match self.kind:
@@ -52,25 +52,27 @@ class Stall:
                 return f"the wall clock jumped {seconds} {'ahead' if self.duration_ms > 0 else 'back'}"
 
     @property
-    def cause(self) -> Cause:
+    def cause(self) -> LeadershipEndCause:
         """The cause to record if this stall ends a leadership."""
-        return Cause.CLOCK_JUMPED if self.kind == "clock-jumped" else Cause.FROZEN
+        return LeadershipEndCause.CLOCK_JUMPED if self.kind == "clock-jumped" else LeadershipEndCause.FROZEN
 
 
-def read_clocks() -> Clocks:
+def read_clocks() -> ClockReadings:
     """Read all three clocks, retrying a few times if the reads were not close together."""
-    for _ in range(TRIES):
+    for _ in range(MAX_READ_ATTEMPTS):
         clocks = _read()
-        if clock.now_ns() - clocks.boot < QUICK_NS:
+        if clock.now_ns() - clocks.boot < MAX_READ_TIME_NS:
             return clocks
     return _read()
 
 
-def _read() -> Clocks:
-    return Clocks(clock.now_ns(), clock.monotonic_ns(), clock.wall_ns())
+def _read() -> ClockReadings:
+    return ClockReadings(clock.now_ns(), clock.monotonic_ns(), clock.wall_ns())
 
 
-def compare(before: Clocks, after: Clocks, pause_ns: int, lease_ns: int) -> list[Stall]:
+def detect_stalls(
+    before: ClockReadings, after: ClockReadings, sleep_ns: int, lease_ns: int
+) -> list[DetectedStall]:
     """Return the stalls between two clock readings that should have been `sleep_ns` apart.
 
     A freeze is reported above a quarter of the lease, but at least a second. It forces a step-down above
@@ -78,40 +80,44 @@ def compare(before: Clocks, after: Clocks, pause_ns: int, lease_ns: int) -> list
     jump is reported and forces a step-down above a tenth of the lease, the deadline's margin for clock
     error. Slewing stays below a tenth of the elapsed time (chrony, the fastest, slews by 8.3 %).
     """
-    happenings = []
-    passed = after.boot - before.boot
-    asleep = passed - (after.monotonic - before.monotonic)
-    late = passed - asleep - pause_ns
-    jumped = after.wall - before.wall - passed
-    freeze_ns = max(SHORTEST_FREEZE_NS, lease_ns // 4)
-    unseats = asleep + late > lease_ns * 5 // 12
+    stalls = []
+    elapsed = after.boot - before.boot
+    asleep = elapsed - (after.monotonic - before.monotonic)
+    late = elapsed - asleep - sleep_ns
+    jumped = after.wall - before.wall - elapsed
+    freeze_ns = max(MIN_FREEZE_NS, lease_ns // 4)
+    forces_step_down = asleep + late > lease_ns * 5 // 12
     if asleep > freeze_ns:
-        happenings.append(Stall("suspended", asleep // NS_PER_MS, unseats))
+        stalls.append(DetectedStall("suspended", asleep // NS_PER_MS, forces_step_down))
     if late > freeze_ns:
-        happenings.append(Stall("frozen", late // NS_PER_MS, unseats))
-    if abs(jumped) > max(lease_ns, passed) // 10:
-        happenings.append(Stall("clock-jumped", round(jumped / NS_PER_MS), unseats=True))
-    return happenings
+        stalls.append(DetectedStall("frozen", late // NS_PER_MS, forces_step_down))
+    if abs(jumped) > max(lease_ns, elapsed) // 10:
+        stalls.append(DetectedStall("clock-jumped", round(jumped / NS_PER_MS), forces_step_down=True))
+    return stalls
 
 
-class Stalls:
+class StallDetector:
     """Compare the clocks at each heartbeat, calling `on_stall` per stall and then `on_heartbeat`."""
 
     def __init__(
-        self, beats: Beats, lease_ns: int, beat: Callable[[], None], happened: Callable[[Stall], None]
+        self,
+        heartbeats: HeartbeatSchedule,
+        lease_ns: int,
+        on_heartbeat: Callable[[], None],
+        on_stall: Callable[[DetectedStall], None],
     ) -> None:
-        self._beats = beats
+        self._heartbeats = heartbeats
         self._lease_ns = lease_ns
-        self._beat = beat
-        self._happened = happened
+        self._on_heartbeat = on_heartbeat
+        self._on_stall = on_stall
 
     async def run(self) -> None:
         """Check for stalls until cancelled."""
         before = read_clocks()
         while True:
-            pause_ns = await self._beats.next(min(LONGEST_PAUSE_NS, self._beats.length_ns))
+            sleep_ns = await self._heartbeats.sleep(min(MAX_CHECK_INTERVAL_NS, self._heartbeats.interval_ns))
             after = read_clocks()
-            for happening in compare(before, after, pause_ns, self._lease_ns):
-                self._happened(happening)
+            for stall in detect_stalls(before, after, sleep_ns, self._lease_ns):
+                self._on_stall(stall)
             before = after
-            self._beat()
+            self._on_heartbeat()

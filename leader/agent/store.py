@@ -16,12 +16,12 @@ from dataclasses import replace as changed
 from pathlib import Path
 from queue import SimpleQueue
 
-from leader.agent.slot_file import TwoSlots
+from leader.agent.slot_file import DoubleBufferedFile
 from leader.errors import ConfigurationError, UnsavedTerm
-from leader.files import check_place
+from leader.files import check_directory_owner
 from leader.protocol import resume
-from leader.protocol.calls import LARGEST_TERM, Holder
-from leader.threads import start_deaf
+from leader.protocol.calls import MAX_TERM, LeaseHolder
+from leader.threads import start_with_signals_blocked
 
 TERMS_FILE = "terms.json"
 HOLDERS_FILE = "holders.json"
@@ -42,7 +42,7 @@ def make_directory(path: Path, mode: int) -> None:
             f"the directory {path} cannot be created ({error.strerror}): create it, or choose another one"
         )
         raise ConfigurationError(message) from error
-    check_place(path)
+    check_directory_owner(path)
 
 
 class TermStore:
@@ -50,14 +50,14 @@ class TermStore:
 
     def __init__(self, directory: Path, cluster: str) -> None:
         self._path = directory / TERMS_FILE
-        self._slots = TwoSlots(self._path, durably=True)
+        self._slots = DoubleBufferedFile(self._path, durably=True)
         self._cluster = cluster
         self._all = self._read()
 
     def _read(self) -> dict[str, dict[str, int]]:
         try:
             terms = json.loads(self._slots.read())
-            return {str(c): {str(e): _term(t) for e, t in es.items()} for c, es in terms.items()}
+            return {str(c): {str(e): _validate_term(t) for e, t in es.items()} for c, es in terms.items()}
         except FileNotFoundError:
             return {}
         except (OSError, ValueError, AttributeError, TypeError, RecursionError) as error:
@@ -92,26 +92,26 @@ class TermStore:
         self._all = terms
 
 
-def _term(value: object) -> int:
-    if not isinstance(value, int) or not 0 <= value <= LARGEST_TERM:
+def _validate_term(value: object) -> int:
+    if not isinstance(value, int) or not 0 <= value <= MAX_TERM:
         message = f"{value!r} is not a term"
         raise ValueError(message)
     return value
 
 
-class HolderStore:
+class LeaseHolderStore:
     """Store the leaderships that a restarted agent may resume. The caller locks the directory."""
 
-    def __init__(self, directory: Path, place: resume.Place, hooked: Iterable[str] = ()) -> None:
+    def __init__(self, directory: Path, scope: resume.HolderFileScope, hooked: Iterable[str] = ()) -> None:
         """Set up the store. `hooked` names the elections that have hooks."""
-        self.set_up = dict.fromkeys(hooked, 0)
+        self.hook_terms = dict.fromkeys(hooked, 0)
         """Per election, the term for which `on_gained` has run but `on_lost` has not, or 0."""
         self._path = directory / HOLDERS_FILE
-        self._slots = TwoSlots(self._path, durably=False)
-        self._place = place
-        self._holders: dict[str, tuple[Holder, ...]] = {}
+        self._slots = DoubleBufferedFile(self._path, durably=False)
+        self._scope = scope
+        self._holders: dict[str, tuple[LeaseHolder, ...]] = {}
 
-    def load(self) -> dict[str, tuple[Holder, ...]]:
+    def load(self) -> dict[str, tuple[LeaseHolder, ...]]:
         """Return the resumable holders by election; delete a file from another boot, node or quorum.
 
         Raises:
@@ -125,22 +125,22 @@ class HolderStore:
                 "run the agent as the user that owns it, or remove it"
             ) from error
 
-    def _load(self) -> dict[str, tuple[Holder, ...]]:
+    def _load(self) -> dict[str, tuple[LeaseHolder, ...]]:
         try:
             text = self._slots.read()
         except FileNotFoundError:
             text = ""
         except UnicodeDecodeError:
             text = "not ours"
-        self._holders = resume.resumable(text, self._place)
-        self.set_up = resume.set_up(text, self._place, self.set_up)
+        self._holders = resume.resumable_holders(text, self._scope)
+        self.hook_terms = resume.read_hook_terms(text, self._scope, self.hook_terms)
         if text and not self._holders:
             self._path.unlink(missing_ok=True)
-            if any(self.set_up.values()):
+            if any(self.hook_terms.values()):
                 self._write()
         return dict(self._holders)
 
-    def save(self, election: str, holders: tuple[Holder, ...]) -> None:
+    def save(self, election: str, holders: tuple[LeaseHolder, ...]) -> None:
         """Replace the saved holders of an election.
 
         Raises:
@@ -159,11 +159,11 @@ class HolderStore:
         Raises:
             OSError: the file could not be rewritten.
         """
-        self.set_up[election] = term
+        self.hook_terms[election] = term
         self._write()
 
     def _write(self) -> None:
-        self._slots.write(resume.write(self._place, self._holders, self.set_up))
+        self._slots.write(resume.encode_holder_file(self._scope, self._holders, self.hook_terms))
 
     def move(self, directory: str) -> None:
         """Rewrite the file with the id of a recreated runtime directory.
@@ -171,7 +171,7 @@ class HolderStore:
         Raises:
             OSError: the file could not be written.
         """
-        self._place = changed(self._place, directory=directory)
+        self._scope = changed(self._scope, directory=directory)
         self._write()
 
 
@@ -198,60 +198,62 @@ def _first_line(path: Path) -> str:
         return ""
 
 
-Written = Callable[[str, int, UnsavedTerm | None], None]
+TermWrittenCallback = Callable[[str, int, UnsavedTerm | None], None]
 """Called on the event loop with the election, the term, and the error if saving failed."""
 
-SEEN_WAITS_S = 0.2
+DEFERRED_WRITE_DELAY_S = 0.2
 """The delay for saving observed terms: at a handover, the successor's write should go first."""
 
 
-class TermWriter:
+class BackgroundTermWriter:
     """Save terms in order on a background thread and report when each is durable."""
 
-    def __init__(self, terms: TermStore, written: Written) -> None:
+    def __init__(self, terms: TermStore, on_written: TermWrittenCallback) -> None:
         self._terms = terms
-        self._written = written
-        self._seen: dict[str, int] = {}
+        self._on_written = on_written
+        self._deferred: dict[str, int] = {}
         """Deferred terms that no claim is waiting for, by election."""
         self._timer: asyncio.TimerHandle | None = None
-        self._wanted: SimpleQueue[tuple[str, int] | None] = SimpleQueue()
+        self._queue: SimpleQueue[tuple[str, int] | None] = SimpleQueue()
 
     def start(self) -> None:
         """Start the writer thread. Call this and all other methods on the event loop."""
         loop = asyncio.get_running_loop()
-        start_deaf(threading.Thread(target=self._work, args=(loop,), name="terms", daemon=True))
+        start_with_signals_blocked(
+            threading.Thread(target=self._write_loop, args=(loop,), name="terms", daemon=True)
+        )
 
-    def save(self, election: str, term: int, *, at_once: bool) -> None:
+    def save(self, election: str, term: int, *, immediately: bool) -> None:
         """Queue a term for writing, immediately or after a short delay."""
-        if at_once:
-            self._wanted.put((election, term))
+        if immediately:
+            self._queue.put((election, term))
             return
-        self._seen[election] = term
+        self._deferred[election] = term
         if self._timer is None:
-            self._timer = asyncio.get_running_loop().call_later(SEEN_WAITS_S, self.hurry)
+            self._timer = asyncio.get_running_loop().call_later(DEFERRED_WRITE_DELAY_S, self.flush)
 
-    def hurry(self) -> None:
+    def flush(self) -> None:
         """Queue all deferred terms for writing now."""
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
-        for wanted in self._seen.items():
-            self._wanted.put(wanted)
-        self._seen.clear()
+        for item in self._deferred.items():
+            self._queue.put(item)
+        self._deferred.clear()
 
     def close(self) -> None:
         """Make the thread exit after the queued terms, without waiting for it."""
-        self.hurry()
-        self._wanted.put(None)
+        self.flush()
+        self._queue.put(None)
 
-    def _work(self, loop: asyncio.AbstractEventLoop) -> None:
-        while (wanted := self._wanted.get()) is not None:
+    def _write_loop(self, loop: asyncio.AbstractEventLoop) -> None:
+        while (item := self._queue.get()) is not None:
             failure = None
             try:
-                self._terms.save(*wanted)
+                self._terms.save(*item)
             except UnsavedTerm as error:
                 failure = error
             try:
-                loop.call_soon_threadsafe(self._written, *wanted, failure)
+                loop.call_soon_threadsafe(self._on_written, *item, failure)
             except RuntimeError:
                 return  # the loop is closed, so no caller needs the result

@@ -11,17 +11,17 @@ import signal
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from leader.agent.descriptors import with_first_limit
+from leader.agent.descriptors import with_original_limit
 from leader.sanitize import printable
 
-PATIENCE_S = 1.0
+KILL_GRACE_S = 1.0
 """The grace period between SIGTERM and SIGKILL."""
 
-REMEMBERED_BYTES = 1024
-LONGEST_LINE = 200
+OUTPUT_TAIL_BYTES = 1024
+MAX_LINE_LENGTH = 200
 _CHUNK = 65_536
 _URLS = "LEADER_QUORUM"
-_LEASHED = (
+_KILL_WITH_PARENT = (
     "/bin/sh",
     "-c",
     """
@@ -35,11 +35,11 @@ parent-death signal would need code between fork and exec, which threads make un
 
 
 @dataclass(frozen=True, slots=True)
-class Ended:
+class SubprocessResult:
     """A command's exit code (negative for a signal, None on timeout) and last line of output."""
 
     code: int | None
-    said: str = ""
+    last_line: str = ""
 
     @property
     def outcome(self) -> str:
@@ -49,8 +49,8 @@ class Ended:
 
 
 async def run(
-    command: Sequence[str], timeout_s: float, environment: Mapping[str, str], *, leaves_nothing: bool = False
-) -> Ended:
+    command: Sequence[str], timeout_s: float, environment: Mapping[str, str], *, contained: bool = False
+) -> SubprocessResult:
     """Run a command with a timeout, adding `environment` to the agent's own.
 
     Redis URLs with passwords are not passed on. If `contained` is true, output is captured and the process
@@ -59,15 +59,15 @@ async def run(
     Raises:
         OSError: the command cannot be started.
     """
-    with contextlib.ExitStack() as ending:
-        ear = ending.enter_context(contextlib.closing(_Ear())) if leaves_nothing else None
+    with contextlib.ExitStack() as stack:
+        output = stack.enter_context(contextlib.closing(_OutputTail())) if contained else None
         try:
             process = await asyncio.create_subprocess_exec(
-                *(_LEASHED if leaves_nothing else ()),
-                *with_first_limit(list(map(_encodable, command))),
-                stdin=asyncio.subprocess.PIPE if leaves_nothing else asyncio.subprocess.DEVNULL,
-                stdout=ear.descriptor if ear else None,
-                stderr=ear.descriptor if ear else None,
+                *(_KILL_WITH_PARENT if contained else ()),
+                *with_original_limit(list(map(_encodable, command))),
+                stdin=asyncio.subprocess.PIPE if contained else asyncio.subprocess.DEVNULL,
+                stdout=output.descriptor if output else None,
+                stderr=output.descriptor if output else None,
                 env=_own_environment() | {name: _encodable(text) for name, text in environment.items()},
                 process_group=0,
             )
@@ -80,11 +80,11 @@ async def run(
         except TimeoutError:
             pass
         finally:
-            if leaves_nothing:
+            if contained:
                 await _kill_group(process)
             elif code is None:
-                await _end_group(process)
-        return Ended(code, ear.last_line() if ear else "")
+                await _terminate_group(process)
+        return SubprocessResult(code, output.last_line() if output else "")
 
 
 def _own_environment() -> dict[str, str]:
@@ -102,7 +102,7 @@ def _encodable(text: str) -> str:
     return text
 
 
-async def _end_group(process: asyncio.subprocess.Process) -> None:
+async def _terminate_group(process: asyncio.subprocess.Process) -> None:
     """Terminate a process group with SIGTERM, then SIGKILL."""
     for number in (signal.SIGTERM, signal.SIGKILL):
         try:
@@ -110,7 +110,7 @@ async def _end_group(process: asyncio.subprocess.Process) -> None:
         except (ProcessLookupError, PermissionError):
             return
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(PATIENCE_S):
+            async with asyncio.timeout(KILL_GRACE_S):
                 await process.wait()
 
 
@@ -121,26 +121,26 @@ async def _kill_group(process: asyncio.subprocess.Process) -> None:
     await process.wait()
 
 
-class _Ear:
+class _OutputTail:
     """A pipe that keeps only the last bytes written to it. `descriptor` is the write end."""
 
     def __init__(self) -> None:
-        self._reading, self.descriptor = os.pipe()
-        os.set_blocking(self._reading, False)
+        self._read_end, self.descriptor = os.pipe()
+        os.set_blocking(self._read_end, False)
         self._tail = b""
-        asyncio.get_running_loop().add_reader(self._reading, self._hear)
+        asyncio.get_running_loop().add_reader(self._read_end, self._read)
 
     def last_line(self) -> str:
         """Return the last line of output so far, sanitized."""
-        self._hear()
+        self._read()
         lines = self._tail.decode(errors="replace").strip().splitlines()
-        return printable(lines[-1], LONGEST_LINE) if lines else ""
+        return printable(lines[-1], MAX_LINE_LENGTH) if lines else ""
 
-    def _hear(self) -> None:
+    def _read(self) -> None:
         with contextlib.suppress(BlockingIOError):
-            self._tail = (self._tail + os.read(self._reading, _CHUNK))[-REMEMBERED_BYTES:]
+            self._tail = (self._tail + os.read(self._read_end, _CHUNK))[-OUTPUT_TAIL_BYTES:]
 
     def close(self) -> None:
-        asyncio.get_running_loop().remove_reader(self._reading)
-        os.close(self._reading)
+        asyncio.get_running_loop().remove_reader(self._read_end)
+        os.close(self._read_end)
         os.close(self.descriptor)

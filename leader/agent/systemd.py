@@ -6,16 +6,16 @@ import socket
 
 from leader import clock
 
-WATCHDOG_PARTS = 3
+PINGS_PER_TIMEOUT = 3
 
 
-class ServiceManager:
+class SystemdNotifier:
     """Send status notifications to systemd, if it started this process."""
 
     def __init__(self) -> None:
         self._address = os.environ.get("NOTIFY_SOCKET", "")
 
-    def tell(self, *assignments: str) -> None:
+    def notify(self, *assignments: str) -> None:
         """Send assignments such as `READY=1`, ignoring delivery errors."""
         if not self._address:
             return
@@ -27,9 +27,9 @@ class ServiceManager:
             channel.settimeout(0)
             channel.sendto("\n".join(assignments).encode(), address)
 
-    def tell_reloading(self) -> None:
+    def notify_reloading(self) -> None:
         """Announce a re-execution, with the monotonic stamp that systemd wants for `notify-reload`."""
-        self.tell("RELOADING=1", f"MONOTONIC_USEC={clock.monotonic_us()}")
+        self.notify("RELOADING=1", f"MONOTONIC_USEC={clock.monotonic_us()}")
 
     @staticmethod
     def watchdog_seconds() -> float | None:
@@ -37,4 +37,4 @@ class ServiceManager:
         microseconds = os.environ.get("WATCHDOG_USEC", "")
         if not microseconds.isdigit() or os.environ.get("WATCHDOG_PID", str(os.getpid())) != str(os.getpid()):
             return None
-        return int(microseconds) / 1_000_000 / WATCHDOG_PARTS
+        return int(microseconds) / 1_000_000 / PINGS_PER_TIMEOUT

@@ -35,16 +35,16 @@ _MEMORY = (
 
 def memory_percent(host_bytes: int) -> float | None:
     """Return memory usage in percent of the cgroup's limit; None if only the host limits it."""
-    for limit_file, used_file, details_file, droppable in _MEMORY:
-        limit = _number(limit_file)
+    for limit_file, used_file, details_file, reclaimable in _MEMORY:
+        limit = _read_number(limit_file)
         if limit is not None and 0 < limit < host_bytes:
             details = dict(line.split() for line in _read(details_file).splitlines())
-            used = (_number(used_file) or 0) - int(details.get(droppable, 0))
+            used = (_read_number(used_file) or 0) - int(details.get(reclaimable, 0))
             return round(100 * max(0, used) / limit, 1)
     return None
 
 
-def processors() -> float | None:
+def cpu_quota() -> float | None:
     """Return the cgroup's CPU quota in cores, such as 0.5, or None if it has none."""
     quota, _, period = _read("cpu.max").partition(" ")
     if not quota:
@@ -52,7 +52,7 @@ def processors() -> float | None:
     return int(quota) / int(period) if quota.isdigit() and period.isdigit() else None
 
 
-class Load:
+class ContainerLoadAverage:
     """A one-minute load average computed from the container's own runnable threads."""
 
     def __init__(self) -> None:
@@ -61,24 +61,24 @@ class Load:
 
     def average(self) -> float:
         """Sample the runnable threads and return the updated moving average."""
-        now, running = now_ns(), _running()
+        now, running = now_ns(), _count_runnable_threads()
         weight = 1.0 if self._at_ns is None else 1 - math.exp((self._at_ns - now) / MINUTE_NS)
         self._average += weight * (running - self._average)
         self._at_ns = now
         return self._average
 
 
-def _running() -> int:
+def _count_runnable_threads() -> int:
     """Count the threads that run or wait for a CPU or disk, excluding the calling thread."""
-    found = 0
+    count = 0
     for task in PROC.glob("[0-9]*/task/[0-9]*"):
         with contextlib.suppress(OSError):  # the thread has exited
             state = (task / "stat").read_text(errors="replace").rpartition(") ")[2][:1]
-            found += state in ("R", "D") and task.name != str(threading.get_native_id())
-    return found
+            count += state in ("R", "D") and task.name != str(threading.get_native_id())
+    return count
 
 
-def _number(file: str) -> int | None:
+def _read_number(file: str) -> int | None:
     text = _read(file)
     return int(text) if text.isdigit() else None
 
@@ -94,14 +94,14 @@ def _read(file: str) -> str:
 ROOT = "/"
 """This disk is always reported, whatever the configuration."""
 
-KEPT_CHARACTERS = 15
+MAX_PROCESS_NAME_LENGTH = 15
 """The kernel truncates process names to this length. Source: proc(5), /proc/pid/comm."""
 
-ENDED = frozenset({psutil.STATUS_ZOMBIE, psutil.STATUS_DEAD})
+DEAD_STATUSES = frozenset({psutil.STATUS_ZOMBIE, psutil.STATUS_DEAD})
 
 
 @dataclass(frozen=True, slots=True)
-class Found:
+class VitalsSample:
     """One sample of load, memory and disk space. None marks a value hidden from this process."""
 
     load_per_cpu: float | None
@@ -117,7 +117,7 @@ class Found:
         return VitalsView(self.load_per_cpu, self.memory_percent, dict(self.free_disk_percent))
 
 
-def read_vitals(paths: Iterable[str], load: Load | None = None) -> Found:
+def read_vitals(paths: Iterable[str], load: ContainerLoadAverage | None = None) -> VitalsSample:
     """Sample the load, memory usage, and free disk space at `/` and the given paths.
 
     `load` carries a container's load average from one sample to the next.
@@ -129,13 +129,13 @@ def read_vitals(paths: Iterable[str], load: Load | None = None) -> Found:
             free[path] = round(100 - psutil.disk_usage(path).percent, 1)
         except OSError as error:
             failures[path] = error.strerror or str(error)
-    load_per_cpu = partial(_load_per_cpu, load or Load())
-    return Found(_perhaps(load_per_cpu), _perhaps(_memory_percent), free, failures)
+    load_per_cpu = partial(_load_per_cpu, load or ContainerLoadAverage())
+    return VitalsSample(_read_optional(load_per_cpu), _read_optional(_memory_percent), free, failures)
 
 
-def _load_per_cpu(load: Load) -> float:
+def _load_per_cpu(load: ContainerLoadAverage) -> float:
     """Return the load average divided by the container's CPU quota or the host's CPU count."""
-    allowed = processors()
+    allowed = cpu_quota()
     if allowed:
         return round(load.average() / allowed, 2)
     return round(os.getloadavg()[0] / (os.cpu_count() or 1), 2)
@@ -147,78 +147,82 @@ def _memory_percent() -> float:
     return float(memory.percent) if of_container is None else of_container
 
 
-def _perhaps(ask: Callable[[], float]) -> float | None:
+def _read_optional(read: Callable[[], float]) -> float | None:
     """Return the measurement, or None if /proc hides everything but processes."""
     try:
-        return ask()
+        return read()
     except OSError:
         return None
 
 
-def broken_limits(limits: FitnessConfig, found: Found) -> list[str]:
+def check_limits(limits: FitnessConfig, sample: VitalsSample) -> list[str]:
     """Return a message for each configured limit that is exceeded or cannot be checked."""
-    load, most_load = found.load_per_cpu, limits.max_load_per_cpu
-    memory, most_memory = found.memory_percent, limits.max_memory_percent
-    complaints = []
-    if most_load is not None and load is None:
-        complaints.append(_unseen("load", "max_load_per_cpu", "/proc/loadavg"))
-    elif most_load is not None and load is not None and load > most_load:
-        complaints.append(f"the load per CPU is {load:g}, more than max_load_per_cpu {most_load:g}")
-    if most_memory is not None and memory is None:
-        complaints.append(_unseen("memory in use", "max_memory", "/proc/meminfo"))
-    elif most_memory is not None and memory is not None and memory > most_memory:
-        complaints.append(f"{memory:g}% of the memory is in use, more than max_memory {most_memory:g}%")
-    return complaints + list(_too_full(limits.min_free_disk_percent, found))
+    load, max_load = sample.load_per_cpu, limits.max_load_per_cpu
+    memory, max_memory = sample.memory_percent, limits.max_memory_percent
+    problems = []
+    if max_load is not None and load is None:
+        problems.append(_unreadable_message("load", "max_load_per_cpu", "/proc/loadavg"))
+    elif max_load is not None and load is not None and load > max_load:
+        problems.append(f"the load per CPU is {load:g}, more than max_load_per_cpu {max_load:g}")
+    if max_memory is not None and memory is None:
+        problems.append(_unreadable_message("memory in use", "max_memory", "/proc/meminfo"))
+    elif max_memory is not None and memory is not None and memory > max_memory:
+        problems.append(f"{memory:g}% of the memory is in use, more than max_memory {max_memory:g}%")
+    return problems + list(_check_disks(limits.min_free_disk_percent, sample))
 
 
-def _unseen(what: str, key: str, file: str) -> str:
+def _unreadable_message(metric: str, key: str, file: str) -> str:
     return (
-        f"the {what}, which {key} limits, cannot be read: let the agent see {file} (does its service "
+        f"the {metric}, which {key} limits, cannot be read: let the agent see {file} (does its service "
         "set ProcSubset=pid?)"
     )
 
 
-def _too_full(least_free: Mapping[str, float], found: Found) -> Iterator[str]:
-    for path, least in least_free.items():
-        if path in found.failures:
-            yield f"the disk at {path} cannot be examined: {found.failures[path]}"
-        elif (free := found.free_disk_percent[path]) < least:
-            yield f"{free:g}% of the disk at {path} is free, less than min_free_disk {least:g}%"
+def _check_disks(min_free: Mapping[str, float], sample: VitalsSample) -> Iterator[str]:
+    for path, min_percent in min_free.items():
+        if path in sample.failures:
+            yield f"the disk at {path} cannot be examined: {sample.failures[path]}"
+        elif (free := sample.free_disk_percent[path]) < min_percent:
+            yield f"{free:g}% of the disk at {path} is free, less than min_free_disk {min_percent:g}%"
 
 
-def missing(limits: FitnessConfig) -> list[str]:
+def check_requirements(limits: FitnessConfig) -> list[str]:
     """Return a message for each required mount or process that is missing."""
-    found = []
+    problems = []
     if limits.required_mounts:
         mounted = {partition.mountpoint for partition in psutil.disk_partitions(all=True)}
-        found += [
+        problems += [
             f"nothing is mounted at {mount}, which required_mounts names"
             for mount in limits.required_mounts
             if os.path.normpath(mount) not in mounted
         ]
     if limits.required_processes:
-        shown = _names_of_processes()
-        found += [
+        process_names = _process_names()
+        problems += [
             f"no process is called {name}, which required_processes names"
             for name in limits.required_processes
-            if not is_called(name, shown)
+            if not has_process_name(name, process_names)
         ]
-    return found
+    return problems
 
 
-def _names_of_processes() -> set[str]:
+def _process_names() -> set[str]:
     """Return the names of all processes except zombies."""
     processes = (process.info for process in psutil.process_iter(["name", "status"]))
-    return {about["name"] for about in processes if about["name"] and about["status"] not in ENDED}
+    return {info["name"] for info in processes if info["name"] and info["status"] not in DEAD_STATUSES}
 
 
-def is_called(name: str, shown: Iterable[str]) -> bool:
+def has_process_name(name: str, process_names: Iterable[str]) -> bool:
     """Return whether the name is among the process names, allowing for the kernel's truncation."""
     return any(
-        name == one or (name[:KEPT_CHARACTERS] == one[:KEPT_CHARACTERS] and _is_cut(name, one))
-        for one in shown
+        name == candidate
+        or (
+            name[:MAX_PROCESS_NAME_LENGTH] == candidate[:MAX_PROCESS_NAME_LENGTH]
+            and _is_truncated(name, candidate)
+        )
+        for candidate in process_names
     )
 
 
-def _is_cut(*names: str) -> bool:
-    return min(map(len, names)) == KEPT_CHARACTERS
+def _is_truncated(*names: str) -> bool:
+    return min(map(len, names)) == MAX_PROCESS_NAME_LENGTH

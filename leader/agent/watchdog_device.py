@@ -14,14 +14,14 @@ CAN_SET_TIMEOUT = 0x0080
 DISABLE_CARD = 0x0001
 MAGIC_CLOSE = b"V"
 """Writing this just before closing stops the device; otherwise it keeps running."""
-SIGN_OF_LIFE = b"1"
+KEEPALIVE = b"1"
 
 _SUPPORT = struct.Struct("II32s")
 """struct watchdog_info: options, firmware version, identity."""
 _INT = struct.Struct("i")
 
 
-class UnusableError(Exception):
+class WatchdogDeviceError(Exception):
     """The watchdog device cannot be opened, configured or kept alive."""
 
 
@@ -41,12 +41,12 @@ class WatchdogDevice:
         """Whether this process has the device open."""
         return self._descriptor is not None
 
-    def complaint(self) -> str:
+    def check_access(self) -> str:
         """Return why this user cannot open the device, or an empty string, without opening it."""
         if self.is_open or os.access(self.path, os.W_OK):
             return ""
-        what = "this user may not write to it" if os.path.exists(self.path) else "it is not there"  # noqa: PTH110
-        return f"the watchdog {self.path} cannot be opened: {what}"
+        reason = "this user may not write to it" if os.path.exists(self.path) else "it is not there"  # noqa: PTH110
+        return f"the watchdog {self.path} cannot be opened: {reason}"
 
     def open(self, timeout_s: int) -> None:
         """Start the device with exactly this timeout in seconds, stopping it again on failure.
@@ -58,40 +58,44 @@ class WatchdogDevice:
             try:
                 self._descriptor = os.open(self.path, os.O_WRONLY | os.O_CLOEXEC)
             except OSError as error:
-                raise UnusableError(f"the watchdog {self.path} cannot be opened: {_why(error)}") from error
+                raise WatchdogDeviceError(
+                    f"the watchdog {self.path} cannot be opened: {_describe_error(error)}"
+                ) from error
         try:
             self._set_up(timeout_s)
         except OSError as error:
             self.stop()
-            raise UnusableError(f"{self.path} is not a watchdog device: {_why(error)}") from error
-        except UnusableError:
+            raise WatchdogDeviceError(
+                f"{self.path} is not a watchdog device: {_describe_error(error)}"
+            ) from error
+        except WatchdogDeviceError:
             self.stop()
             raise
 
     def _set_up(self, timeout_s: int) -> None:
         support = bytearray(_SUPPORT.size)
-        ioctl(self._open, GETSUPPORT, support)
+        ioctl(self._open_descriptor, GETSUPPORT, support)
         options, _, identity = _SUPPORT.unpack(support)
         self.identity = identity.split(b"\0")[0].decode(errors="replace")
         if options & CAN_SET_TIMEOUT:
             self._set_timeout(timeout_s)
-        kept = bytearray(_INT.size)
-        ioctl(self._open, GETTIMEOUT, kept)
-        (kept_s,) = _INT.unpack(kept)
-        if kept_s != timeout_s:
-            raise UnusableError(
-                f"the watchdog {self.path} waits {kept_s} s, and {timeout_s} s are needed: use another "
+        actual = bytearray(_INT.size)
+        ioctl(self._open_descriptor, GETTIMEOUT, actual)
+        (actual_s,) = _INT.unpack(actual)
+        if actual_s != timeout_s:
+            raise WatchdogDeviceError(
+                f"the watchdog {self.path} waits {actual_s} s, and {timeout_s} s are needed: use another "
                 "one, or another quorum.lease"
             )
 
     def _set_timeout(self, timeout_s: int) -> None:
         """Request a timeout. The driver may choose another or reject one that is out of range."""
         try:
-            ioctl(self._open, SETTIMEOUT, bytearray(_INT.pack(timeout_s)))
+            ioctl(self._open_descriptor, SETTIMEOUT, bytearray(_INT.pack(timeout_s)))
         except OSError as error:
             if error.errno != errno.EINVAL:
                 raise
-            raise UnusableError(
+            raise WatchdogDeviceError(
                 f"the watchdog {self.path} cannot wait for {timeout_s} s, which are needed: use another "
                 "one, or another quorum.lease"
             ) from error
@@ -103,27 +107,29 @@ class WatchdogDevice:
             UnusableError: the write to the device failed.
         """
         try:
-            os.write(self._open, SIGN_OF_LIFE)
+            os.write(self._open_descriptor, KEEPALIVE)
         except OSError as error:
-            raise UnusableError(f"the watchdog {self.path} cannot be kept alive: {_why(error)}") from error
+            raise WatchdogDeviceError(
+                f"the watchdog {self.path} cannot be kept alive: {_describe_error(error)}"
+            ) from error
 
     def stop(self) -> bool:
         """Stop and close the device; return False, leaving it running, if it is in nowayout mode."""
         try:
-            ioctl(self._open, SETOPTIONS, bytearray(_INT.pack(DISABLE_CARD)))
+            ioctl(self._open_descriptor, SETOPTIONS, bytearray(_INT.pack(DISABLE_CARD)))
         except OSError as error:
             if error.errno == errno.EBUSY:
                 return False  # other errors are fine: many drivers support only the magic close
         try:
-            os.write(self._open, MAGIC_CLOSE)
+            os.write(self._open_descriptor, MAGIC_CLOSE)
         except OSError:
             pass  # closing it is all that is left to do
         finally:
-            os.close(self._open)
+            os.close(self._open_descriptor)
             self._descriptor = None
         return True
 
-    def hand_on(self) -> str:
+    def make_inheritable(self) -> str:
         """Make the descriptor survive exec and return it as text; empty if the device is closed."""
         if self._descriptor is None:
             return ""
@@ -131,12 +137,12 @@ class WatchdogDevice:
         return str(self._descriptor)
 
     @property
-    def _open(self) -> int:
+    def _open_descriptor(self) -> int:
         assert self._descriptor is not None, "it is not open"
         return self._descriptor
 
 
-def _why(error: OSError) -> str:
+def _describe_error(error: OSError) -> str:
     if error.errno == errno.EBUSY:
         return "another program has it open"
     return error.strerror or str(error)

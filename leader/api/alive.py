@@ -6,18 +6,18 @@ An agent that cannot reach its Redis servers counts as alive: replacing the cont
 import os
 import sys
 
-from leader.api.claims import IS_THERE, OK, exchange, read_head
+from leader.api.claims import LIVENESS_REQUEST, OK, exchange, read_head
 from leader.clock import now_ns
 from leader.errors import AgentUnreachable
 from leader.paths import client_socket
 
-PATIENCE_NS = 5_000_000_000
+TIMEOUT_NS = 5_000_000_000
 
 
 def is_alive(path: str) -> bool:
     """Return whether the agent at `path` responds and reports that its loops are running."""
     try:
-        return read_head(path, exchange(path, IS_THERE, now_ns() + PATIENCE_NS))[0] == OK
+        return read_head(path, exchange(path, LIVENESS_REQUEST, now_ns() + TIMEOUT_NS))[0] == OK
     except AgentUnreachable:
         return False
 

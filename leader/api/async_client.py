@@ -7,22 +7,29 @@ from contextlib import asynccontextmanager
 from types import TracebackType
 from typing import Any, Self
 
-from leader.api.async_transport import AsyncGuard, exchange, fetch, stay
-from leader.api.async_watch import AsyncLeading, AsyncWatch
+from leader.api.async_transport import AsyncGuardConnection, exchange, fetch, hold_stream
+from leader.api.async_watch import AsyncLeading, AsyncLeaseMonitor
 from leader.api.claims import (
-    HANGS_NS,
-    IS_THERE,
-    RETURN_NS,
+    LIVENESS_REQUEST,
+    LIVENESS_TIMEOUT_NS,
+    RECONNECT_INTERVAL_NS,
     OnceCall,
     OnceRun,
     claim_with_retries,
     report_end_with_retries,
 )
-from leader.api.once import DEFAULT_GAP_S, ClaimedTick, Overlap, Terms, claimed, ending
-from leader.api.operations import DEFAULT_PATIENCE_S, Patience, Steps
+from leader.api.once import (
+    DEFAULT_GAP_S,
+    ClaimedTick,
+    ClaimOptions,
+    Overlap,
+    classify_exit,
+    decode_claimed_tick,
+)
+from leader.api.operations import DEFAULT_HANDOVER_TIMEOUT_S, ClientOperations, LeadershipWait
 from leader.clock import SECOND_NS, now_ns
 from leader.fastpath import quote
-from leader.protocol.snapshot import Leadership
+from leader.protocol.snapshot import LeadershipStatus
 
 
 async def _send_claim(path: str, request: bytes, deadline_ns: int) -> bytes:
@@ -31,44 +38,44 @@ async def _send_claim(path: str, request: bytes, deadline_ns: int) -> bytes:
     Raises:
         AgentUnreachable: the agent is down or hung; Unanswered: the response was lost.
     """
-    answer = asyncio.ensure_future(exchange(path, request, deadline_ns))
+    response = asyncio.ensure_future(exchange(path, request, deadline_ns))
     try:
-        while not (await asyncio.wait([answer], timeout=HANGS_NS / SECOND_NS))[0]:
-            await exchange(path, IS_THERE, min(now_ns() + HANGS_NS, deadline_ns))
-        return await answer
+        while not (await asyncio.wait([response], timeout=LIVENESS_TIMEOUT_NS / SECOND_NS))[0]:
+            await exchange(path, LIVENESS_REQUEST, min(now_ns() + LIVENESS_TIMEOUT_NS, deadline_ns))
+        return await response
     finally:
-        answer.cancel()
-        await asyncio.gather(answer, return_exceptions=True)
+        response.cancel()
+        await asyncio.gather(response, return_exceptions=True)
 
 
-class AsyncRunningBlock:
+class AsyncOnceBlockReporter:
     """Async context manager that reports a `once` block as running, then reports its result."""
 
     def __init__(self, run: OnceRun) -> None:
         self._run = run
-        self._standing: asyncio.Task[None]
+        self._task: asyncio.Task[None]
 
     async def __aenter__(self) -> Self:
-        self._standing = asyncio.create_task(self._stand(), name="leader-once")
+        self._task = asyncio.create_task(self._keep_connected(), name="leader-once")
         return self
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         """Stop the task, then report the result, so that no running report can follow it."""
-        self._standing.cancel()
-        await asyncio.wait([self._standing])
-        await report_end_with_retries(self._run, *ending(error), exchange, asyncio.sleep)
+        self._task.cancel()
+        await asyncio.wait([self._task])
+        await report_end_with_retries(self._run, *classify_exit(error), exchange, asyncio.sleep)
 
-    async def _stand(self) -> None:
+    async def _keep_connected(self) -> None:
         while True:
             tried_ns = now_ns()
             with contextlib.suppress(OSError):
-                await stay(self._run.path, self._run.running())
-            await asyncio.sleep(max(0, RETURN_NS - (now_ns() - tried_ns)) / SECOND_NS)
+                await hold_stream(self._run.path, self._run.build_run_request())
+            await asyncio.sleep(max(0, RECONNECT_INTERVAL_NS - (now_ns() - tried_ns)) / SECOND_NS)
 
 
-class AsyncClient(Steps[AsyncGuard]):
+class AsyncClient(ClientOperations[AsyncGuardConnection]):
     """Asyncio client for one agent. It keeps no connection between requests, and tasks may share it."""
 
     async def is_leader(self, election: str = "default") -> bool:
@@ -80,7 +87,7 @@ class AsyncClient(Steps[AsyncGuard]):
         """
         return (await self.leadership(election)).leader
 
-    async def leadership(self, election: str = "default") -> Leadership:
+    async def leadership(self, election: str = "default") -> LeadershipStatus:
         """Return this node's leadership state, with `remaining_ms` as of now.
 
         Raises:
@@ -91,7 +98,7 @@ class AsyncClient(Steps[AsyncGuard]):
 
     async def check(
         self, election: str | None = None, *, term: int | None = None, for_s: float = 0
-    ) -> Leadership:
+    ) -> LeadershipStatus:
         """Verify that this node still leads in `term` for at least `for_s` seconds; return the leadership.
 
         As `Client.check`.
@@ -109,7 +116,7 @@ class AsyncClient(Steps[AsyncGuard]):
         *,
         any_node: bool = False,
         timeout: float | None = None,  # noqa: ASYNC109 - expiry returns None instead of raising
-    ) -> Leadership | None:
+    ) -> LeadershipStatus | None:
         """Wait until this node (or with `any_node`, any node) leads.
 
         Return the leadership, or None on timeout.
@@ -148,8 +155,8 @@ class AsyncClient(Steps[AsyncGuard]):
             UsageError: the grace is longer than half of the lease.
             AgentUnreachable: the agent never responded before the timeout.
         """
-        guard, won, judge = await self._lead(election, Patience(timeout), grace)
-        async with AsyncWatch(self._sure, self.socket_path, guard, won, judge) as watch:
+        guard, won, policy = await self._wait_to_lead(election, LeadershipWait(timeout), grace)
+        async with AsyncLeaseMonitor(self._query_leadership, self.socket_path, guard, won, policy) as watch:
             yield watch.leading
 
     @asynccontextmanager
@@ -174,12 +181,12 @@ class AsyncClient(Steps[AsyncGuard]):
             AgentUnreachable: the agent never responded before the timeout.
         """
         call = OnceCall(self.socket_path, job, election)
-        asking = Terms(gap, wait, overlap, rerun_interrupted).asking(call)
-        tick = claimed(call, await claim_with_retries(asking, _send_claim, asyncio.sleep))
+        attempt = ClaimOptions(gap, wait, overlap, rerun_interrupted).create_attempt(call)
+        tick = decode_claimed_tick(call, await claim_with_retries(attempt, _send_claim, asyncio.sleep))
         if tick is None:
             yield None
         else:
-            async with AsyncRunningBlock(OnceRun(call, tick.term)):
+            async with AsyncOnceBlockReporter(OnceRun(call, tick.term)):
                 yield tick
 
     # Queries and control requests.
@@ -190,7 +197,7 @@ class AsyncClient(Steps[AsyncGuard]):
         Raises:
             AgentUnreachable: the agent did not respond in time.
         """
-        return await self._shown("/v1/status", self._deadline_ns())
+        return await self._query("/v1/status", self._deadline_ns())
 
     async def history(self) -> dict[str, Any]:
         """Return past leaderships and this node's incidents as two lists, newest first.
@@ -198,7 +205,7 @@ class AsyncClient(Steps[AsyncGuard]):
         Raises:
             AgentUnreachable: the agent did not respond in time.
         """
-        return await self._shown("/v1/history", self._deadline_ns())
+        return await self._query("/v1/history", self._deadline_ns())
 
     async def step_down(
         self,
@@ -207,7 +214,7 @@ class AsyncClient(Steps[AsyncGuard]):
         to: str | None = None,
         drain: bool = False,
         force: bool = False,
-        timeout: float = DEFAULT_PATIENCE_S,  # noqa: ASYNC109 - the agent's timeout for draining jobs
+        timeout: float = DEFAULT_HANDOVER_TIMEOUT_S,  # noqa: ASYNC109 - the agent's timeout for draining jobs
     ) -> dict[str, Any]:
         """Hand over the leadership, as `Client.step_down` does. Cancelling the task aborts a drain.
 
@@ -225,7 +232,7 @@ class AsyncClient(Steps[AsyncGuard]):
             Refused: permission was denied, or the pause could not be saved.
             AgentUnreachable: the agent did not respond, so the outcome is unknown.
         """
-        return await self._order("/v1/pause", {"reason": reason, "for_ms": for_ms})
+        return await self._send_control("/v1/pause", {"reason": reason, "for_ms": for_ms})
 
     async def resume(self) -> bool:
         """Allow this node to lead again; return False if it was not paused.
@@ -234,7 +241,7 @@ class AsyncClient(Steps[AsyncGuard]):
             Refused: permission was denied, or the pause could not be removed.
             AgentUnreachable: the agent did not respond, so the outcome is unknown.
         """
-        return bool((await self._order("/v1/resume", {}))["resumed"])
+        return bool((await self._send_control("/v1/resume", {}))["resumed"])
 
     async def forget(self, node: str) -> None:
         """Remove a departed node from the registry.
@@ -243,15 +250,15 @@ class AsyncClient(Steps[AsyncGuard]):
             Refused: the node is alive or unknown, permission was denied, or a Redis server did not reply.
             AgentUnreachable: the agent did not respond, so the outcome is unknown.
         """
-        await self._order(f"/v1/nodes/{quote(node)}/forget", {})
+        await self._send_control(f"/v1/nodes/{quote(node)}/forget", {})
 
     # Asyncio I/O for the shared operations.
 
     async def _fetch(self, path: str, deadline_ns: int, body: bytes | None = None) -> tuple[int, bytes]:
         return await fetch(self.socket_path, path, deadline_ns, body)
 
-    async def _guard(self, election: str, deadline_ns: int) -> AsyncGuard:
-        return await AsyncGuard.join(self.socket_path, election, deadline_ns)
+    async def _open_guard(self, election: str, deadline_ns: int) -> AsyncGuardConnection:
+        return await AsyncGuardConnection.join(self.socket_path, election, deadline_ns)
 
-    async def _rest(self, pause_s: float) -> None:
-        await asyncio.sleep(pause_s)
+    async def _sleep(self, delay_s: float) -> None:
+        await asyncio.sleep(delay_s)

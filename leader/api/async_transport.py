@@ -5,12 +5,19 @@ import contextlib
 import socket
 from typing import Self
 
-from leader.api.guard import LONGEST_HEAD, MUST_END, GuardedBy, joined, joining, not_joined
-from leader.api.transport import request, understood, unreachable
+from leader.api.guard import (
+    MAX_GREETING_BYTES,
+    STOP_EVENT,
+    GuardGreeting,
+    build_guard_request,
+    guard_error,
+    parse_greeting,
+)
+from leader.api.transport import encode_request, parse_complete_response, unreachable_error
 from leader.errors import AgentUnreachable, Unanswered
-from leader.fastpath import FIRST_PAUSE_S, LONGEST_PAUSE_S, patience_s
+from leader.fastpath import MAX_BACKOFF_S, MIN_BACKOFF_S, remaining_timeout_s
 
-LONGEST_ANSWER = 65_536
+MAX_RESPONSE_BYTES = 65_536
 
 
 async def fetch(path: str, target: str, deadline_ns: int, body: bytes | None = None) -> tuple[int, bytes]:
@@ -19,14 +26,16 @@ async def fetch(path: str, target: str, deadline_ns: int, body: bytes | None = N
     Raises:
         AgentUnreachable: no complete response arrived before the deadline.
     """
-    answer = await exchange(path, request(target, body), deadline_ns, longest=None)
+    response = await exchange(path, encode_request(target, body), deadline_ns, max_bytes=None)
     try:
-        return understood(answer)
+        return parse_complete_response(response)
     except (OSError, ValueError) as error:
-        raise unreachable(path, error) from error
+        raise unreachable_error(path, error) from error
 
 
-async def exchange(path: str, asked: bytes, deadline_ns: int, longest: int | None = LONGEST_ANSWER) -> bytes:
+async def exchange(
+    path: str, data: bytes, deadline_ns: int, max_bytes: int | None = MAX_RESPONSE_BYTES
+) -> bytes:
     """Send an encoded request and read the response until the agent closes the connection.
 
     Raises:
@@ -34,34 +43,34 @@ async def exchange(path: str, asked: bytes, deadline_ns: int, longest: int | Non
     """
     problem = AgentUnreachable
     try:
-        async with asyncio.timeout(patience_s(deadline_ns)):
-            with contextlib.closing(await _connected(path)) as sock:
+        async with asyncio.timeout(remaining_timeout_s(deadline_ns)):
+            with contextlib.closing(await _connect(path)) as sock:
                 problem = Unanswered
-                return await _exchange(sock, asked, longest)
+                return await _exchange(sock, data, max_bytes)
     except (OSError, ValueError) as error:
-        raise problem(str(unreachable(path, error))) from error
+        raise problem(str(unreachable_error(path, error))) from error
 
 
-async def stay(path: str, asked: bytes) -> None:
+async def hold_stream(path: str, data: bytes) -> None:
     """Send a request and discard the response until the agent closes the connection.
 
     Raises:
         OSError: the connection failed or was reset.
     """
     loop = asyncio.get_running_loop()
-    with contextlib.closing(await _connected(path)) as sock:
-        await loop.sock_sendall(sock, asked)
-        while await loop.sock_recv(sock, LONGEST_ANSWER):
+    with contextlib.closing(await _connect(path)) as sock:
+        await loop.sock_sendall(sock, data)
+        while await loop.sock_recv(sock, MAX_RESPONSE_BYTES):
             pass
 
 
-class AsyncGuard:
+class AsyncGuardConnection:
     """A connection that registers a task's work with the agent; a hand-over waits while it is open."""
 
-    def __init__(self, sock: socket.socket, about: GuardedBy, heard: bytes) -> None:
-        self.lease_ms = about.lease_ms
+    def __init__(self, sock: socket.socket, greeting: GuardGreeting, received: bytes) -> None:
+        self.lease_ms = greeting.lease_ms
         self._socket = sock
-        self._heard = heard
+        self._received = received
 
     @classmethod
     async def join(cls, path: str, election: str, deadline_ns: int) -> Self:
@@ -71,15 +80,15 @@ class AsyncGuard:
             AgentUnreachable: the agent did not respond in time, or rejected the guard.
         """
         try:
-            async with asyncio.timeout(patience_s(deadline_ns)):
-                sock = await _connected(path)
+            async with asyncio.timeout(remaining_timeout_s(deadline_ns)):
+                sock = await _connect(path)
                 try:
-                    return cls(sock, *await _greeting(sock, election))
+                    return cls(sock, *await _read_greeting(sock, election))
                 except BaseException:
                     sock.close()
                     raise
         except (OSError, ValueError) as error:
-            raise not_joined(path, error) from error
+            raise guard_error(path, error) from error
 
     async def must_end(self) -> None:
         """Wait until the agent requests that the work stop.
@@ -87,14 +96,14 @@ class AsyncGuard:
         Raises:
             AgentUnreachable: the connection was lost, so the agent no longer tracks the work.
         """
-        while MUST_END not in self._heard:
+        while STOP_EVENT not in self._received:
             try:
-                more = await asyncio.get_running_loop().sock_recv(self._socket, LONGEST_HEAD)
+                chunk = await asyncio.get_running_loop().sock_recv(self._socket, MAX_GREETING_BYTES)
             except OSError as error:
                 raise AgentUnreachable(str(error)) from error
-            if not more:
+            if not chunk:
                 raise AgentUnreachable("the agent closed the connection: see its log")
-            self._heard += more
+            self._received += chunk
 
     def leave(self) -> None:
         """Signal that the work has ended, leaving the descriptor valid for tasks that wait on it."""
@@ -108,21 +117,21 @@ class AsyncGuard:
         self._socket.close()
 
 
-async def _connected(path: str) -> socket.socket:
+async def _connect(path: str) -> socket.socket:
     """Connect to the agent, retrying with backoff while its backlog is full (EAGAIN).
 
     The event loop's own connect method mistakes a full backlog for success.
     """
     sock = socket.socket(socket.AF_UNIX)
-    pause_s = FIRST_PAUSE_S
+    delay_s = MIN_BACKOFF_S
     try:
         sock.setblocking(False)
         while True:
             try:
                 sock.connect(path)
             except BlockingIOError:
-                await asyncio.sleep(pause_s)
-                pause_s = min(2 * pause_s, LONGEST_PAUSE_S)
+                await asyncio.sleep(delay_s)
+                delay_s = min(2 * delay_s, MAX_BACKOFF_S)
             else:
                 return sock
     except BaseException:
@@ -130,27 +139,27 @@ async def _connected(path: str) -> socket.socket:
         raise
 
 
-async def _exchange(sock: socket.socket, asked: bytes, longest: int | None) -> bytes:
+async def _exchange(sock: socket.socket, data: bytes, max_bytes: int | None) -> bytes:
     """Send the request and read until the agent closes the connection."""
     loop = asyncio.get_running_loop()
-    await loop.sock_sendall(sock, asked)
-    answer = bytearray()
-    while more := await loop.sock_recv(sock, LONGEST_ANSWER):
-        answer += more
-        if longest is not None and len(answer) > longest:
+    await loop.sock_sendall(sock, data)
+    response = bytearray()
+    while chunk := await loop.sock_recv(sock, MAX_RESPONSE_BYTES):
+        response += chunk
+        if max_bytes is not None and len(response) > max_bytes:
             raise ValueError("the response is too large")
-    if not answer:
+    if not response:
         raise ConnectionResetError
-    return bytes(answer)
+    return bytes(response)
 
 
-async def _greeting(sock: socket.socket, election: str) -> tuple[GuardedBy, bytes]:
+async def _read_greeting(sock: socket.socket, election: str) -> tuple[GuardGreeting, bytes]:
     loop = asyncio.get_running_loop()
-    await loop.sock_sendall(sock, joining(election))
+    await loop.sock_sendall(sock, build_guard_request(election))
     received = b""
-    while not (greeting := joined(received)):
-        more = await loop.sock_recv(sock, LONGEST_HEAD)
-        if not more:
+    while not (greeting := parse_greeting(received)):
+        chunk = await loop.sock_recv(sock, MAX_GREETING_BYTES)
+        if not chunk:
             raise ConnectionResetError("it closed the connection")
-        received += more
+        received += chunk
     return greeting

@@ -4,58 +4,67 @@ import asyncio
 from types import TracebackType
 from typing import Self
 
-from leader.api.async_transport import AsyncGuard
-from leader.api.lease_policy import HANDS_OVER, Judge, Step
-from leader.api.transport import SureAnswer
-from leader.api.watch import FAILED, Ask, KnownLeadership, Questioner, lost_error
+from leader.api.async_transport import AsyncGuardConnection
+from leader.api.lease_policy import REASON_HANDOVER, LeaseAction, LeasePolicy
+from leader.api.transport import LeadershipResponse
+from leader.api.watch import FAILED, HeldLeadership, LeadershipQuery, LeasePoller, lost_error
 from leader.clock import SECOND_NS, now_ns
 from leader.errors import AgentUnreachable
 
 
-class AsyncLeading(KnownLeadership):
+class AsyncLeading(HeldLeadership):
     """The leadership that a block of `run_while_leader` works under."""
 
-    def __init__(self, won: SureAnswer, vigil: Judge) -> None:
+    def __init__(self, won: LeadershipResponse, vigil: LeasePolicy) -> None:
         super().__init__(won, vigil)
         self.lost = asyncio.Event()
         """Set when the work must stop, at the same time as the block is cancelled."""
 
 
-class AsyncWatch:
+class AsyncLeaseMonitor:
     """Async context manager that monitors a lease and cancels the block when the lease is lost.
 
     Cancellations are counted as in `asyncio.timeout`, so that an external one is never swallowed.
     """
 
-    def __init__(self, ask: Ask, path: str, guard: AsyncGuard, won: SureAnswer, judge: Judge) -> None:
-        self.leading = AsyncLeading(won, judge)
-        self._judge = judge
-        self._questioner = Questioner(ask, self.leading.election, judge)
+    def __init__(
+        self,
+        query: LeadershipQuery,
+        path: str,
+        guard: AsyncGuardConnection,
+        response: LeadershipResponse,
+        policy: LeasePolicy,
+    ) -> None:
+        self.leading = AsyncLeading(response, policy)
+        self._policy = policy
+        self._poller = LeasePoller(query, self.leading.election, policy)
         self._path = path
-        self._guard: AsyncGuard | None = guard
+        self._guard: AsyncGuardConnection | None = guard
         self._has_left = False
         self._task: asyncio.Task[object]
         self._cancelling = 0
-        self._watching: asyncio.Task[None]
+        self._monitor_task: asyncio.Task[None]
 
     async def __aenter__(self) -> Self:
         task = asyncio.current_task()
         assert task is not None, "a coroutine runs in a task"
         self._task, self._cancelling = task, task.cancelling()
-        self._watching = asyncio.create_task(self._watch(), name=f"leader-{self.leading.election}")
-        self._watching.add_done_callback(lambda _: self._let_go())  # also runs if cancelled before it starts
+        self._monitor_task = asyncio.create_task(self._watch(), name=f"leader-{self.leading.election}")
+        self._monitor_task.add_done_callback(
+            lambda _: self._close_guard()
+        )  # also runs if cancelled before it starts
         return self
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        is_late = now_ns() >= self._judge.until_ns
+        is_late = now_ns() >= self._policy.until_ns
         self._leave()
         if self.leading.lost.is_set():
             is_ours = self._task.uncancel() <= self._cancelling
             if kind is None or (kind is asyncio.CancelledError and is_ours):
                 raise lost_error(self.leading) from error
-        elif kind is None and is_late and not await self._questioner.goes_on():
+        elif kind is None and is_late and not await self._poller.confirm_term():
             raise lost_error(self.leading)
 
     def _leave(self) -> None:
@@ -63,14 +72,14 @@ class AsyncWatch:
         self._has_left = True
         if self._guard is not None:
             self._guard.leave()
-        self._watching.cancel()
+        self._monitor_task.cancel()
 
     # These methods run in the monitoring task.
 
     async def _watch(self) -> None:
         try:
-            while self._judge.why is None:
-                await self._step(*self._judge.next(now_ns()))
+            while self._policy.stop_reason is None:
+                await self._step(*self._policy.next_action(now_ns()))
         finally:
             self._end()
         await asyncio.Event().wait()  # keep the guard open until the block ends
@@ -78,43 +87,43 @@ class AsyncWatch:
     def _end(self) -> None:
         """Cancel the block, unless it has ended already."""
         if not self._has_left:
-            self._judge.end(FAILED)
+            self._policy.end(FAILED)
             self.leading.lost.set()
             self._task.cancel()
 
     async def _step(self, step: str, until_ns: int) -> None:
         match step:
-            case Step.WAIT:
+            case LeaseAction.WAIT:
                 await self._wait(max(0, until_ns - now_ns()) / SECOND_NS)
-            case Step.JOIN:
+            case LeaseAction.CONNECT:
                 await self._join(until_ns)
-            case Step.ASK:
-                await self._questioner.question(until_ns)
+            case LeaseAction.QUERY:
+                await self._poller.poll(until_ns)
 
-    async def _wait(self, pause_s: float) -> None:
+    async def _wait(self, delay_s: float) -> None:
         if self._guard is None:
-            await asyncio.sleep(pause_s)
+            await asyncio.sleep(delay_s)
             return
         try:
-            async with asyncio.timeout(pause_s):
+            async with asyncio.timeout(delay_s):
                 await self._guard.must_end()
         except TimeoutError:
             return
         except AgentUnreachable:
-            self._let_go()
-            self._judge.forgotten(now_ns())
+            self._close_guard()
+            self._policy.guard_lost(now_ns())
         else:
-            self._judge.end(HANDS_OVER)
+            self._policy.end(REASON_HANDOVER)
 
     async def _join(self, deadline_ns: int) -> None:
         try:
-            self._guard = await AsyncGuard.join(self._path, self.leading.election, deadline_ns)
+            self._guard = await AsyncGuardConnection.join(self._path, self.leading.election, deadline_ns)
         except AgentUnreachable:
-            self._judge.not_joined(now_ns())
+            self._policy.guard_failed(now_ns())
         else:
-            self._judge.joined()
+            self._policy.guard_connected()
 
-    def _let_go(self) -> None:
+    def _close_guard(self) -> None:
         if self._guard is not None:
             self._guard.close()
             self._guard = None

@@ -13,9 +13,16 @@ from time import sleep
 from leader import clock
 from leader.clock import MILLISECOND_NS, SECOND_NS, now_ns
 from leader.errors import AgentUnreachable, Refused, Unanswered, Undecided, UnknownElection, UsageError
-from leader.fastpath import build_request, connect, parse_response, patience_s, receive, why_not
+from leader.fastpath import (
+    build_request,
+    connect,
+    describe_socket_error,
+    parse_response,
+    receive_headers,
+    remaining_timeout_s,
+)
 from leader.protocol.gap import default_wait_ms
-from leader.sanitize import NAME_RULE, is_name
+from leader.sanitize import NAME_RULE, is_valid_name
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -26,33 +33,33 @@ if TYPE_CHECKING:
     SendRequest = Callable[[str, bytes, int], Awaitable[bytes]]
     Sleep = Callable[[float], Awaitable[None]]
 
-LONGEST_ANSWER = 65_536
-Said = dict[str, object]
+READ_BYTES = 65_536
+RequestFields = dict[str, object]
 """Fields of a request body: strings, numbers and booleans."""
 Headers = dict[str, str]
 """Response headers, with lower-case names."""
 
-OK, WRONG, FORBIDDEN, NOT_THERE = 200, 400, 403, 404
-LONGEST_WAIT_UNASKED_MS = 20_000
+OK, BAD_REQUEST, FORBIDDEN, NOT_FOUND = 200, 400, 403, 404
+DEFAULT_AGENT_WAIT_MS = 20_000
 """Default limit on waiting for an unreachable agent: two leases of the default duration."""
 
-LONGEST_LEASE_MS = 3_600_000
-PAUSE_S = 0.1
+MAX_LEASE_MS = 3_600_000
+RETRY_DELAY_S = 0.1
 """Delay between retries."""
-ANSWER_NS = LONGEST_LEASE_MS // 5 * MILLISECOND_NS
+RESPONSE_MARGIN_NS = MAX_LEASE_MS // 5 * MILLISECOND_NS
 """Time allowed for a response after the wait has ended.
 
 The agent may twice wait a tenth of a lease for hung instances. A hung agent is detected sooner.
 """
 
-LOST_ANSWER_NS = 5_000 * MILLISECOND_NS
-HANGS_NS = 10_000 * MILLISECOND_NS
+LOST_RESPONSE_RETRY_NS = 5_000 * MILLISECOND_NS
+LIVENESS_TIMEOUT_NS = 10_000 * MILLISECOND_NS
 """Silence after which the agent gets a liveness probe, and also the timeout of that probe."""
 
-IS_THERE = build_request("HEAD", "/livez")
-END_NS = 10_000 * MILLISECOND_NS
+LIVENESS_REQUEST = build_request("HEAD", "/livez")
+END_REPORT_TIMEOUT_NS = 10_000 * MILLISECOND_NS
 """How long a result report is retried: longer than a service manager needs to restart the agent."""
-RETURN_NS = 1_000 * MILLISECOND_NS
+RECONNECT_INTERVAL_NS = 1_000 * MILLISECOND_NS
 """Interval between attempts to reconnect to the agent."""
 
 
@@ -66,19 +73,19 @@ class OnceCall:
             UsageError: the job or election name is invalid.
         """
         self.path = path
-        self.job = checked_name(job, "job")
-        self.election = checked_name(election, "election")
+        self.job = validate_name(job, "job")
+        self.election = validate_name(election, "election")
         self.nonce = os.urandom(16).hex()
         self.called_ns, self.tick_ms = now_ns(), clock.wall_ms()
 
-    def request(self, what: str, said: Said) -> bytes:
+    def request(self, action: str, payload: RequestFields) -> bytes:
         """Encode a POST for this job, with the call's identity and the given fields in its body."""
         call = {"nonce": self.nonce, "election": self.election, "tick_ms": self.tick_ms}
-        content = {**call, "called_at_ns": self.called_ns, **said}
+        content = {**call, "called_at_ns": self.called_ns, **payload}
         body = "{" + ",".join(f'"{name}":{_literal(value)}' for name, value in content.items()) + "}"
-        return build_request("POST", f"/v1/jobs/{self.job}/{what}", body.encode())
+        return build_request("POST", f"/v1/jobs/{self.job}/{action}", body.encode())
 
-    def judge(self, head: bytes) -> Headers:
+    def parse_claim_response(self, head: bytes) -> Headers:
         """Return the headers of a claim response, or raise the error that it reports.
 
         Raises:
@@ -87,29 +94,29 @@ class OnceCall:
             UsageError: the claim is wrong; UnknownElection: there is no such election.
         """
         status, headers = read_head(self.path, head)
-        sentence = headers.get("leader-error", "")
+        message = headers.get("leader-error", "")
         if "leader-claim" in headers:
             return headers
-        if status == NOT_THERE and "leader-elections" in headers:
-            there = headers["leader-elections"] or "none"
-            raise UnknownElection(f"there is no election {self.election!r}; there is: {there}")
+        if status == NOT_FOUND and "leader-elections" in headers:
+            available = headers["leader-elections"] or "none"
+            raise UnknownElection(f"there is no election {self.election!r}; there is: {available}")
         if status == FORBIDDEN:
-            raise Refused(sentence)
-        if status == WRONG:
-            raise UsageError(sentence)
+            raise Refused(message)
+        if status == BAD_REQUEST:
+            raise UsageError(message)
         raise AgentUnreachable(
-            f"the agent at {self.path} did not decide the claim: {sentence or f'status {status}'}"
+            f"the agent at {self.path} did not decide the claim: {message or f'status {status}'}"
         )
 
 
-def checked_name(name: object, what: str) -> str:
+def validate_name(name: object, label: str) -> str:
     """Validate and return the name of a job, election or node.
 
     Raises:
         UsageError: the name is invalid.
     """
-    if not isinstance(name, str) or not is_name(name):
-        raise UsageError(f"{what} {name!r} cannot be a name: use {NAME_RULE}")
+    if not isinstance(name, str) or not is_valid_name(name):
+        raise UsageError(f"{label} {name!r} cannot be a name: use {NAME_RULE}")
     return name
 
 
@@ -129,7 +136,7 @@ def read_head(path: str, head: bytes) -> tuple[int, Headers]:
     try:
         return parse_response(head)[:2]
     except ConnectionResetError as error:
-        raise Unanswered(why_not(path, error)) from None
+        raise Unanswered(describe_socket_error(path, error)) from None
     except ValueError:
         raise AgentUnreachable(f"the process at {path} is not a leader agent: check --socket") from None
 
@@ -137,27 +144,27 @@ def read_head(path: str, head: bytes) -> tuple[int, Headers]:
 # The claim.
 
 
-class Asking:
+class ClaimAttempt:
     """Options, deadline and retry state of one tick claim."""
 
-    def __init__(self, call: OnceCall, wishes: Said, gap_ms: int, wait_ms: int | None) -> None:
+    def __init__(self, call: OnceCall, options: RequestFields, gap_ms: int, wait_ms: int | None) -> None:
         """Compute the deadlines; a `wait_ms` of None selects the agent's default."""
         self.call = call
-        self._wishes: Said = {"gap_ms": gap_ms, **wishes}
+        self._options: RequestFields = {"gap_ms": gap_ms, **options}
         self._wait_ms = wait_ms
-        most_ms = default_wait_ms(gap_ms, LONGEST_LEASE_MS)
-        unasked_ms = min(LONGEST_WAIT_UNASKED_MS, most_ms)
-        self._until_ns = call.called_ns + (unasked_ms if wait_ms is None else wait_ms) * MILLISECOND_NS
-        self._answer_by_ns = call.called_ns + (most_ms if wait_ms is None else wait_ms) * MILLISECOND_NS
-        self._is_asked = False
+        max_ms = default_wait_ms(gap_ms, MAX_LEASE_MS)
+        default_ms = min(DEFAULT_AGENT_WAIT_MS, max_ms)
+        self._until_ns = call.called_ns + (default_ms if wait_ms is None else wait_ms) * MILLISECOND_NS
+        self._response_due_ns = call.called_ns + (max_ms if wait_ms is None else wait_ms) * MILLISECOND_NS
+        self._was_sent = False
         self._may_be_claimed = False
 
     def request(self) -> bytes:
         """Encode the next claim request, limiting the agent's wait to the time that remains."""
         left_ms = max(0, (self._until_ns - now_ns()) // MILLISECOND_NS)
-        wait: Said = {} if self._wait_ms is None and not self._is_asked else {"wait_ms": left_ms}
-        self._is_asked = True
-        return self.call.request("claim", self._wishes | wait)
+        wait: RequestFields = {} if self._wait_ms is None and not self._was_sent else {"wait_ms": left_ms}
+        self._was_sent = True
+        return self.call.request("claim", self._options | wait)
 
     @property
     def deadline_ns(self) -> int:
@@ -165,22 +172,24 @@ class Asking:
 
         The default wait is two leases. Only the agent knows their duration, so the maximum is assumed.
         """
-        return max(self._answer_by_ns, now_ns()) + ANSWER_NS
+        return max(self._response_due_ns, now_ns()) + RESPONSE_MARGIN_NS
 
-    def takes(self, answer: Headers) -> bool:
+    def is_final(self, response: Headers) -> bool:
         """Return whether to accept a response. An undecided claim is retried while time remains."""
-        return answer["leader-claim"] != "undecided" or now_ns() >= self._until_ns
+        return response["leader-claim"] != "undecided" or now_ns() >= self._until_ns
 
-    def gives_up(self, error: AgentUnreachable) -> bool:
+    def should_give_up(self, error: AgentUnreachable) -> bool:
         """Return whether to stop retrying after `error`. A lost response is retried beyond the wait."""
         self._may_be_claimed = self._may_be_claimed or isinstance(error, Unanswered)
-        return now_ns() >= max(self._until_ns, self.call.called_ns + LOST_ANSWER_NS * self._may_be_claimed)
+        return now_ns() >= max(
+            self._until_ns, self.call.called_ns + LOST_RESPONSE_RETRY_NS * self._may_be_claimed
+        )
 
 
-def through(steps: "Coroutine[Any, Any, Result]") -> "Result":
+def run_blocking(coroutine: "Coroutine[Any, Any, Result]") -> "Result":
     """Run a coroutine that blocks instead of suspending, so that threads and asyncio can share its logic."""
     try:
-        steps.send(None)
+        coroutine.send(None)
     except StopIteration as end:
         result: Result = end.value
         return result
@@ -195,12 +204,12 @@ async def _sleep_blocking(delay_s: float) -> None:
     sleep(delay_s)  # noqa: ASYNC251 - runs without an event loop
 
 
-def decide(asking: Asking) -> Headers:
+def claim_tick(attempt: ClaimAttempt) -> Headers:
     """Run `claim_with_retries` in the calling thread."""
-    return through(claim_with_retries(asking, _send_blocking, _sleep_blocking))
+    return run_blocking(claim_with_retries(attempt, _send_blocking, _sleep_blocking))
 
 
-async def claim_with_retries(asking: Asking, send: "SendRequest", pause: "Sleep") -> Headers:
+async def claim_with_retries(attempt: ClaimAttempt, send: "SendRequest", pause: "Sleep") -> Headers:
     """Retry a claim with the same nonce until it is decided or time runs out; return the response headers.
 
     Raises:
@@ -208,29 +217,31 @@ async def claim_with_retries(asking: Asking, send: "SendRequest", pause: "Sleep"
     """
     while True:
         try:
-            answer = asking.call.judge(await send(asking.call.path, asking.request(), asking.deadline_ns))
-            if asking.takes(answer):
-                return answer
+            response = attempt.call.parse_claim_response(
+                await send(attempt.call.path, attempt.request(), attempt.deadline_ns)
+            )
+            if attempt.is_final(response):
+                return response
         except AgentUnreachable as error:
-            if asking.gives_up(error):
+            if attempt.should_give_up(error):
                 raise
-        await pause(PAUSE_S)
+        await pause(RETRY_DELAY_S)
 
 
-def is_ours(answer: Headers) -> bool:
+def is_claim_granted(response: Headers) -> bool:
     """Return True if this call won the tick, or False if the tick is taken or would overlap.
 
     Raises:
         Undecided: the outcome is unknown, or no node claimed the tick in time.
     """
-    match answer["leader-claim"]:
+    match response["leader-claim"]:
         case "yours":
             return True
         case "taken" | "overlaps":
             return False
         case _:
             raise Undecided(
-                answer.get(
+                response.get(
                     "leader-error", "it is unknown whether another node runs the job: see the agent's log"
                 )
             )
@@ -245,30 +256,30 @@ def exchange(path: str, request: bytes, deadline_ns: int) -> bytes:
     problem = AgentUnreachable
     try:
         with contextlib.closing(_socket.socket(_socket.AF_UNIX, _socket.SOCK_STREAM)) as sock:
-            connect(sock, path, min(now_ns() + HANGS_NS, deadline_ns))
-            sock.settimeout(patience_s(deadline_ns))
+            connect(sock, path, min(now_ns() + LIVENESS_TIMEOUT_NS, deadline_ns))
+            sock.settimeout(remaining_timeout_s(deadline_ns))
             problem = Unanswered
             sock.sendall(request)
-            wait_for_word(sock, path, deadline_ns)
-            return receive(sock, deadline_ns)
+            wait_for_response(sock, path, deadline_ns)
+            return receive_headers(sock, deadline_ns)
     except TimeoutError:
         raise problem(f"the agent at {path} did not answer in time: check whether it is hung") from None
     except OSError as error:
-        raise problem(why_not(path, error)) from None
+        raise problem(describe_socket_error(path, error)) from None
 
 
-def wait_for_word(sock: _socket.socket, path: str, deadline_ns: int) -> None:
+def wait_for_response(sock: _socket.socket, path: str, deadline_ns: int) -> None:
     """Wait until the response begins or the deadline is near, probing the agent's liveness meanwhile.
 
     Raises:
         AgentUnreachable: the liveness probe failed.
     """
-    while deadline_ns - now_ns() > HANGS_NS:
-        sock.settimeout(HANGS_NS / SECOND_NS)
+    while deadline_ns - now_ns() > LIVENESS_TIMEOUT_NS:
+        sock.settimeout(LIVENESS_TIMEOUT_NS / SECOND_NS)
         with contextlib.suppress(TimeoutError):
             sock.recv(1, _socket.MSG_PEEK)
             return
-        exchange(path, IS_THERE, min(now_ns() + HANGS_NS, deadline_ns))
+        exchange(path, LIVENESS_REQUEST, min(now_ns() + LIVENESS_TIMEOUT_NS, deadline_ns))
 
 
 # The run.
@@ -289,37 +300,42 @@ class OnceRun:
         """The time since the run started."""
         return (now_ns() - self._started_ns) // MILLISECOND_NS
 
-    def running(self) -> bytes:
+    def build_run_request(self) -> bytes:
         """Encode the request for the stream that marks the run as active while it is open."""
         return self._call.request("run", {"term": self._term})
 
-    def ended(self, state: str, code: int, duration_ms: int) -> bytes:
+    def build_end_request(self, state: str, code: int, duration_ms: int) -> bytes:
         """Encode the request that reports the run's result and duration."""
-        said: Said = {"state": state, "code": code, "duration_ms": duration_ms, "term": self._term}
-        return self._call.request("end", said)
+        payload: RequestFields = {
+            "state": state,
+            "code": code,
+            "duration_ms": duration_ms,
+            "term": self._term,
+        }
+        return self._call.request("end", payload)
 
 
-def tell_end(run: OnceRun, state: str, code: int) -> None:
+def report_end(run: OnceRun, state: str, code: int) -> None:
     """Run `report_end_with_retries` in the calling thread."""
-    through(report_end_with_retries(run, state, code, _send_blocking, _sleep_blocking))
+    run_blocking(report_end_with_retries(run, state, code, _send_blocking, _sleep_blocking))
 
 
 async def report_end_with_retries(
     run: OnceRun, state: str, code: int, send: "SendRequest", pause: "Sleep"
 ) -> None:
     """Report a run's result until a majority has stored it, retrying long enough for an agent restart."""
-    deadline_ns, duration_ms = now_ns() + END_NS, run.duration_ms
+    deadline_ns, duration_ms = now_ns() + END_REPORT_TIMEOUT_NS, run.duration_ms
     while True:
         with contextlib.suppress(AgentUnreachable):
-            response = await send(run.path, run.ended(state, code, duration_ms), deadline_ns)
+            response = await send(run.path, run.build_end_request(state, code, duration_ms), deadline_ns)
             if read_head(run.path, response)[0] == OK:
                 return
         if now_ns() >= deadline_ns:
             return
-        await pause(PAUSE_S)
+        await pause(RETRY_DELAY_S)
 
 
-class Presence:
+class RunConnection:
     """The connection that marks a run as active; it reconnects after an agent restart."""
 
     def __init__(self, run: OnceRun) -> None:
@@ -328,29 +344,29 @@ class Presence:
         self._try_at_ns = 0
 
     @property
-    def patience_ms(self) -> int:
+    def poll_timeout_ms(self) -> int:
         """The time until `maintain` must be called again, which is short only while disconnected."""
-        return 3_600_000 if self._socket is not None else RETURN_NS // MILLISECOND_NS
+        return 3_600_000 if self._socket is not None else RECONNECT_INTERVAL_NS // MILLISECOND_NS
 
-    def tend(self) -> int:
+    def maintain(self) -> int:
         """Detect a disconnect and reconnect; return the descriptor, or -1 while disconnected.
 
         Connection attempts are rate-limited.
         """
-        if self._socket is not None and self._is_gone(self._socket):
+        if self._socket is not None and self._is_closed(self._socket):
             self._socket.close()
             self._socket = None
         if self._socket is None and now_ns() >= self._try_at_ns:
-            self._try_at_ns = now_ns() + RETURN_NS
+            self._try_at_ns = now_ns() + RECONNECT_INTERVAL_NS
             with contextlib.suppress(OSError):
                 self._connect()
         return -1 if self._socket is None else self._socket.fileno()
 
     @staticmethod
-    def _is_gone(sock: _socket.socket) -> bool:
+    def _is_closed(sock: _socket.socket) -> bool:
         """Discard pending data and return whether the agent has closed the stream."""
         try:
-            while sock.recv(LONGEST_ANSWER):
+            while sock.recv(READ_BYTES):
                 pass
         except BlockingIOError:
             return False
@@ -361,8 +377,8 @@ class Presence:
     def _connect(self) -> None:
         sock = _socket.socket(_socket.AF_UNIX, _socket.SOCK_STREAM)
         try:
-            connect(sock, self._run.path, now_ns() + RETURN_NS // 10)
-            sock.sendall(self._run.running())
+            connect(sock, self._run.path, now_ns() + RECONNECT_INTERVAL_NS // 10)
+            sock.sendall(self._run.build_run_request())
             sock.setblocking(False)
         except OSError:
             sock.close()

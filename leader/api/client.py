@@ -10,19 +10,26 @@ from http import HTTPStatus
 from time import sleep
 from typing import Any
 
-from leader.api.claims import OnceCall, OnceRun, decide, through
-from leader.api.guard import Guard
-from leader.api.once import DEFAULT_GAP_S, ClaimedTick, Overlap, RunningBlock, Terms, claimed
-from leader.api.operations import DEFAULT_PATIENCE_S, Patience, Steps
-from leader.api.queries import DEFAULT_TIMEOUT_S, Questions
-from leader.api.transport import ask, document, following, unreachable
-from leader.api.watch import Leading, OnLoss, Watch
+from leader.api.claims import OnceCall, OnceRun, claim_tick, run_blocking
+from leader.api.guard import GuardConnection
+from leader.api.once import (
+    DEFAULT_GAP_S,
+    ClaimedTick,
+    ClaimOptions,
+    OnceBlockReporter,
+    Overlap,
+    decode_claimed_tick,
+)
+from leader.api.operations import DEFAULT_HANDOVER_TIMEOUT_S, ClientOperations, LeadershipWait
+from leader.api.queries import DEFAULT_TIMEOUT_S, QueryClient
+from leader.api.transport import open_stream, parse_json_object, send_request, unreachable_error
+from leader.api.watch import Leading, LeaseMonitor, OnLoss
 from leader.errors import AgentUnreachable
 from leader.fastpath import quote
-from leader.protocol.snapshot import Leadership
+from leader.protocol.snapshot import LeadershipStatus
 
 
-class Client(Questions, Steps[Guard]):
+class Client(QueryClient, ClientOperations[GuardConnection]):
     """Blocking client for one agent. It keeps no connection between requests, and threads may share it."""
 
     def is_leader(self, election: str = "default") -> bool:
@@ -34,16 +41,18 @@ class Client(Questions, Steps[Guard]):
         """
         return self.leadership(election).leader
 
-    def leadership(self, election: str = "default") -> Leadership:
+    def leadership(self, election: str = "default") -> LeadershipStatus:
         """Return this node's leadership state, with `remaining_ms` as of now.
 
         Raises:
             UnknownElection: the election does not exist.
             AgentUnreachable: the response is missing or stale.
         """
-        return through(self._leadership(election))
+        return run_blocking(self._leadership(election))
 
-    def check(self, election: str | None = None, *, term: int | None = None, for_s: float = 0) -> Leadership:
+    def check(
+        self, election: str | None = None, *, term: int | None = None, for_s: float = 0
+    ) -> LeadershipStatus:
         """Verify that this node still leads in `term` for at least `for_s` seconds; return the leadership.
 
         `election` and `term` default to the environment set by `leader run`. If the agent has just restarted,
@@ -54,7 +63,7 @@ class Client(Questions, Steps[Guard]):
             UsageError: no term was given or inherited, or the election does not exist.
             AgentUnreachable: the state is unknown; this node may still lead.
         """
-        return through(self._check(election, term, for_s))
+        return run_blocking(self._check(election, term, for_s))
 
     def events(self) -> Iterator[dict[str, object]]:
         """Yield a snapshot, then each change, until the agent ends the stream. There is no idle timeout.
@@ -63,17 +72,17 @@ class Client(Questions, Steps[Guard]):
             AgentUnreachable: the connection failed, or the response is invalid.
         """
         try:
-            with following(self.socket_path, "/v1/events", self._deadline_ns()) as (status, lines):
+            with open_stream(self.socket_path, "/v1/events", self._deadline_ns()) as (status, lines):
                 if status != HTTPStatus.OK:
-                    why = document(b"".join(lines)).get("error")
-                    raise AgentUnreachable(f"the agent does not report its changes: {why}")
+                    reason = parse_json_object(b"".join(lines)).get("error")
+                    raise AgentUnreachable(f"the agent does not report its changes: {reason}")
                 yield from map(json.loads, lines)
         except (OSError, ValueError) as error:
-            raise unreachable(self.socket_path, error) from error
+            raise unreachable_error(self.socket_path, error) from error
 
     def wait(
         self, election: str = "default", *, any_node: bool = False, timeout: float | None = None
-    ) -> Leadership | None:
+    ) -> LeadershipStatus | None:
         """Wait until this node (or with `any_node`, any node) leads.
 
         Return the leadership, or None on timeout.
@@ -85,7 +94,7 @@ class Client(Questions, Steps[Guard]):
             UnknownElection: the election does not exist.
             AgentUnreachable: the agent never responded before the timeout.
         """
-        return through(self._wait(election, timeout, any_node=any_node))
+        return run_blocking(self._wait(election, timeout, any_node=any_node))
 
     @contextmanager
     def run_while_leader(
@@ -116,8 +125,10 @@ class Client(Questions, Steps[Guard]):
             UsageError: the grace is longer than half of the lease.
             AgentUnreachable: the agent never responded before the timeout.
         """
-        guard, won, judge = through(self._lead(election, Patience(timeout), grace))
-        with Watch(self._sure, self.socket_path, guard, won, judge, on_loss) as watch:
+        guard, response, policy = run_blocking(self._wait_to_lead(election, LeadershipWait(timeout), grace))
+        with LeaseMonitor(
+            self._query_leadership, self.socket_path, guard, response, policy, on_loss
+        ) as watch:
             yield watch.leading
 
     @contextmanager
@@ -151,12 +162,12 @@ class Client(Questions, Steps[Guard]):
             AgentUnreachable: the agent never responded before the timeout.
         """
         call = OnceCall(self.socket_path, job, election)
-        asking = Terms(gap, wait, overlap, rerun_interrupted).asking(call)
-        tick = claimed(call, decide(asking))
+        attempt = ClaimOptions(gap, wait, overlap, rerun_interrupted).create_attempt(call)
+        tick = decode_claimed_tick(call, claim_tick(attempt))
         if tick is None:
             yield None
         else:
-            with RunningBlock(OnceRun(call, tick.term)):
+            with OnceBlockReporter(OnceRun(call, tick.term)):
                 yield tick
 
     # Control requests return once they have taken effect, so they may take longer than queries.
@@ -168,7 +179,7 @@ class Client(Questions, Steps[Guard]):
         to: str | None = None,
         drain: bool = False,
         force: bool = False,
-        timeout: float = DEFAULT_PATIENCE_S,
+        timeout: float = DEFAULT_HANDOVER_TIMEOUT_S,
     ) -> dict[str, Any]:
         """Hand over to the node `to`, or to the best candidate; return the result once this node has stopped.
 
@@ -180,8 +191,8 @@ class Client(Questions, Steps[Guard]):
             UnknownElection: there is no election of that name.
             AgentUnreachable: the agent did not respond, so the outcome is unknown.
         """
-        steps = self._step_down(election, to, timeout, drain=drain, force=force)
-        return through(steps)
+        operation = self._step_down(election, to, timeout, drain=drain, force=force)
+        return run_blocking(operation)
 
     def pause(
         self, reason: str = "", for_ms: int | None = None, *, timeout: float | None = None
@@ -192,7 +203,7 @@ class Client(Questions, Steps[Guard]):
             Refused: permission was denied, or the pause could not be saved.
             AgentUnreachable: the agent did not respond, so the outcome is unknown.
         """
-        return through(self._order("/v1/pause", {"reason": reason, "for_ms": for_ms}, timeout))
+        return run_blocking(self._send_control("/v1/pause", {"reason": reason, "for_ms": for_ms}, timeout))
 
     def resume(self, *, timeout: float | None = None) -> bool:
         """Allow this node to lead again; return False if it was not paused.
@@ -201,7 +212,7 @@ class Client(Questions, Steps[Guard]):
             Refused: permission was denied, or the pause could not be removed.
             AgentUnreachable: the agent did not respond, so the outcome is unknown.
         """
-        return bool(through(self._order("/v1/resume", {}, timeout))["resumed"])
+        return bool(run_blocking(self._send_control("/v1/resume", {}, timeout))["resumed"])
 
     def forget(self, node: str, *, timeout: float | None = None) -> None:
         """Remove a departed node from the registry.
@@ -210,18 +221,18 @@ class Client(Questions, Steps[Guard]):
             Refused: the node is alive or unknown, permission was denied, or a Redis server did not reply.
             AgentUnreachable: the agent did not respond, so the outcome is unknown.
         """
-        through(self._order(f"/v1/nodes/{quote(node)}/forget", {}, timeout))
+        run_blocking(self._send_control(f"/v1/nodes/{quote(node)}/forget", {}, timeout))
 
     # Blocking I/O for the shared operations.
 
     async def _fetch(self, path: str, deadline_ns: int, body: bytes | None = None) -> tuple[int, bytes]:
-        return ask(self.socket_path, path, deadline_ns, body)
+        return send_request(self.socket_path, path, deadline_ns, body)
 
-    async def _guard(self, election: str, deadline_ns: int) -> Guard:
-        return Guard(self.socket_path, election, deadline_ns)
+    async def _open_guard(self, election: str, deadline_ns: int) -> GuardConnection:
+        return GuardConnection(self.socket_path, election, deadline_ns)
 
-    async def _rest(self, pause_s: float) -> None:
-        sleep(pause_s)  # noqa: ASYNC251 - runs without an event loop
+    async def _sleep(self, delay_s: float) -> None:
+        sleep(delay_s)  # noqa: ASYNC251 - runs without an event loop
 
 
 def is_leader(election: str = "default", *, timeout: float = DEFAULT_TIMEOUT_S) -> bool:
@@ -234,7 +245,7 @@ def is_leader(election: str = "default", *, timeout: float = DEFAULT_TIMEOUT_S) 
     return Client(timeout=timeout).is_leader(election)
 
 
-def check(election: str | None = None, *, term: int | None = None, for_s: float = 0) -> Leadership:
+def check(election: str | None = None, *, term: int | None = None, for_s: float = 0) -> LeadershipStatus:
     """Verify that this node still leads in the term under which this program was started.
 
     Calls `Client.check` on the agent that `leader run` names in the environment.

@@ -8,14 +8,14 @@ import json
 import socket
 
 from leader.errors import AgentUnreachable
-from leader.fastpath import build_request, connect, parse_response, patience_s, quote
+from leader.fastpath import build_request, connect, parse_response, quote, remaining_timeout_s
 
-LONGEST_HEAD = 65_536
-MUST_END = b'"ends"'
+MAX_GREETING_BYTES = 65_536
+STOP_EVENT = b'"ends"'
 """Marks the event that tells guards to stop their work."""
 
 
-class GuardedBy:
+class GuardGreeting:
     """The first event on a guard connection: cluster, node and lease duration."""
 
     def __init__(self, cluster: str, node: str, lease_ms: int) -> None:
@@ -24,12 +24,12 @@ class GuardedBy:
         self.lease_ms = lease_ms
 
 
-def joining(election: str) -> bytes:
+def build_guard_request(election: str) -> bytes:
     """Encode the request that opens a guard connection."""
     return build_request("GET", f"/v1/elections/{quote(election)}/guard")
 
 
-def joined(received: bytes) -> tuple[GuardedBy, bytes] | None:
+def parse_greeting(received: bytes) -> tuple[GuardGreeting, bytes] | None:
     """Return the guard greeting and the bytes after it, or None if it is still incomplete.
 
     Raises:
@@ -41,22 +41,22 @@ def joined(received: bytes) -> tuple[GuardedBy, bytes] | None:
         body = b""
     first, end, rest = body.partition(b"\n")
     if not end:
-        if len(received) > LONGEST_HEAD:
+        if len(received) > MAX_GREETING_BYTES:
             raise ValueError("its response is too large")
         return None
-    told = json.loads(first)
+    event = json.loads(first)
     try:
-        return GuardedBy(str(told["cluster"]), str(told["node"]), int(told["lease_ms"])), rest
+        return GuardGreeting(str(event["cluster"]), str(event["node"]), int(event["lease_ms"])), rest
     except (KeyError, TypeError) as error:
-        raise ValueError(told.get("error", error) if isinstance(told, dict) else error) from error
+        raise ValueError(event.get("error", error) if isinstance(event, dict) else error) from error
 
 
-def not_joined(path: str, error: Exception) -> AgentUnreachable:
+def guard_error(path: str, error: Exception) -> AgentUnreachable:
     """Build the error for a guard connection that could not be opened."""
     return AgentUnreachable(f"the agent at {path} accepts no job ({error}): see its log")
 
 
-class Guard:
+class GuardConnection:
     """A connection that registers a running job with the agent; a hand-over waits while it is open.
 
     It stays open as long as any process holds it. `cluster`, `node` and `lease_ms` come from the agent.
@@ -71,26 +71,26 @@ class Guard:
         try:
             self._socket = socket.socket(socket.AF_UNIX)
         except OSError as error:
-            raise not_joined(path, error) from error
+            raise guard_error(path, error) from error
         try:
             connect(self._socket, path, deadline_ns)
-            self._socket.sendall(joining(election))
-            about, self._heard = self._first_line(deadline_ns)
+            self._socket.sendall(build_guard_request(election))
+            greeting, self._received = self._read_greeting(deadline_ns)
         except (OSError, ValueError) as error:
             self._socket.close()
-            raise not_joined(path, error) from error
-        self.cluster, self.node, self.lease_ms = about.cluster, about.node, about.lease_ms
+            raise guard_error(path, error) from error
+        self.cluster, self.node, self.lease_ms = greeting.cluster, greeting.node, greeting.lease_ms
         self._socket.setblocking(False)
 
-    def _first_line(self, deadline_ns: int) -> tuple[GuardedBy, bytes]:
+    def _read_greeting(self, deadline_ns: int) -> tuple[GuardGreeting, bytes]:
         received = b""
-        while not (answer := joined(received)):
-            self._socket.settimeout(patience_s(deadline_ns))
-            more = self._socket.recv(LONGEST_HEAD)
-            if not more:
+        while not (response := parse_greeting(received)):
+            self._socket.settimeout(remaining_timeout_s(deadline_ns))
+            chunk = self._socket.recv(MAX_GREETING_BYTES)
+            if not chunk:
                 raise ConnectionResetError("it closed the connection")
-            received += more
-        return answer
+            received += chunk
+        return response
 
     def fileno(self) -> int:
         """Return the descriptor to poll. Check `must_end` first: a stop request may already be buffered."""
@@ -103,15 +103,15 @@ class Guard:
             AgentUnreachable: the connection was lost, so the agent no longer tracks the job.
         """
         try:
-            received = self._socket.recv(LONGEST_HEAD)
+            received = self._socket.recv(MAX_GREETING_BYTES)
         except BlockingIOError:
-            return MUST_END in self._heard
+            return STOP_EVENT in self._received
         except OSError as error:
             raise AgentUnreachable(str(error)) from error
         if not received:
             raise AgentUnreachable("the agent closed the connection: see its log")
-        self._heard += received
-        return MUST_END in self._heard
+        self._received += received
+        return STOP_EVENT in self._received
 
     def leave(self) -> None:
         """Signal to the agent that the job has ended, and wake any thread that polls the descriptor."""

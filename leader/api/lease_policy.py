@@ -26,30 +26,30 @@ It is pure: times and responses go in, and the next action comes out. A driver (
 """
 
 
-class Step:
+class LeaseAction:
     """The actions that `LeasePolicy` can request; see the table in the module docstring."""
 
     WAIT = "wait"
-    JOIN = "join"
-    ASK = "ask"
-    TELL = "tell"
+    CONNECT = "join"
+    QUERY = "ask"
+    STOP = "tell"
     KILL = "kill"
 
 
-JOIN_AFTER_NO = "join after a no"
+CONNECT_AFTER_DENIAL = "join after a no"
 
-HANDS_OVER = "this node hands its leadership over"
-LEADS_NOT = "this node no longer leads"
-UNSURE = "it is no longer certain that this node leads"
-TOO_LONG = "it ran for longer than it may"
+REASON_HANDOVER = "this node hands its leadership over"
+REASON_NOT_LEADER = "this node no longer leads"
+REASON_UNCONFIRMED = "it is no longer certain that this node leads"
+REASON_TIME_LIMIT = "it ran for longer than it may"
 
 NEVER_NS = 2**63
 NS_PER_MS = 1_000_000
-LAST_WORD_NS = 50 * NS_PER_MS
+MIN_QUERY_TIMEOUT_NS = 50 * NS_PER_MS
 """Minimum request timeout for work that cannot be killed, so that a program can continue after a stall."""
 
 
-class Judge:
+class LeasePolicy:
     """Decide when work under a lease may continue or must stop."""
 
     ends_by_ns = NEVER_NS
@@ -71,15 +71,15 @@ class Judge:
         """
         self.term = term
         self.until_ns = until_ns
-        self.why: str | None = None
+        self.stop_reason: str | None = None
         """The reason why the work must stop; empty if it finished by itself, None while it may continue."""
         self._grace_ns = lease_ns // 3 if grace_ns is None else grace_ns
         self._margin_ns = self._grace_ns if margin_ns is None else margin_ns
-        self._last_word_ns = LAST_WORD_NS if margin_ns is None else NS_PER_MS
-        self._pause_ns = lease_ns // 10
-        self._asked_ns, self._ask_at_ns = now, now + self._pause_ns
-        self._step = Step.WAIT
-        self._is_known = True
+        self._min_timeout_ns = MIN_QUERY_TIMEOUT_NS if margin_ns is None else NS_PER_MS
+        self._poll_interval_ns = lease_ns // 10
+        self._last_query_ns, self._next_query_ns = now, now + self._poll_interval_ns
+        self._step = LeaseAction.WAIT
+        self._has_guard = True
         self._kill_at_ns: int | None = None
 
     @property
@@ -87,62 +87,64 @@ class Judge:
         """The time by which the work must be gone, unless the lease is extended."""
         return min(self.until_ns, self.ends_by_ns + self._grace_ns)
 
-    def next(self, now: int) -> tuple[str, int]:
+    def next_action(self, now: int) -> tuple[str, int]:
         """Return the next action and its deadline in nanoseconds."""
         if self._kill_at_ns is not None:
-            return (Step.WAIT if now < self._kill_at_ns else Step.KILL), self._kill_at_ns
+            return (LeaseAction.WAIT if now < self._kill_at_ns else LeaseAction.KILL), self._kill_at_ns
         if now >= self.ends_by_ns:
-            self.end(TOO_LONG)
-        if self.why is not None:
-            return Step.TELL, now
-        if self._step == Step.WAIT:
-            moment = min(self._ask_at_ns, self.deadline_ns - self._grace_ns)
+            self.end(REASON_TIME_LIMIT)
+        if self.stop_reason is not None:
+            return LeaseAction.STOP, now
+        if self._step == LeaseAction.WAIT:
+            moment = min(self._next_query_ns, self.deadline_ns - self._grace_ns)
             if now < moment:
-                return Step.WAIT, moment
-            self._step = Step.ASK if self._is_known else Step.JOIN
-            self._asked_ns, self._ask_at_ns = now, now + self._pause_ns
+                return LeaseAction.WAIT, moment
+            self._step = LeaseAction.QUERY if self._has_guard else LeaseAction.CONNECT
+            self._last_query_ns, self._next_query_ns = now, now + self._poll_interval_ns
         left_ns = self.deadline_ns - self._margin_ns - now
-        patience_ns = min(self._pause_ns, max(left_ns, self._last_word_ns))
-        if self._step == Step.JOIN:  # leave time for the query that follows
-            return Step.JOIN, now + patience_ns // 2
-        return (Step.ASK if self._step == Step.ASK else Step.JOIN), now + patience_ns
+        timeout_ns = min(self._poll_interval_ns, max(left_ns, self._min_timeout_ns))
+        if self._step == LeaseAction.CONNECT:  # leave time for the query that follows
+            return LeaseAction.CONNECT, now + timeout_ns // 2
+        return (
+            LeaseAction.QUERY if self._step == LeaseAction.QUERY else LeaseAction.CONNECT
+        ), now + timeout_ns
 
-    def hear(self, now: int, term: int | None, until_ns: int = 0) -> None:
+    def record_response(self, now: int, term: int | None, until_ns: int = 0) -> None:
         """Record a query result: this node's term, 0 if it does not lead, or None without a response."""
-        self._step = Step.WAIT
-        if term == 0 and not self._is_known:
-            self._step = JOIN_AFTER_NO
+        self._step = LeaseAction.WAIT
+        if term == 0 and not self._has_guard:
+            self._step = CONNECT_AFTER_DENIAL
             return
         if term == self.term:
             self.until_ns = max(self.until_ns, until_ns)
         elif term:
             self.end(f"this node leads with term {term} now")
         grace_ns = self.deadline_ns - self._grace_ns
-        if now >= grace_ns and (self._asked_ns >= grace_ns or now >= self.deadline_ns - self._margin_ns):
-            self.end(UNSURE)
+        if now >= grace_ns and (self._last_query_ns >= grace_ns or now >= self.deadline_ns - self._margin_ns):
+            self.end(REASON_UNCONFIRMED)
 
-    def joined(self) -> None:
+    def guard_connected(self) -> None:
         """Record that the guard has reconnected."""
-        self._is_known = True
-        self._step = Step.ASK if self._step == Step.JOIN else Step.WAIT
+        self._has_guard = True
+        self._step = LeaseAction.QUERY if self._step == LeaseAction.CONNECT else LeaseAction.WAIT
 
-    def not_joined(self, now: int) -> None:
+    def guard_failed(self, now: int) -> None:
         """Record a failed guard connection: retry soon, or stop if the agent has denied leading."""
-        if self._step == JOIN_AFTER_NO:
-            self.end(LEADS_NOT)
-        self._step = Step.ASK
-        self._ask_at_ns = now + self._pause_ns // 10
+        if self._step == CONNECT_AFTER_DENIAL:
+            self.end(REASON_NOT_LEADER)
+        self._step = LeaseAction.QUERY
+        self._next_query_ns = now + self._poll_interval_ns // 10
 
-    def forgotten(self, now: int) -> None:
+    def guard_lost(self, now: int) -> None:
         """Record that the guard has disconnected, so that the agent no longer knows of the work."""
-        self._is_known = False
-        self._ask_at_ns = now
+        self._has_guard = False
+        self._next_query_ns = now
 
-    def end(self, why: str) -> None:
+    def end(self, reason: str) -> None:
         """Record that the work must stop or has finished. Only the first reason is kept."""
-        if self.why is None:
-            self.why = why
+        if self.stop_reason is None:
+            self.stop_reason = reason
 
-    def told(self, now: int) -> None:
+    def stop_signalled(self, now: int) -> None:
         """Record that the work was signalled to stop, and schedule the kill."""
         self._kill_at_ns = min(now + self._grace_ns, self.deadline_ns - self._margin_ns)

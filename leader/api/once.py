@@ -11,22 +11,22 @@ from types import TracebackType
 from typing import Literal, Self
 
 from leader.api.claims import (
-    Asking,
+    ClaimAttempt,
     Headers,
     OnceCall,
     OnceRun,
-    Presence,
-    Said,
-    is_ours,
-    tell_end,
+    RequestFields,
+    RunConnection,
+    is_claim_granted,
+    report_end,
 )
 from leader.clock import SECOND_MS
 from leader.errors import LeadershipLost, UsageError
-from leader.protocol.gap import DEFAULT_GAP_MS, longest_wait_ms
+from leader.protocol.gap import DEFAULT_GAP_MS, max_wait_ms
 
 DEFAULT_GAP_S = DEFAULT_GAP_MS / SECOND_MS
-LONGEST_S = 2**31
-LARGEST_CODE = 255
+MAX_DURATION_S = 2**31
+MAX_EXIT_CODE = 255
 Overlap = Literal["allow", "skip"]
 """Whether a run may start while the previous one is still running on any node."""
 
@@ -45,7 +45,7 @@ class ClaimedTick:
 
 
 @dataclass(frozen=True, slots=True)
-class Terms:
+class ClaimOptions:
     """Options of a `once` block; `gap` and `wait` are in seconds."""
 
     gap: float = DEFAULT_GAP_S
@@ -53,49 +53,49 @@ class Terms:
     overlap: Overlap = "allow"
     rerun_interrupted: bool = False
 
-    def asking(self, call: OnceCall) -> Asking:
+    def create_attempt(self, call: OnceCall) -> ClaimAttempt:
         """Validate the options and create the claim attempt for a call.
 
         Raises:
             UsageError: an option is invalid or conflicts with another.
         """
-        gap_ms = milliseconds(self.gap, "gap")
-        wait_ms = None if self.wait is None else milliseconds(self.wait, "wait")
-        if wait_ms is not None and wait_ms > longest_wait_ms(gap_ms):
+        gap_ms = to_milliseconds(self.gap, "gap")
+        wait_ms = None if self.wait is None else to_milliseconds(self.wait, "wait")
+        if wait_ms is not None and wait_ms > max_wait_ms(gap_ms):
             raise UsageError(
-                f"wait {self.wait:g} is more than gap minus 10 s, {longest_wait_ms(gap_ms) / SECOND_MS:g}: "
+                f"wait {self.wait:g} is more than gap minus 10 s, {max_wait_ms(gap_ms) / SECOND_MS:g}: "
                 "a late caller could start the run again; use a shorter one, or a longer gap"
             )
         if self.overlap not in ("allow", "skip"):
             raise UsageError(f"overlap is {self.overlap!r}: use allow or skip")
-        wishes: Said = {"overlap": self.overlap, "rerun_interrupted": bool(self.rerun_interrupted)}
-        return Asking(call, wishes, gap_ms, wait_ms)
+        options: RequestFields = {"overlap": self.overlap, "rerun_interrupted": bool(self.rerun_interrupted)}
+        return ClaimAttempt(call, options, gap_ms, wait_ms)
 
 
-def milliseconds(seconds: float, what: str) -> int:
+def to_milliseconds(seconds: float, label: str) -> int:
     """Convert seconds to whole milliseconds.
 
     Raises:
         UsageError: the value is out of range.
     """
-    if not 0 <= seconds <= LONGEST_S:
-        raise UsageError(f"{what} is {seconds!r}: use 0 or more seconds")
+    if not 0 <= seconds <= MAX_DURATION_S:
+        raise UsageError(f"{label} is {seconds!r}: use 0 or more seconds")
     return round(seconds * SECOND_MS)
 
 
-def claimed(call: OnceCall, answer: Headers) -> ClaimedTick | None:
+def decode_claimed_tick(call: OnceCall, response: Headers) -> ClaimedTick | None:
     """Return the tick granted by a claim response, or None if this call must skip the run.
 
     Raises:
         Undecided: the outcome is unknown, or no node claimed the tick in time.
     """
-    if not is_ours(answer):
+    if not is_claim_granted(response):
         return None
-    term, at = int(answer["leader-term"]), answer["leader-tick"]
-    return ClaimedTick(call.job, call.election, answer["leader-node"], term, at)
+    term, at = int(response["leader-term"]), response["leader-tick"]
+    return ClaimedTick(call.job, call.election, response["leader-node"], term, at)
 
 
-def ending(error: BaseException | None) -> tuple[str, int]:
+def classify_exit(error: BaseException | None) -> tuple[str, int]:
     """Return the run state and exit code to record for a block that ended with `error`."""
     match error:
         case None:
@@ -104,13 +104,13 @@ def ending(error: BaseException | None) -> tuple[str, int]:
             return "stopped", error.exit_code
         case SystemExit(code=None | 0):
             return "done", 0
-        case SystemExit(code=int(code)) if 0 < code <= LARGEST_CODE:
+        case SystemExit(code=int(code)) if 0 < code <= MAX_EXIT_CODE:
             return "failed", code
         case _:
             return "failed", 1
 
 
-class RunningBlock:
+class OnceBlockReporter:
     """Context manager that reports a `once` block to the agent as running, then reports its result.
 
     A thread holds the connection, so that it can reconnect to a restarted agent while the block works.
@@ -118,8 +118,8 @@ class RunningBlock:
 
     def __init__(self, run: OnceRun) -> None:
         self._run = run
-        self._over, self._tells_over = socket.socketpair()
-        self._thread = threading.Thread(target=self._stand, name="leader-once", daemon=True)
+        self._stop_reader, self._stop_writer = socket.socketpair()
+        self._thread = threading.Thread(target=self._keep_connected, name="leader-once", daemon=True)
 
     def __enter__(self) -> Self:
         self._thread.start()
@@ -129,22 +129,22 @@ class RunningBlock:
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         """Stop the thread, then report the result, so that no running report can follow it."""
-        self._tells_over.send(b"\0")
+        self._stop_writer.send(b"\0")
         self._thread.join()
-        self._over.close()
-        self._tells_over.close()
-        tell_end(self._run, *ending(error))
+        self._stop_reader.close()
+        self._stop_writer.close()
+        report_end(self._run, *classify_exit(error))
 
-    def _stand(self) -> None:
-        presence = Presence(self._run)
-        while not self._is_over(presence.tend(), presence.patience_ms):
+    def _keep_connected(self) -> None:
+        connection = RunConnection(self._run)
+        while not self._wait_for_stop(connection.maintain(), connection.poll_timeout_ms):
             pass
-        presence.close()
+        connection.close()
 
-    def _is_over(self, descriptor: int, patience_ms: int) -> bool:
+    def _wait_for_stop(self, descriptor: int, timeout_ms: int) -> bool:
         """Wait for the block's end, a disconnect or the timeout; return whether the block has ended."""
         poll = select.poll()
-        poll.register(self._over, select.POLLIN)
+        poll.register(self._stop_reader, select.POLLIN)
         if descriptor >= 0:
             poll.register(descriptor, select.POLLIN)
-        return self._over.fileno() in dict(poll.poll(patience_ms))
+        return self._stop_reader.fileno() in dict(poll.poll(timeout_ms))

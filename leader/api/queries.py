@@ -6,14 +6,20 @@
 import os
 from typing import Any
 
-from leader.api.transport import ask, checked, document, path_of, unreachable
+from leader.api.transport import (
+    check_query_response,
+    election_path,
+    parse_json_object,
+    send_request,
+    unreachable_error,
+)
 from leader.clock import SECOND_NS, now_ns
 from leader.paths import client_socket
 
 DEFAULT_TIMEOUT_S = 1.0
 
 
-class Asker:
+class BaseClient:
     """The socket path and request timeout of a client. No connection is kept between requests."""
 
     def __init__(
@@ -32,7 +38,7 @@ class Asker:
         return now_ns() + int(self.timeout * SECOND_NS)
 
 
-class Questions(Asker):
+class QueryClient(BaseClient):
     """The read-only part of the blocking client."""
 
     def status(self) -> dict[str, object]:
@@ -41,7 +47,7 @@ class Questions(Asker):
         Raises:
             AgentUnreachable: the agent did not respond in time.
         """
-        return self._ask("/v1/status", self._deadline_ns())
+        return self._get_json("/v1/status", self._deadline_ns())
 
     def election(self, election: str = "default") -> dict[str, object]:
         """Return the details of one election.
@@ -50,7 +56,7 @@ class Questions(Asker):
             UnknownElection: the election does not exist.
             AgentUnreachable: the agent did not respond in time.
         """
-        return self._ask(path_of(election), self._deadline_ns())
+        return self._get_json(election_path(election), self._deadline_ns())
 
     def history(self) -> dict[str, object]:
         """Return past leaderships and this node's incidents as two lists, newest first.
@@ -58,7 +64,7 @@ class Questions(Asker):
         Raises:
             AgentUnreachable: the agent did not respond in time.
         """
-        return self._ask("/v1/history", self._deadline_ns())
+        return self._get_json("/v1/history", self._deadline_ns())
 
     def jobs(self, job: str = "") -> list[dict[str, object]]:
         """Return all `once` jobs with their recent runs, or only `job`; an unknown job gives an empty list.
@@ -66,7 +72,7 @@ class Questions(Asker):
         Raises:
             AgentUnreachable: the agent did not respond in time.
         """
-        found = self._ask("/v1/jobs", self._deadline_ns())["jobs"]
+        found = self._get_json("/v1/jobs", self._deadline_ns())["jobs"]
         return [entry for entry in found if job in ("", entry["job"])]
 
     def work(self, election: str = "default") -> str:
@@ -76,13 +82,13 @@ class Questions(Asker):
             UnknownElection: the election does not exist.
             AgentUnreachable: the agent did not respond in time.
         """
-        return str(self._ask(path_of(election, "/work"), self._deadline_ns())["running"])
+        return str(self._get_json(election_path(election, "/work"), self._deadline_ns())["running"])
 
-    def _ask(self, path: str, deadline_ns: int) -> dict[str, Any]:
+    def _get_json(self, path: str, deadline_ns: int) -> dict[str, Any]:
         """Fetch the JSON object at an API path."""
         try:
-            status, body = ask(self.socket_path, path, deadline_ns)
-            content = document(body)
+            status, body = send_request(self.socket_path, path, deadline_ns)
+            content = parse_json_object(body)
         except (OSError, ValueError) as error:
-            raise unreachable(self.socket_path, error) from error
-        return checked(status, content, self.socket_path)
+            raise unreachable_error(self.socket_path, error) from error
+        return check_query_response(status, content, self.socket_path)

@@ -6,39 +6,41 @@ from dataclasses import dataclass
 
 from leader.clock import SECOND_MS
 from leader.errors import UsageError
-from leader.protocol.snapshot import Leadership
+from leader.protocol.snapshot import LeadershipStatus
 
 
 @dataclass(frozen=True, slots=True)
-class Token:
+class FencingToken:
     """An election and the term in which this node led it."""
 
     election: str
     term: int
 
-    def doubt(self, answer: Leadership, for_s: float = 0) -> str:
+    def invalid_reason(self, response: LeadershipStatus, for_s: float = 0) -> str:
         """Explain why this token is not valid for another `for_s` seconds.
 
         Return an empty string if it is.
         """
-        mine = f"{self.election} with term {self.term}"
-        if not answer.leader:
+        description = f"{self.election} with term {self.term}"
+        if not response.leader:
+            return f"this node no longer leads {description}; {response.describe_leader('does')}: stop, and let the next leader do it"
+        if response.term != self.term:
+            return f"this node no longer leads {description} but with {response.term}: stop, and restart in that term"
+        if response.remaining_ms < for_s * SECOND_MS:
+            left = f"{response.remaining_ms / SECOND_MS:.3f} s more"
             return (
-                f"this node no longer leads {mine}; {answer.who('does')}: stop, and let the next leader do it"
+                f"this node leads {description}, but only for {left}: ask for less than {for_s:g} s, or wait"
             )
-        if answer.term != self.term:
-            return f"this node no longer leads {mine} but with {answer.term}: stop, and restart in that term"
-        if answer.remaining_ms < for_s * SECOND_MS:
-            left = f"{answer.remaining_ms / SECOND_MS:.3f} s more"
-            return f"this node leads {mine}, but only for {left}: ask for less than {for_s:g} s, or wait"
         return ""
 
-    def may_come_back(self, answer: Leadership) -> bool:
+    def may_resume(self, response: LeadershipStatus) -> bool:
         """Return whether a negative response may come from a restarted agent that has yet to resume."""
-        return not answer.leader and answer.term <= self.term and answer.holder in ("", answer.node)
+        return not response.leader and response.term <= self.term and response.holder in ("", response.node)
 
 
-def token(environ: Mapping[str, str], election: str | None = None, term: int | None = None) -> Token:
+def resolve_token(
+    environ: Mapping[str, str], election: str | None = None, term: int | None = None
+) -> FencingToken:
     """Build a fencing token from the arguments, taking missing values from the environment.
 
     Raises:
@@ -46,7 +48,7 @@ def token(environ: Mapping[str, str], election: str | None = None, term: int | N
     """
     own = environ.get("LEADER_ELECTION")
     if term is not None:
-        return Token(election or own or "default", term)
+        return FencingToken(election or own or "default", term)
     if own and election and own != election:
         raise UsageError(
             f"LEADER_TERM is the term of {own!r} and not of {election!r}: leave out the election, "
@@ -54,12 +56,12 @@ def token(environ: Mapping[str, str], election: str | None = None, term: int | N
         )
     text = environ.get("LEADER_TERM", "")
     if not (text.isascii() and text.isdecimal()):
-        said = f"LEADER_TERM is {text!r} and not a number" if text else "LEADER_TERM is not set"
-        raise UsageError(f"{said}: start this program with `leader run`, or give the term")
-    return Token(election or own or "default", int(text))
+        problem = f"LEADER_TERM is {text!r} and not a number" if text else "LEADER_TERM is not set"
+        raise UsageError(f"{problem}: start this program with `leader run`, or give the term")
+    return FencingToken(election or own or "default", int(text))
 
 
-def own_work(environ: Mapping[str, str], election: str) -> dict[str, int | str]:
+def drain_exemption(environ: Mapping[str, str], election: str) -> dict[str, int | str]:
     """Return the step-down fields that keep a drain from waiting for the calling command itself."""
     text = environ.get("LEADER_TERM", "")
     if environ.get("LEADER_ELECTION") != election or not (text.isascii() and text.isdecimal()):
@@ -76,4 +78,4 @@ def term() -> int:
     Raises:
         UsageError: the program was not started under a leadership.
     """
-    return token(os.environ).term
+    return resolve_token(os.environ).term

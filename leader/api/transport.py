@@ -13,16 +13,24 @@ from typing import Any
 
 from leader.clock import MILLISECOND_NS, now_ns
 from leader.errors import AgentUnreachable, Refused, UnknownElection, UsageError
-from leader.fastpath import build_request, connect, parse_response, patience_s, quote, receive, why_not
-from leader.protocol.snapshot import Leadership
+from leader.fastpath import (
+    build_request,
+    connect,
+    describe_socket_error,
+    parse_response,
+    quote,
+    receive_headers,
+    remaining_timeout_s,
+)
+from leader.protocol.snapshot import LeadershipStatus
 
-AT_ONCE = 65_536
-OK, WRONG, FORBIDDEN, NOT_FOUND, CONFLICT = 200, 400, 403, 404, 409
-REQUIRED = {field.name for field in fields(Leadership) if field.default is MISSING}
+READ_BYTES = 65_536
+OK, BAD_REQUEST, FORBIDDEN, NOT_FOUND, CONFLICT = 200, 400, 403, 404, 409
+REQUIRED = {field.name for field in fields(LeadershipStatus) if field.default is MISSING}
 """Fields that every agent sends, including one that has not restarted since an upgrade."""
 
 
-def ask(path: str, target: str, deadline_ns: int, body: bytes | None = None) -> tuple[int, bytes]:
+def send_request(path: str, target: str, deadline_ns: int, body: bytes | None = None) -> tuple[int, bytes]:
     """Send a GET, or a POST if there is a body, and return the response's status and body.
 
     Raises:
@@ -31,17 +39,17 @@ def ask(path: str, target: str, deadline_ns: int, body: bytes | None = None) -> 
     """
     with contextlib.closing(socket.socket(socket.AF_UNIX)) as sock:
         connect(sock, path, deadline_ns)
-        sock.settimeout(patience_s(deadline_ns))
-        sock.sendall(request(target, body))
-        answer = bytearray()
-        while more := sock.recv(AT_ONCE):
-            answer += more
-            sock.settimeout(patience_s(deadline_ns))
-    return understood(bytes(answer))
+        sock.settimeout(remaining_timeout_s(deadline_ns))
+        sock.sendall(encode_request(target, body))
+        response = bytearray()
+        while chunk := sock.recv(READ_BYTES):
+            response += chunk
+            sock.settimeout(remaining_timeout_s(deadline_ns))
+    return parse_complete_response(bytes(response))
 
 
 @contextlib.contextmanager
-def following(path: str, target: str, deadline_ns: int) -> Iterator[tuple[int, Iterator[bytes]]]:
+def open_stream(path: str, target: str, deadline_ns: int) -> Iterator[tuple[int, Iterator[bytes]]]:
     """Open a streaming response and yield its status and lines. The deadline applies to the headers.
 
     Raises:
@@ -50,9 +58,9 @@ def following(path: str, target: str, deadline_ns: int) -> Iterator[tuple[int, I
     """
     with contextlib.closing(socket.socket(socket.AF_UNIX)) as sock:
         connect(sock, path, deadline_ns)
-        sock.settimeout(patience_s(deadline_ns))
-        sock.sendall(request(target))
-        status, _, body = parse_response(receive(sock, deadline_ns))
+        sock.settimeout(remaining_timeout_s(deadline_ns))
+        sock.sendall(encode_request(target))
+        status, _, body = parse_response(receive_headers(sock, deadline_ns))
         if status == OK:
             sock.settimeout(None)
         yield status, _read_lines(sock, body)
@@ -62,26 +70,26 @@ def _read_lines(sock: socket.socket, pending: bytes) -> Iterator[bytes]:
     while True:
         *lines, pending = pending.split(b"\n")
         yield from lines
-        if not (more := sock.recv(AT_ONCE)):
+        if not (chunk := sock.recv(READ_BYTES)):
             break
-        pending += more
+        pending += chunk
     if pending:
         yield pending
 
 
-def request(target: str, body: bytes | None = None) -> bytes:
+def encode_request(target: str, body: bytes | None = None) -> bytes:
     """Encode a GET request, or a POST request if there is a body."""
     return build_request("GET" if body is None else "POST", target, body)
 
 
-def understood(answer: bytes) -> tuple[int, bytes]:
+def parse_complete_response(response: bytes) -> tuple[int, bytes]:
     """Return the status and body of a response, checking the body against Content-Length.
 
     Raises:
         ValueError: the response is not HTTP.
         ConnectionResetError: the response is truncated.
     """
-    status, headers, body = parse_response(answer)
+    status, headers, body = parse_response(response)
     if len(body) < int(headers.get("content-length", 0)):
         raise ConnectionResetError
     return status, body
@@ -91,10 +99,10 @@ def understood(answer: bytes) -> tuple[int, bytes]:
 
 
 @dataclass(frozen=True, slots=True)
-class SureAnswer:
+class LeadershipResponse:
     """The agent's leadership state and its expiry time, counted from when the request was sent."""
 
-    leadership: Leadership
+    leadership: LeadershipStatus
     until_ns: int
 
     @property
@@ -103,15 +111,15 @@ class SureAnswer:
         return self.leadership.term if self.leadership.leader else 0
 
     @property
-    def is_outdated(self) -> bool:
+    def is_expired(self) -> bool:
         """Whether the reported lease has already expired, as after waiting for an agent's restart."""
         return self.leadership.leader and self.until_ns <= now_ns()
 
     def confirms(self, term: int) -> bool:
         """Return whether this node still leads in the given term."""
-        return self.term == term and not self.is_outdated
+        return self.term == term and not self.is_expired
 
-    def counted_down(self) -> Leadership:
+    def as_of_now(self) -> LeadershipStatus:
         """Return the leadership with `remaining_ms` reduced to the time left now.
 
         Raises:
@@ -123,26 +131,28 @@ class SureAnswer:
         return replace(self.leadership, remaining_ms=remaining_ms)
 
 
-def path_of(election: str, below: str = "") -> str:
+def election_path(election: str, suffix: str = "") -> str:
     """Return the API path of an election, with an optional suffix."""
-    return f"/v1/elections/{quote(election)}{below}"
+    return f"/v1/elections/{quote(election)}{suffix}"
 
 
-def sure(content: Mapping[str, Any], asked_ns: int, socket_path: str) -> SureAnswer:
+def decode_leadership(content: Mapping[str, Any], sent_ns: int, socket_path: str) -> LeadershipResponse:
     """Decode the response to a leadership request that was sent at `sent_ns`.
 
     Raises:
         AgentUnreachable: a required field is missing.
     """
     try:
-        there = content.keys() | REQUIRED
-        leadership = Leadership(**{f.name: content[f.name] for f in fields(Leadership) if f.name in there})
+        available = content.keys() | REQUIRED
+        leadership = LeadershipStatus(
+            **{f.name: content[f.name] for f in fields(LeadershipStatus) if f.name in available}
+        )
     except KeyError as error:
-        raise unreachable(socket_path, ValueError(error)) from error
-    return SureAnswer(leadership, asked_ns + leadership.remaining_ms * MILLISECOND_NS)
+        raise unreachable_error(socket_path, ValueError(error)) from error
+    return LeadershipResponse(leadership, sent_ns + leadership.remaining_ms * MILLISECOND_NS)
 
 
-def document(body: bytes) -> dict[str, Any]:
+def parse_json_object(body: bytes) -> dict[str, Any]:
     """Parse a response body as a JSON object.
 
     Raises:
@@ -154,7 +164,7 @@ def document(body: bytes) -> dict[str, Any]:
     return content
 
 
-def checked(status: int, content: dict[str, Any], socket_path: str) -> dict[str, Any]:
+def check_query_response(status: int, content: dict[str, Any], socket_path: str) -> dict[str, Any]:
     """Return the content of a query's response, or raise the error that it reports.
 
     Raises:
@@ -168,7 +178,7 @@ def checked(status: int, content: dict[str, Any], socket_path: str) -> dict[str,
     return content
 
 
-def carried_out(status: int, content: dict[str, Any], socket_path: str) -> dict[str, Any]:
+def check_control_response(status: int, content: dict[str, Any], socket_path: str) -> dict[str, Any]:
     """Return the content of a control request's response, or raise the error that it reports.
 
     Raises:
@@ -179,13 +189,13 @@ def carried_out(status: int, content: dict[str, Any], socket_path: str) -> dict[
     """
     if status in (FORBIDDEN, CONFLICT):
         raise Refused(str(content.get("error")))
-    if status == WRONG:
+    if status == BAD_REQUEST:
         raise UsageError(str(content.get("error")))
-    return checked(status, content, socket_path)
+    return check_query_response(status, content, socket_path)
 
 
-def unreachable(socket_path: str, error: Exception) -> AgentUnreachable:
+def unreachable_error(socket_path: str, error: Exception) -> AgentUnreachable:
     """Convert a socket or parsing error to `AgentUnreachable`."""
     if isinstance(error, OSError):
-        return AgentUnreachable(why_not(socket_path, error))
+        return AgentUnreachable(describe_socket_error(socket_path, error))
     return AgentUnreachable(f"the process at {socket_path} is not a leader agent: check --socket")

@@ -9,22 +9,22 @@ from collections.abc import Awaitable, Callable
 from types import TracebackType
 from typing import Self
 
-from leader.api.claims import through
-from leader.api.guard import Guard
-from leader.api.lease_policy import HANDS_OVER, Judge, Step
-from leader.api.transport import SureAnswer
+from leader.api.claims import run_blocking
+from leader.api.guard import GuardConnection
+from leader.api.lease_policy import REASON_HANDOVER, LeaseAction, LeasePolicy
+from leader.api.transport import LeadershipResponse
 from leader.clock import MILLISECOND_NS, SECOND_NS, now_ns
 from leader.errors import AgentUnreachable, LeadershipLost, UnknownElection
 
 FAILED = "monitoring the lease failed"
 
 
-class KnownLeadership:
+class HeldLeadership:
     """The election, term and deadline of the leadership under which a block runs."""
 
-    def __init__(self, won: SureAnswer, vigil: Judge) -> None:
+    def __init__(self, won: LeadershipResponse, vigil: LeasePolicy) -> None:
         """Wrap a response and its lease policy. The parameter names are public and must not change."""
-        self._judge = vigil
+        self._policy = vigil
         self.election, self.node = won.leadership.election, won.leadership.node
         self.term = vigil.term
         """The term of this leadership: the fencing token for writes made under it."""
@@ -35,45 +35,45 @@ class KnownLeadership:
 
         It advances as the agent renews the lease. After it, another node may lead.
         """
-        return self._judge.until_ns / SECOND_NS
+        return self._policy.until_ns / SECOND_NS
 
     def remaining(self) -> float:
         """Return the seconds until the deadline, or 0 if it has passed."""
-        return max(0, self._judge.until_ns - now_ns()) / SECOND_NS
+        return max(0, self._policy.until_ns - now_ns()) / SECOND_NS
 
     @property
     def reason(self) -> str:
         """The reason why the leadership was lost; empty until then."""
-        return self._judge.why or ""
+        return self._policy.stop_reason or ""
 
 
-Ask = Callable[[str, int], Awaitable[SureAnswer]]
+LeadershipQuery = Callable[[str, int], Awaitable[LeadershipResponse]]
 """Queries the leadership, given an election and a deadline in nanoseconds."""
 
 
-class Questioner:
+class LeasePoller:
     """Query the agent on behalf of a `LeasePolicy`, from a thread or a task."""
 
-    def __init__(self, ask: Ask, election: str, judge: Judge) -> None:
-        self._ask = ask
+    def __init__(self, query: LeadershipQuery, election: str, policy: LeasePolicy) -> None:
+        self._query = query
         self._election = election
-        self._judge = judge
+        self._policy = policy
 
-    async def question(self, deadline_ns: int) -> None:
+    async def poll(self, deadline_ns: int) -> None:
         """Query the leadership and pass the result to the policy."""
         try:
-            answer = await self._ask(self._election, deadline_ns)
+            response = await self._query(self._election, deadline_ns)
         except UnknownElection:
-            self._judge.hear(now_ns(), 0)
+            self._policy.record_response(now_ns(), 0)
         except AgentUnreachable:
-            self._judge.hear(now_ns(), None)
+            self._policy.record_response(now_ns(), None)
         else:
-            self._judge.hear(now_ns(), answer.term, answer.until_ns)
+            self._policy.record_response(now_ns(), response.term, response.until_ns)
 
-    async def goes_on(self) -> bool:
+    async def confirm_term(self) -> bool:
         """Return whether the agent confirms the same term, which proves that the leadership had no gap."""
         try:
-            return (await self._ask(self._election, now_ns() + SECOND_NS)).confirms(self._judge.term)
+            return (await self._query(self._election, now_ns() + SECOND_NS)).confirms(self._policy.term)
         except (AgentUnreachable, UnknownElection):
             return False
 
@@ -82,31 +82,37 @@ OnLoss = Callable[[str], object]
 """Callback that receives the reason why the leadership was lost."""
 
 
-class Leading(KnownLeadership):
+class Leading(HeldLeadership):
     """The leadership that a block of `run_while_leader` works under."""
 
-    def __init__(self, won: SureAnswer, vigil: Judge) -> None:
+    def __init__(self, won: LeadershipResponse, vigil: LeasePolicy) -> None:
         super().__init__(won, vigil)
         self.lost = threading.Event()
         """Set when the work must stop, because the deadline is near or the agent is handing over."""
 
 
-class Watch:
+class LeaseMonitor:
     """Context manager that monitors a lease in a thread and notifies the block when it is lost."""
 
     def __init__(
-        self, ask: Ask, path: str, guard: Guard, won: SureAnswer, judge: Judge, on_loss: OnLoss | None
+        self,
+        query: LeadershipQuery,
+        path: str,
+        guard: GuardConnection,
+        response: LeadershipResponse,
+        policy: LeasePolicy,
+        on_loss: OnLoss | None,
     ) -> None:
-        self.leading = Leading(won, judge)
-        self._judge = judge
-        self._questioner = Questioner(ask, self.leading.election, judge)
+        self.leading = Leading(response, policy)
+        self._policy = policy
+        self._poller = LeasePoller(query, self.leading.election, policy)
         self._path = path
-        self._guard: Guard | None = guard
+        self._guard: GuardConnection | None = guard
         self._on_loss = on_loss
         self._left = threading.Event()
         self._lock = threading.Lock()
         """Protects the guard, and orders the loss of the lease against the end of the block."""
-        self._watches = True
+        self._is_monitoring = True
 
     def __enter__(self) -> Self:
         name = f"leader-{self.leading.election}"
@@ -116,9 +122,9 @@ class Watch:
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        is_late = now_ns() >= self._judge.until_ns
+        is_late = now_ns() >= self._policy.until_ns
         lost = self._leave()
-        if kind is None and (lost or (is_late and not through(self._questioner.goes_on()))):
+        if kind is None and (lost or (is_late and not run_blocking(self._poller.confirm_term()))):
             raise lost_error(self.leading)
 
     def _leave(self) -> bool:
@@ -127,16 +133,16 @@ class Watch:
             self._left.set()
             if self._guard is not None:
                 self._guard.leave()
-            if not self._watches:
-                self._let_go()
+            if not self._is_monitoring:
+                self._close_guard()
             return self.leading.lost.is_set()
 
     # These methods run in the monitoring thread.
 
     def _watch(self) -> None:
         try:
-            while not self._left.is_set() and self._judge.why is None:
-                self._step(*self._judge.next(now_ns()))
+            while not self._left.is_set() and self._policy.stop_reason is None:
+                self._step(*self._policy.next_action(now_ns()))
         finally:
             is_lost = self._end()
         if is_lost and self._on_loss is not None:
@@ -145,22 +151,22 @@ class Watch:
     def _end(self) -> bool:
         """Stop monitoring; return whether the cause is a lost leadership."""
         with self._lock:
-            self._watches = False
+            self._is_monitoring = False
             if self._left.is_set():
-                self._let_go()
+                self._close_guard()
                 return False
-            self._judge.end(FAILED)
+            self._policy.end(FAILED)
             self.leading.lost.set()
             return True
 
     def _step(self, step: str, until_ns: int) -> None:
         match step:
-            case Step.WAIT:
+            case LeaseAction.WAIT:
                 self._wait(max(0, until_ns - now_ns()))
-            case Step.JOIN:
+            case LeaseAction.CONNECT:
                 self._join(until_ns)
-            case Step.ASK:
-                through(self._questioner.question(until_ns))
+            case LeaseAction.QUERY:
+                run_blocking(self._poller.poll(until_ns))
 
     def _wait(self, pause_ns: int) -> None:
         if self._guard is None:
@@ -169,41 +175,41 @@ class Watch:
         poll = select.poll()
         poll.register(self._guard.fileno(), select.POLLIN)
         if poll.poll(-(-pause_ns // MILLISECOND_NS)):
-            self._hear(self._guard)
+            self._read_guard(self._guard)
 
-    def _hear(self, guard: Guard) -> None:
+    def _read_guard(self, guard: GuardConnection) -> None:
         try:
             if guard.must_end():
-                self._judge.end(HANDS_OVER)
+                self._policy.end(REASON_HANDOVER)
         except AgentUnreachable:
             with self._lock:
-                self._let_go()
-            self._judge.forgotten(now_ns())
+                self._close_guard()
+            self._policy.guard_lost(now_ns())
 
     def _join(self, deadline_ns: int) -> None:
         try:
-            guard = Guard(self._path, self.leading.election, deadline_ns)
+            guard = GuardConnection(self._path, self.leading.election, deadline_ns)
         except AgentUnreachable:
-            self._judge.not_joined(now_ns())
+            self._policy.guard_failed(now_ns())
             return
         with self._lock:
             self._guard = guard
             if self._left.is_set():
-                self._let_go()
+                self._close_guard()
                 return
-        self._judge.joined()
-        self._hear(guard)
+        self._policy.guard_connected()
+        self._read_guard(guard)
 
-    def _let_go(self) -> None:
+    def _close_guard(self) -> None:
         if self._guard is not None:
             self._guard.close()
             self._guard = None
 
 
-def lost_error(leading: KnownLeadership) -> LeadershipLost:
+def lost_error(leading: HeldLeadership) -> LeadershipLost:
     """Build the error for a block whose leadership was lost."""
-    why = leading.reason or "the deadline passed before the work had ended"
+    reason = leading.reason or "the deadline passed before the work had ended"
     return LeadershipLost(
-        f"the leadership of {leading.election} with term {leading.term} was lost: {why}; "
+        f"the leadership of {leading.election} with term {leading.term} was lost: {reason}; "
         "leave the rest of the work to the next leader"
     )

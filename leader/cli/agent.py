@@ -7,14 +7,14 @@ import os
 import tempfile
 from pathlib import Path
 
-from leader.agent.agent import Directories
+from leader.agent.agent import AgentDirectories
 from leader.agent.logs import log, set_up
-from leader.agent.runtime_files import Places
-from leader.agent.service import Service
+from leader.agent.runtime_files import AgentPaths
+from leader.agent.service import AgentService
 from leader.config.load import from_document, load
 from leader.errors import AlreadyRunning, UsageError
 from leader.instances.factory import make_instances
-from leader.jobs.options import scan
+from leader.jobs.options import parse_arguments
 from leader.paths import agent_runtime_directory, agent_socket, agent_state_directory, client_socket
 
 LOG_STYLES = ("text", "json")
@@ -30,15 +30,17 @@ def main(arguments: list[str]) -> int | None:
         ConfigurationError: the configuration is unusable.
     """
     with_value = ("--config", "-c", "--node", "--socket", "--log")
-    words = scan(arguments[1:], with_value, ("--dev",), "`leader agent --help`")
-    if words is None:
+    parsed = parse_arguments(arguments[1:], with_value, ("--dev",), "`leader agent --help`")
+    if parsed is None:
         return None
-    for word in [*words.names, *words.command]:
-        raise UsageError(f"agent takes no {word!r}: see `leader agent --help`")
-    said = words.values
-    config = said.get("--config", said.get("-c", ""))
-    style = said.get("--log", LOG_STYLES[0])
-    return serve(config, said.get("--node", ""), said.get("--socket", ""), style, dev="--dev" in said)
+    for argument in [*parsed.positionals, *parsed.command]:
+        raise UsageError(f"agent takes no {argument!r}: see `leader agent --help`")
+    options = parsed.values
+    config = options.get("--config", options.get("-c", ""))
+    style = options.get("--log", LOG_STYLES[0])
+    return serve(
+        config, options.get("--node", ""), options.get("--socket", ""), style, dev="--dev" in options
+    )
 
 
 def serve(config: str, node: str, socket: str, log_style: str, *, dev: bool) -> int:
@@ -53,17 +55,19 @@ def serve(config: str, node: str, socket: str, log_style: str, *, dev: bool) -> 
     loaded = load(config or None, node=node or None)
     for note in (*loaded.warnings, *loaded.notes):
         log.warning("%s", note)
-    service = Service(loaded, places(socket), make_instances, lambda: load(config or None, node=node or None))
+    service = AgentService(
+        loaded, runtime_paths(socket), make_instances, lambda: load(config or None, node=node or None)
+    )
     return service.run()
 
 
-def places(socket: str) -> Places:
+def runtime_paths(socket: str) -> AgentPaths:
     """Return the socket and file paths of a regular agent."""
     root = os.geteuid() == 0
     runtime = agent_runtime_directory(os.environ, root=root)
     state = agent_state_directory(os.environ, root=root)
     path = agent_socket(os.environ, root=root, option=socket or None)
-    return Places(Path(path), Directories(Path(runtime), Path(state)))
+    return AgentPaths(Path(path), AgentDirectories(Path(runtime), Path(state)))
 
 
 def run_dev(node: str, socket: str) -> int:
@@ -73,31 +77,31 @@ def run_dev(node: str, socket: str) -> int:
     directory = Path(os.environ.get("XDG_RUNTIME_DIR") or tempfile.gettempdir(), f"leader-dev-{os.geteuid()}")
     quorum = join_dev_quorum(directory)
     try:
-        where = dev_places(directory / f"node-{node or FIRST_NODE}", socket, first=not node)
-        log.info("%s", dev_hint(where.socket))
+        paths = dev_paths(directory / f"node-{node or FIRST_NODE}", socket, first=not node)
+        log.info("%s", dev_hint(paths.socket))
         document = {
             "cluster": "dev",
             "node": {"name": node or FIRST_NODE},
             "quorum": {"instances": quorum.urls, "lease": DEV_LEASE},
         }
-        return Service(from_document(document, "--dev"), where, make_instances, reload=None).run()
+        return AgentService(from_document(document, "--dev"), paths, make_instances, reload=None).run()
     except AlreadyRunning as error:
         raise AlreadyRunning(f"{error}; each --node has one of its own") from None
     finally:
         quorum.close()
 
 
-def dev_places(own: Path, socket: str, *, first: bool) -> Places:
+def dev_paths(node_directory: Path, socket: str, *, first: bool) -> AgentPaths:
     """Return a development agent's paths; an unnamed agent uses the clients' default socket."""
-    found = Path(unnamed_socket())
+    found = Path(default_socket())
     if socket or os.environ.get("LEADER_SOCKET"):
         found = Path(agent_socket(os.environ, root=False, option=socket or None))
-    elif not (first and may_write_below(found.parent)):
-        found = own / "leader.sock"
-    return Places(found, Directories(own, own / "state"))
+    elif not (first and can_create_in(found.parent)):
+        found = node_directory / "leader.sock"
+    return AgentPaths(found, AgentDirectories(node_directory, node_directory / "state"))
 
 
-def may_write_below(directory: Path) -> bool:
+def can_create_in(directory: Path) -> bool:
     """Return whether this user can create the directory or files in it."""
     while not directory.exists():
         directory = directory.parent
@@ -106,10 +110,10 @@ def may_write_below(directory: Path) -> bool:
 
 def dev_hint(socket: Path) -> str:
     """Return the command that queries this agent from another terminal."""
-    prefix = "" if unnamed_socket() == str(socket) else f"LEADER_SOCKET={socket} "
+    prefix = "" if default_socket() == str(socket) else f"LEADER_SOCKET={socket} "
     return f"ask this node in another terminal: {prefix}leader is-leader && echo I lead"
 
 
-def unnamed_socket() -> str:
+def default_socket() -> str:
     """Return the socket that clients use by default."""
     return client_socket({**os.environ, "LEADER_SOCKET": ""})

@@ -26,28 +26,32 @@ def run(arguments: list[str], names: Iterable[str]) -> object:
     try:
         return command(args=arguments, standalone_mode=False, prog_name="leader")
     except typer.TyperException as error:
-        look = " ".join(["leader", *path_of(command, arguments), "--help"])
-        raise UsageError(sentence(error, f"`{look}`")) from None
+        help_hint = " ".join(["leader", *command_path(command, arguments), "--help"])
+        raise UsageError(format_usage_error(error, f"`{help_hint}`")) from None
 
 
 def explain_durations(command: Any) -> None:  # noqa: ANN401 - typer's own kind of command
     """Append the duration syntax to the help of each command that takes a duration."""
-    for one in getattr(command, "commands", {}).values():
-        if any(parameter.metavar == "D" for parameter in one.params):
-            one.epilog = DURATIONS
+    for subcommand in getattr(command, "commands", {}).values():
+        if any(parameter.metavar == "D" for parameter in subcommand.params):
+            subcommand.epilog = DURATIONS
 
 
-def path_of(command: object, words: list[str]) -> list[str]:
+def command_path(command: object, arguments: list[str]) -> list[str]:
     """Return the leading arguments that name a command, which some typer errors omit."""
-    within = getattr(command, "commands", {})
-    return [words[0], *path_of(within[words[0]], words[1:])] if words and words[0] in within else []
+    subcommands = getattr(command, "commands", {})
+    return (
+        [arguments[0], *command_path(subcommands[arguments[0]], arguments[1:])]
+        if arguments and arguments[0] in subcommands
+        else []
+    )
 
 
-def sentence(error: typer.TyperException, look: str) -> str:
+def format_usage_error(error: typer.TyperException, help_hint: str) -> str:
     """Format a typer error, which may end with a question, and append a pointer to the help."""
     message = error.format_message()
-    said = message[:1].lower() + message[1:]
-    return f"{said} See {look}" if said.endswith("?") else f"{said.rstrip('.')}: see {look}"
+    text = message[:1].lower() + message[1:]
+    return f"{text} See {help_hint}" if text.endswith("?") else f"{text.rstrip('.')}: see {help_hint}"
 
 
 def build(names: Iterable[str]) -> Any:  # noqa: ANN401 - typer's own kind of command
@@ -70,9 +74,9 @@ def build(names: Iterable[str]) -> Any:  # noqa: ANN401 - typer's own kind of co
     return typer.main.get_command(app)
 
 
-def show_version(asked: bool) -> None:
+def show_version(requested: bool) -> None:
     """Print the version and exit if --version was given."""
-    if asked:
+    if requested:
         typer.echo(f"leader {__version__}")
         raise typer.Exit
 

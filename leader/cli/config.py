@@ -25,7 +25,7 @@ ConfigOption = Annotated[
         "--config", "-c", metavar="FILE", help="Default: LEADER_CONFIG, else /etc/leader/leader.toml."
     ),
 ]
-Force = Annotated[bool, typer.Option("--force", help="Overwrite an existing file.")]
+ForceOption = Annotated[bool, typer.Option("--force", help="Overwrite an existing file.")]
 
 
 @config.callback(invoke_without_command=True)
@@ -45,7 +45,7 @@ def check(config: ConfigOption = None) -> None:
 
     When run as root, it checks with the permissions of the service's user.
     """
-    with seen_by_service(config):
+    with as_service_user(config):
         loaded = load(config)
     print(f"{loaded.source}: good: {_summary(loaded)}")
     for warning in loaded.warnings:
@@ -61,7 +61,7 @@ def show(config: ConfigOption = None) -> None:
 
 
 @config.command()
-def init(config: ConfigOption = None, force: Force = False) -> None:
+def init(config: ConfigOption = None, force: ForceOption = False) -> None:
     """Write a commented configuration file to fill in."""
     path = configuration_path(config, os.environ)
     write_example(Path(path), force=force)
@@ -100,7 +100,7 @@ def _summary(config: Config) -> str:
 
 
 @contextlib.contextmanager
-def seen_by_service(path: str | None) -> Iterator[None]:
+def as_service_user(path: str | None) -> Iterator[None]:
     """Switch temporarily to the service's user if root is checking the service's configuration.
 
     Root can read more files, and would otherwise approve a configuration that the agent cannot load.

@@ -7,33 +7,33 @@ from typing import Annotated
 
 import typer
 
-from leader.api.claims import checked_name
+from leader.api.claims import validate_name
 from leader.api.client import Client
-from leader.api.operations import Patience
-from leader.api.token import own_work
+from leader.api.operations import LeadershipWait
+from leader.api.token import drain_exemption
 from leader.durations import parse_duration_ms
 from leader.errors import AgentUnreachable, UsageError
 
 MS_PER_SECOND = 1000
-ORDER = "10s"
+CONTROL_TIMEOUT = "10s"
 """The timeout for control requests, which write to disk or contact every Redis server."""
-QUESTION = "1s"
-SEEN_WITHIN_S = 1.0
+QUERY_TIMEOUT = "1s"
+SUCCESSOR_TIMEOUT_S = 1.0
 
 SocketOption = Annotated[str, typer.Option("--socket", help="The agent's socket.", metavar="PATH")]
-Timeout = Annotated[str, typer.Option("--timeout", help="How long to wait for the agent.", metavar="D")]
+TimeoutOption = Annotated[str, typer.Option("--timeout", help="How long to wait for the agent.", metavar="D")]
 
 
-def client(socket: str, timeout: str) -> Client:
+def make_client(socket: str, timeout: str) -> Client:
     """Create a client for the given or default socket, with a per-request timeout.
 
     Raises:
         UsageError: the timeout is not a duration.
     """
-    return Client(socket or None, timeout=(duration("--timeout", timeout) or 0) / MS_PER_SECOND)
+    return Client(socket or None, timeout=(parse_duration_option("--timeout", timeout) or 0) / MS_PER_SECOND)
 
 
-def duration(option: str, text: str | None) -> int | None:
+def parse_duration_option(option: str, text: str | None) -> int | None:
     """Parse an option's duration to milliseconds; return None if the option is absent.
 
     Raises:
@@ -54,8 +54,8 @@ def wait(
     socket: SocketOption = "",
 ) -> None:
     """Wait until this node leads, then exit 0; exit 1 on timeout, 3 if the agent never responded."""
-    patience_ms = duration("--timeout", timeout)
-    seconds = None if patience_ms is None else patience_ms / MS_PER_SECOND
+    timeout_ms = parse_duration_option("--timeout", timeout)
+    seconds = None if timeout_ms is None else timeout_ms / MS_PER_SECOND
     reached = Client(socket or None).wait(election, any_node=some_node, timeout=seconds)
     raise typer.Exit(0 if reached else 1)
 
@@ -66,36 +66,36 @@ def step_down(
     drain: bool = typer.Option(False, "--drain", help="Wait until no job of this election runs here."),
     force: bool = typer.Option(False, "--force", help="Even if no other node seems able to lead."),
     socket: SocketOption = "",
-    timeout: Timeout = "5m",
+    timeout: TimeoutOption = "5m",
 ) -> None:
     """Hand leadership over to the best candidate or the named node, then stand back for one lease.
 
     Jobs under `leader run` are stopped first. --drain instead waits for them and for `leader once` jobs, and
     starts no new ones here. The command fails if this node is not the leader or no other node can take over.
     """
-    successor = None if to is None else checked_name(to, "--to")
-    agent = client(socket, QUESTION)
+    successor = None if to is None else validate_name(to, "--to")
+    agent = make_client(socket, QUERY_TIMEOUT)
     agent.leadership(election)
-    patience_s = (duration("--timeout", timeout) or 0) / MS_PER_SECOND
+    timeout_s = (parse_duration_option("--timeout", timeout) or 0) / MS_PER_SECOND
     if drain:
-        tell_work(agent, election)
-    done = agent.step_down(election, to=successor, drain=drain, force=force, timeout=patience_s)
+        print_running_jobs(agent, election)
+    done = agent.step_down(election, to=successor, drain=drain, force=force, timeout=timeout_s)
     named = done["successor"] or "nobody"
     print(f"{done['node']} has stepped down from {election} (term {done['term']}), and named {named}")
-    tell_leader(agent, election, done["node"])
+    print_new_leader(agent, election, done["node"])
 
 
-def tell_work(agent: Client, election: str) -> None:
+def print_running_jobs(agent: Client, election: str) -> None:
     """Print the running jobs that a drain is waiting for."""
-    running = "all other jobs" if own_work(os.environ, election) else agent.work(election)
+    running = "all other jobs" if drain_exemption(os.environ, election) else agent.work(election)
     if running:
         print(f"waiting for {running} to end; Ctrl-C cancels and changes nothing", file=sys.stderr)
 
 
-def tell_leader(agent: Client, election: str, before: str) -> None:
+def print_new_leader(agent: Client, election: str, before: str) -> None:
     """Wait briefly for a new leader and print its name."""
-    patience = Patience(SEEN_WITHIN_S)
-    while (pause_s := patience.pause_s()) is not None:
+    retry = LeadershipWait(SUCCESSOR_TIMEOUT_S)
+    while (pause_s := retry.retry_delay_s()) is not None:
         try:
             leadership = agent.leadership(election)
         except AgentUnreachable:
@@ -110,13 +110,13 @@ def pause(
     for_: str | None = typer.Option(None, "--for", help="End the pause after this time.", metavar="D"),
     reason: str = typer.Option("", "--reason", help="The reason, which `leader status` shows.", metavar="R"),
     socket: SocketOption = "",
-    timeout: Timeout = ORDER,
+    timeout: TimeoutOption = CONTROL_TIMEOUT,
 ) -> None:
     """Hand over all leadership, and keep this node from leading until `leader resume`."""
-    for_ms = duration("--for", for_)
+    for_ms = parse_duration_option("--for", for_)
     if for_ms == 0:
         raise UsageError("--for is empty or zero: leave it out for a pause that lasts until `leader resume`")
-    agent = client(socket, timeout)
+    agent = make_client(socket, timeout)
     done = agent.pause(reason, for_ms, timeout=agent.timeout)
     left = "until `leader resume`" if for_ms is None else f"for {for_}"
     print(f"this node is paused {left}, even across restarts")
@@ -124,9 +124,9 @@ def pause(
         print(f"leader: {done['warning']}", file=sys.stderr)
 
 
-def resume(socket: SocketOption = "", timeout: Timeout = ORDER) -> None:
+def resume(socket: SocketOption = "", timeout: TimeoutOption = CONTROL_TIMEOUT) -> None:
     """Let this node lead again."""
-    agent = client(socket, timeout)
+    agent = make_client(socket, timeout)
     was_paused = agent.resume(timeout=agent.timeout)
     print("this node can lead again" if was_paused else "this node was not paused")
 
@@ -134,9 +134,9 @@ def resume(socket: SocketOption = "", timeout: Timeout = ORDER) -> None:
 def forget(
     node: str = typer.Argument(help="The node to remove.", metavar="NODE"),
     socket: SocketOption = "",
-    timeout: Timeout = ORDER,
+    timeout: TimeoutOption = CONTROL_TIMEOUT,
 ) -> None:
     """Remove a decommissioned node from all lists (automatic after 24 hours)."""
-    agent = client(socket, timeout)
+    agent = make_client(socket, timeout)
     agent.forget(node, timeout=agent.timeout)
     print(f"{node} is forgotten")

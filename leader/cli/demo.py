@@ -16,39 +16,41 @@ from rich.live import Live
 from leader import clock
 from leader.cli.output import show
 from leader.clock import SECOND_MS
-from leader.demo.chapters import STORY, Chapter
-from leader.demo.live import Director, Events, Outcome, play_one, result_lines
+from leader.demo.chapters import STORY, DemoChapter
+from leader.demo.live import ChapterRunner, DemoEventLog, DemoResults, result_rows, run_chapter
 from leader.demo.stage import DemoCluster, elapsed_ms
 from leader.errors import UsageError
-from leader.tui.demo import closing_table, live
+from leader.tui.demo import render_frame, result_table
 from leader.tui.formatting import cell
-from leader.tui.table import Cell
+from leader.tui.table import StyledText
 
 FRAME_S = 0.125
-SIGNALLED = 128
+SIGNAL_EXIT_BASE = 128
 PREFIX = "leader-demo-"
 
 StoryOption = Annotated[
     bool, typer.Option("--story", help="Run and check each crash and fail-over once, then exit.")
 ]
-Seconds = Annotated[str, typer.Option("--seconds", help="End the live display after N seconds.", metavar="N")]
+SecondsOption = Annotated[
+    str, typer.Option("--seconds", help="End the live display after N seconds.", metavar="N")
+]
 
 
-def demo(story: StoryOption = False, seconds: Seconds = "0") -> None:
+def demo(story: StoryOption = False, seconds: SecondsOption = "0") -> None:
     """Start five Redis servers and three agents here, run jobs, and let servers and agents fail.
 
     On a terminal it runs live until Ctrl-C; in a pipe, or with --story, it runs once in under 40 s. It exits
     0, or 1 if a check failed.
     """
-    telling, lasts_s = story or not sys.stdout.isatty(), number_of(seconds)
-    if telling and lasts_s:
+    as_story, duration_s = story or not sys.stdout.isatty(), parse_seconds(seconds)
+    if as_story and duration_s:
         raise UsageError("--seconds ends the live display: leave out --story, and run it on a terminal")
-    with ends_by_signal():
-        good = tell_story() if telling else show_live(lasts_s)
-    raise typer.Exit(0 if good else 1)
+    with exit_on_signal():
+        passed = run_story() if as_story else show_live(duration_s)
+    raise typer.Exit(0 if passed else 1)
 
 
-def number_of(seconds: str) -> float:
+def parse_seconds(seconds: str) -> float:
     """Parse the value of `--seconds`.
 
     Raises:
@@ -61,17 +63,17 @@ def number_of(seconds: str) -> float:
 
 
 @contextlib.contextmanager
-def ends_by_signal() -> Iterator[None]:
+def exit_on_signal() -> Iterator[None]:
     """Make SIGTERM and SIGHUP exit with full cleanup, as Ctrl-C does.
 
     A signal that was already ignored stays ignored, as nohup requires.
     """
 
     def end(number: int, _frame: FrameType | None) -> None:
-        raise SystemExit(SIGNALLED + number)
+        raise SystemExit(SIGNAL_EXIT_BASE + number)
 
-    heard = [n for n in (signal.SIGTERM, signal.SIGHUP) if signal.getsignal(n) is not signal.SIG_IGN]
-    before = {number: signal.signal(number, end) for number in heard}
+    handled = [n for n in (signal.SIGTERM, signal.SIGHUP) if signal.getsignal(n) is not signal.SIG_IGN]
+    before = {number: signal.signal(number, end) for number in handled}
     try:
         yield
     finally:
@@ -80,18 +82,18 @@ def ends_by_signal() -> Iterator[None]:
 
 
 @contextlib.contextmanager
-def staged(tell: Callable[[str], None]) -> Iterator[DemoCluster]:
+def running_cluster(log: Callable[[str], None]) -> Iterator[DemoCluster]:
     """Run a cluster in a temporary directory, ignoring signals during its teardown.
 
     Raises:
         InstanceError: No Redis server executable was found.
     """
     with tempfile.TemporaryDirectory(prefix=PREFIX) as directory:
-        stage = DemoCluster(Path(directory), tell)
+        cluster = DemoCluster(Path(directory), log)
         with contextlib.ExitStack() as stack:
-            stack.enter_context(stage)
+            stack.enter_context(cluster)
             stack.callback(ignore_signals)
-            yield stage
+            yield cluster
 
 
 def ignore_signals() -> None:
@@ -103,39 +105,39 @@ def ignore_signals() -> None:
 # The story.
 
 
-def tell_story() -> bool:
+def run_story() -> bool:
     """Run each chapter once, printing its progress, and return whether all checks passed."""
     started = clock.now_ns()
 
-    def tell(text: str) -> None:
+    def log(text: str) -> None:
         show(cell(f"{elapsed_ms(started) / SECOND_MS:6.1f} s  {text}"))
         sys.stdout.flush()
 
-    with staged(tell) as stage:
+    with running_cluster(log) as cluster:
         show(cell("Three agents, five Redis servers, a lease of 2 s; on every node, four times a second:"))
         show(cell("    leader is-leader && job"))
         show(cell("and once, as cron runs the lines below SHELL=/usr/bin/leader-once:"))
         show(cell("    cd DIR && job; another"))
-        outcome = Outcome()
+        outcome = DemoResults()
         for number, chapter in enumerate(STORY, 1):
             show_title(number, chapter)
-            if not play_one(stage, chapter, outcome):
+            if not run_chapter(cluster, chapter, outcome):
                 break
-        return close(stage, outcome)
+        return show_results(cluster, outcome)
 
 
-def show_title(number: int, chapter: Chapter) -> None:
+def show_title(number: int, chapter: DemoChapter) -> None:
     """Print a chapter's heading."""
-    show(Cell(""), cell(f"{number}. {chapter.title}", "bold"))
+    show(StyledText(""), cell(f"{number}. {chapter.title}", "bold"))
 
 
-def close(stage: DemoCluster, outcome: Outcome) -> bool:
+def show_results(cluster: DemoCluster, outcome: DemoResults) -> bool:
     """Print the measurements and failures, and return whether all checks passed."""
-    lines = result_lines(outcome, stage.crontab.count())
-    show(Cell(""), closing_table(lines))
+    lines = result_rows(outcome, cluster.crontab.count())
+    show(StyledText(""), result_table(lines))
     for title, reason in outcome.failures:
         show(cell(f"failed: {title}: {reason}", "bold red"))
-    return all(line.good for line in lines)
+    return all(line.passed for line in lines)
 
 
 # The live display.
@@ -143,21 +145,21 @@ def close(stage: DemoCluster, outcome: Outcome) -> bool:
 
 def show_live(seconds: float) -> bool:
     """Run the live display until Ctrl-C or for `seconds`, and return whether all checks passed."""
-    events = Events()
-    with staged(events.tell) as stage:
-        with Director(stage, events) as director:
+    events = DemoEventLog()
+    with running_cluster(events.log) as cluster:
+        with ChapterRunner(cluster, events) as runner:
             with contextlib.suppress(KeyboardInterrupt):
-                watch(director, seconds)
+                draw_frames(runner, seconds)
             ignore_signals()
-        if director.error is not None:
-            raise director.error
-        return close(stage, director.outcome)
+        if runner.error is not None:
+            raise runner.error
+        return show_results(cluster, runner.outcome)
 
 
-def watch(director: Director, seconds: float) -> None:
+def draw_frames(runner: ChapterRunner, seconds: float) -> None:
     """Redraw the display until the runner stops or `seconds` have passed; 0 means no limit."""
     started = clock.now_ns()
-    with Live(live(director.view()), console=Console(), auto_refresh=False, screen=True) as display:
-        while director.goes_on and not (seconds and elapsed_ms(started) > seconds * SECOND_MS):
-            director.wait(FRAME_S)
-            display.update(live(director.view()), refresh=True)
+    with Live(render_frame(runner.frame()), console=Console(), auto_refresh=False, screen=True) as display:
+        while runner.is_running and not (seconds and elapsed_ms(started) > seconds * SECOND_MS):
+            runner.wait(FRAME_S)
+            display.update(render_frame(runner.frame()), refresh=True)

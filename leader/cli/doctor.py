@@ -15,27 +15,27 @@ from typing import Annotated
 import typer
 
 from leader import __version__
-from leader.cli.config import seen_by_service
-from leader.cli.control import SocketOption, client, duration
-from leader.cli.crontabs import examine as examine_crontabs
-from leader.cli.host_facts import ask, gather, peer_of
+from leader.cli.config import as_service_user
+from leader.cli.control import SocketOption, make_client, parse_duration_option
+from leader.cli.crontabs import check_crontabs as examine_crontabs
+from leader.cli.host_facts import collect_agent_facts, collect_host_facts, listener_credentials
 from leader.cli.output import show, show_json
 from leader.clock import MILLISECOND_NS, wall_ms
 from leader.config.keys import VARIABLES
 from leader.config.load import configuration_path, load
 from leader.config.model import Config, WatchdogMode
-from leader.config.rules import reader
-from leader.cron.host import own_crontabs
-from leader.doctor import Finding, Severity, instances, needs_somebody, nodes, this_node
+from leader.config.rules import describe_current_user
+from leader.cron.host import find_crontabs
+from leader.doctor import DoctorFinding, FindingSeverity, instances, needs_attention, nodes, this_node
 from leader.errors import ConfigurationError, UsageError
-from leader.instances.error_replies import Kind
-from leader.instances.factory import make_examiners
+from leader.instances.error_replies import RedisProblemKind
+from leader.instances.factory import make_probes
 from leader.instances.node_entry import decode
-from leader.instances.probe import WATCHED_LEASES, Examined
-from leader.paths import choose_client_socket, is_there
-from leader.protocol.calls import Registration
+from leader.instances.probe import WATCHED_LEASES, RedisProbeResult
+from leader.paths import choose_client_socket, may_exist
+from leader.protocol.calls import NodeRegistration
 from leader.tui.formatting import cell
-from leader.tui.table import Cell, Part
+from leader.tui.table import OutputPart, StyledText
 
 GROUPS = {
     "configuration": "Configuration",
@@ -46,42 +46,42 @@ GROUPS = {
 }
 """Headings by the first word of a finding's code, in display order; other codes concern crontabs."""
 CRONTABS = "Crontabs"
-ORDER = (Severity.CRITICAL, Severity.WARNING, Severity.INFO)
+ORDER = (FindingSeverity.CRITICAL, FindingSeverity.WARNING, FindingSeverity.INFO)
 NUMBERED = {
-    Severity.CRITICAL: ("critical", "critical"),
-    Severity.WARNING: ("warning", "warnings"),
-    Severity.INFO: ("note", "notes"),
+    FindingSeverity.CRITICAL: ("critical", "critical"),
+    FindingSeverity.WARNING: ("warning", "warnings"),
+    FindingSeverity.INFO: ("note", "notes"),
 }
-STYLES = {Severity.CRITICAL: "red", Severity.WARNING: "yellow", Severity.INFO: "dim"}
+STYLES = {FindingSeverity.CRITICAL: "red", FindingSeverity.WARNING: "yellow", FindingSeverity.INFO: "dim"}
 
 
-def report(found: Sequence[Finding], checked: Iterable[str]) -> list[Part]:
+def format_report(found: Sequence[DoctorFinding], checked: Iterable[str]) -> list[OutputPart]:
     """Format the findings and the list of checks for the terminal."""
-    parts: list[Part] = []
+    parts: list[OutputPart] = []
     for group in (*GROUPS.values(), CRONTABS):
         members = [finding for finding in found if group_of(finding) == group]
         if members:
-            parts += [Cell(group, "bold"), *_told(members), Cell("")]
-    return [*parts, *_verdict(found, list(checked))]
+            parts += [StyledText(group, "bold"), *_format_finding(members), StyledText("")]
+    return [*parts, *_format_summary(found, list(checked))]
 
 
-def group_of(finding: Finding) -> str:
+def group_of(finding: DoctorFinding) -> str:
     """Return the heading under which a finding is shown."""
     return GROUPS.get(finding.code.partition("-")[0], CRONTABS)
 
 
-def _told(findings: Iterable[Finding]) -> Iterable[Part]:
+def _format_finding(findings: Iterable[DoctorFinding]) -> Iterable[OutputPart]:
     for finding in sorted(findings, key=lambda finding: ORDER.index(finding.severity)):
         yield cell(f"  {finding.severity.upper()} {finding.code}: {finding.what}", STYLES[finding.severity])
         yield cell(f"      why: {finding.why}")
         yield cell(f"      do:  {finding.remedy}")
 
 
-def _verdict(found: Sequence[Finding], checked: list[str]) -> Iterable[Part]:
+def _format_summary(found: Sequence[DoctorFinding], checked: list[str]) -> Iterable[OutputPart]:
     counts = [(sum(finding.severity is severity for finding in found), severity) for severity in ORDER]
-    told = ", ".join(f"{count} {NUMBERED[severity][count > 1]}" for count, severity in counts if count)
-    wrong = any(severity is not Severity.INFO for count, severity in counts if count)
-    head = "Found: " + told if wrong else "Nothing is wrong" + (f" ({told})" if told else "")
+    summary = ", ".join(f"{count} {NUMBERED[severity][count > 1]}" for count, severity in counts if count)
+    wrong = any(severity is not FindingSeverity.INFO for count, severity in counts if count)
+    head = "Found: " + summary if wrong else "Nothing is wrong" + (f" ({summary})" if summary else "")
     yield cell(f"{head}. Checked: {'; '.join(checked)}.", "bold" if wrong else "green")
 
 
@@ -91,19 +91,19 @@ CrontabOption = Annotated[
     list[str],
     typer.Option("--crontab", help="Check this crontab instead; - is standard input.", metavar="FILE…"),
 ]
-More = Annotated[
+CrontabArguments = Annotated[
     list[str], typer.Argument(help="More crontabs, after --crontab.", metavar="FILE…", show_default=False)
 ]
-Patience = Annotated[str, typer.Option("--timeout", help="The timeout for each request.", metavar="D")]
+TimeoutOption = Annotated[str, typer.Option("--timeout", help="The timeout for each request.", metavar="D")]
 
 
 def doctor(
     crontabs: CrontabOption = [],  # noqa: B006  what typer takes as "none"
-    more_crontabs: More = [],  # noqa: B006
+    more_crontabs: CrontabArguments = [],  # noqa: B006
     config: ConfigOption = "",
     socket: SocketOption = "",
     as_json: AsJson = False,
-    timeout: Patience = "2s",
+    timeout: TimeoutOption = "2s",
 ) -> None:
     """Check the Redis servers, the other nodes, this machine, its agent (if one runs) and its crontabs.
 
@@ -114,91 +114,95 @@ def doctor(
     """
     if more_crontabs and not crontabs:
         raise UsageError(f"{more_crontabs[0]} is not expected: put --crontab before crontab files")
-    timeout_ms = duration("--timeout", timeout) or 1
-    paths = (*crontabs, *more_crontabs) or own_crontabs()
+    timeout_ms = parse_duration_option("--timeout", timeout) or 1
+    paths = (*crontabs, *more_crontabs) or find_crontabs()
     checked = [f"crontab {path}" for path in paths]
     if crontabs and not is_node(config, socket):
         found = examine_crontabs(paths, None, socket)
-        tell(found, checked, as_json=as_json)
-        raise typer.Exit(int(needs_somebody(found)))
-    loaded, found = configuration(config)
+        print_findings(found, checked, as_json=as_json)
+        raise typer.Exit(int(needs_attention(found)))
+    loaded, found = check_configuration(config)
     if loaded is not None and sys.stderr.isatty():
         seconds = math.ceil(loaded.quorum.held_lease_ms * WATCHED_LEASES / 1000)
         print(f"Watching the Redis servers and the other nodes for {seconds} s …", file=sys.stderr)
     found += examine_crontabs(paths, loaded, socket)
     checked = ["the agent", "this machine", *checked]
     if loaded is not None:
-        findings, around = asyncio.run(surroundings(loaded, timeout_ms))
+        findings, cluster_facts = asyncio.run(check_cluster(loaded, timeout_ms))
         found += findings
-        checked = [*around, *checked]
-    found += here(loaded, socket, timeout)
-    tell(found, checked, as_json=as_json)
-    raise typer.Exit(ConfigurationError.exit_code if loaded is None else int(needs_somebody(found)))
+        checked = [*cluster_facts, *checked]
+    found += check_local_node(loaded, socket, timeout)
+    print_findings(found, checked, as_json=as_json)
+    raise typer.Exit(ConfigurationError.exit_code if loaded is None else int(needs_attention(found)))
 
 
 def is_node(config: str, socket: str) -> bool:
     """Return whether this machine has a configuration or an agent to check crontabs against."""
-    has_file = bool(config) or is_there(configuration_path(None, os.environ))
+    has_file = bool(config) or may_exist(configuration_path(None, os.environ))
     has_variables = any(os.environ.get(name) for name in ("LEADER_CONFIG", *VARIABLES))
-    return has_file or has_variables or peer_of(choose_client_socket(os.environ, socket)) != (0, 0)
+    return (
+        has_file or has_variables or listener_credentials(choose_client_socket(os.environ, socket)) != (0, 0)
+    )
 
 
-def tell(found: Sequence[Finding], checked: Sequence[str], *, as_json: bool) -> None:
+def print_findings(found: Sequence[DoctorFinding], checked: Sequence[str], *, as_json: bool) -> None:
     """Print the findings."""
     if as_json:
         show_json({"findings": [asdict(finding) for finding in found], "checked": checked})
     else:
-        show(*report(found, checked))
+        show(*format_report(found, checked))
 
 
-def configuration(path: str) -> tuple[Config | None, list[Finding]]:
+def check_configuration(path: str) -> tuple[Config | None, list[DoctorFinding]]:
     """Load the configuration (None if invalid) and return it with its errors and warnings."""
     is_root = os.geteuid() == 0
-    with seen_by_service(path or None):
+    with as_service_user(path or None):
         try:
             loaded = load(path or None)
         except ConfigurationError as error:
-            return None, [_broken(problem, is_root=is_root) for problem in error.problems]
+            return None, [_invalid_configuration(problem, is_root=is_root) for problem in error.problems]
     return loaded, [*map(_warning, loaded.warnings), *map(_note, loaded.notes)]
 
 
-def _broken(problem: str, *, is_root: bool) -> Finding:
-    why = f"no agent of {reader()} starts with it, and the Redis servers cannot be checked"
+def _invalid_configuration(problem: str, *, is_root: bool) -> DoctorFinding:
+    why = f"no agent of {describe_current_user()} starts with it, and the Redis servers cannot be checked"
     remedy = "correct it: leader config check"
     if not is_root:
         remedy += "; if only root or the agent's user may read a file, run this as one of them"
-    return Finding(Severity.CRITICAL, "configuration-broken", problem, why, remedy)
+    return DoctorFinding(FindingSeverity.CRITICAL, "configuration-broken", problem, why, remedy)
 
 
-def _warning(warning: str) -> Finding:
+def _warning(warning: str) -> DoctorFinding:
     what, _, remedy = warning.partition("; ")
     why = "anyone with the password or key has this agent's access to the Redis servers"
-    return Finding(Severity.WARNING, "configuration-exposed", what, why, remedy)
+    return DoctorFinding(FindingSeverity.WARNING, "configuration-exposed", what, why, remedy)
 
 
-def _note(note: str) -> Finding:
+def _note(note: str) -> DoctorFinding:
     why = "it is allowed, but rarely intended"
-    return Finding(Severity.INFO, "configuration-note", note, why, "change it, unless it is intended")
+    return DoctorFinding(
+        FindingSeverity.INFO, "configuration-note", note, why, "change it, unless it is intended"
+    )
 
 
-async def surroundings(config: Config, timeout_ms: int) -> tuple[list[Finding], list[str]]:
+async def check_cluster(config: Config, timeout_ms: int) -> tuple[list[DoctorFinding], list[str]]:
     """Check the Redis servers and the other nodes; return the findings and a summary of the checks."""
-    examiners = make_examiners(config)
-    found = await asyncio.gather(*(one.examine(timeout_ms * MILLISECOND_NS) for one in examiners))
-    around = neighbours(config, found)
-    is_misspelt = bool(nodes.misspelt(around))
-    quorum = instances.ExaminedQuorum(found, config.configuration(), config.quorum.voters(), is_misspelt)
-    others = [node for node in around.latest() if node != config.node.name]
+    probes = make_probes(config)
+    found = await asyncio.gather(*(one.examine(timeout_ms * MILLISECOND_NS) for one in probes))
+    cluster_facts = collect_cluster_facts(config, found)
+    is_misspelt = bool(nodes.find_misspelt_hosts(cluster_facts))
+    quorum = instances.QuorumProbeResults(found, config.configuration(), config.quorum.voters(), is_misspelt)
+    others = [node for node in cluster_facts.latest() if node != config.node.name]
     checked = [
-        f"{len(found)} Redis servers ({instances.speed(quorum)})",
+        f"{len(found)} Redis servers ({instances.describe_latency(quorum)})",
         f"other nodes: {', '.join(others) or 'none'}",
     ]
-    return [*instances.examine(quorum, wall_ms()), *nodes.examine(around)], checked
+    return [*instances.check_instances(quorum, wall_ms()), *nodes.check_nodes(cluster_facts)], checked
 
 
-def neighbours(config: Config, found: Sequence[Examined]) -> nodes.ClusterFacts:
+def collect_cluster_facts(config: Config, found: Sequence[RedisProbeResult]) -> nodes.ClusterFacts:
     """Collect facts about the other nodes from the Redis servers' registries."""
-    addresses = {instance.name: instance.known_as for instance in config.quorum.all_instances}
+    addresses = {instance.name: instance.canonical_name for instance in config.quorum.all_instances}
     return nodes.ClusterFacts(
         node=config.node.name,
         version=__version__,
@@ -206,24 +210,26 @@ def neighbours(config: Config, found: Sequence[Examined]) -> nodes.ClusterFacts:
         generation=config.quorum.generation,
         elections=tuple(config.elections),
         processes={addresses[one.name]: one.process for one in found},
-        glances=[[_sights(glance) for glance in one.glances] for one in found],
+        registry_samples=[[_observations(sample) for sample in one.registry_samples] for one in found],
         cluster=config.cluster,
         other_clusters={name for one in found for name in one.other_clusters},
         unresolved=[
-            addresses[one.name] for one in found if one.problem and one.problem.kind is Kind.NAME_NOT_FOUND
+            addresses[one.name]
+            for one in found
+            if one.problem and one.problem.kind is RedisProblemKind.NAME_NOT_FOUND
         ],
     )
 
 
-def _sights(glance: Iterable[Registration]) -> list[nodes.NodeSight]:
-    read = ((decode(one.node, one.text), one.age_ms) for one in glance)
-    return [nodes.NodeSight(entry, age_ms) for entry, age_ms in read if entry]
+def _observations(sample: Iterable[NodeRegistration]) -> list[nodes.NodeObservation]:
+    read = ((decode(one.node, one.text), one.age_ms) for one in sample)
+    return [nodes.NodeObservation(entry, age_ms) for entry, age_ms in read if entry]
 
 
-def here(config: Config | None, socket: str, timeout: str) -> list[Finding]:
+def check_local_node(config: Config | None, socket: str, timeout: str) -> list[DoctorFinding]:
     """Check this node's agent and this machine."""
-    facts = ask(client(socket, timeout))
+    facts = collect_agent_facts(make_client(socket, timeout))
     guarded = config is not None and config.watchdog.mode is not WatchdogMode.OFF
     watchdog = config.watchdog.device if config is not None and guarded else ""
-    machine = gather(os.fspath(facts.socket), facts.pid, watchdog)
-    return [*this_node.examine_agent(facts, __version__, config), *this_node.examine_machine(machine)]
+    machine = collect_host_facts(os.fspath(facts.socket), facts.pid, watchdog)
+    return [*this_node.check_agent(facts, __version__, config), *this_node.check_machine(machine)]

@@ -8,31 +8,31 @@ import socket
 from pathlib import Path
 
 from leader.api.client import Client
-from leader.cli.status import once_led
+from leader.cli.status import wait_for_leaders
 from leader.clock import MILLISECOND_NS, monotonic_ns, now_ns
 from leader.doctor.this_node import AgentFacts, HostFacts
 from leader.errors import AgentUnreachable
-from leader.paths import is_there
-from leader.server.peers import peer
+from leader.paths import may_exist
+from leader.server.peers import read_peer_credentials
 from leader.tui.decode import read_agent, read_history
 
 
-def ask(agent: Client) -> AgentFacts:
+def collect_agent_facts(agent: Client) -> AgentFacts:
     """Fetch the agent's status and history, or record why that failed."""
-    pid, uid = peer_of(agent.socket_path)
+    pid, uid = listener_credentials(agent.socket_path)
     try:
-        view = once_led(agent, read_agent(agent.status()))
+        view = wait_for_leaders(agent, read_agent(agent.status()))
         history = read_history(agent.history())
     except AgentUnreachable as error:
-        return AgentFacts(agent.socket_path, silence=str(error), pid=pid, uid=uid)
+        return AgentFacts(agent.socket_path, error=str(error), pid=pid, uid=uid)
     except ValueError as error:
-        silence = f"the agent at {agent.socket_path} is of another version ({error}): restart it"
-        return AgentFacts(agent.socket_path, silence=silence, pid=pid, uid=uid)
+        message = f"the agent at {agent.socket_path} is of another version ({error}): restart it"
+        return AgentFacts(agent.socket_path, error=message, pid=pid, uid=uid)
     return AgentFacts(agent.socket_path, pid=pid, uid=uid, view=view, history=history)
 
 
 _CLOCK_SOURCE = Path("/sys/devices/system/clocksource/clocksource0/current_clocksource")
-_OF_CONTAINERS = ("/.dockerenv", "/run/.containerenv", "/run/systemd/container")
+_CONTAINER_MARKERS = ("/.dockerenv", "/run/.containerenv", "/run/systemd/container")
 """Files that Docker, Podman, and systemd in a container leave there."""
 _UNSYNCHRONISED = 5
 """TIME_ERROR, which adjtimex(2) returns for an unsynchronised clock."""
@@ -40,37 +40,37 @@ _TIMEX_BYTES = 512
 """Larger than any `struct timex`; a zeroed buffer makes the call read-only."""
 
 
-def gather(agent_socket: str, agent_pid: int, watchdog: str = "") -> HostFacts:
+def collect_host_facts(agent_socket: str, agent_pid: int, watchdog: str = "") -> HostFacts:
     """Collect facts about this machine; `watchdog` is the configured device.
 
     If no agent is running, the open file limit is that of this process.
     """
     return HostFacts(
-        clock_source=read(_CLOCK_SOURCE) or None,
+        clock_source=read_system_file(_CLOCK_SOURCE) or None,
         synchronised=_is_synchronised(),
         slept_ms=max(0, now_ns() - monotonic_ns()) // MILLISECOND_NS,
         file_limit=_file_limit(agent_pid),
         socket=agent_socket,
-        socket_is_there=is_there(agent_socket),
+        socket_exists=may_exist(agent_socket),
         may_use_socket=os.access(agent_socket, os.W_OK),
-        in_container="KUBERNETES_SERVICE_HOST" in os.environ or any(map(is_there, _OF_CONTAINERS)),
-        missing_watchdog="" if not watchdog or is_there(watchdog) else watchdog,
+        in_container="KUBERNETES_SERVICE_HOST" in os.environ or any(map(may_exist, _CONTAINER_MARKERS)),
+        missing_watchdog="" if not watchdog or may_exist(watchdog) else watchdog,
     )
 
 
-def peer_of(agent_socket: str) -> tuple[int, int]:
+def listener_credentials(agent_socket: str) -> tuple[int, int]:
     """Return the pid and uid of the process listening on a socket, or (0, 0) if there is none."""
     try:
         with socket.socket(socket.AF_UNIX) as connection:
             connection.settimeout(1.0)
             connection.connect(agent_socket)
-            found = peer(connection)
+            found = read_peer_credentials(connection)
     except OSError:
         return 0, 0
     return found.pid, found.uid
 
 
-def read(path: Path) -> str:
+def read_system_file(path: Path) -> str:
     """Read a small system file; return an empty string if it is unreadable."""
     try:
         return path.read_text(encoding="utf-8", errors="replace").strip()
@@ -87,5 +87,5 @@ def _is_synchronised() -> bool | None:
 
 
 def _file_limit(pid: int) -> int | None:
-    found = re.search(r"^Max open files\s+(\d+)", read(Path(f"/proc/{pid}/limits")), re.MULTILINE)
+    found = re.search(r"^Max open files\s+(\d+)", read_system_file(Path(f"/proc/{pid}/limits")), re.MULTILINE)
     return int(found[1]) if found else resource.getrlimit(resource.RLIMIT_NOFILE)[0]

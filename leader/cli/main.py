@@ -47,9 +47,9 @@ QUICK = {"agent": "leader.cli.agent"} | dict.fromkeys(
 """Commands that parse their own arguments, because importing typer costs time and memory."""
 
 INTERRUPTED = 130
-WRONG_USAGE = 2
+USAGE_ERROR = 2
 UNKNOWN = 3
-BROKEN = 1
+INTERNAL_ERROR = 1
 
 
 def main(arguments: list[str] | None = None) -> int:
@@ -62,15 +62,15 @@ def main(arguments: list[str] | None = None) -> int:
         return INTERRUPTED
     except BrokenPipeError:
         discard_output()
-        return end(arguments, (), BROKEN)
+        return report_errors(arguments, (), INTERNAL_ERROR)
     except ConfigurationError as error:
-        return end(arguments, error.problems, error.exit_code)
+        return report_errors(arguments, error.problems, error.exit_code)
     except LeaderError as error:
-        return end(arguments, (str(error),), error.exit_code)
+        return report_errors(arguments, (str(error),), error.exit_code)
     except Exception as error:  # the last resort: a message instead of a traceback
         if os.environ.get("LEADER_TRACEBACK"):
             raise
-        return end(arguments, (unforeseen(error),), BROKEN)
+        return report_errors(arguments, (describe_unexpected_error(error),), INTERNAL_ERROR)
 
 
 def open_streams() -> None:
@@ -80,7 +80,7 @@ def open_streams() -> None:
     sys.stderr = sys.stderr or os.fdopen(2, "w", closefd=False)
 
 
-def end(arguments: list[str], sentences: Sequence[str], code: int) -> int:
+def report_errors(arguments: list[str], messages: Sequence[str], code: int) -> int:
     """Print error messages on standard error and return the exit code.
 
     Monitoring systems read only standard output and treat exit code 2 as a failure of the monitored service,
@@ -88,15 +88,15 @@ def end(arguments: list[str], sentences: Sequence[str], code: int) -> int:
     """
     if arguments[:1] == ["health"]:
         with contextlib.suppress(OSError):
-            print(f"LEADER UNKNOWN - {printable('; '.join(sentences))}", flush=True)
+            print(f"LEADER UNKNOWN - {printable('; '.join(messages))}", flush=True)
         return UNKNOWN
     with contextlib.suppress(OSError):
-        for sentence in sentences:
-            print(f"leader: {printable(sentence)}", file=sys.stderr)
+        for message in messages:
+            print(f"leader: {printable(message)}", file=sys.stderr)
     return code
 
 
-def unforeseen(error: Exception) -> str:
+def describe_unexpected_error(error: Exception) -> str:
     """Describe an unexpected exception; a full disk for the output is not reported as a bug."""
     if isinstance(error, OSError) and error.errno == errno.ENOSPC:
         discard_output()
@@ -112,11 +112,11 @@ def run(arguments: list[str]) -> int:
     if arguments in ([], ["-h"], ["--help"], ["--version"]):
         print(f"leader {__version__}" if "--version" in arguments else overview())
         flush()
-        return 0 if arguments else WRONG_USAGE
-    asked = arguments[0]
-    code = importlib.import_module(QUICK[asked]).main(arguments) if asked in QUICK else None
+        return 0 if arguments else USAGE_ERROR
+    requested = arguments[0]
+    code = importlib.import_module(QUICK[requested]).main(arguments) if requested in QUICK else None
     if code is None:
-        needed = [asked] if asked in COMMANDS else COMMANDS
+        needed = [requested] if requested in COMMANDS else COMMANDS
         code = importlib.import_module("leader.cli.app").run(arguments, needed)
     flush()
     return code if isinstance(code, int) else 0

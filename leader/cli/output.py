@@ -5,14 +5,13 @@ import json
 import os
 import sys
 
-from leader.tui.table import Part
-from leader.tui.table import plain as plain  # noqa: PLC0414
+from leader.tui.table import OutputPart, format_plain
 
 
-def show(*parts: Part) -> None:
+def show(*parts: OutputPart) -> None:
     """Print tables and paragraphs in the format that suits standard output."""
     if not sys.stdout.isatty():
-        print(plain(*parts), end="")
+        print(format_plain(*parts), end="")
         return
     from leader.tui.terminal import print_page  # noqa: PLC0415 - piped output does not load rich
 

@@ -7,7 +7,7 @@ children, so it forks and leaves a minimal init process as its parent. Source: p
 import os
 import signal
 
-PASSED_ON = frozenset(
+FORWARDED_SIGNALS = frozenset(
     {
         signal.SIGTERM,
         signal.SIGINT,
@@ -18,27 +18,27 @@ PASSED_ON = frozenset(
         signal.SIGUSR2,
     }
 )
-WAITED_FOR = PASSED_ON | {signal.SIGCHLD}
+AWAITED_SIGNALS = FORWARDED_SIGNALS | {signal.SIGCHLD}
 
 
-def go_on_as_child() -> None:
+def fork_under_init() -> None:
     """Fork and return in the child; the parent forwards signals and exits with the child's status."""
-    before = signal.pthread_sigmask(signal.SIG_BLOCK, WAITED_FOR)
+    before = signal.pthread_sigmask(signal.SIG_BLOCK, AWAITED_SIGNALS)
     child = os.fork()
     if child == 0:
         signal.pthread_sigmask(signal.SIG_SETMASK, before)
         return
     code = None
     while code is None:
-        told = signal.sigwaitinfo(WAITED_FOR)
-        if told.si_signo == signal.SIGCHLD:
-            code = _bury(child)
-        elif told.si_code <= 0:  # sent by a process; terminal signals reach the child directly
-            os.kill(child, told.si_signo)
+        signal_info = signal.sigwaitinfo(AWAITED_SIGNALS)
+        if signal_info.si_signo == signal.SIGCHLD:
+            code = _reap(child)
+        elif signal_info.si_code <= 0:  # sent by a process; terminal signals reach the child directly
+            os.kill(child, signal_info.si_signo)
     os._exit(code)
 
 
-def _bury(child: int) -> int | None:
+def _reap(child: int) -> int | None:
     """Reap all exited processes; return the shell-style exit code of `child` if it is among them."""
     while True:
         pid, status = os.waitpid(-1, os.WNOHANG)

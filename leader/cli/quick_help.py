@@ -8,7 +8,7 @@ from typing import Annotated
 
 import typer
 
-from leader.cli.control import SocketOption, Timeout
+from leader.cli.control import SocketOption, TimeoutOption
 from leader.cli.status import DEFAULT_LIMIT, LONG_TIMEOUT, TIMEOUT
 
 AsJson = Annotated[bool, typer.Option("--json", help="Print the agent's API response as JSON.")]
@@ -34,7 +34,7 @@ def is_leader(
     margin: str = typer.Option(
         "", "--for", help="Exit 0 only if the lease lasts this much longer.", metavar="D"
     ),
-    timeout: Timeout = "1s",
+    timeout: TimeoutOption = "1s",
     verbose: bool = typer.Option(False, "--verbose", "-v", help="Also print the answer."),
     socket: SocketOption = "",
 ) -> None:
@@ -136,7 +136,7 @@ def jobs(
     ),
     as_json: AsJson = False,
     socket: SocketOption = "",
-    timeout: Timeout = LONG_TIMEOUT,
+    timeout: TimeoutOption = LONG_TIMEOUT,
 ) -> None:
     """Show each job's recent runs: running, done, failed, stopped, interrupted or missed."""
     raise NotImplementedError
@@ -149,7 +149,7 @@ def history(
     ),
     as_json: AsJson = False,
     socket: SocketOption = "",
-    timeout: Timeout = TIMEOUT,
+    timeout: TimeoutOption = TIMEOUT,
 ) -> None:
     """Show past leaders, why each leadership ended, and when this node froze or its clock jumped."""
     raise NotImplementedError
@@ -164,13 +164,13 @@ def status(
     ),
     as_json: AsJson = False,
     socket: SocketOption = "",
-    timeout: Timeout = TIMEOUT,
+    timeout: TimeoutOption = TIMEOUT,
 ) -> None:
     """Show the leaders and the state of the Redis servers and nodes; for one election, show details."""
     raise NotImplementedError
 
 
-def health(election: OneOrAll = "", socket: SocketOption = "", timeout: Timeout = LONG_TIMEOUT) -> None:
+def health(election: OneOrAll = "", socket: SocketOption = "", timeout: TimeoutOption = LONG_TIMEOUT) -> None:
     """Exit 0 OK, 1 WARNING, 2 CRITICAL, 3 UNKNOWN, with one line and performance data.
 
     CRITICAL: no leader, or no majority of the Redis servers. WARNING: a Redis server down, this node paused

@@ -10,7 +10,7 @@ import typer
 from leader.config.load import load
 from leader.setup.redis_server import (
     find_program,
-    settings,
+    render_settings,
 )
 
 
@@ -25,7 +25,7 @@ def redis(
     loaded = load(config or None)
     program, name = find_program()
     reading, writing = os.pipe()
-    os.write(writing, settings(loaded).encode())
+    os.write(writing, render_settings(loaded).encode())
     os.close(writing)
     os.dup2(reading, 0)
     os.execv(program, [name, "-"])  # noqa: S606 - no shell is wanted

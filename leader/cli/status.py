@@ -5,20 +5,20 @@ from dataclasses import asdict
 from time import sleep
 from typing import Any, TypeVar
 
-from leader.api.queries import Questions
+from leader.api.queries import QueryClient
 from leader.cli.output import show, show_json
 from leader.clock import SECOND_MS, SECOND_NS, now_ns
 from leader.errors import AgentUnreachable, Refused, UnknownElection, UsageError
-from leader.jobs.options import scan
+from leader.jobs.options import parse_arguments
 from leader.protocol.snapshot import AgentView, ElectionView, HistoryView, JobView
 from leader.tui.decode import read_agent, read_history, read_job
-from leader.tui.status import job_table, overview, run_table
+from leader.tui.status import job_table, run_table, status_report
 
 TIMEOUT = "1s"
 LONG_TIMEOUT = "5s"
 """The default timeout of commands for which the agent queries the Redis servers."""
 DEFAULT_LIMIT = "20"
-LOOK_AGAIN_S = 0.05
+POLL_INTERVAL_S = 0.05
 View = TypeVar("View")
 
 
@@ -31,44 +31,46 @@ def main(arguments: list[str]) -> int | None:
     command = arguments[0]
     options = ("--socket", "--timeout", *(["--limit"] if command == "history" else []))
     flags = () if command == "health" else ("--json",)
-    words = scan(arguments[1:], options, flags, f"`leader {command} --help`")
-    if words is None:
+    parsed = parse_arguments(arguments[1:], options, flags, f"`leader {command} --help`")
+    if parsed is None:
         return None
-    name, *more = [*words.names, *words.command] or [""]
-    if more:
-        one = "job" if command == "jobs" else "election"
-        raise UsageError(f"{command} takes one {one}, not {more[0]!r} as well: see `leader {command} --help`")
-    words.values.setdefault("--timeout", LONG_TIMEOUT if command in ("jobs", "health") else TIMEOUT)
-    patience_s = (words.milliseconds("--timeout") or 0) / SECOND_MS
-    agent = Questions(words.values.get("--socket") or None, patience_s)
-    as_json = "--json" in words.values
+    name, *extra = [*parsed.positionals, *parsed.command] or [""]
+    if extra:
+        noun = "job" if command == "jobs" else "election"
+        raise UsageError(
+            f"{command} takes one {noun}, not {extra[0]!r} as well: see `leader {command} --help`"
+        )
+    parsed.values.setdefault("--timeout", LONG_TIMEOUT if command in ("jobs", "health") else TIMEOUT)
+    timeout_s = (parsed.milliseconds("--timeout") or 0) / SECOND_MS
+    agent = QueryClient(parsed.values.get("--socket") or None, timeout_s)
+    as_json = "--json" in parsed.values
     match command:
         case "jobs":
             show_jobs(agent, name, as_json=as_json)
         case "health":
-            return judge(agent, name)
+            return show_health(agent, name)
         case "history":
-            show_history(agent, name, words.values.get("--limit", DEFAULT_LIMIT), as_json=as_json)
+            show_history(agent, name, parsed.values.get("--limit", DEFAULT_LIMIT), as_json=as_json)
         case _:
             show_status(agent, name, as_json=as_json)
     return 0
 
 
-def show_status(agent: Questions, election: str, *, as_json: bool) -> None:
+def show_status(agent: QueryClient, election: str, *, as_json: bool) -> None:
     """Show the cluster, or one election in detail."""
     if as_json:
         show_json(agent.election(election) if election else agent.status())
         return
-    view = ask(agent)
+    view = fetch_status(agent)
     if election:
-        from leader.tui.election import explanation  # noqa: PLC0415 - not needed for the overview
+        from leader.tui.election import election_report  # noqa: PLC0415 - not needed for the overview
 
-        show(*explanation(view, find(view, election), remembered(agent).leaderships))
+        show(*election_report(view, find_election(view, election), fetch_history(agent).leaderships))
     else:
-        show(*overview(view))
+        show(*status_report(view))
 
 
-def show_jobs(agent: Questions, job: str, *, as_json: bool) -> None:
+def show_jobs(agent: QueryClient, job: str, *, as_json: bool) -> None:
     """Show the last runs of one job, or the last run of each."""
     found = agent.jobs(job)
     if job and not found:
@@ -80,44 +82,46 @@ def show_jobs(agent: Questions, job: str, *, as_json: bool) -> None:
     show(run_table(views[0]) if job else job_table(views))
 
 
-def show_history(agent: Questions, election: str, limit: str, *, as_json: bool) -> None:
+def show_history(agent: QueryClient, election: str, limit: str, *, as_json: bool) -> None:
     """Show up to `limit` recent leaderships and incidents on this node."""
-    from leader.tui.history import page  # noqa: PLC0415 - only needed here
+    from leader.tui.history import history_report  # noqa: PLC0415 - only needed here
 
     if not limit.isdecimal():
         raise UsageError(f"--limit is {limit!r}: use a number of lines, or 0 for all")
-    found = understood(agent, agent.history(), read_history)
+    found = decode_response(agent, agent.history(), read_history)
     if election:
         agent.election(election)  # raises an error that lists the known elections
-    wanted = found.only(election, int(limit) or None)
+    selected = found.filtered(election, int(limit) or None)
     if as_json:
-        show_json(asdict(wanted))
+        show_json(asdict(selected))
     else:
-        show(*page(wanted))
+        show(*history_report(selected))
 
 
-def judge(agent: Questions, election: str) -> int:
+def show_health(agent: QueryClient, election: str) -> int:
     """Print the health of one election, or of all, and return the exit code."""
-    from leader.tui.health import JudgedHealth, verdict  # noqa: PLC0415 - only needed here
+    from leader.tui.health import HealthInputs, evaluate_health  # noqa: PLC0415 - only needed here
 
-    view = once_led(agent, ask(agent), election)
-    jobs = tuple(job for job in jobs_of(agent, view) if election in ("", job.election))
-    severity, said = verdict(JudgedHealth(view, chosen(view, election), jobs, remembered(agent).incidents))
-    print(said)
+    view = wait_for_leaders(agent, fetch_status(agent), election)
+    jobs = tuple(job for job in fetch_jobs(agent, view) if election in ("", job.election))
+    severity, output = evaluate_health(
+        HealthInputs(view, select_elections(view, election), jobs, fetch_history(agent).incidents)
+    )
+    print(output)
     return severity
 
 
-def ask(agent: Questions) -> AgentView:
+def fetch_status(agent: QueryClient) -> AgentView:
     """Request and decode the agent's status.
 
     Raises:
         AgentUnreachable: The agent does not respond, or its response is incompatible.
     """
-    return understood(agent, agent.status(), read_agent)
+    return decode_response(agent, agent.status(), read_agent)
 
 
-def understood(
-    agent: Questions, document: Mapping[str, Any], read: Callable[[Mapping[str, Any]], View]
+def decode_response(
+    agent: QueryClient, document: Mapping[str, Any], read: Callable[[Mapping[str, Any]], View]
 ) -> View:
     """Decode a response of the agent into the read model.
 
@@ -133,20 +137,20 @@ def understood(
         ) from None
 
 
-def once_led(agent: Questions, view: AgentView, election: str = "") -> AgentView:
+def wait_for_leaders(agent: QueryClient, view: AgentView, election: str = "") -> AgentView:
     """Poll the status until the selected elections have leaders, so that a hand-over raises no alert.
 
     Return the latest status after at most the timeout or one lease, or at once without a majority.
     """
-    patience_s = min(agent.timeout, view.lease_ms / SECOND_MS) if view.tolerates >= 0 else 0
-    deadline = now_ns() + int(patience_s * SECOND_NS)
-    while not all(one.leader for one in chosen(view, election)) and now_ns() < deadline:
-        sleep(LOOK_AGAIN_S)
-        view = ask(agent)
+    timeout_s = min(agent.timeout, view.lease_ms / SECOND_MS) if view.tolerates >= 0 else 0
+    deadline = now_ns() + int(timeout_s * SECOND_NS)
+    while not all(entry.leader for entry in select_elections(view, election)) and now_ns() < deadline:
+        sleep(POLL_INTERVAL_S)
+        view = fetch_status(agent)
     return view
 
 
-def jobs_of(agent: Questions, view: AgentView) -> tuple[JobView, ...]:
+def fetch_jobs(agent: QueryClient, view: AgentView) -> tuple[JobView, ...]:
     """Request the jobs with their recent runs; on failure, fall back to the latest runs in `view`."""
     try:
         return tuple(read_job(entry) for entry in agent.jobs())
@@ -154,7 +158,7 @@ def jobs_of(agent: Questions, view: AgentView) -> tuple[JobView, ...]:
         return view.jobs
 
 
-def remembered(agent: Questions) -> HistoryView:
+def fetch_history(agent: QueryClient) -> HistoryView:
     """Request past leaderships and incidents; return none if the history is unavailable or incompatible."""
     try:
         return read_history(agent.history())
@@ -162,23 +166,23 @@ def remembered(agent: Questions) -> HistoryView:
         return HistoryView((), ())
 
 
-def chosen(view: AgentView, election: str) -> tuple[ElectionView, ...]:
+def select_elections(view: AgentView, election: str) -> tuple[ElectionView, ...]:
     """Return the named election, or all elections if the name is empty.
 
     Raises:
         UnknownElection: No election has that name.
     """
-    return (find(view, election),) if election else view.elections
+    return (find_election(view, election),) if election else view.elections
 
 
-def find(view: AgentView, election: str) -> ElectionView:
+def find_election(view: AgentView, election: str) -> ElectionView:
     """Return the election with the given name.
 
     Raises:
         UnknownElection: No election has that name.
     """
-    for there in view.elections:
-        if there.election == election:
-            return there
-    names = ", ".join(sorted(there.election for there in view.elections)) or "none"
+    for entry in view.elections:
+        if entry.election == election:
+            return entry
+    names = ", ".join(sorted(entry.election for entry in view.elections)) or "none"
     raise UnknownElection(f"there is no election {election!r}; there is: {names}")

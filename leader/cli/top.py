@@ -11,36 +11,36 @@ from typing import Any
 import typer
 
 from leader.api.async_transport import fetch
-from leader.api.transport import document, path_of, request, unreachable
-from leader.cli.control import SocketOption, Timeout, client
+from leader.api.transport import election_path, encode_request, parse_json_object, unreachable_error
+from leader.cli.control import SocketOption, TimeoutOption, make_client
 from leader.clock import SECOND_NS, now_ns
 from leader.errors import AgentUnreachable, UsageError
-from leader.tui.top.following import Away, Declined
+from leader.tui.top.following import AgentOfflineError, RequestDeclinedError
 
-NO_SCREENS = ("", "dumb", "unknown")
-NO_COLOURS = ("vt100", "vt102", "vt220", "linux-m", "xterm-mono")
-LONGEST_LINE = 64 * 1024 * 1024
-ACT_S = 60.0
+DUMB_TERMINALS = ("", "dumb", "unknown")
+MONOCHROME_TERMINALS = ("vt100", "vt102", "vt220", "linux-m", "xterm-mono")
+MAX_LINE_BYTES = 64 * 1024 * 1024
+CONTROL_TIMEOUT_S = 60.0
 """The timeout of control requests. A hand-over waits this long at most for jobs to exit."""
 
 
-def top(socket: SocketOption = "", timeout: Timeout = "1s") -> None:
+def top(socket: SocketOption = "", timeout: TimeoutOption = "1s") -> None:
     """Watch elections, nodes, Redis servers, events and jobs; step down, pause or resume. ? shows help."""
-    asked = client(socket, timeout)
+    agent = make_client(socket, timeout)
     terminal = os.environ.get("TERM", "")
-    if not (sys.stdin.isatty() and sys.stdout.isatty()) or terminal in NO_SCREENS:
+    if not (sys.stdin.isatty() and sys.stdout.isatty()) or terminal in DUMB_TERMINALS:
         raise UsageError("leader top needs a terminal that can show a full screen: use `leader status`")
-    if terminal in NO_COLOURS:
+    if terminal in MONOCHROME_TERMINALS:
         os.environ["NO_COLOR"] = "1"
-    from leader.tui.top.app import Top  # noqa: PLC0415 - load textual only after the checks
+    from leader.tui.top.app import TopApp  # noqa: PLC0415 - load textual only after the checks
     from leader.tui.top.widgets import is_utf8  # noqa: PLC0415
 
-    app = Top(TopAgent(asked.socket_path, asked.timeout), now_ns, in_ascii=not is_utf8(os.environ))
+    app = TopApp(TopSocketClient(agent.socket_path, agent.timeout), now_ns, in_ascii=not is_utf8(os.environ))
     app.run(mouse=False)
     raise typer.Exit(app.return_code or 0)
 
 
-class TopAgent:
+class TopSocketClient:
     """An asynchronous client for the agent's Unix socket, so that requests never block the screen."""
 
     def __init__(self, socket_path: str, timeout_s: float) -> None:
@@ -49,23 +49,23 @@ class TopAgent:
 
     async def status(self) -> Mapping[str, Any]:
         """Request the agent's status."""
-        return await self._ask("/v1/status")
+        return await self._request("/v1/status")
 
     async def history(self) -> Mapping[str, Any]:
         """Request past leaderships and incidents."""
-        return await self._ask("/v1/history")
+        return await self._request("/v1/history")
 
     async def jobs(self) -> Mapping[str, Any]:
         """Request the jobs with their recent runs."""
-        return await self._ask("/v1/jobs")
+        return await self._request("/v1/jobs")
 
     async def events(self) -> AsyncIterator[Mapping[str, Any]]:
         """Stream a status snapshot followed by change events."""
         try:
             async with asyncio.timeout(self._timeout_s):
-                reader, writer = await asyncio.open_unix_connection(self._path, limit=LONGEST_LINE)
+                reader, writer = await asyncio.open_unix_connection(self._path, limit=MAX_LINE_BYTES)
             try:
-                writer.write(request("/v1/events"))
+                writer.write(encode_request("/v1/events"))
                 async with asyncio.timeout(self._timeout_s):
                     await reader.readuntil(b"\r\n\r\n")
                 while line := await reader.readline():
@@ -73,32 +73,32 @@ class TopAgent:
             finally:
                 writer.close()
         except (OSError, ValueError, EOFError, asyncio.LimitOverrunError) as error:
-            raise Away(str(unreachable(self._path, error))) from error
+            raise AgentOfflineError(str(unreachable_error(self._path, error))) from error
 
     async def step_down(self, election: str) -> Mapping[str, Any]:
         """Hand over the leadership of one election."""
-        body = {"to": None, "drain": False, "force": False, "timeout_ms": int(ACT_S * 1000)}
-        return await self._ask(path_of(election, "/step-down"), body)
+        body = {"to": None, "drain": False, "force": False, "timeout_ms": int(CONTROL_TIMEOUT_S * 1000)}
+        return await self._request(election_path(election, "/step-down"), body)
 
     async def pause(self) -> Mapping[str, Any]:
         """Keep this node from leading."""
-        return await self._ask("/v1/pause", {"reason": "leader top", "for_ms": None})
+        return await self._request("/v1/pause", {"reason": "leader top", "for_ms": None})
 
     async def resume(self) -> Mapping[str, Any]:
         """Allow this node to lead again."""
-        return await self._ask("/v1/resume", {})
+        return await self._request("/v1/resume", {})
 
-    async def _ask(self, target: str, order: Mapping[str, object] | None = None) -> Mapping[str, Any]:
+    async def _request(self, target: str, payload: Mapping[str, object] | None = None) -> Mapping[str, Any]:
         """Send a query or, with a payload, a control request, which has a longer timeout."""
-        deadline_ns = now_ns() + int((self._timeout_s if order is None else ACT_S) * SECOND_NS)
-        body = None if order is None else json.dumps(order).encode()
+        deadline_ns = now_ns() + int((self._timeout_s if payload is None else CONTROL_TIMEOUT_S) * SECOND_NS)
+        body = None if payload is None else json.dumps(payload).encode()
         try:
-            status, answer = await fetch(self._path, target, deadline_ns, body)
-            content = document(answer)
+            status, response = await fetch(self._path, target, deadline_ns, body)
+            content = parse_json_object(response)
         except AgentUnreachable as error:
-            raise Away(str(error)) from error
+            raise AgentOfflineError(str(error)) from error
         except ValueError as error:
-            raise Away(str(unreachable(self._path, error))) from error
+            raise AgentOfflineError(str(unreachable_error(self._path, error))) from error
         if status >= HTTPStatus.BAD_REQUEST:
-            raise Declined(str(content.get("error", f"the agent answered {status}")))
+            raise RequestDeclinedError(str(content.get("error", f"the agent answered {status}")))
         return content

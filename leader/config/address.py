@@ -14,25 +14,27 @@ from urllib.parse import SplitResult, parse_qsl, unquote, urlsplit
 
 SCHEMES = ("redis", "rediss", "unix")
 DEFAULT_PORT = 6379
-LARGEST_DB = 2**31 - 1
+MAX_DB = 2**31 - 1
 
 _ESCAPES = "within a password write %40 for @, %2F for /"
-_FILL_IN = r"\$\w+|\$\{\w+\}|\{\{ ?[\w.]+ ?\}\}|<[\w -]+>|%\w+%"
+_PLACEHOLDER = r"\$\w+|\$\{\w+\}|\{\{ ?[\w.]+ ?\}\}|<[\w -]+>|%\w+%"
 """An unexpanded template placeholder in place of a host."""
-_PLAIN_PLACE = re.compile(rf"([\w.-]*|\[[\da-fA-F:.]*\]|{_FILL_IN})(:\d*)?(/[\w./-]*)?(\?db=\d*)?", re.ASCII)
+_SAFE_LOCATION = re.compile(
+    rf"([\w.-]*|\[[\da-fA-F:.]*\]|{_PLACEHOLDER})(:\d*)?(/[\w./-]*)?(\?db=\d*)?", re.ASCII
+)
 """A host with port and database, or a path. Anything else may be part of a password."""
-_SEVERAL = re.compile(rf",\s*({'|'.join(SCHEMES)})://", re.IGNORECASE)
+_MULTIPLE_URLS = re.compile(rf",\s*({'|'.join(SCHEMES)})://", re.IGNORECASE)
 _NAME = re.compile(r"([\w-]{1,63}\.)*[\w-]{1,63}\.?", re.ASCII)
 _NUMBERS = re.compile(r"[\d.]+|0x[\da-f.x]*", re.ASCII | re.IGNORECASE)
 """A host that the resolver treats as an IPv4 address, valid or not."""
 _BARE_IPV6 = re.compile(r"[\da-f]*:[\da-f]*:[\da-f:.]*", re.ASCII | re.IGNORECASE)
 
-_THIS_MACHINE = "127.0.0.1"
+_LOOPBACK = "127.0.0.1"
 _LOCAL_NAMES = frozenset({"localhost", "ip6-localhost", "ip6-loopback"})
 
 
 @dataclass(frozen=True, slots=True)
-class Address:
+class RedisAddress:
     """A parsed Redis URL, with the password in plain text. For `unix://`, `path` replaces `host`."""
 
     scheme: str
@@ -61,26 +63,26 @@ class Address:
         return bool(self.path) or _is_loopback(canonical_host(self.host))
 
 
-def parse_address(url: str) -> Address:
+def parse_address(url: str) -> RedisAddress:
     """Parse a Redis URL, ignoring surrounding whitespace.
 
     Raises:
         ValueError: the URL is invalid; the message states the rule and never quotes the URL.
     """
     url = url.strip()
-    if _SEVERAL.search(url) or ("," in url and "@" not in url):
+    if _MULTIPLE_URLS.search(url) or ("," in url and "@" not in url):
         raise ValueError("must be one URL without a comma (LEADER_QUORUM separates URLs with spaces)")
     parts = _split(url)
     path = unquote(parts.path)
     if parts.scheme == "unix":
         if parts.hostname or not path.startswith("/"):
             raise ValueError("must have three slashes before an absolute path, as unix:///run/redis.sock")
-        return Address("unix", "", 0, _database(parts, ""), normpath(path), *_credentials(parts))
+        return RedisAddress("unix", "", 0, _database(parts, ""), normpath(path), *_credentials(parts))
     if _BARE_IPV6.fullmatch(parts.netloc.rpartition("@")[2]):
         raise ValueError("must have an IPv6 address in brackets, as redis://[fd00::1]:6379")
     host = parts.hostname or ""
     _check_host(host)
-    return Address(
+    return RedisAddress(
         parts.scheme, host, _port(parts), _database(parts, path.strip("/")), "", *_credentials(parts)
     )
 
@@ -89,15 +91,15 @@ def hide_password(url: str) -> str:
     """Redact anything in a URL that may be a secret, even if the URL is malformed."""
     scheme, separator, rest = url.rpartition("://") if url.count("://") == 1 else ("", "", url)
     _, at, host = rest.rpartition("@")
-    place = host if _PLAIN_PLACE.fullmatch(host) else "…"
-    return f"{scheme}{separator}***@{place}" if at else f"{scheme}{separator}{place}"
+    location = host if _SAFE_LOCATION.fullmatch(host) else "…"
+    return f"{scheme}{separator}***@{location}" if at else f"{scheme}{separator}{location}"
 
 
 def canonical_host(host: str) -> str:
     """Normalize a host: lower case, no trailing dot, IP addresses in standard notation."""
     plain = host.lower().rstrip(".")
     if plain in _LOCAL_NAMES or plain.endswith(".localhost"):
-        return _THIS_MACHINE
+        return _LOOPBACK
     try:
         return _canonical_number(plain)
     except (ValueError, OSError):
@@ -111,7 +113,7 @@ def _canonical_number(host: str) -> str:
     if isinstance(address, IPv6Address) and address.ipv4_mapped:
         address = address.ipv4_mapped
     is_local = address.is_unspecified or address == ip_address("::1")
-    return _THIS_MACHINE if is_local else str(address)
+    return _LOOPBACK if is_local else str(address)
 
 
 def _is_loopback(canonical: str) -> bool:
@@ -136,11 +138,11 @@ def _split(url: str) -> SplitResult:
 
 def _check_host(host: str) -> None:
     """Raise ValueError if a resolver would reject or misinterpret the host."""
-    if re.fullmatch(_FILL_IN, host, re.ASCII):
+    if re.fullmatch(_PLACEHOLDER, host, re.ASCII):
         raise ValueError("must name a host, and has a placeholder that was not filled in")
     if _NUMBERS.fullmatch(host) and host.strip("."):
         _check_ipv4(host)
-    elif ":" not in host and not _NAME.fullmatch(_as_looked_up(host)):  # brackets were parsed before
+    elif ":" not in host and not _NAME.fullmatch(_to_idna(host)):  # brackets were parsed before
         raise ValueError(f"must name a host, as redis://10.0.0.11:6379 ({_ESCAPES})")
 
 
@@ -158,7 +160,7 @@ def _check_ipv4(host: str) -> None:
         raise ValueError("must name a host before its port, as redis://10.0.0.11:6379")
 
 
-def _as_looked_up(host: str) -> str:
+def _to_idna(host: str) -> str:
     """Return the IDNA form of a host name, or an empty string if it has none."""
     try:
         return host if host.isascii() else host.encode("idna").decode()
@@ -183,7 +185,7 @@ def _database(parts: SplitResult, from_path: str) -> int:
     if unknown or len(query) > 1 or (query and from_path):
         raise ValueError("must have no options but one db (passwords belong in quorum.password_file)")
     text = query[0][1] if query else from_path or "0"
-    if not (text.isascii() and text.isdigit()) or int(text) > LARGEST_DB:
+    if not (text.isascii() and text.isdigit()) or int(text) > MAX_DB:
         raise ValueError("must end in a database number, as in redis://10.0.0.11:6379/0")
     return int(text)
 

@@ -8,7 +8,7 @@ import ssl
 
 from leader.files import read_limited
 
-LARGEST = 4_000_000
+MAX_FILE_BYTES = 4_000_000
 """File size limit. A system trust store has about 150 certificates in 250,000 bytes."""
 
 _CERTIFICATE = re.compile(rb"-----BEGIN (TRUSTED |X509 )?CERTIFICATE-----")
@@ -19,7 +19,7 @@ _DER = b"\x30"
 """The first byte of every DER certificate and key. Source: X.690, SEQUENCE."""
 
 
-class UnusableTlsError(Exception):
+class TlsFileError(Exception):
     """A TLS file is invalid. `key` is its setting under [quorum.tls], and `rule` describes the fault."""
 
     def __init__(self, key: str, path: str, rule: str) -> None:
@@ -44,7 +44,7 @@ def client_context(ca_file: str, cert_file: str, key_file: str, pinned_file: str
     try:
         context = ssl.create_default_context(cafile=trusted or None)
     except OSError as error:
-        raise UnusableTlsError(key, trusted, _unreadable(error)) from error
+        raise TlsFileError(key, trusted, _unreadable(error)) from error
     # Chain and host name stay verified. Python 3.13 would also refuse an authority that
     # lacks an extension of RFC 5280, as many do that were made by hand.
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
@@ -59,21 +59,21 @@ def _pin(context: ssl.SSLContext, path: str) -> None:
     """Accept only the loaded certificate. Reject a CA certificate, which would admit many servers."""
     if context.cert_store_stats() != {"x509": 1, "x509_ca": 0, "crl": 0}:
         rule = "must hold the certificate of a server alone, made with basicConstraints=CA:FALSE"
-        raise UnusableTlsError("pinned_file", path, rule)
+        raise TlsFileError("pinned_file", path, rule)
     context.check_hostname = False
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN | _NO_CHECK_TIME
 
 
 def _load_pair(context: ssl.SSLContext, cert_file: str, key_file: str) -> None:
     """Load the client certificate and its key, which may be in the same file."""
-    holder_of_key = ("key_file", key_file) if key_file else ("cert_file", cert_file)
+    key_source = ("key_file", key_file) if key_file else ("cert_file", cert_file)
     _check_kind("cert_file", cert_file, _CERTIFICATE)
-    _check_kind(*holder_of_key, _KEY)
+    _check_kind(*key_source, _KEY)
 
     def refuse_passphrase() -> str:
         """Fail instead of letting OpenSSL block on a terminal prompt."""
-        raise UnusableTlsError(
-            *holder_of_key,
+        raise TlsFileError(
+            *key_source,
             "has a passphrase, which an agent cannot enter; store the key without one, "
             "readable only by the agent's user",
         )
@@ -82,25 +82,25 @@ def _load_pair(context: ssl.SSLContext, cert_file: str, key_file: str) -> None:
         context.load_cert_chain(cert_file, key_file or None, refuse_passphrase)
     except ssl.SSLError as error:
         if error.reason == "KEY_VALUES_MISMATCH":
-            raise UnusableTlsError(*holder_of_key, f"holds a key that does not match {cert_file}") from error
+            raise TlsFileError(*key_source, f"holds a key that does not match {cert_file}") from error
         try:
             ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(cert_file)
         except ssl.SSLError:
-            holder_of_key = "cert_file", cert_file
-        raise UnusableTlsError(*holder_of_key, _unreadable(error)) from error
+            key_source = "cert_file", cert_file
+        raise TlsFileError(*key_source, _unreadable(error)) from error
     except OSError as error:
-        raise UnusableTlsError("cert_file", cert_file, _unreadable(error)) from error
+        raise TlsFileError("cert_file", cert_file, _unreadable(error)) from error
 
 
 def _check_kind(key: str, path: str, wanted: re.Pattern[bytes]) -> None:
     """Raise `TlsFileError` unless the file contains the expected kind of PEM block."""
     try:
-        content = read_limited(path, LARGEST)
+        content = read_limited(path, MAX_FILE_BYTES)
     except OSError as error:
-        raise UnusableTlsError(key, path, _unreadable(error)) from error
+        raise TlsFileError(key, path, _unreadable(error)) from error
     if wanted.search(content):
         return
-    what, other, command = (
+    expected, other, command = (
         ("certificate", "key", "x509") if wanted is _CERTIFICATE else ("key", "certificate", "pkey")
     )
     if not content.strip():
@@ -111,7 +111,7 @@ def _check_kind(key: str, path: str, wanted: re.Pattern[bytes]) -> None:
         found = f": if it is DER, `openssl {command} -inform der -in {path}` turns it into PEM"
     else:
         found = ""
-    raise UnusableTlsError(key, path, f"holds no {what} in PEM{found}")
+    raise TlsFileError(key, path, f"holds no {expected} in PEM{found}")
 
 
 def _unreadable(error: OSError) -> str:

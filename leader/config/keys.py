@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 
 @dataclass(frozen=True, slots=True)
-class Key:
+class ConfigKeyDoc:
     """The documentation of one configuration key.
 
     `default` is TOML or prose, and empty if the key is required. A new file shows `example` or the
@@ -25,7 +25,7 @@ class Key:
 
 
 @dataclass(frozen=True, slots=True)
-class Section:
+class ConfigSectionDoc:
     """The documentation of one TOML table. `name` is empty for the top level.
 
     A new file includes the table if `is_shown`, commented out unless `is_on`.
@@ -33,12 +33,12 @@ class Section:
 
     name: str
     text: str
-    keys: tuple[Key, ...]
+    keys: tuple[ConfigKeyDoc, ...]
     is_on: bool = False
     is_shown: bool = True
 
 
-A_WHILE = "a duration from 100ms to 1h"
+DURATION_RANGE = "a duration from 100ms to 1h"
 LEASES = "a duration from 1s to 1h"
 COMMANDS = "a list of commands"
 INSTANCES = """[
@@ -47,7 +47,7 @@ INSTANCES = """[
 #   "rediss://10.0.2.11:6379",
 ]"""
 
-CLUSTER = Key(
+CLUSTER = ConfigKeyDoc(
     "cluster",
     "a name",
     "",
@@ -58,7 +58,7 @@ CLUSTER = Key(
     variable="LEADER_CLUSTER",
 )
 
-NODE = Key(
+NODE = ConfigKeyDoc(
     "name",
     "a name",
     "the host name",
@@ -68,7 +68,7 @@ NODE = Key(
 )
 
 QUORUM = (
-    Key(
+    ConfigKeyDoc(
         "instances",
         "a list of URLs, or a table of names and URLs",
         "",
@@ -79,7 +79,7 @@ QUORUM = (
         is_on=True,
         variable="LEADER_QUORUM",
     ),
-    Key(
+    ConfigKeyDoc(
         "lease",
         LEASES,
         '"10s"',
@@ -87,14 +87,14 @@ QUORUM = (
         is_on=True,
         variable="LEADER_LEASE",
     ),
-    Key(
+    ConfigKeyDoc(
         "username",
         "a name",
         "the server's default user",
         "The ACL user on the servers whose URL names none.",
         '"agent"',
     ),
-    Key(
+    ConfigKeyDoc(
         "password_file",
         "an absolute path",
         "systemd's credential leader.password, else none",
@@ -102,7 +102,7 @@ QUORUM = (
         '"/etc/leader/password"',
         variable="LEADER_PASSWORD_FILE",
     ),
-    Key(
+    ConfigKeyDoc(
         "generation",
         "a whole number, 1 or more",
         "1",
@@ -112,22 +112,24 @@ QUORUM = (
 )
 
 TLS = (
-    Key(
+    ConfigKeyDoc(
         "ca_file",
         "an absolute path",
         "the certificates that the system trusts",
         "The only certificates to trust.",
         '"/etc/leader/ca.pem"',
     ),
-    Key(
+    ConfigKeyDoc(
         "cert_file",
         "an absolute path",
         "none",
         "The client certificate, if the servers ask for one.",
         '"/etc/leader/client.pem"',
     ),
-    Key("key_file", "an absolute path", "none", "The client certificate's key.", '"/etc/leader/client.key"'),
-    Key(
+    ConfigKeyDoc(
+        "key_file", "an absolute path", "none", "The client certificate's key.", '"/etc/leader/client.key"'
+    ),
+    ConfigKeyDoc(
         "pinned_file",
         "an absolute path",
         "none",
@@ -137,39 +139,39 @@ TLS = (
 )
 
 PREVIOUS = (
-    Key(
+    ConfigKeyDoc(
         "instances",
         "a list of URLs, or a table of names and URLs",
         "that of [quorum]",
         "The list before the change.",
         '["redis://10.0.0.11:6379"]',
     ),
-    Key("lease", LEASES, "that of [quorum]", "The lease before the change.", '"10s"'),
+    ConfigKeyDoc("lease", LEASES, "that of [quorum]", "The lease before the change.", '"10s"'),
 )
 
 ELECTION = (
-    Key(
+    ConfigKeyDoc(
         "priority",
         "a whole number from 0 to 10000",
         "100",
         "The node with the highest one is preferred. With 0 this node never leads; it only observes.",
         is_on=True,
     ),
-    Key(
+    ConfigKeyDoc(
         "preempt",
         "true or false",
         "false",
         "Whether this node, while it leads, hands over to a node of higher priority.",
         "true",
     ),
-    Key(
+    ConfigKeyDoc(
         "preempt_delay",
         "a duration from 1s to 24h",
         "three leases",
         "How long that node must have been able to lead before this one hands over.",
         '"30s"',
     ),
-    Key(
+    ConfigKeyDoc(
         "on_gained",
         COMMANDS,
         "[]",
@@ -177,39 +179,41 @@ ELECTION = (
         "LEADER_TERM and LEADER_REASON.",
         '["/usr/local/bin/gained"]',
     ),
-    Key(
+    ConfigKeyDoc(
         "on_lost",
         COMMANDS,
         "[]",
         "The same for when this node stops leading; a planned hand-over waits for them.",
         '["/usr/local/bin/lost"]',
     ),
-    Key("hook_timeout", A_WHILE, '"10s"', "Each of these commands is ended after this time."),
+    ConfigKeyDoc("hook_timeout", DURATION_RANGE, '"10s"', "Each of these commands is ended after this time."),
 )
 
 FITNESS = (
-    Key(
+    ConfigKeyDoc(
         "command",
         "a list of arguments, without a shell",
         "[]",
         "A command that exits 0 while this node is healthy; otherwise its last line is shown as the reason.",
         '["/usr/local/bin/fit"]',
     ),
-    Key("interval", A_WHILE, '"10s"', "How often everything in this table is checked."),
-    Key("timeout", A_WHILE, '"5s"', "After this time the command is ended, and the check has failed."),
-    Key(
+    ConfigKeyDoc("interval", DURATION_RANGE, '"10s"', "How often everything in this table is checked."),
+    ConfigKeyDoc(
+        "timeout", DURATION_RANGE, '"5s"', "After this time the command is ended, and the check has failed."
+    ),
+    ConfigKeyDoc(
         "rise",
         "a whole number from 1 to 1000",
         "2",
         "After this many good checks in a row the node is healthy again.",
     ),
-    Key(
+    ConfigKeyDoc(
         "fall",
         "a whole number from 1 to 1000",
         "3",
         "After this many failed checks in a row the node is unhealthy.",
     ),
-    Key(
+    ConfigKeyDoc(
         "max_load_per_cpu",
         "a number",
         "no limit",
@@ -217,28 +221,28 @@ FITNESS = (
         "and the processors that it may use count.",
         "8.0",
     ),
-    Key(
+    ConfigKeyDoc(
         "max_memory",
         "a percentage",
         "no limit",
         "How much of the memory may be in use; in a container with a limit, how much of the limit.",
         '"95%"',
     ),
-    Key(
+    ConfigKeyDoc(
         "min_free_disk",
         "a table of paths and percentages",
         "{}",
         "How much of the file system at each path must be free.",
         '{ "/" = "2%" }',
     ),
-    Key(
+    ConfigKeyDoc(
         "required_mounts",
         "a list of absolute paths",
         "[]",
         "Directories on which something must be mounted.",
         '["/srv"]',
     ),
-    Key(
+    ConfigKeyDoc(
         "required_processes",
         "a list of names",
         "[]",
@@ -248,20 +252,20 @@ FITNESS = (
 )
 
 WATCHDOG = (
-    Key(
+    ConfigKeyDoc(
         "mode",
         '"off", "automatic" or "required"',
         '"off"',
         "automatic: use the device if there is one; required: do not lead without it.",
         '"automatic"',
     ),
-    Key(
+    ConfigKeyDoc(
         "device",
         "an absolute path",
         '"/dev/watchdog"',
         "The board's own device, or the one of modprobe softdog; no other program may have it open.",
     ),
-    Key(
+    ConfigKeyDoc(
         "safety_margin",
         "a duration from 100ms to 10m",
         "a tenth of the lease",
@@ -271,7 +275,7 @@ WATCHDOG = (
 )
 
 JOBS = (
-    Key(
+    ConfigKeyDoc(
         "users",
         "a list of names",
         "[]",
@@ -279,7 +283,7 @@ JOBS = (
         "[api] group. They may change nothing else.",
         '["www-data", "deploy"]',
     ),
-    Key(
+    ConfigKeyDoc(
         "on_trouble",
         COMMANDS,
         "[]",
@@ -291,21 +295,21 @@ JOBS = (
 )
 
 API = (
-    Key(
+    ConfigKeyDoc(
         "listen",
         "host and port",
         "nothing is served on TCP",
         "The address and port where load balancers and monitoring can read, by HTTP.",
         '"127.0.0.1:8009"',
     ),
-    Key(
+    ConfigKeyDoc(
         "group",
         "a name",
         '"leader"',
         "The group whose members may use leader step-down, pause, resume, forget and once, as root and the "
         "agent's own user may.",
     ),
-    Key(
+    ConfigKeyDoc(
         "socket_mode",
         "octal permissions",
         '"0666"',
@@ -314,45 +318,45 @@ API = (
 )
 
 SECTIONS = (
-    Section("", "", (CLUSTER,), is_on=True),
-    Section("node", "This machine.", (NODE,), is_on=True),
-    Section(
+    ConfigSectionDoc("", "", (CLUSTER,), is_on=True),
+    ConfigSectionDoc("node", "This machine.", (NODE,), is_on=True),
+    ConfigSectionDoc(
         "quorum",
         "The Redis (6.2 or later) or Valkey servers, each independent: without replicas, Redis Cluster, "
         "Sentinel or eviction of keys.",
         QUORUM,
         is_on=True,
     ),
-    Section(
+    ConfigSectionDoc(
         "quorum.tls",
         "For servers whose URL begins with rediss://. The files are read again for each new connection.",
         TLS,
     ),
-    Section(
+    ConfigSectionDoc(
         "quorum.previous",
         "Only while you change the servers or the lease: the old values. Leave out what stays the same.",
         PREVIOUS,
         is_shown=False,
     ),
-    Section(
+    ConfigSectionDoc(
         "elections.default",
         "One table for each election, such as [elections.reports]. Without any there is one election, "
         "called default.",
         ELECTION,
         is_on=True,
     ),
-    Section(
+    ConfigSectionDoc(
         "fitness",
         "Health checks. An unhealthy node hands over its leaderships and does not lead.",
         FITNESS,
     ),
-    Section(
+    ConfigSectionDoc(
         "watchdog",
         "A device that resets this machine if its agent hangs while it leads.",
         WATCHDOG,
     ),
-    Section("jobs", "Permissions and alerts for jobs under leader once.", JOBS),
-    Section("api", "The address and permissions of this node's API.", API),
+    ConfigSectionDoc("jobs", "Permissions and alerts for jobs under leader once.", JOBS),
+    ConfigSectionDoc("api", "The address and permissions of this node's API.", API),
 )
 
 VARIABLES = tuple(key.variable for section in SECTIONS for key in section.keys if key.variable)

@@ -26,51 +26,55 @@ from leader.config.model import (
     WatchdogMode,
 )
 from leader.config.quorum import read_quorum
-from leader.config.table import ConfigTable, Findings
+from leader.config.table import ConfigDiagnostics, ConfigTable
 from leader.durations import format_duration
 from leader.errors import ConfigurationError
 from leader.files import read_limited
-from leader.paths import is_there
+from leader.paths import may_exist
 
-LEAST_MARGIN_MS = 100
-LONGEST_MARGIN_MS = 600_000
-ROOMY_LEASE = "4s"
+MIN_MARGIN_MS = 100
+MAX_MARGIN_MS = 600_000
+WATCHDOG_SAFE_LEASE = "4s"
 """Every lease of at least this length can fit a watchdog timeout in whole seconds."""
 
 
-def read_watchdog(table: ConfigTable, findings: Findings, lease_ms: int) -> WatchdogConfig:
+def read_watchdog(table: ConfigTable, diagnostics: ConfigDiagnostics, lease_ms: int) -> WatchdogConfig:
     """Parse [watchdog] and derive the device timeout. Disable the watchdog if the lease is too short."""
     mode = table.take("mode", _mode, WatchdogMode.OFF)
     device = table.take("device", rules.absolute_path, WatchdogConfig().device)
     margin_ms = table.take(
         "safety_margin",
-        rules.duration(LEAST_MARGIN_MS, LONGEST_MARGIN_MS),
-        max(LEAST_MARGIN_MS, lease_ms // 10),
+        rules.duration(MIN_MARGIN_MS, MAX_MARGIN_MS),
+        max(MIN_MARGIN_MS, lease_ms // 10),
     )
-    table.refuse_the_rest()
+    table.reject_unknown_keys()
     timeout_s = lease_ms * 8 // 10 // SECOND_MS
-    most_ms = timeout_s * SECOND_MS - lease_ms // 2
+    max_margin_ms = timeout_s * SECOND_MS - lease_ms // 2
     if mode is WatchdogMode.OFF:
         return WatchdogConfig(device=device, margin_ms=margin_ms)
-    if most_ms < lease_ms // 10:
-        _complain_of_lease(mode, findings, lease_ms)
+    if max_margin_ms < lease_ms // 10:
+        _report_short_lease(mode, diagnostics, lease_ms)
         return WatchdogConfig(device=device, margin_ms=margin_ms)
-    if margin_ms > most_ms:
-        rule = f"must be at most {format_duration(most_ms)} with a lease of {format_duration(lease_ms)}"
-        findings.refuse_value("watchdog.safety_margin", format_duration(margin_ms), rule)
+    if margin_ms > max_margin_ms:
+        rule = f"must be at most {format_duration(max_margin_ms)} with a lease of {format_duration(lease_ms)}"
+        diagnostics.add_value_error("watchdog.safety_margin", format_duration(margin_ms), rule)
     return WatchdogConfig(mode, device, margin_ms, timeout_s)
 
 
-def _complain_of_lease(mode: WatchdogMode, findings: Findings, lease_ms: int) -> None:
-    why = f"a device counts whole seconds, and a lease of {format_duration(lease_ms)} leaves no room for that"
+def _report_short_lease(mode: WatchdogMode, diagnostics: ConfigDiagnostics, lease_ms: int) -> None:
+    reason = (
+        f"a device counts whole seconds, and a lease of {format_duration(lease_ms)} leaves no room for that"
+    )
     if mode is WatchdogMode.REQUIRED:
-        findings.refuse_value(
+        diagnostics.add_value_error(
             "watchdog.mode",
             str(mode),
-            f"must be off or automatic here: {why}; give quorum.lease {ROOMY_LEASE} or more",
+            f"must be off or automatic here: {reason}; give quorum.lease {WATCHDOG_SAFE_LEASE} or more",
         )
     else:
-        findings.note("watchdog.mode", f"has no effect: {why}; give quorum.lease {ROOMY_LEASE} or more")
+        diagnostics.note(
+            "watchdog.mode", f"has no effect: {reason}; give quorum.lease {WATCHDOG_SAFE_LEASE} or more"
+        )
 
 
 def _mode(value: object) -> WatchdogMode:
@@ -80,14 +84,14 @@ def _mode(value: object) -> WatchdogMode:
 
 
 DEFAULT_PATH = "/etc/leader/leader.toml"
-LARGEST = 1_000_000
+MAX_FILE_BYTES = 1_000_000
 """File size limit, enough for a few thousand fully configured elections."""
-HIGHEST_PRIORITY = 10_000
+MAX_PRIORITY = 10_000
 PREEMPT_DELAY_LEASES = 3
 """The default `preempt_delay`, in leases: longer than a restart or a brief network outage."""
-_A_WHILE = rules.duration(100, 3_600_000)
-_STABLE_FOR = rules.duration(1_000, 86_400_000)
-_OFTEN = rules.integer(1, 1_000)
+_DURATION_RULE = rules.duration(100, 3_600_000)
+_PREEMPT_DELAY_RULE = rules.duration(1_000, 86_400_000)
+_COUNT_RULE = rules.integer(1, 1_000)
 
 
 def load(
@@ -102,8 +106,8 @@ def load(
     """
     environ = os.environ if environ is None else environ
     file = configuration_path(path, environ)
-    asked_for = bool(path or environ.get("LEADER_CONFIG"))
-    if not asked_for and not is_there(file):
+    is_explicit = bool(path or environ.get("LEADER_CONFIG"))
+    if not is_explicit and not may_exist(file):
         if not any(environ.get(variable) for variable in VARIABLES):
             raise ConfigurationError(
                 f"{file} is not there: make it with `leader setup`, "
@@ -125,19 +129,19 @@ def from_document(
     Raises:
         ConfigurationError: the configuration is invalid; each message begins with `source`.
     """
-    findings = Findings(source, {} if environ is None else environ)
-    table = ConfigTable(findings, "", document)
-    cluster = _cluster(table, findings)
-    quorum = read_quorum(table.table("quorum"), findings)
-    node_config = _node(table.table("node"), findings, node)
-    elections = _elections(table.table("elections"), findings, quorum.lease_ms)
+    diagnostics = ConfigDiagnostics(source, {} if environ is None else environ)
+    table = ConfigTable(diagnostics, "", document)
+    cluster = _cluster(table, diagnostics)
+    quorum = read_quorum(table.table("quorum"), diagnostics)
+    node_config = _node(table.table("node"), diagnostics, node)
+    elections = _elections(table.table("elections"), diagnostics, quorum.lease_ms)
     fitness = _fitness(table.table("fitness"))
-    watchdog = read_watchdog(table.table("watchdog"), findings, quorum.held_lease_ms)
+    watchdog = read_watchdog(table.table("watchdog"), diagnostics, quorum.held_lease_ms)
     api = _api(table.table("api"))
     jobs = _jobs(table.table("jobs"))
-    table.refuse_the_rest()
-    if findings.problems:
-        raise ConfigurationError(findings.problems)
+    table.reject_unknown_keys()
+    if diagnostics.problems:
+        raise ConfigurationError(diagnostics.problems)
     return Config(
         cluster=cluster,
         node=node_config,
@@ -147,9 +151,9 @@ def from_document(
         api=api,
         jobs=jobs,
         source=source,
-        warnings=tuple(findings.warnings),
-        notes=tuple(findings.notes),
-        origins=findings.origins,
+        warnings=tuple(diagnostics.warnings),
+        notes=tuple(diagnostics.notes),
+        origins=diagnostics.origins,
         watchdog=watchdog,
     )
 
@@ -172,7 +176,7 @@ def _read_file(path: str) -> dict[str, object]:
 def _read_text(path: str) -> str:
     """Read a UTF-8 file, removing any byte-order mark and normalizing line endings."""
     try:
-        text = read_limited(path, LARGEST).removeprefix(codecs.BOM_UTF8).decode()
+        text = read_limited(path, MAX_FILE_BYTES).removeprefix(codecs.BOM_UTF8).decode()
         return text.replace("\r\n", "\n").replace("\r", "\n")
     except FileNotFoundError:
         raise ConfigurationError(
@@ -180,7 +184,8 @@ def _read_text(path: str) -> str:
         ) from None
     except OSError as error:
         raise ConfigurationError(
-            f"{path} cannot be read ({error.strerror}): it must be a file that {rules.reader()} can read"
+            f"{path} cannot be read ({error.strerror}): it must be a file that "
+            f"{rules.describe_current_user()} can read"
         ) from None
     except UnicodeDecodeError as error:
         raise ConfigurationError(
@@ -190,53 +195,59 @@ def _read_text(path: str) -> str:
 
 def _syntax_error(error: tomllib.TOMLDecodeError, text: str) -> str:
     """Format a TOML error with its position first, naming any Unicode lookalike of a space or quote."""
-    what, _, where = str(error).removesuffix(")").rpartition(" (at ")
-    told = f"{where}: {what[:1].lower()}{what[1:]}"
-    if place := re.fullmatch(r"line (\d+), column (\d+)", where):
-        line, column = map(int, place.groups())
-        sign = text.split("\n")[line - 1][column - 1 : column]
-        if sign and not sign.isascii() and not sign.isalnum():
-            told += f"; write {unicodedata.name(sign, 'a sign')} (U+{ord(sign):04X}) as plain ASCII"
-    return told
+    reason, _, position = str(error).removesuffix(")").rpartition(" (at ")
+    message = f"{position}: {reason[:1].lower()}{reason[1:]}"
+    if match := re.fullmatch(r"line (\d+), column (\d+)", position):
+        line, column = map(int, match.groups())
+        character = text.split("\n")[line - 1][column - 1 : column]
+        if character and not character.isascii() and not character.isalnum():
+            message += (
+                f"; write {unicodedata.name(character, 'a sign')} (U+{ord(character):04X}) as plain ASCII"
+            )
+    return message
 
 
-def _cluster(table: ConfigTable, findings: Findings) -> str:
-    if "cluster" not in table and not findings.environ.get("LEADER_CLUSTER"):
-        findings.refuse(
+def _cluster(table: ConfigTable, diagnostics: ConfigDiagnostics) -> str:
+    if "cluster" not in table and not diagnostics.environ.get("LEADER_CLUSTER"):
+        diagnostics.add_error(
             "cluster", 'is missing; name the cluster, as in cluster = "prod", or set LEADER_CLUSTER'
         )
     return table.take("cluster", rules.name, "", "LEADER_CLUSTER")
 
 
-def _node(table: ConfigTable, findings: Findings, option: str | None) -> NodeConfig:
+def _node(table: ConfigTable, diagnostics: ConfigDiagnostics, option: str | None) -> NodeConfig:
     """Take the node name from `--node`, the environment, the file or the host name, in that order."""
     given = table.take("name", rules.name, "", "LEADER_NODE")
-    table.refuse_the_rest()
+    table.reject_unknown_keys()
     if option is not None:
-        findings.origins["node.name"] = "--node"
-        return NodeConfig(_checked_name(option, "--node", findings))
-    if given or "node.name" in findings.origins:
+        diagnostics.origins["node.name"] = "--node"
+        return NodeConfig(_checked_name(option, "--node", diagnostics))
+    if given or "node.name" in diagnostics.origins:
         return NodeConfig(given)
-    findings.origins["node.name"] = "the host name"
-    return NodeConfig(_checked_name(socket.gethostname(), "node.name, by default the host name,", findings))
+    diagnostics.origins["node.name"] = "the host name"
+    return NodeConfig(
+        _checked_name(socket.gethostname(), "node.name, by default the host name,", diagnostics)
+    )
 
 
-def _checked_name(value: str, key: str, findings: Findings) -> str:
+def _checked_name(value: str, key: str, diagnostics: ConfigDiagnostics) -> str:
     try:
         return rules.name(value)
-    except ValueError as broken:
-        findings.refuse_value(key, value, f"{broken}; set node.name, LEADER_NODE or --node")
+    except ValueError as error:
+        diagnostics.add_value_error(key, value, f"{error}; set node.name, LEADER_NODE or --node")
         return ""
 
 
-def _elections(table: ConfigTable, findings: Findings, lease_ms: int) -> dict[str, ElectionConfig]:
+def _elections(
+    table: ConfigTable, diagnostics: ConfigDiagnostics, lease_ms: int
+) -> dict[str, ElectionConfig]:
     """Parse [elections.*], or return a single election named `default` if there is none."""
     elections = {}
     for name in table.names():
         try:
             rules.name(name)
-        except ValueError as broken:
-            findings.refuse_value("elections", name, f"an election's name {broken}")
+        except ValueError as error:
+            diagnostics.add_value_error("elections", name, f"an election's name {error}")
         elections[name] = _election(name, table.table(name), PREEMPT_DELAY_LEASES * lease_ms)
     return elections or {"default": ElectionConfig("default")}
 
@@ -245,14 +256,14 @@ def _election(name: str, table: ConfigTable, preempt_delay_ms: int) -> ElectionC
     defaults = ElectionConfig(name)
     election = ElectionConfig(
         name=name,
-        priority=table.take("priority", rules.integer(0, HIGHEST_PRIORITY), defaults.priority),
+        priority=table.take("priority", rules.integer(0, MAX_PRIORITY), defaults.priority),
         preempt=table.take("preempt", rules.flag, defaults.preempt),
-        preempt_delay_ms=table.take("preempt_delay", _STABLE_FOR, preempt_delay_ms),
+        preempt_delay_ms=table.take("preempt_delay", _PREEMPT_DELAY_RULE, preempt_delay_ms),
         on_gained=table.take("on_gained", rules.texts, defaults.on_gained),
         on_lost=table.take("on_lost", rules.texts, defaults.on_lost),
-        hook_timeout_ms=table.take("hook_timeout", _A_WHILE, defaults.hook_timeout_ms),
+        hook_timeout_ms=table.take("hook_timeout", _DURATION_RULE, defaults.hook_timeout_ms),
     )
-    table.refuse_the_rest()
+    table.reject_unknown_keys()
     return election
 
 
@@ -260,17 +271,17 @@ def _fitness(table: ConfigTable) -> FitnessConfig:
     defaults = FitnessConfig()
     fitness = FitnessConfig(
         command=table.take("command", rules.texts, defaults.command),
-        interval_ms=table.take("interval", _A_WHILE, defaults.interval_ms),
-        timeout_ms=table.take("timeout", _A_WHILE, defaults.timeout_ms),
-        rise=table.take("rise", _OFTEN, defaults.rise),
-        fall=table.take("fall", _OFTEN, defaults.fall),
+        interval_ms=table.take("interval", _DURATION_RULE, defaults.interval_ms),
+        timeout_ms=table.take("timeout", _DURATION_RULE, defaults.timeout_ms),
+        rise=table.take("rise", _COUNT_RULE, defaults.rise),
+        fall=table.take("fall", _COUNT_RULE, defaults.fall),
         max_load_per_cpu=table.take("max_load_per_cpu", rules.positive, None),
         max_memory_percent=table.take("max_memory", rules.percent, None),
         min_free_disk_percent=table.take("min_free_disk", rules.percent_by_path, {}),
         required_mounts=table.take("required_mounts", rules.texts, defaults.required_mounts),
         required_processes=table.take("required_processes", rules.texts, defaults.required_processes),
     )
-    table.refuse_the_rest()
+    table.reject_unknown_keys()
     return fitness
 
 
@@ -281,7 +292,7 @@ def _api(table: ConfigTable) -> ApiConfig:
         group=table.take("group", rules.text, defaults.group),
         socket_mode=table.take("socket_mode", rules.file_mode, defaults.socket_mode),
     )
-    table.refuse_the_rest()
+    table.reject_unknown_keys()
     return api
 
 
@@ -291,5 +302,5 @@ def _jobs(table: ConfigTable) -> JobsConfig:
         users=table.take("users", rules.texts, defaults.users),
         on_trouble=table.take("on_trouble", rules.texts, defaults.on_trouble),
     )
-    table.refuse_the_rest()
+    table.reject_unknown_keys()
     return jobs

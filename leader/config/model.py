@@ -9,8 +9,8 @@ from enum import StrEnum
 from hashlib import sha256
 
 from leader.durations import format_duration
-from leader.protocol.calls import Configuration
-from leader.protocol.quorum import Voters, majority
+from leader.protocol.calls import QuorumConfiguration
+from leader.protocol.quorum import JointQuorum, majority
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,7 +43,7 @@ class InstanceConfig:
     has_own_password: bool = False
 
     @property
-    def known_as(self) -> str:
+    def canonical_name(self) -> str:
         """The normalized address, which is the same on all nodes regardless of the server's name."""
         host, port, db = self.canonical
         return f"{host}:{port}/{db}"
@@ -98,10 +98,10 @@ class QuorumConfig:
         before = self.previous.instances if self.previous else ()
         return tuple(dict.fromkeys((*self.instances, *before)))
 
-    def voters(self) -> Voters:
+    def voters(self) -> JointQuorum:
         """Return the server lists that must each supply a majority."""
         lists = [self.instances, *([self.previous.instances] if self.previous else [])]
-        return Voters(tuple(tuple(instance.name for instance in instances) for instances in lists))
+        return JointQuorum(tuple(tuple(instance.name for instance in instances) for instances in lists))
 
     @property
     def held_lease_ms(self) -> int:
@@ -167,7 +167,7 @@ class FitnessConfig:
     required_processes: tuple[str, ...] = ()
 
     @property
-    def asks_for_something(self) -> bool:
+    def has_checks(self) -> bool:
         """Whether any health check is configured."""
         limits = (self.max_load_per_cpu, self.max_memory_percent)
         needs = (self.command, self.min_free_disk_percent, self.required_mounts, self.required_processes)
@@ -240,10 +240,10 @@ class Config:
     watchdog: WatchdogConfig = field(default_factory=WatchdogConfig)
     jobs: JobsConfig = field(default_factory=JobsConfig)
 
-    def configuration(self) -> Configuration:
+    def configuration(self) -> QuorumConfiguration:
         """Return the settings that must match among all agents on the quorum (rule R10)."""
         quorum, before = self.quorum, self.quorum.previous
-        return Configuration(
+        return QuorumConfiguration(
             quorum.generation,
             quorum.fingerprint,
             quorum.lease_ms,

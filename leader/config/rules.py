@@ -10,14 +10,14 @@ from collections.abc import Callable
 from typing import TypeGuard
 
 from leader.durations import format_duration, parse_duration_ms
-from leader.sanitize import NAME_RULE, is_name
+from leader.sanitize import NAME_RULE, is_valid_name
 
-LARGEST_GENERATION = 2**31 - 1
+MAX_GENERATION = 2**31 - 1
 
 
 def name(value: object) -> str:
     """Validate a cluster, node, election or server name for use in keys, URLs and file names."""
-    if not isinstance(value, str) or not is_name(value):
+    if not isinstance(value, str) or not is_valid_name(value):
         raise ValueError(f"must be {NAME_RULE}")
     return value
 
@@ -34,7 +34,7 @@ def text(value: object) -> str:
     return value
 
 
-def reader() -> str:
+def describe_current_user() -> str:
     """Describe the effective user for permission errors, since agent and administrator may differ."""
     user = os.geteuid()
     try:
@@ -57,20 +57,20 @@ def flag(value: object) -> bool:
     return value
 
 
-def integer(least: int, greatest: int) -> Callable[[object], int]:
+def integer(minimum: int, maximum: int) -> Callable[[object], int]:
     """Build a parser for integers in an inclusive range."""
 
     def parse(value: object) -> int:
-        if not isinstance(value, int) or isinstance(value, bool) or not least <= value <= greatest:
-            raise ValueError(f"must be a whole number from {least} to {greatest}")
+        if not isinstance(value, int) or isinstance(value, bool) or not minimum <= value <= maximum:
+            raise ValueError(f"must be a whole number from {minimum} to {maximum}")
         return value
 
     return parse
 
 
-def duration(least_ms: int, greatest_ms: int) -> Callable[[object], int]:
+def duration(min_ms: int, max_ms: int) -> Callable[[object], int]:
     """Build a parser for durations in an inclusive range, which returns milliseconds."""
-    rule = f"must be from {format_duration(least_ms)} to {format_duration(greatest_ms)}"
+    rule = f"must be from {format_duration(min_ms)} to {format_duration(max_ms)}"
 
     def parse(value: object) -> int:
         if not isinstance(value, str):
@@ -79,7 +79,7 @@ def duration(least_ms: int, greatest_ms: int) -> Callable[[object], int]:
             milliseconds = parse_duration_ms(value)
         except ValueError:
             raise ValueError("must be a duration such as 500ms, 10s, 2m or 1h30m") from None
-        if not least_ms <= milliseconds <= greatest_ms:
+        if not min_ms <= milliseconds <= max_ms:
             raise ValueError(rule)
         return milliseconds
 
@@ -129,13 +129,13 @@ def host_and_port(value: object) -> str:
     """Validate a listen address, such as `127.0.0.1:8009` or `[::1]:8009`."""
     host, _, port = value.rpartition(":") if isinstance(value, str) else ("", "", "")
     bracketed = host.startswith("[") and host.endswith("]")
-    is_host = _can_be_looked_up(host) and (bracketed or ":" not in host)
+    is_host = _is_valid_host(host) and (bracketed or ":" not in host)
     if not is_host or not port.isdecimal() or not 0 < int(port) <= 65_535:
         raise ValueError('must be host and port, such as "127.0.0.1:8009"')
     return f"{host}:{port}"
 
 
-def _can_be_looked_up(host: str) -> bool:
+def _is_valid_host(host: str) -> bool:
     """Check that no label of the host name is empty or too long."""
     try:
         return _is_text(host) and host.encode("idna") != b""

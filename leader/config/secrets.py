@@ -11,13 +11,13 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from leader.config import rules
-from leader.config.table import HIDDEN, ConfigTable, Findings
+from leader.config.table import REDACTED, ConfigDiagnostics, ConfigTable
 from leader.files import read_limited
 
 CREDENTIAL = "leader.password"
 """The systemd credential name, as in `LoadCredential=leader.password:/etc/leader/password`."""
 
-LARGEST = 16_384
+MAX_FILE_BYTES = 16_384
 """File size limit. Redis accepts no longer argument from an unauthenticated client."""
 
 CREDENTIALS = "CREDENTIALS_DIRECTORY"
@@ -25,86 +25,90 @@ _VARIABLE = "LEADER_PASSWORD_FILE"
 _KEY = "quorum.password_file"
 
 
-def read_password(table: ConfigTable, findings: Findings) -> tuple[str, str]:
+def read_password(table: ConfigTable, diagnostics: ConfigDiagnostics) -> tuple[str, str]:
     """Return the password file's path and the password, both empty if none is configured.
 
     The file is `LEADER_PASSWORD_FILE`, else `password_file`, else the systemd credential.
     """
-    key, given = _given(table, findings)
+    key, given = _find_password_file(table, diagnostics)
     if given is None:
         return "", ""
     try:
         path = rules.absolute_path(given)
-    except ValueError as broken:
-        findings.refuse_value(key, HIDDEN, f"{broken}; it is the path of a file that holds the password")
+    except ValueError as error:
+        diagnostics.add_value_error(
+            key, REDACTED, f"{error}; it is the path of a file that holds the password"
+        )
         return "", ""
-    findings.origins["quorum.password_file"] = findings.source if key == _KEY else key
-    return path, _password(path, key, findings)
+    diagnostics.origins["quorum.password_file"] = diagnostics.source if key == _KEY else key
+    return path, _password(path, key, diagnostics)
 
 
-def _given(table: ConfigTable, findings: Findings) -> tuple[str, object]:
+def _find_password_file(table: ConfigTable, diagnostics: ConfigDiagnostics) -> tuple[str, object]:
     """Return the setting that names the password file, and its unvalidated value or None."""
-    in_file, in_environment = table.raw("password_file"), findings.environ.get(_VARIABLE)
+    in_file, in_environment = table.raw("password_file"), diagnostics.environ.get(_VARIABLE)
     if in_environment:
         return _VARIABLE, in_environment
     if in_file is not None:
         return _KEY, in_file
-    directory = findings.environ.get(CREDENTIALS)
-    handed_over = f"{directory}/{CREDENTIAL}"
+    directory = diagnostics.environ.get(CREDENTIALS)
+    credential_path = f"{directory}/{CREDENTIAL}"
     # Treat an inaccessible directory, such as that of another user's service, as missing.
-    is_there = bool(directory) and os.path.exists(handed_over)  # noqa: PTH110
-    return CREDENTIALS, handed_over if is_there else None
+    exists = bool(directory) and os.path.exists(credential_path)  # noqa: PTH110
+    return CREDENTIALS, credential_path if exists else None
 
 
-def warn_of_readers(path: str, key: str, findings: Findings) -> None:
+def warn_if_exposed(path: str, key: str, diagnostics: ConfigDiagnostics) -> None:
     """Warn if a secret file is readable by more users than necessary.
 
     A root-owned file may be group-readable, so that an unprivileged agent can read it. systemd credentials
     are skipped, because systemd protects them by more than the file mode.
     """
-    directory = findings.environ.get(CREDENTIALS)
+    directory = diagnostics.environ.get(CREDENTIALS)
     if directory and Path(path).is_relative_to(directory):
         return
     status = Path(path).stat()
     if status.st_mode & stat.S_IROTH:
-        findings.warn(key, f"every user can read {path}; chmod o-r {path} keeps it secret")
+        diagnostics.warn(key, f"every user can read {path}; chmod o-r {path} keeps it secret")
     elif status.st_mode & stat.S_IRGRP and (status.st_uid != 0 or status.st_gid == 0):
-        findings.warn(key, f"a whole group can read {path}; chmod g-r {path} keeps it secret")
+        diagnostics.warn(key, f"a whole group can read {path}; chmod g-r {path} keeps it secret")
 
 
-def password_in(path: str) -> str:
+def read_password_file(path: str) -> str:
     """Read a password file, removing any byte-order mark and trailing newlines.
 
     Raises:
         OSError: the file cannot be read.
         UnicodeDecodeError: it is not UTF-8.
     """
-    text = read_limited(path, LARGEST).removeprefix(codecs.BOM_UTF8).decode()
+    text = read_limited(path, MAX_FILE_BYTES).removeprefix(codecs.BOM_UTF8).decode()
     return text.replace("\r\n", "\n").replace("\r", "\n").rstrip("\n")
 
 
-def _password(path: str, key: str, findings: Findings) -> str:
+def _password(path: str, key: str, diagnostics: ConfigDiagnostics) -> str:
     """Read and check the password. On failure, record an error and return an empty string."""
     try:
         if not stat.S_ISREG(Path(path).stat().st_mode):
-            findings.refuse_value(key, path, "must be a file, because it is read again at each reload")
+            diagnostics.add_value_error(key, path, "must be a file, because it is read again at each reload")
             return ""
-        password = password_in(path)
-        warn_of_readers(path, key, findings)
+        password = read_password_file(path)
+        warn_if_exposed(path, key, diagnostics)
     except OSError as error:
-        findings.refuse_value(key, path, f"must be a file that {rules.reader()} can read ({error.strerror})")
+        diagnostics.add_value_error(
+            key, path, f"must be a file that {rules.describe_current_user()} can read ({error.strerror})"
+        )
         return ""
     except UnicodeDecodeError:
-        findings.refuse_value(key, path, "must be a text file in UTF-8")
+        diagnostics.add_value_error(key, path, "must be a text file in UTF-8")
         return ""
     if not password:
-        findings.refuse_value(key, path, "must hold a password, and is empty")
-    for oddity in _oddities(password):
-        findings.note(key, f"{path} {oddity}, and the whole text is taken for the password")
+        diagnostics.add_value_error(key, path, "must hold a password, and is empty")
+    for mistake in _likely_mistakes(password):
+        diagnostics.note(key, f"{path} {mistake}, and the whole text is taken for the password")
     return password
 
 
-def _oddities(password: str) -> Iterator[str]:
+def _likely_mistakes(password: str) -> Iterator[str]:
     """Describe likely mistakes in a password file, such as invisible characters or shell syntax."""
     first = password.partition("\n")[0]
     if first != password:

@@ -9,7 +9,7 @@ import textwrap
 from collections.abc import Iterator, Mapping
 from dataclasses import asdict
 
-from leader.config.keys import SECTIONS, VARIABLES, Key, Section
+from leader.config.keys import SECTIONS, VARIABLES, ConfigKeyDoc, ConfigSectionDoc
 from leader.config.model import (
     Config,
     ElectionConfig,
@@ -35,24 +35,24 @@ def example() -> str:
     return HEAD + "".join(_section(section) for section in SECTIONS if section.is_shown)
 
 
-def _section(section: Section) -> str:
+def _section(section: ConfigSectionDoc) -> str:
     lines = ["", *_comment(section.text)]
     if section.name:
-        lines.append(_switched(f"[{section.name}]", is_on=section.is_on))
+        lines.append(_comment_unless(f"[{section.name}]", is_on=section.is_on))
     return "\n".join([*lines, *(line for key in section.keys for line in _example_of(key))]) + "\n"
 
 
-def _example_of(key: Key) -> Iterator[str]:
+def _example_of(key: ConfigKeyDoc) -> Iterator[str]:
     default = f"; default: {key.default}" if key.default else ""
     yield from _comment(f"{key.text.removesuffix('.')} ({key.takes}{default}).")
-    yield _switched(f"{key.name} = {key.example or key.default}", is_on=key.is_on)
+    yield _comment_unless(f"{key.name} = {key.example or key.default}", is_on=key.is_on)
 
 
 def _comment(text: str) -> list[str]:
     return [f"# {line}" for line in textwrap.wrap(text, _WIDTH, break_on_hyphens=False)]
 
 
-def _switched(line: str, *, is_on: bool) -> str:
+def _comment_unless(line: str, *, is_on: bool) -> str:
     return line if is_on else f"# {line}"
 
 
@@ -102,7 +102,7 @@ def _instances(config: Config, table: str, instances: tuple[InstanceConfig, ...]
         yield ""
     yield first + _origin(config, f"{table}.instances", len(first))
     for instance in instances:
-        url = _toml(_shown_url(instance))
+        url = _toml(_redacted_url(instance))
         yield f"{_key(instance.name)} = {url}" if named else f"    {url},"
     if not named:
         yield "]"
@@ -154,7 +154,7 @@ def _origin(config: Config, key: str, width: int) -> str:
     return " " * max(2, _COLUMN - width) + "# " + config.origins.get(key, "default")
 
 
-def _shown_url(instance: InstanceConfig) -> str:
+def _redacted_url(instance: InstanceConfig) -> str:
     """Return the URL with asterisks in place of an embedded password."""
     if not instance.has_own_password:
         return instance.url

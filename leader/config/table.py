@@ -15,16 +15,16 @@ from leader.sanitize import printable
 
 T = TypeVar("T")
 
-_OF_ENVIRONMENT = ("LEADER_", "CREDENTIALS_DIRECTORY")
+_VARIABLE_PREFIXES = ("LEADER_", "CREDENTIALS_DIRECTORY")
 """Prefixes of the environment variables that affect the configuration."""
 
-_LONGEST_SHOWN = 80
+_MAX_VALUE_CHARS = 80
 _SECRETS = ("password", "pass", "pwd", "secret", "auth", "token", "credential")
 """Words that mark a key as secret, even if it is misspelled."""
 
 
 @dataclass(slots=True)
-class Findings:
+class ConfigDiagnostics:
     """The errors, warnings and notes collected while loading a configuration.
 
     Only `problems` are fatal. `origins` records where each key was set.
@@ -37,60 +37,60 @@ class Findings:
     notes: list[str] = field(default_factory=list)
     origins: dict[str, str] = field(default_factory=dict)
 
-    def refuse(self, key: str, rule: str) -> None:
+    def add_error(self, key: str, rule: str) -> None:
         """Record an error about a key or an environment variable."""
-        self.problems.append(printable(f"{self._place(key)}: {key}: {rule}"))
+        self.problems.append(printable(f"{self._source_of(key)}: {key}: {rule}"))
 
-    def refuse_value(self, key: str, value: object, rule: str) -> None:
+    def add_value_error(self, key: str, value: object, rule: str) -> None:
         """Record an error that quotes the invalid value."""
-        self.problems.append(printable(f"{self._place(key)}: {key} = {shown(value)}: {rule}"))
+        self.problems.append(printable(f"{self._source_of(key)}: {key} = {format_value(value)}: {rule}"))
 
     def warn(self, key: str, text: str) -> None:
         """Record a warning about a setting that works but is unsafe."""
-        self.warnings.append(printable(f"{self._place(key)}: {key}: {text}"))
+        self.warnings.append(printable(f"{self._source_of(key)}: {key}: {text}"))
 
     def note(self, key: str, text: str) -> None:
         """Record advice about a valid setting."""
-        self.notes.append(printable(f"{self._place(key)}: {key}: {text}"))
+        self.notes.append(printable(f"{self._source_of(key)}: {key}: {text}"))
 
-    def _place(self, key: str) -> str:
-        return "environment" if key.startswith(_OF_ENVIRONMENT) else self.source
+    def _source_of(self, key: str) -> str:
+        return "environment" if key.startswith(_VARIABLE_PREFIXES) else self.source
 
 
-class Hidden:
+class RedactedValue:
     """A placeholder for a value that must not appear in messages."""
 
     def __str__(self) -> str:
         return "…"
 
 
-HIDDEN = Hidden()
+REDACTED = RedactedValue()
 
 
-def presentable(key: str, value: object) -> object:
+def redact(key: str, value: object) -> object:
     """Redact possible passwords from a misplaced value, for use in an error message."""
     name = key.lower()
     if any(word in name for word in _SECRETS) or get_close_matches(name, _SECRETS, n=1):
-        return HIDDEN
+        return REDACTED
     if isinstance(value, str):
         return hide_password(value) if set(value) & set("@:") else value
-    return value if isinstance(value, int | float) else HIDDEN
+    return value if isinstance(value, int | float) else REDACTED
 
 
-def shown(value: object) -> str:
+def format_value(value: object) -> str:
     """Format a value in TOML style for a message, truncating it if long."""
     if isinstance(value, str):
         text = '"' + value.replace('"', '\\"') + '"'
     else:
         text = str(value).lower() if isinstance(value, bool) else str(value)
-    return text if len(text) <= _LONGEST_SHOWN else text[:_LONGEST_SHOWN] + "…"
+    return text if len(text) <= _MAX_VALUE_CHARS else text[:_MAX_VALUE_CHARS] + "…"
 
 
 class ConfigTable:
     """A validating reader for one TOML table. `path` is its dotted name, empty at the top level."""
 
-    def __init__(self, findings: Findings, path: str, values: Mapping[str, object]) -> None:
-        self._findings = findings
+    def __init__(self, diagnostics: ConfigDiagnostics, path: str, values: Mapping[str, object]) -> None:
+        self._diagnostics = diagnostics
         self._path = path
         self._values = values
         self._known: list[str] = []
@@ -108,7 +108,7 @@ class ConfigTable:
         The environment variable `variable` takes precedence if it is not empty.
         """
         self._known.append(key)
-        from_environment = self._findings.environ.get(variable)
+        from_environment = self._diagnostics.environ.get(variable)
         if from_environment:
             return self._parse(self.key(key), variable, from_environment, rule, default)
         if key not in self._values:
@@ -119,7 +119,7 @@ class ConfigTable:
         """Return a key's unvalidated value, or None if it is missing."""
         self._known.append(key)
         if key in self._values:
-            self._findings.origins[self.key(key)] = self._findings.source
+            self._diagnostics.origins[self.key(key)] = self._diagnostics.source
         return self._values.get(key)
 
     def table(self, key: str) -> "ConfigTable":
@@ -127,22 +127,22 @@ class ConfigTable:
         self._known.append(key)
         values = self._values.get(key, {})
         if not isinstance(values, Mapping):
-            self._findings.refuse_value(
-                self.key(key), presentable(key, values), f"must be a table: [{self.key(key)}]"
+            self._diagnostics.add_value_error(
+                self.key(key), redact(key, values), f"must be a table: [{self.key(key)}]"
             )
             values = {}
-        return ConfigTable(self._findings, self.key(key), values)
+        return ConfigTable(self._diagnostics, self.key(key), values)
 
     def names(self) -> tuple[str, ...]:
         """Return the keys of a table whose keys are user-defined names."""
         return tuple(self._values)
 
-    def refuse_the_rest(self) -> None:
+    def reject_unknown_keys(self) -> None:
         """Report every key that has not been read as unknown, with a suggestion."""
         for key in self._values:
             if key not in self._known:
-                value = presentable(key, self._values[key])
-                self._findings.refuse_value(self.key(key), value, f"no such key; {self._advice(key)}")
+                value = redact(key, self._values[key])
+                self._diagnostics.add_value_error(self.key(key), value, f"no such key; {self._advice(key)}")
 
     def _advice(self, key: str) -> str:
         """Suggest the right section for a key, else a similar key, else all valid keys."""
@@ -153,10 +153,10 @@ class ConfigTable:
         return f'did you mean "{near[0]}"?' if near else f"valid keys are {', '.join(sorted(self._known))}"
 
     def _parse(self, key: str, variable: str, value: object, rule: Callable[[object], T], default: T) -> T:
-        findings = self._findings
-        findings.origins[key] = variable or findings.source
+        diagnostics = self._diagnostics
+        diagnostics.origins[key] = variable or diagnostics.source
         try:
             return rule(value)
-        except ValueError as broken:
-            findings.refuse_value(variable or key, value, str(broken))
+        except ValueError as error:
+            diagnostics.add_value_error(variable or key, value, str(error))
             return default

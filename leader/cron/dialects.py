@@ -18,104 +18,104 @@ GENERATOR = "systemd-crontab-generator"
 GENERATORS = ("/usr/lib/systemd/system-generators", "/lib/systemd/system-generators")
 BUSYBOX_VERSION = re.compile(rb"BusyBox v(\d+)\.(\d+)")
 FIRST_WITH_SHELL = (1, 23)
-LARGEST_PROGRAM = 20_000_000
+MAX_PROGRAM_BYTES = 20_000_000
 """In bytes: ten times the size of a full BusyBox build."""
-TAKES_ALL = re.compile(r".+", re.DOTALL)
-DEBIANS_OPTIONS = Path("/etc/default/cron")
-LARGEST_OPTIONS = 100_000
+ANY_FILE_NAME = re.compile(r".+", re.DOTALL)
+DEBIAN_OPTIONS = Path("/etc/default/cron")
+MAX_OPTIONS_BYTES = 100_000
 """Bytes."""
-ASKS_FOR_LSB = re.compile(rb"""^[ \t]*EXTRA_OPTS=(?:.*[ \t"'])?-[a-z]*l""", re.MULTILINE)
+LSB_OPTION = re.compile(rb"""^[ \t]*EXTRA_OPTS=(?:.*[ \t"'])?-[a-z]*l""", re.MULTILINE)
 
 
 @dataclass(frozen=True)
-class Cron:
+class CronDialect:
     """The parsing rules and limits of one cron implementation; `name` is used in messages."""
 
     name: str
-    loses: str = "the line"
+    ignored_on_error: str = "the line"
     """The part of a crontab that is ignored after an invalid line; empty if unknown."""
-    files: re.Pattern[str] = TAKES_ALL
+    files: re.Pattern[str] = ANY_FILE_NAME
     """The file names that are read in /etc/cron.d."""
-    longest_command: int = 0
+    max_command_bytes: int = 0
     """In bytes; 0 if there is no practical limit."""
-    longest_file: int = 0
+    max_lines: int = 0
     """In lines; 0 if there is no practical limit."""
     forbidden_mode: int = 0
     """Permission bits that a file in /etc/cron.d must not have."""
     path: str = "/usr/bin:/bin"
     """The default PATH."""
-    wants_last_newline: bool = True
-    takes_percent: bool = True
+    needs_final_newline: bool = True
+    percent_ends_command: bool = True
     """Whether a bare % ends the command."""
-    takes_settings: bool = True
+    supports_variables: bool = True
     """Whether variables other than SHELL and MAILTO are supported."""
-    takes_empty_values: bool = True
-    takes_empty_commands: bool = False
-    knows_zone: bool = True
-    knows_random: bool = False
+    allows_empty_values: bool = True
+    allows_empty_commands: bool = False
+    supports_time_zone: bool = True
+    supports_random: bool = False
     """Whether `0~59` means a random minute, chosen at startup."""
-    passes_over_rest: bool = False
+    ignores_field_suffix: bool = False
     """Whether text after a number in a field is ignored, so that `5#3` means 5."""
-    turns_ranges: bool = False
+    wraps_ranges: bool = False
     """Whether ranges such as `fri-mon` wrap around, and a single number may have a step."""
-    takes_shell: bool = True
+    supports_shell: bool = True
     """Whether each line is started by the program that SHELL= names above it."""
 
 
-DEBIAN = Cron(
+DEBIAN = CronDialect(
     "Debian's cron",
-    loses="the whole file",
+    ignored_on_error="the whole file",
     files=re.compile(r"[A-Za-z0-9_-]+"),
-    longest_command=998,
-    longest_file=10_003,  # three for a header that crontab(1) once wrote
+    max_command_bytes=998,
+    max_lines=10_003,  # three for a header that crontab(1) once wrote
     forbidden_mode=0o022,
-    takes_empty_values=False,
-    takes_empty_commands=True,
-    knows_zone=False,
-    passes_over_rest=True,
+    allows_empty_values=False,
+    allows_empty_commands=True,
+    supports_time_zone=False,
+    ignores_field_suffix=True,
 )
 LSB_DEBIAN = replace(
     DEBIAN,
     files=re.compile(r"(?!\.|.*dpkg-(?:old|dist)$)_?(?:[a-z0-9_.]+-)+[a-z0-9]+|[a-z0-9][a-z0-9-]*"),
 )
 """Debian's cron with the option -l, which selects Linux Standard Base file names."""
-CRONIE = Cron(
+CRONIE = CronDialect(
     "cronie",
     files=re.compile(r"(?![.#]).*(?<!~)(?<!\.rpmsave)(?<!\.rpmorig)(?<!\.rpmnew)"),
     forbidden_mode=0o7133,
-    knows_random=True,
+    supports_random=True,
 )
-BUSYBOX = Cron(
+BUSYBOX = CronDialect(
     "BusyBox's crond",
     files=re.compile(r"(?!)"),
     path="/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
-    wants_last_newline=False,
-    takes_percent=False,
-    takes_settings=False,
-    knows_zone=False,
-    turns_ranges=True,
+    needs_final_newline=False,
+    percent_ends_command=False,
+    supports_variables=False,
+    supports_time_zone=False,
+    wraps_ranges=True,
 )
-OLD_BUSYBOX = replace(BUSYBOX, name="BusyBox's crond before 1.23", takes_shell=False)
-SYSTEMD = Cron("systemd-cron", loses="", wants_last_newline=False, takes_shell=False)
-ANACRON = Cron("anacron", loses="", wants_last_newline=False, takes_shell=False)
+OLD_BUSYBOX = replace(BUSYBOX, name="BusyBox's crond before 1.23", supports_shell=False)
+SYSTEMD = CronDialect("systemd-cron", ignored_on_error="", needs_final_newline=False, supports_shell=False)
+ANACRON = CronDialect("anacron", ignored_on_error="", needs_final_newline=False, supports_shell=False)
 """Anacron reads /etc/anacrontab, which shares only its variable syntax with crontabs."""
 
-OTHER = Cron("this machine's cron", loses="", wants_last_newline=False)
+OTHER = CronDialect("this machine's cron", ignored_on_error="", needs_final_newline=False)
 
 
-def installed() -> Cron:
+def detect_cron() -> CronDialect:
     """Detect this machine's cron; default to Debian's, the strictest."""
     for program in PROGRAMS:
-        if known := _known(Path(program)):
+        if known := _identify(Path(program)):
             return known
     is_generated = any((Path(folder) / GENERATOR).exists() for folder in GENERATORS)
     return SYSTEMD if is_generated else DEBIAN
 
 
-def _known(program: Path) -> Cron | None:
+def _identify(program: Path) -> CronDialect | None:
     """Identify a cron binary; return None if it is missing or not a cron."""
     try:
-        content = read_limited(program, LARGEST_PROGRAM)
+        content = read_limited(program, MAX_PROGRAM_BYTES)
     except OSError:
         return None
     if version := BUSYBOX_VERSION.search(content):
@@ -123,14 +123,14 @@ def _known(program: Path) -> Cron | None:
             return None
         return BUSYBOX if (int(version[1]), int(version[2])) >= FIRST_WITH_SHELL else OLD_BUSYBOX
     if b"this crontab file will be ignored" in content:
-        return LSB_DEBIAN if takes_lsb_names(DEBIANS_OPTIONS) else DEBIAN
+        return LSB_DEBIAN if uses_lsb_names(DEBIAN_OPTIONS) else DEBIAN
     return CRONIE if b"cronie" in content else OTHER
 
 
-def takes_lsb_names(options: Path) -> bool:
+def uses_lsb_names(options: Path) -> bool:
     """Return whether this options file passes -l to Debian's cron."""
     try:
-        return ASKS_FOR_LSB.search(read_limited(options, LARGEST_OPTIONS)) is not None
+        return LSB_OPTION.search(read_limited(options, MAX_OPTIONS_BYTES)) is not None
     except OSError:
         return False
 
@@ -145,7 +145,7 @@ DAYS = ("sun", "mon", "tue", "wed", "thu", "fri", "sat")
 
 
 @dataclass(frozen=True)
-class Field:
+class ScheduleField:
     """One of the five schedule fields: its name, range and symbolic values."""
 
     name: str
@@ -155,13 +155,13 @@ class Field:
 
 
 FIELDS = (
-    Field("minute", 0, 59),
-    Field("hour", 0, 23),
-    Field("day of the month", 1, 31),
-    Field("month", 1, 12, MONTHS),
-    Field("day of the week", 0, 7, DAYS),
+    ScheduleField("minute", 0, 59),
+    ScheduleField("hour", 0, 23),
+    ScheduleField("day of the month", 1, 31),
+    ScheduleField("month", 1, 12, MONTHS),
+    ScheduleField("day of the week", 0, 7, DAYS),
 )
-TURNED_FIELDS = (*FIELDS[:2], replace(FIELDS[2], low=0), FIELDS[3], replace(FIELDS[4], high=6))
+BUSYBOX_FIELDS = (*FIELDS[:2], replace(FIELDS[2], low=0), FIELDS[3], replace(FIELDS[4], high=6))
 """BusyBox counts day steps from 0 and accepts only 0 for Sunday."""
 
 NAMED = {
@@ -178,24 +178,24 @@ PART = re.compile(
     r"(?:(?P<all>\*)|(?P<first>[0-9A-Za-z]+)(?:(?P<dash>-)(?P<last>[0-9A-Za-z]*))?)"
     r"(?:(?P<slash>/)(?P<step>[0-9A-Za-z]*))?"
 )
-BLANKS = re.compile(r"[ \t]+")
-LONGEST_NUMBER = 9
+WHITESPACE = re.compile(r"[ \t]+")
+MAX_DIGITS = 9
 """No schedule needs more digits, and long numbers are slow to convert."""
 
 
-class Unreadable(Exception):
+class CronSyntaxError(Exception):
     """Cron cannot parse a line; the message gives a short reason."""
 
 
 @dataclass(frozen=True)
-class Schedule:
+class CronSchedule:
     """A parsed schedule: the sorted minutes of the day and the days on which it fires."""
 
     minutes: tuple[int, ...]
-    of_month: frozenset[int]
+    days_of_month: frozenset[int]
     months: frozenset[int]
-    of_week: frozenset[int]
-    takes_either: bool
+    days_of_week: frozenset[int]
+    matches_either_day: bool
     """Whether matching either day field is enough, which is so when neither begins with `*`."""
     is_random: bool = False
     """Whether each node picks its own random times."""
@@ -203,11 +203,15 @@ class Schedule:
     @property
     def is_empty(self) -> bool:
         """Whether the schedule never fires."""
-        return not (self.minutes and self.months and ((self.of_month and self.of_week) or self.takes_either))
+        return not (
+            self.minutes
+            and self.months
+            and ((self.days_of_month and self.days_of_week) or self.matches_either_day)
+        )
 
 
 @lru_cache(maxsize=4096)
-def read_schedule(text: str, cron: Cron) -> Schedule | None:
+def parse_schedule(text: str, cron: CronDialect) -> CronSchedule | None:
     """Parse five schedule fields or a name such as `@daily`; return None for `@reboot`.
 
     Raises:
@@ -216,22 +220,22 @@ def read_schedule(text: str, cron: Cron) -> Schedule | None:
     if text == REBOOT:
         return None
     if text.startswith("@") and text not in NAMED:
-        raise Unreadable(f"there is no schedule {text!r}")
-    words = BLANKS.split(NAMED.get(text, text))
+        raise CronSyntaxError(f"there is no schedule {text!r}")
+    words = WHITESPACE.split(NAMED.get(text, text))
     words += [""] * (len(FIELDS) - len(words))
-    fields = TURNED_FIELDS if cron.turns_ranges else FIELDS
+    fields = BUSYBOX_FIELDS if cron.wraps_ranges else FIELDS
     minutes, hours, of_month, months, of_week = map(_values, words, fields, repeat(cron))
-    return Schedule(
+    return CronSchedule(
         tuple(sorted(hour * HOUR + minute for hour in hours for minute in minutes)),
         of_month - {0},
         months,
         frozenset(day % WEEK_DAYS for day in of_week),
-        takes_either=not (words[2].startswith("*") or words[4].startswith("*")),
-        is_random=cron.knows_random and "~" in text,
+        matches_either_day=not (words[2].startswith("*") or words[4].startswith("*")),
+        is_random=cron.supports_random and "~" in text,
     )
 
 
-def shortest_period_ms(schedule: Schedule | None) -> int | None:
+def shortest_period_ms(schedule: CronSchedule | None) -> int | None:
     """Return the minimum time between two scheduled runs, or None if there are none."""
     if schedule is None or schedule.is_empty or schedule.is_random:
         return None
@@ -241,12 +245,14 @@ def shortest_period_ms(schedule: Schedule | None) -> int | None:
     return min([*within, over_night]) * MINUTE_MS
 
 
-def meet(one: Schedule | None, other: Schedule | None, gap_ms: int) -> bool:
+def schedules_overlap(one: CronSchedule | None, other: CronSchedule | None, gap_ms: int) -> bool:
     """Return whether two schedules can fire less than the gap apart on the same day."""
     if one is None or other is None or one.is_random or other.is_random:
         return False
-    is_any_day = one.takes_either or other.takes_either
-    if not is_any_day and not (one.of_month & other.of_month and one.of_week & other.of_week):
+    is_any_day = one.matches_either_day or other.matches_either_day
+    if not is_any_day and not (
+        one.days_of_month & other.days_of_month and one.days_of_week & other.days_of_week
+    ):
         return False
     reach = min((gap_ms - 1) // MINUTE_MS, DAY)
     near = _bits(one)
@@ -256,16 +262,16 @@ def meet(one: Schedule | None, other: Schedule | None, gap_ms: int) -> bool:
 
 
 @lru_cache(maxsize=4096)
-def _bits(schedule: Schedule) -> int:
+def _bits(schedule: CronSchedule) -> int:
     """Return a bit mask of the minutes of the day at which the schedule fires."""
     return sum(1 << minute for minute in schedule.minutes)
 
 
-def _days_between(schedule: Schedule) -> int:
+def _days_between(schedule: CronSchedule) -> int:
     """Return a lower bound on the number of days from one active day to the next."""
-    if schedule.takes_either:
+    if schedule.matches_either_day:
         return 1
-    of_week, of_month = sorted(schedule.of_week), sorted(schedule.of_month)
+    of_week, of_month = sorted(schedule.days_of_week), sorted(schedule.days_of_month)
     in_week = [later - earlier for earlier, later in pairwise([*of_week, of_week[0] + WEEK_DAYS])]
     in_month = [later - earlier for earlier, later in pairwise(of_month)]
     for length in MONTH_DAYS:
@@ -274,13 +280,13 @@ def _days_between(schedule: Schedule) -> int:
     return max(min(in_week), min(in_month))
 
 
-def _values(word: str, field: Field, cron: Cron) -> frozenset[int]:
+def _values(word: str, field: ScheduleField, cron: CronDialect) -> frozenset[int]:
     """Expand a schedule field to its values.
 
     Raises:
         CronSyntaxError: this cron does not support the field's syntax.
     """
-    if cron.knows_random and "~" in word:
+    if cron.supports_random and "~" in word:
         return frozenset(range(field.low, field.high + 1))
     chosen: set[int] = set()
     at = 0
@@ -291,14 +297,14 @@ def _values(word: str, field: Field, cron: Cron) -> frozenset[int]:
         chosen.update(values)
         at = part.end() + 1
         if word[at - 1 : at] != ",":
-            behind_star = part["all"] and not part["slash"]
-            if at > len(word) or cron.passes_over_rest or (behind_star and not cron.turns_ranges):
+            after_star = part["all"] and not part["slash"]
+            if at > len(word) or cron.ignores_field_suffix or (after_star and not cron.wraps_ranges):
                 return frozenset(chosen)
             break
-    raise Unreadable(f"{word!r} is not a valid {field.name}" if word else f"the {field.name} is missing")
+    raise CronSyntaxError(f"{word!r} is not a valid {field.name}" if word else f"the {field.name} is missing")
 
 
-def _part(part: re.Match[str], field: Field, cron: Cron) -> Iterable[int] | None:
+def _part(part: re.Match[str], field: ScheduleField, cron: CronDialect) -> Iterable[int] | None:
     """Expand `*`, a number or a range, with an optional step; return None if it is invalid."""
     first = field.low if part["all"] else _number(part["first"], field)
     last = field.high if part["all"] else _number(part["last"], field) if part["dash"] else first
@@ -308,25 +314,29 @@ def _part(part: re.Match[str], field: Field, cron: Cron) -> Iterable[int] | None
         first is None
         or last is None
         or step is None
-        or (is_single and part["slash"] and not cron.turns_ranges)
+        or (is_single and part["slash"] and not cron.wraps_ranges)
     ):
         return None
     if not (field.low <= first <= field.high and field.low <= last <= field.high):
         return None
-    if cron.turns_ranges:
-        return _turned(first, last, step, field)
-    return None if step == 0 or (first > last and not cron.passes_over_rest) else range(first, last + 1, step)
+    if cron.wraps_ranges:
+        return _wrapped_range(first, last, step, field)
+    return (
+        None
+        if step == 0 or (first > last and not cron.ignores_field_suffix)
+        else range(first, last + 1, step)
+    )
 
 
-def _turned(first: int, last: int, step: int, field: Field) -> Iterable[int]:
+def _wrapped_range(first: int, last: int, step: int, field: ScheduleField) -> Iterable[int]:
     """Expand a range as BusyBox does: it wraps around, and a step of 0 gives only the first value."""
     size = field.high - field.low + 1
     count = (last - first) % size + 1
     return [(first - field.low + more) % size + field.low for more in range(0, count, step or count)]
 
 
-def _number(text: str, field: Field | None = None) -> int | None:
+def _number(text: str, field: ScheduleField | None = None) -> int | None:
     names = field.names if field else ()
     if text.lower() in names:
         return names.index(text.lower()) + (field.low if field else 0)
-    return int(text) if text.isdecimal() and len(text) <= LONGEST_NUMBER else None
+    return int(text) if text.isdecimal() and len(text) <= MAX_DIGITS else None

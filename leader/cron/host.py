@@ -8,52 +8,52 @@ import sys
 from functools import lru_cache
 from pathlib import Path
 
-from leader.cron.dialects import installed
+from leader.cron.dialects import detect_cron
 from leader.cron.parser import CronHost
 from leader.cron.resolve import (
     resolve_call,
-    understand_line,
+    resolve_line,
 )
 
-LARGEST = 2_000_000
+MAX_CRONTAB_BYTES = 2_000_000
 """About 20,000 lines, twice the limit of Debian's cron."""
 FILES = ("etc/crontab", "etc/anacrontab")
-FOLDERS = ("etc/cron.d", "var/spool/cron/crontabs", "var/spool/cron", "etc/crontabs")
-NAMES_LEADER = re.compile(rb"^[ \t]*[^#\s].*\bleader(?:-once)?(?:\s|$)", re.MULTILINE)
+DIRECTORIES = ("etc/cron.d", "var/spool/cron/crontabs", "var/spool/cron", "etc/crontabs")
+MENTIONS_LEADER = re.compile(rb"^[ \t]*[^#\s].*\bleader(?:-once)?(?:\s|$)", re.MULTILINE)
 
 
-def own_crontabs(root: Path = Path("/")) -> list[str]:
+def find_crontabs(root: Path = Path("/")) -> list[str]:
     """Return the paths of this machine's readable crontabs that mention `leader`."""
-    cron = installed()
+    cron = detect_cron()
     found = [root / file for file in FILES]
-    for folder in (root / folder for folder in FOLDERS):
+    for folder in (root / folder for folder in DIRECTORIES):
         with contextlib.suppress(OSError):
             is_read = cron.files.fullmatch if folder.name == "cron.d" else _is_user
             found += sorted(file for file in folder.iterdir() if is_read(file.name))
-    return [str(file) for file in found if _names_leader(file)]
+    return [str(file) for file in found if _mentions_leader(file)]
 
 
-def _names_leader(file: Path) -> bool:
+def _mentions_leader(file: Path) -> bool:
     """Return whether the file mentions `leader` outside comment lines."""
     try:
         with file.open("rb") as opened:
-            return NAMES_LEADER.search(opened.read(LARGEST)) is not None
+            return MENTIONS_LEADER.search(opened.read(MAX_CRONTAB_BYTES)) is not None
     except OSError:
         return False
 
 
 def local_host() -> CronHost:
     """Describe this machine well enough to parse its crontabs and resolve their guards."""
-    beside = Path(sys.executable).with_name("leader")
-    program = shutil.which("leader") or (str(beside) if beside.exists() else "")
+    sibling = Path(sys.executable).with_name("leader")
+    program = shutil.which("leader") or (str(sibling) if sibling.exists() else "")
     sh_is_dash = Path("/bin/sh").resolve().name == "dash"
     return CronHost(
-        _finds, _is_user, program, installed(), resolve_call, understand_line, sh_is_dash=sh_is_dash
+        _has_program, _is_user, program, detect_cron(), resolve_call, resolve_line, sh_is_dash=sh_is_dash
     )
 
 
 @lru_cache
-def _finds(program: str, path: str) -> bool:
+def _has_program(program: str, path: str) -> bool:
     with contextlib.suppress(ValueError):
         return shutil.which(program, path=path) is not None
     return False

@@ -5,58 +5,58 @@ import errno
 import os
 from collections.abc import Callable, Iterator, Mapping, Sequence
 
-from leader.api.claims import checked_name
-from leader.cron.guarded_lines import Said
+from leader.api.claims import validate_name
+from leader.cron.guarded_lines import GuardArguments
 from leader.errors import LeaderError, UsageError
-from leader.fastpath import Usage, milliseconds
-from leader.fastpath import parse as read_question
+from leader.fastpath import ArgumentError, duration_option_ms
+from leader.fastpath import parse_arguments as read_question
 from leader.jobs import fence, once, run
-from leader.jobs.crontab_shell import words_of
-from leader.jobs.line_name import guards_itself
-from leader.jobs.options import Words, read
-from leader.jobs.start import cannot_be_run, check_line, needs_shell, only_shell_knows
+from leader.jobs.crontab_shell import args_for_line
+from leader.jobs.line_name import is_once_call
+from leader.jobs.options import ParsedArguments, parse_job_arguments
+from leader.jobs.start import check_line, describe_exec_error, requires_shell, shell_required_message
 
 
 def resolve_call(
-    command: str, arguments: Sequence[str], fallback: Callable[[str, list[str]], Said] | None = None
-) -> Said:
+    command: str, arguments: Sequence[str], fallback: Callable[[str, list[str]], GuardArguments] | None = None
+) -> GuardArguments:
     """Parse the arguments of a `leader` subcommand; a usage error is returned in the result.
 
     Subcommands other than is-leader, once, run and fence are passed to `fallback`, if given.
     """
-    words = list(arguments)
+    args = list(arguments)
     try:
         match command:
             case "is-leader":
-                return _question(words)
+                return _resolve_is_leader(args)
             case "once":
-                return _job(read(words, once.WITH_VALUE, once.FLAGS), _check_once)
+                return _resolve_job(parse_job_arguments(args, once.WITH_VALUE, once.FLAGS), _check_once)
             case "run":
-                return _job(read(words, run.WITH_VALUE, run.FLAGS), _check_run)
+                return _resolve_job(parse_job_arguments(args, run.WITH_VALUE, run.FLAGS), _check_run)
             case "fence":
-                return _job(read(words, fence.WITH_VALUE, ()), _check_fence)
+                return _resolve_job(parse_job_arguments(args, fence.WITH_VALUE, ()), _check_fence)
             case _:
-                return fallback(command, words) if fallback else Said()
-    except (Usage, UsageError) as why:
-        return Said(refusal=str(why))
+                return fallback(command, args) if fallback else GuardArguments()
+    except (ArgumentError, UsageError) as why:
+        return GuardArguments(error=str(why))
 
 
-def understand_line(line: str, settings: Mapping[str, str]) -> Said | None:
+def resolve_line(line: str, settings: Mapping[str, str]) -> GuardArguments | None:
     """Resolve a line under SHELL=leader-once; return None if the line has its own guard.
 
     This is not thread-safe: it temporarily replaces the process environment with `settings`.
     """
-    written = os.fsencode(line)
-    if guards_itself(written):
+    encoded = os.fsencode(line)
+    if is_once_call(encoded):
         return None
     with _environment(settings):
         try:
-            words = words_of(written)
-            checked_name(words.names[0], "job")
-            checked_name(words.values["--election"], "election")
+            args = args_for_line(encoded)
+            validate_name(args.positionals[0], "job")
+            validate_name(args.values["--election"], "election")
         except LeaderError as why:
-            return Said(refusal=str(why))
-    return Said(tuple(words.names), words.values, shell=words.command[0])
+            return GuardArguments(error=str(why))
+    return GuardArguments(tuple(args.positionals), args.values, shell=args.command[0])
 
 
 @contextlib.contextmanager
@@ -72,49 +72,49 @@ def _environment(settings: Mapping[str, str]) -> Iterator[None]:
         os.environ.update(before)
 
 
-def _question(words: list[str]) -> Said:
-    options = read_question(words) or {}
+def _resolve_is_leader(args: list[str]) -> GuardArguments:
+    options = read_question(args) or {}
     for name in ("--timeout", "--for") if options else ():
-        milliseconds(options, name, 0)
-    said = {name: value for name, value in options.items() if value is not None}
-    return Said((said.pop("ELECTION", "default"),), said)
+        duration_option_ms(options, name, 0)
+    values = {name: value for name, value in options.items() if value is not None}
+    return GuardArguments((values.pop("ELECTION", "default"),), values)
 
 
-def _job(words: Words | None, check: Callable[[Words], str]) -> Said:
-    if words is None:
-        return Said()
-    wants_shell = bool(words.command) and only_shell_knows(words.command[0])
-    return Said(tuple(words.names), words.values, check(words), wants_shell)
+def _resolve_job(args: ParsedArguments | None, check: Callable[[ParsedArguments], str]) -> GuardArguments:
+    if args is None:
+        return GuardArguments()
+    wants_shell = bool(args.command) and requires_shell(args.command[0])
+    return GuardArguments(tuple(args.positionals), args.values, check(args), wants_shell)
 
 
-def _check_once(words: Words) -> str:
-    if words.command and only_shell_knows(words.command[0]):
-        return needs_shell((*words.names, "JOB")[0], words.command[0])
-    if "-c" in words.values:
-        check_line(words.values["-c"])
-    once.Options(words)
-    checked_name(once.job_of(words), "job")
-    checked_name(words.values.get("--election", "default"), "election")
+def _check_once(args: ParsedArguments) -> str:
+    if args.command and requires_shell(args.command[0]):
+        return shell_required_message((*args.positionals, "JOB")[0], args.command[0])
+    if "-c" in args.values:
+        check_line(args.values["-c"])
+    once.OnceOptions(args)
+    validate_name(once.job_argument(args), "job")
+    validate_name(args.values.get("--election", "default"), "election")
     return ""
 
 
-def _check_run(words: Words) -> str:
+def _check_run(args: ParsedArguments) -> str:
     for option in ("--grace", "--timeout"):
-        words.milliseconds(option)
-    if len(words.names) > 1:
-        return f"one election at a time: leave out {words.names[1]!r}"
-    return _no_program(words.command[0])
+        args.milliseconds(option)
+    if len(args.positionals) > 1:
+        return f"one election at a time: leave out {args.positionals[1]!r}"
+    return _shell_builtin_error(args.command[0])
 
 
-def _check_fence(words: Words) -> str:
-    fence.file_of(words)
-    fence.refused_exit(words)
-    words.milliseconds("--timeout")
-    if "--term" in words.values:
-        fence.term_of(words)
-    return _no_program(words.command[0])
+def _check_fence(args: ParsedArguments) -> str:
+    fence.file_argument(args)
+    fence.refused_exit(args)
+    args.milliseconds("--timeout")
+    if "--term" in args.values:
+        fence.term_argument(args)
+    return _shell_builtin_error(args.command[0])
 
 
-def _no_program(word: str) -> str:
+def _shell_builtin_error(word: str) -> str:
     missing = FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT))
-    return cannot_be_run(word, missing)[1] if only_shell_knows(word) else ""
+    return describe_exec_error(word, missing)[1] if requires_shell(word) else ""

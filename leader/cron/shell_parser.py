@@ -9,26 +9,26 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 
-SIGN = re.compile(
+OPERATOR = re.compile(
     r"(?P<redirect>\d*+(?:>>|>\||>&|<&|<<<|<<|<>|>|<))|(?P<operator>&&|\|\||;;|[;|&()\n])", re.DOTALL
 )
 BOTH_STREAMS = re.compile(r"(?P<redirect>&>>?)(?P<operator>)")
-BLANKS = re.compile(r"(?:[ \t]|\\\n)*+")
+WHITESPACE = re.compile(r"(?:[ \t]|\\\n)*+")
 PLAIN = re.compile(r"""[^ \t\n;|&()<>"'\\$`]+""")
 IN_QUOTES = re.compile(r"""[^"\\$`]+""")
 IN_BRACKETS = re.compile(r"""[^()"'\\$`]+""")
 BACKTICKS = re.compile(r"`(?:[^`\\]|\\.)*+`", re.DOTALL)
 ENDS_WORD = frozenset(" \t\n;|&()<>")
 CLOSERS = frozenset({"then", "elif", "else", "fi", "do", "done", "esac", "}", ")", ";;", ""})
-DEEPEST = 40
+MAX_DEPTH = 40
 
 
-class NotRead(Exception):
+class ShellSyntaxError(Exception):
     """A shell line is invalid or uses syntax that this parser does not support."""
 
 
 @dataclass(frozen=True)
-class Edit:
+class TextEdit:
     """A replacement for a range of characters in a line."""
 
     start: int
@@ -37,24 +37,24 @@ class Edit:
 
 
 @dataclass(frozen=True)
-class Text:
+class SourceMappedText:
     """Shell text with the offset of each character in the original line."""
 
     text: str
-    places: Sequence[int]
+    offsets: Sequence[int]
 
-    def instead(self, start: int, end: int, text: str) -> Edit:
+    def replace_range(self, start: int, end: int, text: str) -> TextEdit:
         """Return an edit of the original line that replaces this range with `text`."""
-        return Edit(self.places[start], self.places[end - 1] + 1, text)
+        return TextEdit(self.offsets[start], self.offsets[end - 1] + 1, text)
 
-    def behind(self, at: int, text: str) -> Edit:
+    def insert_after(self, at: int, text: str) -> TextEdit:
         """Return an edit of the original line that inserts `text` after the character at `at - 1`."""
-        place = self.places[at - 1] + 1
-        return Edit(place, place, text)
+        offset = self.offsets[at - 1] + 1
+        return TextEdit(offset, offset, text)
 
 
 @dataclass(frozen=True)
-class Word:
+class ShellToken:
     """A word, operator or redirection as written, with its offsets."""
 
     raw: str
@@ -67,7 +67,7 @@ class Word:
         """The word without its quotes; expansions are left as written."""
         if not set("\"'\\") & set(self.raw):
             return self.raw
-        return unquote(Text(self.raw, range(len(self.raw)))).text
+        return unquote(SourceMappedText(self.raw, range(len(self.raw)))).text
 
     @property
     def is_expanded(self) -> bool:
@@ -76,27 +76,27 @@ class Word:
 
 
 @dataclass
-class Simple:
+class SimpleCommand:
     """A simple shell command: a program, its arguments and its redirections."""
 
-    words: list[Word] = field(default_factory=list)
+    words: list[ShellToken] = field(default_factory=list)
     redirects: list[str] = field(default_factory=list)
 
 
 @dataclass
-class Compound:
+class CompoundCommand:
     """A `{`, `(`, `if`, `while`, `until`, `for` or `case` command with its command lists in order."""
 
     kind: str
-    lists: list["Sequel"] = field(default_factory=list)
+    lists: list["CommandList"] = field(default_factory=list)
     redirects: list[str] = field(default_factory=list)
 
 
 @dataclass
-class Pipeline:
+class ShellPipeline:
     """A pipeline and the operator after it: `&&`, `||`, `;`, `&`, a newline, or none at the end."""
 
-    parts: list[Simple | Compound]
+    parts: list[SimpleCommand | CompoundCommand]
     is_negated: bool
     pipes: list[int]
     """The offset of each `|`."""
@@ -106,14 +106,14 @@ class Pipeline:
 
 
 @dataclass
-class Sequel:
+class CommandList:
     """A sequence of pipelines; `end` is the offset after the last word."""
 
-    steps: list[Pipeline] = field(default_factory=list)
+    pipelines: list[ShellPipeline] = field(default_factory=list)
     end: int = 0
 
 
-def parse(text: str, *, is_dash: bool) -> Sequel:
+def parse(text: str, *, is_dash: bool) -> CommandList:
     """Parse a shell line.
 
     dash reads `&>` as `&` followed by a redirection; other shells read it as one redirection.
@@ -121,16 +121,16 @@ def parse(text: str, *, is_dash: bool) -> Sequel:
     Raises:
         ShellSyntaxError: the line is invalid or uses unsupported syntax.
     """
-    reader = _Reader(list(_words(text, is_dash=is_dash)))
-    found = reader.sequel(0)
-    if reader.next:
-        raise NotRead(f"{reader.next!r} closes nothing")
+    parser = _ShellParser(list(_tokenize(text, is_dash=is_dash)))
+    found = parser.command_list(0)
+    if parser.next:
+        raise ShellSyntaxError(f"{parser.next!r} closes nothing")
     return found
 
 
-def unquote(text: Text, start: int = 0, end: int | None = None) -> Text:
+def unquote(text: SourceMappedText, start: int = 0, end: int | None = None) -> SourceMappedText:
     """Remove shell quoting from a range of text, keeping the source offsets."""
-    letters, places = [], []
+    characters, offsets = [], []
     at, quote, end = start, "", len(text.text) if end is None else end
     while at < end:
         sign, following = text.text[at], text.text[at + 1 : min(at + 2, end)]
@@ -139,31 +139,31 @@ def unquote(text: Text, start: int = 0, end: int | None = None) -> Text:
         else:
             if sign == "\\" and following and (not quote or (quote == '"' and following in '$`"\\')):
                 at += 1
-            letters.append(text.text[at])
-            places.append(text.places[at])
+            characters.append(text.text[at])
+            offsets.append(text.offsets[at])
         at += 1
-    return Text("".join(letters), places)
+    return SourceMappedText("".join(characters), offsets)
 
 
-def _words(text: str, *, is_dash: bool) -> Iterator[Word]:
+def _tokenize(text: str, *, is_dash: bool) -> Iterator[ShellToken]:
     """Yield the words, operators and redirections before any comment."""
     at = 0
-    while (at := _behind(BLANKS, text, at)) < len(text) and text[at] != "#":
-        sign = (None if is_dash else BOTH_STREAMS.match(text, at)) or SIGN.match(text, at)
+    while (at := _offset_after(WHITESPACE, text, at)) < len(text) and text[at] != "#":
+        sign = (None if is_dash else BOTH_STREAMS.match(text, at)) or OPERATOR.match(text, at)
         if sign:
             end, kind = sign.end(), "redirect" if sign["redirect"] else "operator"
         else:
             end, kind = at, "word"
             while end < len(text) and text[end] not in ENDS_WORD:
                 end = _piece_end(text, end, 0)
-        yield Word(text[at:end], at, end, kind)
+        yield ShellToken(text[at:end], at, end, kind)
         at = end
 
 
 def _piece_end(text: str, at: int, depth: int) -> int:
     """Return the end offset of the quoted, expanded or plain word segment that starts at `at`."""
-    if depth > DEEPEST:
-        raise NotRead("it is nested too deeply")
+    if depth > MAX_DEPTH:
+        raise ShellSyntaxError("it is nested too deeply")
     sign, two = text[at], text[at : at + 2]
     if sign == '"':
         return _closed_end(text, at + 1, '"', IN_QUOTES, depth)
@@ -172,11 +172,11 @@ def _piece_end(text: str, at: int, depth: int) -> int:
     if sign == "'" or two == "${":
         end = text.find("'" if sign == "'" else "}", at + 1) + 1
     elif sign == "`":
-        end = _behind(BACKTICKS, text, at)
+        end = _offset_after(BACKTICKS, text, at)
     else:
-        return at + 2 if sign == "\\" else max(at + 1, _behind(PLAIN, text, at))
+        return at + 2 if sign == "\\" else max(at + 1, _offset_after(PLAIN, text, at))
     if end <= at:
-        raise NotRead(f"{sign} is not closed")
+        raise ShellSyntaxError(f"{sign} is not closed")
     return end
 
 
@@ -184,24 +184,24 @@ def _closed_end(text: str, at: int, closer: str, plain: re.Pattern[str], depth: 
     """Return the end offset of a quoted or bracketed segment, including nested ones."""
     while text[at : at + 1] != closer:
         if at >= len(text):
-            raise NotRead(f"{closer} is missing")
+            raise ShellSyntaxError(f"{closer} is missing")
         if text[at] == "(" and closer == ")":
-            at = _closed_end(text, at + 1, closer, plain, depth + 1) if depth < DEEPEST else len(text)
+            at = _closed_end(text, at + 1, closer, plain, depth + 1) if depth < MAX_DEPTH else len(text)
         else:
-            further = _behind(plain, text, at)
+            further = _offset_after(plain, text, at)
             at = further if further > at else _piece_end(text, at, depth + 1)
     return at + 1
 
 
-def _behind(pattern: re.Pattern[str], text: str, at: int) -> int:
+def _offset_after(pattern: re.Pattern[str], text: str, at: int) -> int:
     found = pattern.match(text, at)
     return found.end() if found else at
 
 
-class _Reader:
+class _ShellParser:
     """A recursive descent parser over shell tokens."""
 
-    def __init__(self, words: list[Word]) -> None:
+    def __init__(self, words: list[ShellToken]) -> None:
         self._words = words
         self._at = 0
 
@@ -214,10 +214,10 @@ class _Reader:
     def _kind(self) -> str:
         return self._words[self._at].kind if self._at < len(self._words) else ""
 
-    def take(self, *expected: str) -> Word:
+    def take(self, *expected: str) -> ShellToken:
         """Consume the next token, which must be one of `expected` if any are given."""
         if not self.next or (expected and self.next not in expected):
-            raise NotRead(f"{self.next!r} appears where {' or '.join(expected) or 'a word'} belongs")
+            raise ShellSyntaxError(f"{self.next!r} appears where {' or '.join(expected) or 'a word'} belongs")
         self._at += 1
         return self._words[self._at - 1]
 
@@ -225,26 +225,26 @@ class _Reader:
         while self.next and self.next in signs:
             self._at += 1
 
-    def sequel(self, depth: int) -> Sequel:
+    def command_list(self, depth: int) -> CommandList:
         """Parse a command list up to its closing token."""
-        if depth > DEEPEST:
-            raise NotRead("it is nested too deeply")
-        found = Sequel()
+        if depth > MAX_DEPTH:
+            raise ShellSyntaxError("it is nested too deeply")
+        found = CommandList()
         self._skip("\n")
         while self.next not in CLOSERS:
             step = self._step(depth)
-            found.steps.append(step)
+            found.pipelines.append(step)
             found.end = self._words[self._at - 1].end
             if self.next not in ("&&", "||", ";", "&", "\n"):
                 break
             operator = self.take()
             step.operator, step.start = operator.raw, operator.start
             self._skip("\n")
-        if not found.steps or found.steps[-1].operator in ("&&", "||"):
-            raise NotRead(f"{self.next!r} stands where a command belongs")
+        if not found.pipelines or found.pipelines[-1].operator in ("&&", "||"):
+            raise ShellSyntaxError(f"{self.next!r} stands where a command belongs")
         return found
 
-    def _step(self, depth: int) -> Pipeline:
+    def _step(self, depth: int) -> ShellPipeline:
         is_negated = self.next == "!"
         self._skip("!")
         parts, pipes = [self._command(depth)], list[int]()
@@ -252,19 +252,19 @@ class _Reader:
             pipes.append(self.take("|").start)
             self._skip("\n")
             parts.append(self._command(depth))
-        return Pipeline(parts, is_negated, pipes)
+        return ShellPipeline(parts, is_negated, pipes)
 
-    def _command(self, depth: int) -> Simple | Compound:
+    def _command(self, depth: int) -> SimpleCommand | CompoundCommand:
         kind = self.next
         if kind not in ("{", "(", "if", "while", "until", "for", "case"):
             return self._simple()
-        found = Compound(self.take().raw)
+        found = CompoundCommand(self.take().raw)
         if kind == "for":
             self._loop_head()
         if kind == "case":
             self._cases(found, depth)
         elif kind in ("{", "("):
-            found.lists.append(self.sequel(depth + 1))
+            found.lists.append(self.command_list(depth + 1))
             self.take("}" if kind == "{" else ")")
         else:
             self._lists(found, depth)
@@ -272,13 +272,13 @@ class _Reader:
             self._redirect(found.redirects)
         return found
 
-    def _lists(self, found: Compound, depth: int) -> None:
+    def _lists(self, found: CompoundCommand, depth: int) -> None:
         """Parse the command lists and keywords of an `if` or a loop."""
         if found.kind != "for":
-            found.lists.append(self.sequel(depth + 1))
+            found.lists.append(self.command_list(depth + 1))
         word = self.take("then" if found.kind == "if" else "do").raw
         while word not in ("fi", "done"):
-            found.lists.append(self.sequel(depth + 1))
+            found.lists.append(self.command_list(depth + 1))
             ends = {"then": ("elif", "else", "fi"), "elif": ("then",), "else": ("fi",), "do": ("done",)}
             word = self.take(*ends[word]).raw
 
@@ -289,7 +289,7 @@ class _Reader:
                 self.take()
         self._skip(";", "\n")
 
-    def _cases(self, found: Compound, depth: int) -> None:
+    def _cases(self, found: CompoundCommand, depth: int) -> None:
         self.take()
         self._skip("\n")
         self.take("in")
@@ -300,12 +300,12 @@ class _Reader:
                 pass
             self._skip("\n")
             if self.next not in (";;", "esac"):
-                found.lists.append(self.sequel(depth + 1))
+                found.lists.append(self.command_list(depth + 1))
             self._skip(";;", "\n")
         self.take("esac")
 
-    def _simple(self) -> Simple:
-        found = Simple()
+    def _simple(self) -> SimpleCommand:
+        found = SimpleCommand()
         while self._kind in ("word", "redirect"):
             if self._kind == "redirect":
                 self._redirect(found.redirects)
@@ -315,11 +315,11 @@ class _Reader:
                 while found.words[-1].raw != "]]":
                     found.words.append(self.take())
         if self.next == "(" or not (found.words or found.redirects):
-            raise NotRead(f"{self.next!r} stands where a command belongs")
+            raise ShellSyntaxError(f"{self.next!r} stands where a command belongs")
         return found
 
     def _redirect(self, into: list[str]) -> None:
         sign = self.take().raw
         if self._kind != "word":
-            raise NotRead(f"nothing stands behind {sign}")
+            raise ShellSyntaxError(f"nothing stands behind {sign}")
         into.append(sign + self.take().text)

@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
-from leader.cron.dialects import FIELDS, Cron, Schedule, Unreadable, read_schedule
+from leader.cron.dialects import FIELDS, CronDialect, CronSchedule, CronSyntaxError, parse_schedule
 
 SPACE = r"[ \t\r\f\v]"
 SETTING = re.compile(
@@ -25,7 +25,7 @@ WORD = re.compile(r"[^ \t]+[ \t]*")
 
 
 @dataclass(frozen=True)
-class Setting:
+class CrontabVariable:
     """A crontab line that sets a variable for the entries below it."""
 
     number: int
@@ -43,7 +43,7 @@ class CronEntry:
 
     number: int
     line: str
-    schedule: Schedule | None
+    schedule: CronSchedule | None
     user: str
     user_at: int
     start: int
@@ -52,36 +52,38 @@ class CronEntry:
 
 
 @dataclass(frozen=True)
-class UnreadLine:
+class InvalidCrontabLine:
     """A line that cron cannot read."""
 
     number: int
     line: str
-    why: str
+    reason: str
     is_schedule: bool
     """Whether the line looks like an entry with an invalid schedule."""
 
 
 @dataclass(frozen=True)
-class CrontabText:
+class CrontabContents:
     """The entries, variables and invalid lines of one crontab."""
 
     entries: tuple[CronEntry, ...]
-    settings: tuple[Setting, ...]
-    lost: tuple[UnreadLine, ...]
+    settings: tuple[CrontabVariable, ...]
+    invalid: tuple[InvalidCrontabLine, ...]
 
 
-def read(text: str, cron: Cron, *, has_users: bool) -> CrontabText:
+def parse_crontab(text: str, cron: CronDialect, *, has_users: bool) -> CrontabContents:
     """Classify the lines of a crontab, skipping blank lines and comments."""
     found = list(_lines(text, cron, has_users=has_users))
-    return CrontabText(
+    return CrontabContents(
         tuple(line for line in found if isinstance(line, CronEntry)),
-        tuple(line for line in found if isinstance(line, Setting)),
-        tuple(line for line in found if isinstance(line, UnreadLine)),
+        tuple(line for line in found if isinstance(line, CrontabVariable)),
+        tuple(line for line in found if isinstance(line, InvalidCrontabLine)),
     )
 
 
-def _lines(text: str, cron: Cron, *, has_users: bool) -> Iterator[CronEntry | Setting | UnreadLine]:
+def _lines(
+    text: str, cron: CronDialect, *, has_users: bool
+) -> Iterator[CronEntry | CrontabVariable | InvalidCrontabLine]:
     in_force: dict[str, str] = {}
     for number, line in _numbered(text, cron):
         begin = len(line) - len(line.lstrip(" \t"))
@@ -93,58 +95,60 @@ def _lines(text: str, cron: Cron, *, has_users: bool) -> Iterator[CronEntry | Se
             continue
         try:
             yield _entry(number, line, begin, in_force, cron, has_user=has_users)
-        except Unreadable as why:
+        except CronSyntaxError as why:
             is_schedule = line[begin] in "@*0123456789"
-            yield UnreadLine(number, line, str(why), is_schedule)
+            yield InvalidCrontabLine(number, line, str(why), is_schedule)
 
 
-def _numbered(text: str, cron: Cron) -> Iterator[tuple[int, str]]:
+def _numbered(text: str, cron: CronDialect) -> Iterator[tuple[int, str]]:
     """Yield numbered lines; for BusyBox, join lines that end with a backslash to the next."""
-    begun, first = "", 0
+    continued, first = "", 0
     for number, line in enumerate(text.split("\n"), 1):
-        if cron.turns_ranges and line.endswith("\\"):
-            begun, first = begun + line[:-1], first or number
+        if cron.wraps_ranges and line.endswith("\\"):
+            continued, first = continued + line[:-1], first or number
             continue
-        yield first or number, begun + line
-        begun, first = "", 0
+        yield first or number, continued + line
+        continued, first = "", 0
 
 
-def _setting(number: int, line: str, begin: int, cron: Cron) -> Setting | None:
+def _setting(number: int, line: str, begin: int, cron: CronDialect) -> CrontabVariable | None:
     """Parse a variable assignment; return None if the line is not one."""
-    form = SETTING if cron.takes_settings else PLAIN_SETTING
+    form = SETTING if cron.supports_variables else PLAIN_SETTING
     found = form.fullmatch(line, begin)
     if found is None:
         return None
-    said = found.groupdict()
-    name = said.get("name1") or said.get("name2") or said["name3"] or ""
-    value = said.get("value1") or said.get("value2") or (said["value3"] or "").rstrip(" \t\r\f\v")
-    is_quoted = said["value3"] is None
-    return Setting(number, line, name, value) if value or is_quoted or cron.takes_empty_values else None
+    groups = found.groupdict()
+    name = groups.get("name1") or groups.get("name2") or groups["name3"] or ""
+    value = groups.get("value1") or groups.get("value2") or (groups["value3"] or "").rstrip(" \t\r\f\v")
+    is_quoted = groups["value3"] is None
+    return (
+        CrontabVariable(number, line, name, value) if value or is_quoted or cron.allows_empty_values else None
+    )
 
 
 def _entry(
-    number: int, line: str, begin: int, settings: Mapping[str, str], cron: Cron, *, has_user: bool
+    number: int, line: str, begin: int, settings: Mapping[str, str], cron: CronDialect, *, has_user: bool
 ) -> CronEntry:
     """Parse a line as a schedule, an optional user and a command.
 
     Raises:
         CronSyntaxError: the line is not a valid entry.
     """
-    at = begin + (cron.knows_random and line[begin] == "-")  # cronie: a leading - disables logging
+    at = begin + (cron.supports_random and line[begin] == "-")  # cronie: a leading - disables logging
     words = 1 if line.startswith("@", at) else len(FIELDS)
     start = at
     for _ in range(words):
         start = found.end() if (found := WORD.match(line, start)) else start
-    schedule = read_schedule(line[at:start].rstrip(" \t"), cron)
+    schedule = parse_schedule(line[at:start].rstrip(" \t"), cron)
     user_at = start
     user = WORD.match(line, start) if has_user else None
     start = user.end() if user else start
-    end = len(line) if cron.takes_percent or "#" not in line[start:] else line.index("#", start)
-    is_taken_empty = line[-1] in " \t" if user else cron.takes_empty_commands and not has_user
-    if start >= end and not is_taken_empty:
-        raise Unreadable("the command is missing")
+    end = len(line) if cron.percent_ends_command or "#" not in line[start:] else line.index("#", start)
+    allows_empty = line[-1] in " \t" if user else cron.allows_empty_commands and not has_user
+    if start >= end and not allows_empty:
+        raise CronSyntaxError("the command is missing")
     if line[user_at : user_at + 1] == "*":
-        raise Unreadable("a sixth * follows the schedule")
+        raise CronSyntaxError("a sixth * follows the schedule")
     return CronEntry(
         number, line, schedule, user[0].rstrip(" \t") if user else "", user_at, start, end, settings
     )

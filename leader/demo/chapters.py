@@ -18,238 +18,251 @@ from leader.demo.stage import (
     KILLED,
     LEASE_MS,
     NODES,
-    START_WITHIN_MS,
+    START_TIMEOUT_MS,
+    DemoCheckError,
     DemoCluster,
-    Failed,
-    Lead,
+    ObservedLeader,
     elapsed_ms,
 )
-from leader.tui.formatting import brief
+from leader.tui.formatting import short_duration
 
-BEAT_MS = LEASE_MS // 3
-CRASH_LIMIT_MS = LEASE_MS + BEAT_MS + 1000
+HEARTBEAT_MS = LEASE_MS // 3
+CRASH_LIMIT_MS = LEASE_MS + HEARTBEAT_MS + 1000
 """One lease, a heartbeat and a round trip, plus a second for a busy machine."""
-FIRST_LIMIT_MS = 2 * LEASE_MS + 1000
+FIRST_LEADER_LIMIT_MS = 2 * LEASE_MS + 1000
 HAND_OVER_LIMIT_MS = 1000
-NOTICE_LIMIT_MS = 2 * LEASE_MS
+DETECTION_LIMIT_MS = 2 * LEASE_MS
 VOTE_LIMIT_MS = 2 * LEASE_MS + 1000
 """An instance that lost its data votes again after one lease, at the next heartbeat."""
-UNSURE_LIMIT_MS = LEASE_MS
-FAULT_LASTS_MS = LEASE_MS * 11 // 10
+QUORUM_LOSS_LIMIT_MS = LEASE_MS
+FAULT_DURATION_MS = LEASE_MS * 11 // 10
 """Longer than a lease, so a leader that cannot renew during the fault loses its lease."""
 ORDINARY_TICKS = 8
 
 
 @dataclass(frozen=True, slots=True)
-class Measure:
+class DemoMeasurement:
     """A measured duration and the maximum allowed for it."""
 
-    what: str
+    label: str
     took_ms: int
     limit_ms: int
 
 
 @dataclass(frozen=True, slots=True)
-class Chapter:
+class DemoChapter:
     """A titled step of the demo and the function that runs it."""
 
     title: str
-    play: Callable[[DemoCluster], Sequence[Measure]]
+    run: Callable[[DemoCluster], Sequence[DemoMeasurement]]
 
 
-def election(stage: DemoCluster) -> Sequence[Measure]:
+def elect_first_leader(cluster: DemoCluster) -> Sequence[DemoMeasurement]:
     """Start three agents and check that one becomes leader after one lease."""
-    stage.start_agents()
-    stage.until("a response from every agent", stage.agents_answer, START_WITHIN_MS)
+    cluster.start_agents()
+    cluster.wait_until("a response from every agent", cluster.all_agents_respond, START_TIMEOUT_MS)
     started = clock.now_ns()
-    stage.start_crontab()
-    stage.tell(f"three agents run; servers without a record are watched for one lease, {brief(LEASE_MS)}")
-    lead = stage.until("a first leader", stage.leader, FIRST_LIMIT_MS, poll_s=FINE_POLL_S)
+    cluster.start_crontab()
+    cluster.log(
+        f"three agents run; servers without a record are watched for one lease, {short_duration(LEASE_MS)}"
+    )
+    leader = cluster.wait_until("a first leader", cluster.leader, FIRST_LEADER_LIMIT_MS, poll_s=FINE_POLL_S)
     took = elapsed_ms(started)
-    stage.tell(f"{lead.node} leads with term {lead.term}, {seconds(took)} later")
-    return [Measure("three agents run to the first leader", took, FIRST_LIMIT_MS)]
+    cluster.log(f"{leader.node} leads with term {leader.term}, {format_elapsed(took)} later")
+    return [DemoMeasurement("three agents run to the first leader", took, FIRST_LEADER_LIMIT_MS)]
 
 
-def ordinary(stage: DemoCluster) -> Sequence[Measure]:
+def run_without_faults(cluster: DemoCluster) -> Sequence[DemoMeasurement]:
     """Check that each tick, and a compound crontab line, runs exactly once when there are no faults."""
-    lead = stage.wait_for_leader()
-    runs = ran_through(stage, lead, first=stage.crontab.started, ticks=ORDINARY_TICKS)
-    stage.tell(f"{runs} ticks of `leader is-leader && job` on every node: each ran once, on {lead.node}")
-    calls = stage.crontab.call_line()
-    stage.until("a line", lambda: all(call.poll() is not None for call in calls), START_WITHIN_MS)
-    ran = stage.crontab.ran_line()
+    leader = cluster.wait_for_leader()
+    runs = check_ticks(cluster, leader, first=cluster.crontab.started, ticks=ORDINARY_TICKS)
+    cluster.log(f"{runs} ticks of `leader is-leader && job` on every node: each ran once, on {leader.node}")
+    calls = cluster.crontab.start_compound_line()
+    cluster.wait_until("a line", lambda: all(call.poll() is not None for call in calls), START_TIMEOUT_MS)
+    ran = cluster.crontab.compound_line_nodes()
     if len(ran) != 2 or len(set(ran)) != 1:  # noqa: PLR2004 - its two parts
-        raise Failed(
+        raise DemoCheckError(
             f"the parts of a line below SHELL=/usr/bin/leader-once ran on: {', '.join(ran) or 'no node'}"
         )
-    stage.tell(f"`cd DIR && job; another` below SHELL=/usr/bin/leader-once: all of it ran once, on {ran[0]}")
+    cluster.log(f"`cd DIR && job; another` below SHELL=/usr/bin/leader-once: all of it ran once, on {ran[0]}")
     return []
 
 
-def crash(stage: DemoCluster) -> Sequence[Measure]:
+def kill_leader(cluster: DemoCluster) -> Sequence[DemoMeasurement]:
     """Kill the leader's agent and check for fail-over within a lease, a heartbeat and a round trip."""
-    lead = stage.wait_for_leader()
-    stage.nodes[lead.node].kill()
+    leader = cluster.wait_for_leader()
+    cluster.nodes[leader.node].kill()
     killed = clock.now_ns()
-    stage.tell(f"kill -9 of the agent on {lead.node}, which leads")
-    new = next_leader(stage, lead, CRASH_LIMIT_MS)
+    cluster.log(f"kill -9 of the agent on {leader.node}, which leads")
+    new = wait_for_successor(cluster, leader, CRASH_LIMIT_MS)
     took = elapsed_ms(killed)
-    stage.tell(f"{new.node} leads with term {new.term}, {seconds(took)} later")
-    stage.rejoin(lead.node, new)
-    stage.tell(f"{lead.node} is back, as a candidate")
-    return [Measure("kill -9 of the leading agent to the next leader", took, CRASH_LIMIT_MS)]
+    cluster.log(f"{new.node} leads with term {new.term}, {format_elapsed(took)} later")
+    cluster.rejoin(leader.node, new)
+    cluster.log(f"{leader.node} is back, as a candidate")
+    return [DemoMeasurement("kill -9 of the leading agent to the next leader", took, CRASH_LIMIT_MS)]
 
 
-def hand_over(stage: DemoCluster) -> Sequence[Measure]:
+def hand_over(cluster: DemoCluster) -> Sequence[DemoMeasurement]:
     """Send SIGTERM to the leader's agent and check that it hands over immediately.
 
     The signal is sent between two ticks, because a planned hand-over can outdate a positive result of
     `is-leader`.
     """
-    lead = stage.wait_for_leader()
-    node = stage.nodes[lead.node]
-    stage.until(
-        "a moment between two ticks", stage.crontab.is_between_ticks, NOTICE_LIMIT_MS, poll_s=FINE_POLL_S
+    leader = cluster.wait_for_leader()
+    node = cluster.nodes[leader.node]
+    cluster.wait_until(
+        "a moment between two ticks", cluster.crontab.is_between_ticks, DETECTION_LIMIT_MS, poll_s=FINE_POLL_S
     )
-    told = clock.now_ns()
+    signalled = clock.now_ns()
     node.terminate()
-    new = next_leader(stage, lead, HAND_OVER_LIMIT_MS)
-    took = elapsed_ms(told)
-    stage.tell(
-        f"SIGTERM to the agent on {lead.node}: {new.node} leads with term {new.term}, {seconds(took)} later"
+    new = wait_for_successor(cluster, leader, HAND_OVER_LIMIT_MS)
+    took = elapsed_ms(signalled)
+    cluster.log(
+        f"SIGTERM to the agent on {leader.node}: {new.node} leads with term {new.term}, "
+        f"{format_elapsed(took)} later"
     )
-    stage.until(f"the end of the agent on {lead.node}", node.ended, NOTICE_LIMIT_MS)
-    stage.rejoin(lead.node, new)
-    stage.tell(f"{lead.node} is back, as a candidate")
-    return [Measure("SIGTERM to the leading agent to the next leader", took, HAND_OVER_LIMIT_MS)]
+    cluster.wait_until(f"the end of the agent on {leader.node}", node.has_exited, DETECTION_LIMIT_MS)
+    cluster.rejoin(leader.node, new)
+    cluster.log(f"{leader.node} is back, as a candidate")
+    return [DemoMeasurement("SIGTERM to the leading agent to the next leader", took, HAND_OVER_LIMIT_MS)]
 
 
-def one_instance(stage: DemoCluster, name: str, fault: str) -> Sequence[Measure]:
+def fail_one_server(cluster: DemoCluster, name: str, fault: str) -> Sequence[DemoMeasurement]:
     """Inject a fault into one server and check that it recovers with no leader change or missed tick."""
-    lead = stage.wait_for_leader()
-    first = stage.crontab.started
-    stays = stage.stays(lead)
-    harmed = clock.now_ns()
-    stage.harm_instance(name, fault)
-    stage.tell(f"server {name} is {fault}")
-    stage.until(
+    leader = cluster.wait_for_leader()
+    first = cluster.crontab.started
+    same_leader = cluster.same_leader_check(leader)
+    injected = clock.now_ns()
+    cluster.inject_fault(name, fault)
+    cluster.log(f"server {name} is {fault}")
+    cluster.wait_until(
         "the leader detecting the fault",
-        lambda: stage.is_missed(name, lead),
-        NOTICE_LIMIT_MS,
-        meanwhile=stays,
+        lambda: cluster.is_fault_detected(name, leader),
+        DETECTION_LIMIT_MS,
+        invariant=same_leader,
     )
     if fault != EMPTIED:
-        stage.pass_time(FAULT_LASTS_MS, meanwhile=stays)
-    healed = harmed if fault == EMPTIED else clock.now_ns()
-    stage.heal_instance(name)
+        cluster.pass_time(FAULT_DURATION_MS, invariant=same_leader)
+    healed = injected if fault == EMPTIED else clock.now_ns()
+    cluster.heal_instance(name)
     if fault == KILLED:
-        stage.until(
-            "a new record", lambda: stage.has_lost_record(name, lead), NOTICE_LIMIT_MS, meanwhile=stays
+        cluster.wait_until(
+            "a new record",
+            lambda: cluster.has_lost_record(name, leader),
+            DETECTION_LIMIT_MS,
+            invariant=same_leader,
         )
-    stage.until("its vote", lambda: stage.votes_for(name, lead), VOTE_LIMIT_MS, meanwhile=stays)
-    took = elapsed_ms(healed)
-    runs = ran_through(stage, lead, first, ticks=0)
-    when = "after that" if fault == EMPTIED else "after it was back"
-    stage.tell(
-        f"nothing happened: {lead.node} leads with the same term, {runs} ticks ran; "
-        f"server {name} votes again, {seconds(took)} {when}"
+    cluster.wait_until(
+        "its vote", lambda: cluster.votes_for(name, leader), VOTE_LIMIT_MS, invariant=same_leader
     )
-    return [Measure(f"one server {fault} to its next vote", took, VOTE_LIMIT_MS)]
+    took = elapsed_ms(healed)
+    runs = check_ticks(cluster, leader, first, ticks=0)
+    when = "after that" if fault == EMPTIED else "after it was back"
+    cluster.log(
+        f"nothing happened: {leader.node} leads with the same term, {runs} ticks ran; "
+        f"server {name} votes again, {format_elapsed(took)} {when}"
+    )
+    return [DemoMeasurement(f"one server {fault} to its next vote", took, VOTE_LIMIT_MS)]
 
 
-def majority_gone(stage: DemoCluster) -> Sequence[Measure]:
+def kill_majority(cluster: DemoCluster) -> Sequence[DemoMeasurement]:
     """Kill three of five servers and check that leadership and jobs stop before the lease expires."""
-    lead = stage.wait_for_leader()
+    leader = cluster.wait_for_leader()
     gone = INSTANCES[: len(INSTANCES) // 2 + 1]
     killed = clock.now_ns()
     for name in gone:
-        stage.harm_instance(name, KILLED)
-    stage.tell(f"servers {', '.join(gone)} are killed: no majority")
-    stage.until(
-        "nobody leading", lambda: stage.leader() is None, UNSURE_LIMIT_MS + BEAT_MS, poll_s=FINE_POLL_S
+        cluster.inject_fault(name, KILLED)
+    cluster.log(f"servers {', '.join(gone)} are killed: no majority")
+    cluster.wait_until(
+        "nobody leading",
+        lambda: cluster.leader() is None,
+        QUORUM_LOSS_LIMIT_MS + HEARTBEAT_MS,
+        poll_s=FINE_POLL_S,
     )
     took = elapsed_ms(killed)
-    first = stage.crontab.started
-    stage.pass_time(LEASE_MS // 2, meanwhile=lambda: nobody_leads(stage))
-    ticks = range(first, stage.crontab.finished)
-    runs = stage.crontab.tally().count(ticks).runs
+    first = cluster.crontab.started
+    cluster.pass_time(LEASE_MS // 2, invariant=lambda: check_no_leader(cluster))
+    ticks = range(first, cluster.crontab.finished)
+    runs = cluster.crontab.tally().count(ticks).runs
     if runs:
-        raise Failed(f"{runs} jobs ran while nobody led")
-    stage.tell(f"{lead.node} stopped leading {seconds(took)} later; {len(ticks)} ticks, no job ran")
-    return [Measure("majority killed to nobody leading", took, UNSURE_LIMIT_MS)]
+        raise DemoCheckError(f"{runs} jobs ran while nobody led")
+    cluster.log(f"{leader.node} stopped leading {format_elapsed(took)} later; {len(ticks)} ticks, no job ran")
+    return [DemoMeasurement("majority killed to nobody leading", took, QUORUM_LOSS_LIMIT_MS)]
 
 
-def back_again(stage: DemoCluster) -> Sequence[Measure]:
+def restore_majority(cluster: DemoCluster) -> Sequence[DemoMeasurement]:
     """Restart the killed servers without data and check that there is a leader after one lease."""
     started = clock.now_ns()
-    stage.heal()
-    stage.tell("the three are back, with no data: they vote after one lease")
-    lead = stage.until("a leader", stage.leader, VOTE_LIMIT_MS, poll_s=FINE_POLL_S)
+    cluster.heal()
+    cluster.log("the three are back, with no data: they vote after one lease")
+    leader = cluster.wait_until("a leader", cluster.leader, VOTE_LIMIT_MS, poll_s=FINE_POLL_S)
     took = elapsed_ms(started)
-    ran_through(stage, lead, first=stage.crontab.started, ticks=2)
-    stage.tell(f"{lead.node} leads with term {lead.term}, {seconds(took)} later, and its jobs run")
-    return [Measure("majority back to the next leader", took, VOTE_LIMIT_MS)]
+    check_ticks(cluster, leader, first=cluster.crontab.started, ticks=2)
+    cluster.log(
+        f"{leader.node} leads with term {leader.term}, {format_elapsed(took)} later, and its jobs run"
+    )
+    return [DemoMeasurement("majority back to the next leader", took, VOTE_LIMIT_MS)]
 
 
 STORY = (
-    Chapter("an election", election),
-    Chapter("jobs run on one node only", ordinary),
-    Chapter("the leader's agent is killed", crash),
-    Chapter("a planned hand-over", hand_over),
-    Chapter("one Redis server killed", partial(one_instance, name=INSTANCES[0], fault=KILLED)),
-    Chapter("one Redis server hung", partial(one_instance, name=INSTANCES[1], fault=HUNG)),
-    Chapter("one Redis server emptied", partial(one_instance, name=INSTANCES[2], fault=EMPTIED)),
-    Chapter("a majority killed", majority_gone),
-    Chapter("the majority back again", back_again),
+    DemoChapter("an election", elect_first_leader),
+    DemoChapter("jobs run on one node only", run_without_faults),
+    DemoChapter("the leader's agent is killed", kill_leader),
+    DemoChapter("a planned hand-over", hand_over),
+    DemoChapter("one Redis server killed", partial(fail_one_server, name=INSTANCES[0], fault=KILLED)),
+    DemoChapter("one Redis server hung", partial(fail_one_server, name=INSTANCES[1], fault=HUNG)),
+    DemoChapter("one Redis server emptied", partial(fail_one_server, name=INSTANCES[2], fault=EMPTIED)),
+    DemoChapter("a majority killed", kill_majority),
+    DemoChapter("the majority back again", restore_majority),
 )
 
 
-def seconds(milliseconds: int) -> str:
+def format_elapsed(milliseconds: int) -> str:
     """Format a duration in seconds with two decimals, or in milliseconds below one second."""
     return f"{milliseconds} ms" if milliseconds < SECOND_MS else f"{milliseconds / SECOND_MS:.2f} s"
 
 
-def next_leader(stage: DemoCluster, old: Lead, within_ms: int) -> Lead:
+def wait_for_successor(cluster: DemoCluster, old: ObservedLeader, timeout_ms: int) -> ObservedLeader:
     """Wait until a node other than `old` is the leader.
 
     Raises:
         DemoCheckError: The wait timed out, or the term did not increase.
     """
     others = [name for name in NODES if name != old.node]
-    new = stage.until("a next leader", lambda: stage.leader(others), within_ms, poll_s=FINE_POLL_S)
+    new = cluster.wait_until("a next leader", lambda: cluster.leader(others), timeout_ms, poll_s=FINE_POLL_S)
     if new.term <= old.term:
-        raise Failed(f"{new.node} leads with term {new.term}, after term {old.term}")
+        raise DemoCheckError(f"{new.node} leads with term {new.term}, after term {old.term}")
     return new
 
 
-def nobody_leads(stage: DemoCluster) -> None:
+def check_no_leader(cluster: DemoCluster) -> None:
     """Check that there is no leader.
 
     Raises:
         DemoCheckError: A node reports that it leads.
     """
-    lead = stage.leader()
-    if lead is not None:
-        raise Failed(f"{lead.node} leads without a majority")
+    leader = cluster.leader()
+    if leader is not None:
+        raise DemoCheckError(f"{leader.node} leads without a majority")
 
 
-def ran_through(stage: DemoCluster, lead: Lead, first: int, ticks: int) -> int:
+def check_ticks(cluster: DemoCluster, leader: ObservedLeader, first: int, ticks: int) -> int:
     """Wait for at least `ticks` ticks starting at `first`, check them, and return how many finished.
 
     Raises:
         DemoCheckError: A tick did not run exactly once, on the leader.
     """
-    stage.until(
+    cluster.wait_until(
         "ticks",
-        lambda: stage.crontab.finished >= first + ticks,
-        START_WITHIN_MS,
-        meanwhile=stage.stays(lead),
+        lambda: cluster.crontab.finished >= first + ticks,
+        START_TIMEOUT_MS,
+        invariant=cluster.same_leader_check(leader),
     )
-    tally = stage.crontab.tally()
-    over = range(first, stage.crontab.finished)
-    for tick in over:
-        if tally.nodes(tick) != [lead.node]:
-            raise Failed(
-                f"tick {tick} ran on {', '.join(tally.nodes(tick)) or 'no node'}, not on {lead.node}"
+    tally = cluster.crontab.tally()
+    finished = range(first, cluster.crontab.finished)
+    for tick in finished:
+        if tally.nodes(tick) != [leader.node]:
+            raise DemoCheckError(
+                f"tick {tick} ran on {', '.join(tally.nodes(tick)) or 'no node'}, not on {leader.node}"
             )
-    return len(over)
+    return len(finished)

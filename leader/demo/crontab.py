@@ -14,13 +14,13 @@ from pathlib import Path
 
 from leader import clock
 from leader.clock import SECOND_NS
-from leader.demo.nodes import Node, clean_environment
+from leader.demo.nodes import DemoNode, clean_environment
 
 RECENT_TICKS = 60
 
 
 @dataclass(frozen=True, slots=True)
-class Count:
+class TickTotals:
     """Totals of ticks and runs.
 
     `duplicates` counts the ticks that ran more than once, on any nodes; `missed` those that did not run.
@@ -28,12 +28,12 @@ class Count:
 
     ticks: int
     runs: int
-    doubles: int
-    idle: int
+    duplicates: int
+    missed: int
 
 
 @dataclass(slots=True)
-class RunCount:
+class RunsByTick:
     """The nodes that ran each tick; ticks are numbered from 0."""
 
     _nodes: dict[int, list[str]] = field(default_factory=dict)
@@ -54,50 +54,50 @@ class RunCount:
         """Return the total number of runs on a node."""
         return self._runs[node]
 
-    def count(self, ticks: Iterable[int]) -> Count:
+    def count(self, ticks: Iterable[int]) -> TickTotals:
         """Count the runs, duplicates and misses among these ticks."""
-        each = [len(self.nodes(tick)) for tick in ticks]
-        return Count(
-            ticks=len(each),
-            runs=sum(each),
-            doubles=sum(1 for runs in each if runs > 1),
-            idle=each.count(0),
+        run_counts = [len(self.nodes(tick)) for tick in ticks]
+        return TickTotals(
+            ticks=len(run_counts),
+            runs=sum(run_counts),
+            duplicates=sum(1 for runs in run_counts if runs > 1),
+            missed=run_counts.count(0),
         )
 
 
 TICK_NS = 250_000_000
-LINE = '"$@" is-leader 2>/dev/null && echo "$NODE $TICK" >>"$FILE"'
-WHOLE = 'cd "$PLACE" && echo "$LEADER_NODE" >>line; echo "$LEADER_NODE" >>line'
+GUARDED_LINE = '"$@" is-leader 2>/dev/null && echo "$NODE $TICK" >>"$FILE"'
+COMPOUND_LINE = 'cd "$PLACE" && echo "$LEADER_NODE" >>line; echo "$LEADER_NODE" >>line'
 """A crontab line with two commands, for `leader-once`."""
-REST_NS = TICK_NS // 2
+MIN_GAP_NS = TICK_NS // 2
 """The minimum time between the end of one tick and the start of the next."""
-SETTLED_NS = REST_NS // 2
+TICK_MARGIN_NS = MIN_GAP_NS // 2
 """The minimum time until the next tick for `is_between_ticks` to be true."""
 
 
-def installed(program: str, *else_by: str) -> list[str]:
+def script_command(program: str, *fallback_args: str) -> list[str]:
     """Return the command for an installed script, or else for Python with the fallback arguments."""
     script = Path(sys.executable).with_name(program)
-    return [str(script)] if script.is_file() else [sys.executable, *else_by]
+    return [str(script)] if script.is_file() else [sys.executable, *fallback_args]
 
 
-class Crontab:
+class DemoScheduler:
     """A cron substitute that starts the job on every node at each tick, from a background thread."""
 
-    def __init__(self, nodes: Sequence[Node], file: Path) -> None:
+    def __init__(self, nodes: Sequence[DemoNode], file: Path) -> None:
         file.touch()
         self._nodes = nodes
         self._file = file
         self._group = 0
-        self._command = installed("leader", "-m", "leader")
+        self._command = script_command("leader", "-m", "leader")
         self._environment = clean_environment()
         self._lock = threading.Lock()
         self._started = 0
         self._finished = 0
-        self._read = 0
+        self._offset = 0
         self._next_ns = clock.now_ns()
-        self._tally = RunCount()
-        self._ends = threading.Event()
+        self._tally = RunsByTick()
+        self._stopping = threading.Event()
         self._thread = threading.Thread(target=self._run, name="crontab")
 
     @property
@@ -110,24 +110,24 @@ class Crontab:
         """The number of ticks that have finished on every node."""
         return self._finished
 
-    def tally(self) -> RunCount:
+    def tally(self) -> RunsByTick:
         """Read new job output and return the record of all runs so far."""
         with self._lock, self._file.open() as file:
-            file.seek(self._read)
+            file.seek(self._offset)
             text = file.read()
-            whole = text.rpartition("\n")[0]
-            self._tally.add(whole.splitlines())
-            self._read += len(whole.encode()) + bool(whole)
+            complete = text.rpartition("\n")[0]
+            self._tally.add(complete.splitlines())
+            self._offset += len(complete.encode()) + bool(complete)
             return self._tally
 
-    def count(self) -> Count:
+    def count(self) -> TickTotals:
         """Return the totals of all finished ticks."""
         finished = self._finished
         return self.tally().count(range(finished))
 
     def is_between_ticks(self) -> bool:
         """Return whether no job is running and the next tick is not imminent."""
-        return self._finished == self._started and self._next_ns - clock.now_ns() > SETTLED_NS
+        return self._finished == self._started and self._next_ns - clock.now_ns() > TICK_MARGIN_NS
 
     def start(self, group: int) -> None:
         """Start scheduling jobs in process group `group`."""
@@ -137,40 +137,42 @@ class Crontab:
 
     def stop(self) -> None:
         """Stop scheduling and wait for the running jobs to exit."""
-        self._ends.set()
+        self._stopping.set()
         if self._thread.ident is not None:
             self._thread.join()
 
-    def call_line(self) -> list[subprocess.Popen[bytes]]:
+    def start_compound_line(self) -> list[subprocess.Popen[bytes]]:
         """Start `leader-once` with the compound line on every node at the same time."""
-        shell = installed("leader-once", "-c", "from leader.__main__ import shell; shell()")
-        place = {"PLACE": str(self._file.parent)}
-        return [self._start([*shell, "-c", WHOLE], node, place) for node in self._nodes]
+        shell = script_command("leader-once", "-c", "from leader.__main__ import shell; shell()")
+        variables = {"PLACE": str(self._file.parent)}
+        return [self._start([*shell, "-c", COMPOUND_LINE], node, variables) for node in self._nodes]
 
-    def ran_line(self) -> list[str]:
+    def compound_line_nodes(self) -> list[str]:
         """Return the node that ran each command of the compound line."""
         file = self._file.with_name("line")
         return file.read_text().split() if file.exists() else []
 
     def _run(self) -> None:
-        while not self._ends.wait(max(0, self._next_ns - clock.now_ns()) / SECOND_NS):
+        while not self._stopping.wait(max(0, self._next_ns - clock.now_ns()) / SECOND_NS):
             self._started += 1
             jobs = [self._spawn(node, self._finished) for node in self._nodes]
             for job in jobs:
                 job.wait()
-            self._next_ns = max(self._next_ns + TICK_NS, clock.now_ns() + REST_NS)
+            self._next_ns = max(self._next_ns + TICK_NS, clock.now_ns() + MIN_GAP_NS)
             self._finished = self._started
 
-    def _spawn(self, node: Node, tick: int) -> subprocess.Popen[bytes]:
-        mine = {"NODE": node.name, "TICK": str(tick), "FILE": str(self._file)}
-        return self._start(["/bin/sh", "-c", LINE, "sh", *self._command], node, mine)
+    def _spawn(self, node: DemoNode, tick: int) -> subprocess.Popen[bytes]:
+        variables = {"NODE": node.name, "TICK": str(tick), "FILE": str(self._file)}
+        return self._start(["/bin/sh", "-c", GUARDED_LINE, "sh", *self._command], node, variables)
 
-    def _start(self, command: list[str], node: Node, mine: dict[str, str]) -> subprocess.Popen[bytes]:
+    def _start(
+        self, command: list[str], node: DemoNode, variables: dict[str, str]
+    ) -> subprocess.Popen[bytes]:
         return subprocess.Popen(
             command,
             stdin=subprocess.DEVNULL,
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,
-            env={**self._environment, **mine, "LEADER_SOCKET": str(node.socket)},
+            env={**self._environment, **variables, "LEADER_SOCKET": str(node.socket)},
             process_group=self._group,
         )

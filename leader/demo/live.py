@@ -12,96 +12,110 @@ from types import TracebackType
 from typing import Any, Self
 
 from leader import clock
-from leader.demo.chapters import STORY, Chapter, Measure, seconds
-from leader.demo.crontab import RECENT_TICKS, Count
-from leader.demo.nodes import Node
-from leader.demo.stage import INSTANCES, LEASE_MS, UP, DemoCluster, Failed, Stopped, elapsed_ms
-from leader.tui.demo import InstanceLine, LiveView, NodeLine, ResultLine
+from leader.demo.chapters import STORY, DemoChapter, DemoMeasurement, format_elapsed
+from leader.demo.crontab import RECENT_TICKS, TickTotals
+from leader.demo.nodes import DemoNode
+from leader.demo.stage import (
+    INSTANCES,
+    LEASE_MS,
+    UP,
+    DemoCheckError,
+    DemoCluster,
+    DemoStoppedError,
+    elapsed_ms,
+)
+from leader.tui.demo import DemoFrame, DemoNodeRow, DemoResultRow, DemoServerState
 
 
 @dataclass(slots=True)
-class Outcome:
+class DemoResults:
     """The demo's measurements, and its failures as pairs of chapter title and reason."""
 
-    measures: list[Measure] = field(default_factory=list)
+    measurements: list[DemoMeasurement] = field(default_factory=list)
     failures: list[tuple[str, str]] = field(default_factory=list)
 
 
-def play_one(stage: DemoCluster, chapter: Chapter, outcome: Outcome) -> bool:
+def run_chapter(cluster: DemoCluster, chapter: DemoChapter, outcome: DemoResults) -> bool:
     """Run one chapter, record its results and return whether its checks passed."""
     try:
-        outcome.measures += chapter.play(stage)
-    except Failed as failure:
+        outcome.measurements += chapter.run(cluster)
+    except DemoCheckError as failure:
         outcome.failures.append((chapter.title, str(failure)))
-        stage.tell(f"failed: {failure}")
-        for node in stage.nodes.values():
-            stage.tell(f"the log of {node.name} ends: {node.last_words()}")
+        cluster.log(f"failed: {failure}")
+        for node in cluster.nodes.values():
+            cluster.log(f"the log of {node.name} ends: {node.last_log_line()}")
         return False
     return True
 
 
-def result_lines(outcome: Outcome, count: Count) -> list[ResultLine]:
+def result_rows(outcome: DemoResults, count: TickTotals) -> list[DemoResultRow]:
     """Build the rows of the result table: measurements, failures and tick counts."""
-    lines = [_measured(what, measures) for what, measures in _by_what(outcome.measures).items()]
-    lines += [ResultLine(title, "", "", good=False) for title, _ in outcome.failures]
+    lines = [
+        _slowest_row(label, measurements)
+        for label, measurements in _group_by_label(outcome.measurements).items()
+    ]
+    lines += [DemoResultRow(title, "", "", passed=False) for title, _ in outcome.failures]
     return [
         *lines,
-        ResultLine("ticks", str(count.ticks), "", good=True),
-        ResultLine("ticks run twice", str(count.doubles), "0", good=count.doubles == 0),
-        ResultLine("ticks without a run", str(count.idle), "", good=True),
+        DemoResultRow("ticks", str(count.ticks), "", passed=True),
+        DemoResultRow("ticks run twice", str(count.duplicates), "0", passed=count.duplicates == 0),
+        DemoResultRow("ticks without a run", str(count.missed), "", passed=True),
     ]
 
 
-def _by_what(measures: Iterable[Measure]) -> dict[str, list[Measure]]:
-    grouped: dict[str, list[Measure]] = {}
-    for measure in measures:
-        grouped.setdefault(measure.what, []).append(measure)
+def _group_by_label(measurements: Iterable[DemoMeasurement]) -> dict[str, list[DemoMeasurement]]:
+    grouped: dict[str, list[DemoMeasurement]] = {}
+    for measurement in measurements:
+        grouped.setdefault(measurement.label, []).append(measurement)
     return grouped
 
 
-def _measured(what: str, measures: list[Measure]) -> ResultLine:
+def _slowest_row(label: str, measurements: list[DemoMeasurement]) -> DemoResultRow:
     """Build the row for the slowest of several repeated measurements."""
-    worst = max(measures, key=lambda measure: measure.took_ms)
-    times = f"{what} (longest of {len(measures)})" if len(measures) > 1 else what
-    return ResultLine(
-        times, seconds(worst.took_ms), seconds(worst.limit_ms), good=worst.took_ms <= worst.limit_ms
+    worst = max(measurements, key=lambda measurement: measurement.took_ms)
+    times = f"{label} (longest of {len(measurements)})" if len(measurements) > 1 else label
+    return DemoResultRow(
+        times,
+        format_elapsed(worst.took_ms),
+        format_elapsed(worst.limit_ms),
+        passed=worst.took_ms <= worst.limit_ms,
     )
 
 
 PAUSE_MS = 3000
-REMEMBERED_EVENTS = 20
+MAX_EVENTS = 20
 OPENING, CYCLE = STORY[:2], STORY[2:]
 
 
-class Events:
+class DemoEventLog:
     """The demo's latest progress messages, stamped with the time since the start."""
 
     def __init__(self) -> None:
         self._started = clock.now_ns()
-        self._last: deque[str] = deque(maxlen=REMEMBERED_EVENTS)
+        self._messages: deque[str] = deque(maxlen=MAX_EVENTS)
 
-    def tell(self, text: str) -> None:
+    def log(self, text: str) -> None:
         """Record a message with the elapsed time."""
-        self._last.append(f"{elapsed_ms(self._started) / 1000:6.1f} s  {text}")
+        self._messages.append(f"{elapsed_ms(self._started) / 1000:6.1f} s  {text}")
 
-    def last(self) -> list[str]:
+    def recent(self) -> list[str]:
         """Return the retained messages, oldest first."""
-        return list(self._last)
+        return list(self._messages)
 
 
-class Director:
+class ChapterRunner:
     """Run the chapters in a loop on a background thread until the context exits."""
 
-    def __init__(self, stage: DemoCluster, events: Events) -> None:
-        self.outcome = Outcome()
+    def __init__(self, cluster: DemoCluster, events: DemoEventLog) -> None:
+        self.outcome = DemoResults()
         self.chapter = ""
         self.error: BaseException | None = None
-        self._stage = stage
+        self._cluster = cluster
         self._events = events
-        self._thread = threading.Thread(target=self._direct, name="director")
+        self._thread = threading.Thread(target=self._run, name="director")
 
     @property
-    def goes_on(self) -> bool:
+    def is_running(self) -> bool:
         """Whether the background thread is still running."""
         return self._thread.is_alive()
 
@@ -112,59 +126,59 @@ class Director:
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        self._stage.end()
+        self._cluster.cancel_waits()
         self._thread.join()
 
     def wait(self, seconds: float) -> None:
         """Wait until the thread exits, for at most `seconds`."""
         self._thread.join(seconds)
 
-    def _direct(self) -> None:
+    def _run(self) -> None:
         try:
             for chapter in itertools.chain(OPENING, itertools.cycle(CYCLE)):
-                self._play(chapter)
-        except Stopped:
+                self._run_chapter(chapter)
+        except DemoStoppedError:
             return
         except Exception as error:  # noqa: BLE001  # carried to the main thread, which raises it
             self.error = error
 
-    def _play(self, chapter: Chapter) -> None:
+    def _run_chapter(self, chapter: DemoChapter) -> None:
         self.chapter = chapter.title
-        if not play_one(self._stage, chapter, self.outcome):
-            self._stage.heal()
+        if not run_chapter(self._cluster, chapter, self.outcome):
+            self._cluster.heal()
         self.chapter = f"{chapter.title}: done"
         if chapter not in OPENING and chapter.title != "a majority killed":
-            self._stage.pass_time(PAUSE_MS)
+            self._cluster.pass_time(PAUSE_MS)
 
-    def view(self) -> LiveView:
+    def frame(self) -> DemoFrame:
         """Collect the current state of the cluster for one frame of the display."""
-        stage = self._stage
-        statuses = {name: node.status() for name, node in stage.nodes.items()}
-        tally = stage.crontab.tally()
-        finished = stage.crontab.finished
+        cluster = self._cluster
+        statuses = {name: node.status() for name, node in cluster.nodes.items()}
+        tally = cluster.crontab.tally()
+        finished = cluster.crontab.finished
         count = tally.count(range(finished))
-        return LiveView(
+        return DemoFrame(
             headline=_headline(statuses),
             lease_ms=LEASE_MS,
             nodes=[
                 _node_line(node, statuses[node.name], tally.runs_of(node.name))
-                for node in stage.nodes.values()
+                for node in cluster.nodes.values()
             ],
-            instances=[_instance_line(name, stage.states[name], statuses) for name in INSTANCES],
+            instances=[_instance_line(name, cluster.states[name], statuses) for name in INSTANCES],
             recent=[tally.nodes(tick) for tick in range(max(0, finished - RECENT_TICKS), finished)],
             summary=(
-                f"         {count.ticks} ticks, {count.runs} runs, {count.doubles} run twice, "
-                f"{count.idle} without a run"
+                f"         {count.ticks} ticks, {count.runs} runs, {count.duplicates} run twice, "
+                f"{count.missed} without a run"
             ),
             chapter=self.chapter,
-            events=self._events.last(),
+            events=self._events.recent(),
         )
 
 
-Statuses = dict[str, dict[str, Any] | None]
+StatusByNode = dict[str, dict[str, Any] | None]
 
 
-def _headline(statuses: Statuses) -> str:
+def _headline(statuses: StatusByNode) -> str:
     servers = {
         instance["server"] for status in statuses.values() if status for instance in status["instances"]
     } - {""}
@@ -172,19 +186,19 @@ def _headline(statuses: Statuses) -> str:
     return f"leader demo: three agents, five servers{kind}, a lease of {LEASE_MS // 1000} s. Ctrl-C ends it."
 
 
-def _node_line(node: Node, status: dict[str, Any] | None, runs: int) -> NodeLine:
+def _node_line(node: DemoNode, status: dict[str, Any] | None, runs: int) -> DemoNodeRow:
     if status is None:
-        return NodeLine(node.name, "", 0, 0, runs)
+        return DemoNodeRow(node.name, "", 0, 0, runs)
     election = status["elections"][0]
-    return NodeLine(node.name, election["role"], election["term"], election["remaining_ms"], runs)
+    return DemoNodeRow(node.name, election["role"], election["term"], election["remaining_ms"], runs)
 
 
-def _instance_line(name: str, state: str, statuses: Statuses) -> InstanceLine:
+def _instance_line(name: str, state: str, statuses: StatusByNode) -> DemoServerState:
     """Describe a server as the leader sees it or, without a leader, as any responding agent does."""
-    answering = [status for status in statuses.values() if status]
-    answering.sort(key=lambda status: status["elections"][0]["remaining_ms"], reverse=True)
-    if not answering or state != UP:
-        return InstanceLine(name, state, "")
-    votes = answering[0]["elections"][0]["votes"]
+    responding = [status for status in statuses.values() if status]
+    responding.sort(key=lambda status: status["elections"][0]["remaining_ms"], reverse=True)
+    if not responding or state != UP:
+        return DemoServerState(name, state, "")
+    votes = responding[0]["elections"][0]["votes"]
     vote = next(vote for vote in votes if vote["instance"] == name)
-    return InstanceLine(name, state, vote["holder"] if vote["state"] == "held" else vote["state"])
+    return DemoServerState(name, state, vote["holder"] if vote["state"] == "held" else vote["state"])

@@ -8,11 +8,17 @@ from pathlib import Path
 from leader.api.client import Client
 from leader.durations import format_duration
 from leader.errors import AgentUnreachable
-from leader.protocol.snapshot import Leadership
+from leader.protocol.snapshot import LeadershipStatus
 
 CLUSTER = "demo"
 ELECTION = "default"
-FOREIGN = ("RUNTIME_DIRECTORY", "STATE_DIRECTORY", "NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID")
+SERVICE_MANAGER_VARIABLES = (
+    "RUNTIME_DIRECTORY",
+    "STATE_DIRECTORY",
+    "NOTIFY_SOCKET",
+    "WATCHDOG_USEC",
+    "WATCHDOG_PID",
+)
 """Variables that a service manager may set for the demo and that its agents must not inherit."""
 
 
@@ -21,11 +27,11 @@ def clean_environment() -> dict[str, str]:
     return {
         name: value
         for name, value in os.environ.items()
-        if not name.startswith("LEADER_") and name not in FOREIGN
+        if not name.startswith("LEADER_") and name not in SERVICE_MANAGER_VARIABLES
     }
 
 
-def configuration(name: str, instances: dict[str, str], lease_ms: int) -> str:
+def render_config(name: str, instances: dict[str, str], lease_ms: int) -> str:
     """Return the text of one node's configuration file."""
     listed = ", ".join(f'{instance} = "{url}"' for instance, url in instances.items())
     return (
@@ -34,7 +40,7 @@ def configuration(name: str, instances: dict[str, str], lease_ms: int) -> str:
     )
 
 
-class Node:
+class DemoNode:
     """A demo node whose agent process can be started, stopped and restarted."""
 
     def __init__(self, name: str, directory: Path, settings: str) -> None:
@@ -75,14 +81,14 @@ class Node:
         assert self.process is not None, "the agent does not run"
         self.process.terminate()
 
-    def ended(self) -> bool:
+    def has_exited(self) -> bool:
         """Return whether the agent has exited, and reap it if so."""
         if self.process is None or self.process.poll() is None:
             return self.process is None
         self.process = None
         return True
 
-    def leadership(self) -> Leadership | None:
+    def leadership(self) -> LeadershipStatus | None:
         """Return the agent's response to `is-leader`, or None if it is unreachable."""
         try:
             return self.client.leadership(ELECTION)
@@ -96,7 +102,7 @@ class Node:
         except AgentUnreachable:
             return None
 
-    def last_words(self) -> str:
+    def last_log_line(self) -> str:
         """Return the last line of the agent's log."""
         try:
             lines = self._log.read_text(errors="replace").strip().splitlines()

@@ -14,16 +14,16 @@ from typing import Any, Self, TypeVar
 
 from leader import clock
 from leader.clock import MILLISECOND_NS
-from leader.demo.crontab import Crontab
-from leader.demo.nodes import Node, configuration
-from leader.instances.embedded import EmbeddedQuorum, OwnedGroup
+from leader.demo.crontab import DemoScheduler
+from leader.demo.nodes import DemoNode, render_config
+from leader.instances.embedded import EmbeddedQuorum, OwnedProcessGroup
 
 LEASE_MS = 2000
 NODES = ("node-1", "node-2", "node-3")
 INSTANCES = "abcde"
 POLL_S = 0.02
 FINE_POLL_S = 0.003
-START_WITHIN_MS = 60_000
+START_TIMEOUT_MS = 60_000
 
 UP, KILLED, HUNG, EMPTIED = "up", "killed", "hung", "emptied"
 
@@ -31,23 +31,23 @@ UP, KILLED, HUNG, EMPTIED = "up", "killed", "hung", "emptied"
 T = TypeVar("T")
 
 
-class Failed(Exception):
+class DemoCheckError(Exception):
     """Raised when a chapter's check fails; the message describes the actual outcome."""
 
 
-class Stopped(Exception):
+class DemoStoppedError(Exception):
     """Raised to abort a wait when the demo shuts down."""
 
 
 @dataclass(frozen=True, slots=True)
-class Lead:
+class ObservedLeader:
     """The name and term of a node that reported being the leader."""
 
     node: str
     term: int
 
 
-def nothing() -> None:
+def no_check() -> None:
     """Check nothing; this is the default invariant of a wait."""
 
 
@@ -59,23 +59,23 @@ def elapsed_ms(since_ns: int) -> int:
 class DemoCluster:
     """The demo's processes. The context manager runs the servers; the first chapter starts the rest."""
 
-    def __init__(self, directory: Path, tell: Callable[[str], None]) -> None:
+    def __init__(self, directory: Path, log: Callable[[str], None]) -> None:
         """Prepare the cluster in `directory`; `log` receives the progress messages.
 
         Raises:
             InstanceError: No Redis server executable was found.
         """
-        self.tell = tell
+        self.log = log
         self.quorum = EmbeddedQuorum(directory / "servers", len(INSTANCES))
         self.states = dict.fromkeys(INSTANCES, UP)
         urls = dict(zip(INSTANCES, self.quorum.urls, strict=True))
         self.nodes = {
-            name: Node(name, directory / name, configuration(name, urls, LEASE_MS)) for name in NODES
+            name: DemoNode(name, directory / name, render_config(name, urls, LEASE_MS)) for name in NODES
         }
-        self._group = OwnedGroup()
+        self._group = OwnedProcessGroup()
         self._stack = ExitStack()
-        self._ends = threading.Event()
-        self.crontab = Crontab(list(self.nodes.values()), directory / "ticks")
+        self._stopping = threading.Event()
+        self.crontab = DemoScheduler(list(self.nodes.values()), directory / "ticks")
 
     def __enter__(self) -> Self:
         with ExitStack() as stack:
@@ -89,22 +89,22 @@ class DemoCluster:
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        self.end()
+        self.cancel_waits()
         self._stack.close()
 
-    def end(self) -> None:
+    def cancel_waits(self) -> None:
         """Abort current and future waits."""
-        self._ends.set()
+        self._stopping.set()
 
     # Waiting.
 
-    def until(
+    def wait_until(
         self,
-        what: str,
+        description: str,
         condition: Callable[[], T | None],
-        within_ms: int,
+        timeout_ms: int,
         *,
-        meanwhile: Callable[[], None] = nothing,
+        invariant: Callable[[], None] = no_check,
         poll_s: float = POLL_S,
     ) -> T:
         """Poll `condition` and return its first result that is neither None nor False.
@@ -115,23 +115,25 @@ class DemoCluster:
         """
         started = clock.now_ns()
         while True:
-            meanwhile()
+            invariant()
             found = condition()
             if found is not None and found is not False:
                 return found
-            if elapsed_ms(started) > within_ms:
-                raise Failed(f"{what}: not within {within_ms / 1000:g} s")
-            if self._ends.wait(poll_s):
-                raise Stopped
+            if elapsed_ms(started) > timeout_ms:
+                raise DemoCheckError(f"{description}: not within {timeout_ms / 1000:g} s")
+            if self._stopping.wait(poll_s):
+                raise DemoStoppedError
 
-    def pass_time(self, milliseconds: int, meanwhile: Callable[[], None] = nothing) -> None:
+    def pass_time(self, milliseconds: int, invariant: Callable[[], None] = no_check) -> None:
         """Wait for the given time while repeatedly checking `invariant`."""
         started = clock.now_ns()
-        self.until("time", lambda: elapsed_ms(started) >= milliseconds, milliseconds * 2, meanwhile=meanwhile)
+        self.wait_until(
+            "time", lambda: elapsed_ms(started) >= milliseconds, milliseconds * 2, invariant=invariant
+        )
 
     # Leadership.
 
-    def leader(self, among: Iterable[str] = NODES) -> Lead | None:
+    def leader(self, among: Iterable[str] = NODES) -> ObservedLeader | None:
         """Return the leader among these nodes, or None.
 
         Nodes are queried in sequence, so leadership may move between requests. Two leaders count as
@@ -140,33 +142,37 @@ class DemoCluster:
         Raises:
             DemoCheckError: Two nodes lead at once.
         """
-        leads = self._leads(among)
-        if len(leads) > 1:
-            leads = self._leads(lead.node for lead in leads)
-        if len(leads) > 1:
-            raise Failed(f"two nodes lead at once: {leads[0].node} and {leads[1].node}")
-        return leads[0] if leads else None
+        leaders = self._query_leaders(among)
+        if len(leaders) > 1:
+            leaders = self._query_leaders(leader.node for leader in leaders)
+        if len(leaders) > 1:
+            raise DemoCheckError(f"two nodes lead at once: {leaders[0].node} and {leaders[1].node}")
+        return leaders[0] if leaders else None
 
-    def _leads(self, among: Iterable[str]) -> list[Lead]:
-        answers = (self.nodes[name].leadership() for name in among)
-        return [Lead(answer.node, answer.term) for answer in answers if answer and answer.leader]
+    def _query_leaders(self, among: Iterable[str]) -> list[ObservedLeader]:
+        responses = (self.nodes[name].leadership() for name in among)
+        return [
+            ObservedLeader(response.node, response.term)
+            for response in responses
+            if response and response.leader
+        ]
 
-    def wait_for_leader(self) -> Lead:
+    def wait_for_leader(self) -> ObservedLeader:
         """Wait until there is a leader and return it.
 
         Raises:
             DemoCheckError: The wait timed out.
         """
-        return self.until("a leader", self.leader, START_WITHIN_MS)
+        return self.wait_until("a leader", self.leader, START_TIMEOUT_MS)
 
-    def stays(self, lead: Lead) -> Callable[[], None]:
+    def same_leader_check(self, leader: ObservedLeader) -> Callable[[], None]:
         """Return a function that checks that leader and term are unchanged."""
 
         def check() -> None:
             now = self.leader()
-            if now != lead:
+            if now != leader:
                 instead = f"{now.node} leads with term {now.term}" if now else "nobody leads"
-                raise Failed(f"{lead.node} led with term {lead.term}, and now {instead}")
+                raise DemoCheckError(f"{leader.node} led with term {leader.term}, and now {instead}")
 
         return check
 
@@ -178,7 +184,7 @@ class DemoCluster:
             if node.process is None:
                 node.start(self._group.id)
 
-    def agents_answer(self) -> bool:
+    def all_agents_respond(self) -> bool:
         """Return whether every agent responds."""
         return all(node.leadership() is not None for node in self.nodes.values())
 
@@ -186,25 +192,25 @@ class DemoCluster:
         """Start scheduling the jobs."""
         self.crontab.start(self._group.id)
 
-    def rejoin(self, name: str, lead: Lead) -> None:
+    def rejoin(self, name: str, leader: ObservedLeader) -> None:
         """Restart an agent and wait until the leader sees it as a candidate.
 
         Raises:
             DemoCheckError: The wait timed out.
         """
         self.nodes[name].start(self._group.id)
-        self.until(
+        self.wait_until(
             f"{name} back as a candidate",
-            lambda: self._is_candidate(name, lead),
-            START_WITHIN_MS,
-            meanwhile=self.stays(lead),
+            lambda: self._is_candidate(name, leader),
+            START_TIMEOUT_MS,
+            invariant=self.same_leader_check(leader),
         )
 
-    def _is_candidate(self, name: str, lead: Lead) -> bool:
-        answer = self.nodes[name].leadership()
-        if answer is None or answer.holder != lead.node:
+    def _is_candidate(self, name: str, leader: ObservedLeader) -> bool:
+        response = self.nodes[name].leadership()
+        if response is None or response.holder != leader.node:
             return False
-        known = self.view(lead)["nodes"]
+        known = self.leader_status(leader)["nodes"]
         return any(node["name"] == name and node["sees_majority"] for node in known)
 
     def _kill_agents(self) -> None:
@@ -213,11 +219,11 @@ class DemoCluster:
 
     # Instances, by name.
 
-    def harm_instance(self, name: str, how: str) -> None:
+    def inject_fault(self, name: str, fault: str) -> None:
         """Kill a server (SIGKILL), suspend it (SIGSTOP) or erase its data (FLUSHALL)."""
-        harm = {KILLED: self.quorum.kill, HUNG: self.quorum.hang, EMPTIED: self.quorum.flush}[how]
-        harm(INSTANCES.index(name))
-        self.states[name] = how
+        inject = {KILLED: self.quorum.kill, HUNG: self.quorum.hang, EMPTIED: self.quorum.flush}[fault]
+        inject(INSTANCES.index(name))
+        self.states[name] = fault
 
     def heal_instance(self, name: str) -> None:
         """Restart a killed server without data, or resume a suspended one."""
@@ -233,33 +239,33 @@ class DemoCluster:
             self.heal_instance(name)
         self.start_agents()
 
-    def view(self, lead: Lead) -> dict[str, Any]:
+    def leader_status(self, leader: ObservedLeader) -> dict[str, Any]:
         """Return the status of the leader's agent.
 
         Raises:
             DemoCheckError: The agent does not respond.
         """
-        status = self.nodes[lead.node].status()
+        status = self.nodes[leader.node].status()
         if status is None:
-            raise Failed(f"the agent of {lead.node} does not answer")
+            raise DemoCheckError(f"the agent of {leader.node} does not answer")
         return status
 
-    def is_missed(self, name: str, lead: Lead) -> bool:
+    def is_fault_detected(self, name: str, leader: ObservedLeader) -> bool:
         """Return whether the leader has noticed that a server is unresponsive or has lost its record."""
-        vote, instance = self._sight(name, lead)
+        vote, instance = self._vote_and_instance(name, leader)
         return bool(instance["problem"]) or vote["state"] == "fresh"
 
-    def has_lost_record(self, name: str, lead: Lead) -> bool:
+    def has_lost_record(self, name: str, leader: ObservedLeader) -> bool:
         """Return whether the leader saw a fresh record on a server, which is unclaimable for one lease."""
-        return bool(self._sight(name, lead)[0]["state"] == "fresh")
+        return bool(self._vote_and_instance(name, leader)[0]["state"] == "fresh")
 
-    def votes_for(self, name: str, lead: Lead) -> bool:
+    def votes_for(self, name: str, leader: ObservedLeader) -> bool:
         """Return whether a server responds and granted the leader's latest request."""
-        vote, instance = self._sight(name, lead)
+        vote, instance = self._vote_and_instance(name, leader)
         return bool(vote["granted"] and vote["state"] == "held" and not instance["problem"])
 
-    def _sight(self, name: str, lead: Lead) -> tuple[dict[str, Any], dict[str, Any]]:
-        view = self.view(lead)
+    def _vote_and_instance(self, name: str, leader: ObservedLeader) -> tuple[dict[str, Any], dict[str, Any]]:
+        view = self.leader_status(leader)
         votes = {vote["instance"]: vote for vote in view["elections"][0]["votes"]}
         instances = {instance["name"]: instance for instance in view["instances"]}
         return votes[name], instances[name]

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 
-class Severity(StrEnum):
+class FindingSeverity(StrEnum):
     """The severity of a finding: informational, a risk, or an actual failure."""
 
     INFO = "info"
@@ -18,19 +18,19 @@ class Severity(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Finding:
+class DoctorFinding:
     """A diagnostic result: the observation (`what`), its impact (`why`) and the fix (`remedy`).
 
     `code` names the rule, such as `instance-replica`, and stays the same over versions.
     """
 
-    severity: Severity
+    severity: FindingSeverity
     code: str
     what: str
     why: str
     remedy: str
 
 
-def needs_somebody(findings: Iterable[Finding]) -> bool:
+def needs_attention(findings: Iterable[DoctorFinding]) -> bool:
     """Return whether any finding is a warning or critical."""
-    return any(finding.severity is not Severity.INFO for finding in findings)
+    return any(finding.severity is not FindingSeverity.INFO for finding in findings)

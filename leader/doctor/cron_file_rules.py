@@ -6,95 +6,117 @@ from collections.abc import Iterator
 from itertools import pairwise
 from pathlib import PurePath
 
-from leader.cron.dialects import BLANKS, FIELDS
-from leader.cron.guarded_lines import ASSIGNMENT, Script, simples
-from leader.cron.parser import ODD, ODD_ONE, ONCE_SHELL, Sheet
-from leader.cron.shell_parser import Edit, Word
-from leader.doctor import Severity
-from leader.doctor.cron_problem import Fault
+from leader.cron.dialects import FIELDS, WHITESPACE
+from leader.cron.guarded_lines import ASSIGNMENT, ShellScript, simple_commands
+from leader.cron.parser import ONCE_SHELL, PASTED_CHARACTER, PASTED_CHARACTERS, ParsedCrontab
+from leader.cron.shell_parser import ShellToken, TextEdit
+from leader.doctor import FindingSeverity
+from leader.doctor.cron_problem import CrontabProblem
 from leader.sanitize import NAME_CHARACTERS
 
-CRITICAL, WARNING = Severity.CRITICAL, Severity.WARNING
+CRITICAL, WARNING = FindingSeverity.CRITICAL, FindingSeverity.WARNING
 USUAL_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
-READ_BY_ALL = re.compile(r"[\w*,/-]*")
+PORTABLE_FIELD = re.compile(r"[\w*,/-]*")
 """The schedule field syntax that every cron supports."""
 
-FOR_ONCE = re.compile(r"LEADER_(?:JOB|OVERLAP|SHELL)=")
+ONCE_VARIABLE = re.compile(r"LEADER_(?:JOB|OVERLAP|SHELL)=")
 """Variables that only leader-once reads."""
 
-FOR_EVERY_NODE = re.compile(
+PER_MACHINE_PROGRAM = re.compile(
     r"(?<![\w.-])(?:run-parts|anacron|hostname|logrotate|apt-get|unattended-upgrade)(?![\w./=-])"
 )
 """Matches programs that maintain the local machine, but not options or files with similar names."""
 
 
-def ignored_name(sheet: Sheet) -> Iterator[Fault]:
+def check_file_name(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     """Report a file in cron.d that cron ignores because of its name."""
-    path, cron = PurePath(sheet.name), sheet.host.cron
+    path, cron = PurePath(crontab.name), crontab.host.cron
     if path.parent.name == "cron.d" and not cron.files.fullmatch(path.name):
-        good = "".join(sign if sign in NAME_CHARACTERS - {"."} else "-" for sign in path.name)
+        good = "".join(character if character in NAME_CHARACTERS - {"."} else "-" for character in path.name)
         can_be_named = cron.files.fullmatch(good)
         remedy = f"rename it: {path.with_name(good)}" if can_be_named else "use the crontab of a user"
         what = f"{cron.name} reads no file of this name in cron.d"
-        yield Fault(CRITICAL, "crontab-ignored-name", 0, what, "so no job in it ever starts", remedy)
+        yield CrontabProblem(CRITICAL, "crontab-ignored-name", 0, what, "so no job in it ever starts", remedy)
 
 
-def permissions(sheet: Sheet) -> Iterator[Fault]:
+def check_permissions(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     """Report a file in cron.d that is not owned by root or is writable by others."""
-    path, cron = PurePath(sheet.name), sheet.host.cron
-    if sheet.file is None or path.parent.name != "cron.d" or not cron.forbidden_mode:
+    path, cron = PurePath(crontab.name), crontab.host.cron
+    if crontab.file is None or path.parent.name != "cron.d" or not cron.forbidden_mode:
         return
     is_installed = path.parent == PurePath("/etc/cron.d")
-    mode = stat.S_IMODE(sheet.file.st_mode)
+    mode = stat.S_IMODE(crontab.file.st_mode)
     why = f"{cron.name} ignores such a file in /etc/cron.d"
     if mode & cron.forbidden_mode:
-        severity, remedy = CRITICAL if is_installed else WARNING, f"chmod 644 {sheet.name}"
-        yield Fault(severity, "crontab-permissions", 0, f"its mode is {mode:o}", why, remedy)
-    elif sheet.file.st_uid != 0 and is_installed:
-        yield Fault(
-            CRITICAL, "crontab-permissions", 0, "root does not own it", why, f"chown root {sheet.name}"
+        severity, remedy = CRITICAL if is_installed else WARNING, f"chmod 644 {crontab.name}"
+        yield CrontabProblem(severity, "crontab-permissions", 0, f"its mode is {mode:o}", why, remedy)
+    elif crontab.file.st_uid != 0 and is_installed:
+        yield CrontabProblem(
+            CRITICAL, "crontab-permissions", 0, "root does not own it", why, f"chown root {crontab.name}"
         )
 
 
-def no_newline(sheet: Sheet) -> Iterator[Fault]:
+def check_final_newline(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     """Report a missing newline at the end of the file."""
-    last = sheet.text.rpartition("\n")[2].strip(" \t")
-    if last and last[0] != "#" and sheet.host.cron.wants_last_newline:
+    last = crontab.text.rpartition("\n")[2].strip(" \t")
+    if last and last[0] != "#" and crontab.host.cron.needs_final_newline:
         what, remedy = "the last line has no newline at its end", "add a newline at the end of the file"
-        yield Fault(
-            CRITICAL, "crontab-no-newline", sheet.text.count("\n") + 1, what, f"{sheet.loss} for that", remedy
+        yield CrontabProblem(
+            CRITICAL,
+            "crontab-no-newline",
+            crontab.text.count("\n") + 1,
+            what,
+            f"{crontab.error_impact} for that",
+            remedy,
         )
 
 
-def too_long(sheet: Sheet) -> Iterator[Fault]:
+def check_length(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     """Report files and commands that exceed cron's length limits."""
-    cron, count = sheet.host.cron, sheet.text.count("\n")
-    if 0 < cron.longest_file < count:
-        what = f"the file has {count} lines, more than {cron.longest_file}"
+    cron, count = crontab.host.cron, crontab.text.count("\n")
+    if 0 < cron.max_lines < count:
+        what = f"the file has {count} lines, more than {cron.max_lines}"
         remedy = "spread them over several files"
-        yield Fault(CRITICAL, "crontab-too-long", cron.longest_file + 1, what, sheet.loss, remedy)
-    for line in sheet.lines:
+        yield CrontabProblem(
+            CRITICAL, "crontab-too-long", cron.max_lines + 1, what, crontab.error_impact, remedy
+        )
+    for line in crontab.lines:
         length = len(line.entry.line[line.entry.start :].encode(errors="replace"))
-        if 0 < cron.longest_command < length:
-            what = f"the command has {length} bytes, more than {cron.longest_command}"
+        if 0 < cron.max_command_bytes < length:
+            what = f"the command has {length} bytes, more than {cron.max_command_bytes}"
             remedy = "put the command into a script, and call that"
-            yield Fault(CRITICAL, "crontab-too-long", line.entry.number, what, sheet.loss, remedy)
+            yield CrontabProblem(
+                CRITICAL, "crontab-too-long", line.entry.number, what, crontab.error_impact, remedy
+            )
 
 
-def unreadable(sheet: Sheet) -> Iterator[Fault]:
+def check_invalid_lines(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     """Report lines that cron cannot parse."""
-    for lost in sheet.crontab.lost if sheet.host.cron.loses else ():
-        odd = tuple(Edit(one.start(), one.end(), ODD[one.group()]) for one in ODD_ONE.finditer(lost.line))
+    for invalid in crontab.crontab.invalid if crontab.host.cron.ignored_on_error else ():
+        pasted = tuple(
+            TextEdit(one.start(), one.end(), PASTED_CHARACTERS[one.group()])
+            for one in PASTED_CHARACTER.finditer(invalid.line)
+        )
         code = (
-            "crontab-character" if odd else "crontab-schedule" if lost.is_schedule else "crontab-unreadable"
+            "crontab-character"
+            if pasted
+            else "crontab-schedule"
+            if invalid.is_schedule
+            else "crontab-unreadable"
         )
-        what = f"{sheet.host.cron.name} cannot read this line: {lost.why}"
-        yield Fault(
-            CRITICAL, code, lost.number, what, sheet.loss, "" if odd else _how_to_write(lost.line), odd
+        what = f"{crontab.host.cron.name} cannot read this line: {invalid.reason}"
+        yield CrontabProblem(
+            CRITICAL,
+            code,
+            invalid.number,
+            what,
+            crontab.error_impact,
+            "" if pasted else _syntax_hint(invalid.line),
+            pasted,
         )
 
 
-def _how_to_write(line: str) -> str:
+def _syntax_hint(line: str) -> str:
     text = line.strip()
     if re.match(r"export\s+\w+=", text):
         return "leave out the word export"
@@ -107,179 +129,205 @@ def _how_to_write(line: str) -> str:
     return "put a # in front of a comment, and join a continued command into one line"
 
 
-def half_read(sheet: Sheet) -> Iterator[Fault]:
+def check_schedule(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     """Report schedules that cron reads only in part, or that never fire."""
-    for line in sheet.guarded:
-        number, said = line.entry.number, BLANKS.split(line.entry.line[: line.entry.user_at].strip(" \t"))
-        halves = [(word, READ_BY_ALL.match(word)) for word in said if not word.startswith("@")]
+    for line in crontab.guarded:
+        number, value = (
+            line.entry.number,
+            WHITESPACE.split(line.entry.line[: line.entry.user_at].strip(" \t")),
+        )
+        halves = [(word, PORTABLE_FIELD.match(word)) for word in value if not word.startswith("@")]
         part = next(((word, half.group()) for word, half in halves if half and half.group() != word), None)
         schedule = line.entry.schedule
         if schedule and schedule.is_empty:
             what, remedy = "its schedule never matches", "write the earlier day or hour first, as in mon-fri"
-            yield Fault(CRITICAL, "crontab-never", number, what, "so the job never starts", remedy)
+            yield CrontabProblem(CRITICAL, "crontab-never", number, what, "so the job never starts", remedy)
         elif part and "~" not in part[0]:
-            what = f"{sheet.host.cron.name} reads {part[1]!r} of {part[0]!r}"
+            what = f"{crontab.host.cron.name} reads {part[1]!r} of {part[0]!r}"
             why = "it ignores what follows"
-            yield Fault(
+            yield CrontabProblem(
                 WARNING, "crontab-schedule", number, what, why, f"write {part[1]}, or use different syntax"
             )
 
 
-def sixth_field(sheet: Sheet) -> Iterator[Fault]:
+def check_sixth_field(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     """Report a sixth schedule field, which only other schedulers support."""
-    for line in sheet.guarded:
+    for line in crontab.guarded:
         first = line.entry.line[line.entry.start :].partition(" ")[0]
         if re.fullmatch(r"\?|\d+(?:[,/-]\d+)*", first):
             what = f"the command begins with {first!r}, as if a schedule had six fields"
             why, remedy = "the shell looks for a program of that name", "leave out the seconds or the year"
-            yield Fault(CRITICAL, "crontab-schedule", line.entry.number, what, why, remedy)
+            yield CrontabProblem(CRITICAL, "crontab-schedule", line.entry.number, what, why, remedy)
 
 
-def odd_character(sheet: Sheet) -> Iterator[Fault]:
+def check_characters(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     """Report typographic characters and HTML entities in commands."""
-    for line in sheet.guarded:
-        if line.odd:
-            first = line.odd[0]
+    for line in crontab.guarded:
+        if line.character_fixes:
+            first = line.character_fixes[0]
             what = f"{line.entry.line[first.start : first.end]!r} appears where {first.text!r} belongs"
             why = "it comes from a web page or a word processor, and means something else to the shell"
-            yield Fault(CRITICAL, "crontab-character", line.entry.number, what, why, edits=line.odd)
+            yield CrontabProblem(
+                CRITICAL, "crontab-character", line.entry.number, what, why, edits=line.character_fixes
+            )
 
 
-def user_field(sheet: Sheet) -> Iterator[Fault]:
+def check_user(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     """Report missing or unknown users in a system crontab."""
-    for line in sheet.lines if sheet.has_users else ():
+    for line in crontab.lines if crontab.has_users else ():
         entry = line.entry
         if line.lacks_user:
             what, why = (
                 "the user field is missing",
-                f"cron takes the next word for a user, and {sheet.loss}",
+                f"cron takes the next word for a user, and {crontab.error_impact}",
             )
-            edit = Edit(entry.start, entry.start, "root ")
-            yield Fault(CRITICAL, "crontab-user-missing", entry.number, what, why, edits=(edit,))
-        elif not sheet.host.is_user(entry.user):
-            what, why = f"this machine has no user {entry.user!r}", sheet.loss
-            edit = Edit(entry.user_at, entry.user_at + len(entry.user), "root")
-            yield Fault(
+            edit = TextEdit(entry.start, entry.start, "root ")
+            yield CrontabProblem(CRITICAL, "crontab-user-missing", entry.number, what, why, edits=(edit,))
+        elif not crontab.host.is_user(entry.user):
+            what, why = f"this machine has no user {entry.user!r}", crontab.error_impact
+            edit = TextEdit(entry.user_at, entry.user_at + len(entry.user), "root")
+            yield CrontabProblem(
                 CRITICAL, "crontab-user-unknown", entry.number, what, why, "add the user, or ", (edit,)
             )
 
 
-def extra_user(sheet: Sheet) -> Iterator[Fault]:
+def check_extra_user(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     """Report a user name before `leader` in a crontab that has no user column."""
-    for line in sheet.calling if not sheet.has_users else ():
+    for line in crontab.calling if not crontab.has_users else ():
         script, call = line.calls[0]
-        if [sheet.host.is_user(word.text) for word in call.before] == [True] and not call.is_started:
+        if [crontab.host.is_user(word.text) for word in call.before] == [True] and not call.is_executed:
             what = f"the user {call.before[0].text} precedes the command"
             why = "a user's own crontab has no user field, so the shell looks for a command of that name"
-            edit = script.text.instead(call.before[0].start, call.program.start, "")
-            yield Fault(CRITICAL, "crontab-user-extra", line.entry.number, what, why, edits=(edit,))
+            edit = script.text.replace_range(call.before[0].start, call.program.start, "")
+            yield CrontabProblem(CRITICAL, "crontab-user-extra", line.entry.number, what, why, edits=(edit,))
 
 
-def shell_setting(sheet: Sheet) -> Iterator[Fault]:
+def check_shell(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     """Report a SHELL that does not exist, or a leader-once SHELL that will not run every line below it."""
-    host = sheet.host
-    for setting in sheet.crontab.settings:
+    host = crontab.host
+    for setting in crontab.crontab.settings:
         if setting.name != "SHELL":
             continue
         is_once = setting.value.rpartition("/")[2] == ONCE_SHELL
-        if is_once and not host.cron.takes_shell:
+        if is_once and not host.cron.supports_shell:
             what = f"{host.cron.name} does not start every line with the program that SHELL= names"
             why, remedy = (
                 "some lines would run on every node",
                 "guard each line on its own: leader once JOB -c 'LINE'",
             )
-            yield Fault(CRITICAL, "crontab-shell-unfit", setting.number, what, why, remedy)
-        elif not setting.value.startswith("/") or not host.finds(setting.value, ""):
+            yield CrontabProblem(CRITICAL, "crontab-shell-unfit", setting.number, what, why, remedy)
+        elif not setting.value.startswith("/") or not host.has_program(setting.value, ""):
             name = (setting.value.split() or [""])[0].rpartition("/")[2]
             paths = [f"{folder}/{name}" for folder in reversed(USUAL_PATH.split(":"))]
             paths += [host.once_shell] if name == ONCE_SHELL else []
-            path = next((path for path in paths if name and host.finds(path, "")), "")
+            path = next((path for path in paths if name and host.has_program(path, "")), "")
             why = "cron treats everything after the = as a program's path, and runs no line if it is missing"
             remedy = "" if path else "install it on every node first, or name another one by its full path"
-            edits = (Edit(0, len(setting.line), f"SHELL={path}"),) if path else ()
+            edits = (TextEdit(0, len(setting.line), f"SHELL={path}"),) if path else ()
             what = f"there is no program {setting.value!r}"
-            yield Fault(CRITICAL, "crontab-shell", setting.number, what, why, remedy, edits)
+            yield CrontabProblem(CRITICAL, "crontab-shell", setting.number, what, why, remedy, edits)
 
 
-def for_every_node(sheet: Sheet) -> Iterator[Fault]:
+def check_per_machine_jobs(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     """Report per-machine jobs below SHELL=leader-once."""
-    for line in sheet.lines:
-        is_meant = line.entry.schedule is None or FOR_EVERY_NODE.search(line.entry.line, line.entry.start)
-        if line.shell == ONCE_SHELL and (is_meant or sheet.name == "/etc/crontab"):
+    for line in crontab.lines:
+        is_meant = line.entry.schedule is None or PER_MACHINE_PROGRAM.search(
+            line.entry.line, line.entry.start
+        )
+        if line.shell == ONCE_SHELL and (is_meant or crontab.name == "/etc/crontab"):
             what = f"{'this line' if is_meant else 'everything in /etc/crontab'} is meant for every node"
             why = "below SHELL=…/leader-once it runs on only one node, and the others skip it silently"
             remedy = (
                 "keep lines for every node and lines for one node in two files, such as /etc/cron.d/cluster"
             )
-            yield Fault(CRITICAL, "crontab-every-node", line.entry.number, what, why, remedy)
+            yield CrontabProblem(CRITICAL, "crontab-every-node", line.entry.number, what, why, remedy)
 
 
-def ignored_setting(sheet: Sheet) -> Iterator[Fault]:
+def check_variables(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     """Report variables that cron ignores or misreads."""
-    cron = sheet.host.cron
-    for setting in sheet.crontab.settings:
-        if setting.name == "PATH" and "$" in setting.value and cron.takes_settings:
+    cron = crontab.host.cron
+    for setting in crontab.crontab.settings:
+        if setting.name == "PATH" and "$" in setting.value and cron.supports_variables:
             path = setting.value.replace("${PATH}", USUAL_PATH).replace("$PATH", USUAL_PATH)
             why = "cron expands no variables there, so those directories are not searched"
             remedy = "list the directories in full" if "$" in path else ""
-            edits = () if "$" in path else (Edit(0, len(setting.line), f"PATH={path}"),)
-            yield Fault(
+            edits = () if "$" in path else (TextEdit(0, len(setting.line), f"PATH={path}"),)
+            yield CrontabProblem(
                 WARNING, "crontab-path-unexpanded", setting.number, "PATH has a $", why, remedy, edits
             )
-        if setting.name == "CRON_TZ" and not cron.knows_zone:
+        if setting.name == "CRON_TZ" and not cron.supports_time_zone:
             why = f"{cron.name} keeps the machine's own time zone, so jobs may start at unintended times"
             remedy = f"delete line {setting.number}, and write the times in the zone of the machine"
-            yield Fault(
+            yield CrontabProblem(
                 WARNING, "crontab-zone-ignored", setting.number, "CRON_TZ does nothing here", why, remedy
             )
 
 
-def unheard_setting(sheet: Sheet) -> Iterator[Fault]:
+def check_once_variables(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     """Report leader-once variables that never reach it or that belong on a single line."""
-    cron = sheet.host.cron
-    is_used = any(line.shell == ONCE_SHELL for line in sheet.lines)
-    for setting in sheet.crontab.settings:
+    cron = crontab.host.cron
+    is_used = any(line.shell == ONCE_SHELL for line in crontab.lines)
+    for setting in crontab.crontab.settings:
         if setting.name == "LEADER_JOB" and is_used:
             why = "it names a single line: from here it would make all lines below one job"
             where = "the line that it names"
-        elif setting.name.startswith("LEADER_") and not cron.takes_settings:
+        elif setting.name.startswith("LEADER_") and not cron.supports_variables:
             why, where = f"{cron.name} does not pass it on to the lines below", "each line"
         else:
             continue
         what = f"{setting.name} does nothing here"
         remedy = f"write it at the start of {where}: {setting.name}={setting.value} COMMAND"
-        yield Fault(WARNING, "crontab-setting-ignored", setting.number, what, why, remedy)
+        yield CrontabProblem(WARNING, "crontab-setting-ignored", setting.number, what, why, remedy)
 
 
-def late_setting(sheet: Sheet) -> Iterator[Fault]:
+def check_variable_position(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     """Report leader-once variables that are not at the start of their line."""
-    for line in sheet.lines:
+    for line in crontab.lines:
         found = _late_setting(line.script) if line.script and line.shell == ONCE_SHELL else None
         if line.script and found:
             setting, following = found
             what = f"{setting.text.partition('=')[0]} comes after the line's first command"
             why, start = "leader-once reads only variables set before it", line.entry.start
             edits = (
-                Edit(start, start, f"{setting.raw}; "),
-                line.script.text.instead(setting.start, following.start, ""),
+                TextEdit(start, start, f"{setting.raw}; "),
+                line.script.text.replace_range(setting.start, following.start, ""),
             )
-            yield Fault(WARNING, "crontab-setting-ignored", line.entry.number, what, why, edits=edits)
+            yield CrontabProblem(
+                WARNING, "crontab-setting-ignored", line.entry.number, what, why, edits=edits
+            )
 
 
-def _late_setting(script: Script) -> tuple[Word, Word] | None:
+def _late_setting(script: ShellScript) -> tuple[ShellToken, ShellToken] | None:
     """Return the first leader-once variable set before a later command, and the word after it."""
     has_begun = False
-    for simple, _ in simples(script.tree):
+    for simple, _ in simple_commands(script.tree):
         for word, following in pairwise(simple.words):
             if not ASSIGNMENT.match(word.raw):
                 break
-            if has_begun and FOR_ONCE.match(word.raw):
+            if has_begun and ONCE_VARIABLE.match(word.raw):
                 return word, following
         has_begun = has_begun or any(not ASSIGNMENT.match(word.raw) for word in simple.words)
     return None
 
 
 RULES = (
-    *(ignored_name, permissions, no_newline, too_long, unreadable, half_read, sixth_field, odd_character),
-    *(user_field, extra_user, shell_setting, for_every_node, ignored_setting, unheard_setting, late_setting),
+    *(
+        check_file_name,
+        check_permissions,
+        check_final_newline,
+        check_length,
+        check_invalid_lines,
+        check_schedule,
+        check_sixth_field,
+        check_characters,
+    ),
+    *(
+        check_user,
+        check_extra_user,
+        check_shell,
+        check_per_machine_jobs,
+        check_variables,
+        check_once_variables,
+        check_variable_position,
+    ),
 )

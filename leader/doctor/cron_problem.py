@@ -3,24 +3,24 @@
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from leader.cron.shell_parser import Edit
-from leader.doctor import Severity
+from leader.cron.shell_parser import TextEdit
+from leader.doctor import FindingSeverity
 
 
 @dataclass(frozen=True)
-class Fault:
+class CrontabProblem:
     """A problem in a crontab line (0 for the whole file), with a fix as text, edits or both."""
 
-    severity: Severity
+    severity: FindingSeverity
     code: str
     number: int
     what: str
     why: str
     remedy: str = ""
-    edits: tuple[Edit, ...] = ()
+    edits: tuple[TextEdit, ...] = ()
 
 
-def corrected(line: str, edits: Iterable[Edit]) -> str:
+def apply_edits(line: str, edits: Iterable[TextEdit]) -> str:
     """Apply edits to a line, skipping any that overlaps an earlier one."""
     pieces, at = [], 0
     for edit in sorted(set(edits), key=lambda edit: (edit.start, edit.end > edit.start, -edit.end)):

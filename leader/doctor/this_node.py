@@ -7,12 +7,12 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from leader.config.model import Config
-from leader.doctor import Finding, Severity
+from leader.doctor import DoctorFinding, FindingSeverity
 from leader.durations import format_duration
-from leader.protocol.runs import MOST_JOBS
-from leader.protocol.snapshot import NOT_YET, AgentView, HistoryView, NodeView
+from leader.protocol.runs import MAX_JOBS
+from leader.protocol.snapshot import NO_LEADER_YET, AgentView, HistoryView, NodeView
 
-LATELY_MS = 60 * 60 * 1000
+RECENT_MS = 60 * 60 * 1000
 _START = "start it: systemctl start leader, or `leader agent`"
 _RELOAD = "reload the agent (systemctl reload leader, or SIGHUP), or restart it"
 
@@ -22,14 +22,14 @@ class AgentFacts:
     """The agent's process and status, or the reason why it did not respond."""
 
     socket: str
-    silence: str = ""
+    error: str = ""
     pid: int = 0
     uid: int = 0
     view: AgentView | None = None
     history: HistoryView | None = None
 
 
-def examine_agent(facts: AgentFacts, version: str, config: Config | None) -> list[Finding]:
+def check_agent(facts: AgentFacts, version: str, config: Config | None) -> list[DoctorFinding]:
     """Check the agent; without a configuration, skip the checks that need one."""
     if facts.view is None:
         return [_absent(facts)]
@@ -38,16 +38,16 @@ def examine_agent(facts: AgentFacts, version: str, config: Config | None) -> lis
         *_version(view, version),
         *_leaderless(view),
         *_jobs(view),
-        *_aside(view),
+        *_ineligibility(view),
         *_incidents(facts.history),
     ]
     return found if config is None else [*found, *_configuration(facts, facts.view, config)]
 
 
-def _absent(facts: AgentFacts) -> Finding:
-    what, _, remedy = facts.silence.partition(": ")
-    return Finding(
-        Severity.WARNING,
+def _absent(facts: AgentFacts) -> DoctorFinding:
+    what, _, remedy = facts.error.partition(": ")
+    return DoctorFinding(
+        FindingSeverity.WARNING,
         "agent-absent",
         f"no agent answers on this node: {what}",
         "without one this node does not lead, and `leader is-leader` exits 3: guarded jobs do not run",
@@ -55,10 +55,10 @@ def _absent(facts: AgentFacts) -> Finding:
     )
 
 
-def _version(view: AgentView, version: str) -> Iterator[Finding]:
+def _version(view: AgentView, version: str) -> Iterator[DoctorFinding]:
     if view.version != version:
-        yield Finding(
-            Severity.WARNING,
+        yield DoctorFinding(
+            FindingSeverity.WARNING,
             "agent-version",
             f"the agent runs leader {view.version}, and {version} is installed",
             "it was not reloaded after the upgrade",
@@ -66,12 +66,12 @@ def _version(view: AgentView, version: str) -> Iterator[Finding]:
         )
 
 
-def _configuration(facts: AgentFacts, view: AgentView, config: Config) -> Iterator[Finding]:
+def _configuration(facts: AgentFacts, view: AgentView, config: Config) -> Iterator[DoctorFinding]:
     """Report differences between the running agent's settings and the configuration file."""
     differences = list(_differences(view, config))
     if differences:
-        yield Finding(
-            Severity.WARNING,
+        yield DoctorFinding(
+            FindingSeverity.WARNING,
             "agent-configuration",
             f"the agent (pid {facts.pid}, uid {facts.uid}) uses a different configuration from "
             f"{config.source}: {'; '.join(differences)}",
@@ -105,7 +105,7 @@ def _priorities(of: dict[str, int]) -> str:
     return ", ".join(f"{name} {priority}" for name, priority in sorted(of.items()))
 
 
-def _leaderless(view: AgentView) -> Iterator[Finding]:
+def _leaderless(view: AgentView) -> Iterator[DoctorFinding]:
     """Report elections without a leader, and why each candidate cannot lead."""
     for election in view.elections:
         if election.leader or election.unknown:
@@ -113,10 +113,10 @@ def _leaderless(view: AgentView) -> Iterator[Finding]:
         candidates = [node for node in view.nodes if node.priority.get(election.election)]
         obstacles = [_obstacle(node, view.lease_ms) for node in candidates]
         reason = "; ".join(obstacles) if all(obstacles) else ""
-        yield Finding(
-            Severity.CRITICAL,
+        yield DoctorFinding(
+            FindingSeverity.CRITICAL,
             "agent-leaderless",
-            f"nobody leads {election.election}: {reason or election.reason.removeprefix(NOT_YET)}",
+            f"nobody leads {election.election}: {reason or election.reason.removeprefix(NO_LEADER_YET)}",
             "its jobs run on no node meanwhile",
             "fix that on one of them; `leader resume` ends a pause"
             if reason
@@ -124,13 +124,13 @@ def _leaderless(view: AgentView) -> Iterator[Finding]:
         )
 
 
-def _jobs(view: AgentView) -> Iterator[Finding]:
+def _jobs(view: AgentView) -> Iterator[DoctorFinding]:
     """Report a full job table, in which each new job evicts another."""
-    if len(view.jobs) >= MOST_JOBS:
-        yield Finding(
-            Severity.WARNING,
+    if len(view.jobs) >= MAX_JOBS:
+        yield DoctorFinding(
+            FindingSeverity.WARNING,
             "agent-jobs",
-            f"{len(view.jobs)} jobs of `leader once` exist, and only {MOST_JOBS} of them are remembered",
+            f"{len(view.jobs)} jobs of `leader once` exist, and only {MAX_JOBS} of them are remembered",
             "a job whose last start is forgotten may repeat a scheduled run when a node calls late",
             "guard some of them by `leader is-leader`, or give them a cluster of their own",
         )
@@ -145,19 +145,19 @@ def _obstacle(node: NodeView, lease_ms: int) -> str:
     return "" if node.sees_majority else f"{node.name} sees no majority of the Redis servers"
 
 
-def _aside(view: AgentView) -> Iterator[Finding]:
+def _ineligibility(view: AgentView) -> Iterator[DoctorFinding]:
     """Report why this node deliberately stays out of elections."""
     if view.pause is not None:
-        yield Finding(
-            Severity.WARNING,
+        yield DoctorFinding(
+            FindingSeverity.WARNING,
             "agent-paused",
             f"this node is paused: {view.pause.reason or 'no reason was given'} (by {view.pause.by})",
             "it cannot lead until it is resumed",
             "leader resume",
         )
     if view.unfit:
-        yield Finding(
-            Severity.WARNING,
+        yield DoctorFinding(
+            FindingSeverity.WARNING,
             "agent-unfit",
             f"this node is unhealthy: {view.unfit}",
             "it cannot lead until its health check passes",
@@ -165,12 +165,12 @@ def _aside(view: AgentView) -> Iterator[Finding]:
         )
 
 
-def _incidents(history: HistoryView | None) -> Iterator[Finding]:
+def _incidents(history: HistoryView | None) -> Iterator[DoctorFinding]:
     """Report the incidents on this machine in the last hour."""
     for incident in history.incidents if history else ():
-        if incident.ms_ago <= LATELY_MS:
-            yield Finding(
-                Severity.WARNING,
+        if incident.ms_ago <= RECENT_MS:
+            yield DoctorFinding(
+                FindingSeverity.WARNING,
                 f"agent-{incident.kind}",
                 f"{incident.sentence} (at {incident.at})",
                 "a node that freezes for longer than the lease loses leadership",
@@ -180,7 +180,7 @@ def _incidents(history: HistoryView | None) -> Iterator[Finding]:
 
 
 SLOW_CLOCKS = frozenset({"acpi_pm", "hpet", "jiffies", "pit"})
-FEWEST_FILES = 1024
+MIN_OPEN_FILES = 1024
 """An agent holds two connections per Redis server and one per client."""
 BRIEF_SLEEP_MS = 1_000
 
@@ -194,22 +194,22 @@ class HostFacts:
     slept_ms: int = 0
     file_limit: int | None = None
     socket: str = ""
-    socket_is_there: bool = False
+    socket_exists: bool = False
     may_use_socket: bool = True
     in_container: bool = False
     missing_watchdog: str = ""
     """The path of the configured watchdog device, if it does not exist."""
 
 
-def examine_machine(facts: HostFacts) -> list[Finding]:
+def check_machine(facts: HostFacts) -> list[DoctorFinding]:
     """Check this machine for conditions that affect the agent."""
     return [*_clocks(facts), *_sleep(facts), *_socket(facts), *_files(facts), *_watchdog(facts)]
 
 
-def _clocks(facts: HostFacts) -> Iterator[Finding]:
+def _clocks(facts: HostFacts) -> Iterator[DoctorFinding]:
     if facts.clock_source in SLOW_CLOCKS:
-        yield Finding(
-            Severity.WARNING,
+        yield DoctorFinding(
+            FindingSeverity.WARNING,
             "host-clock-source",
             f"the kernel takes the time from {facts.clock_source}",
             "it fell back to a slow clock, often because the better one was found to be unreliable",
@@ -217,8 +217,8 @@ def _clocks(facts: HostFacts) -> Iterator[Finding]:
             "/sys/devices/system/clocksource/clocksource0/available_clocksource, boot with clocksource=tsc",
         )
     if facts.synchronised is False:
-        yield Finding(
-            Severity.INFO if facts.in_container else Severity.WARNING,
+        yield DoctorFinding(
+            FindingSeverity.INFO if facts.in_container else FindingSeverity.WARNING,
             "host-unsynchronised",
             "the kernel reports that this machine's clock is not synchronised (adjtimex)",
             "leases do not depend on it, but nodes whose clocks differ start jobs at different times",
@@ -228,10 +228,10 @@ def _clocks(facts: HostFacts) -> Iterator[Finding]:
         )
 
 
-def _sleep(facts: HostFacts) -> Iterator[Finding]:
+def _sleep(facts: HostFacts) -> Iterator[DoctorFinding]:
     if facts.slept_ms > BRIEF_SLEEP_MS:
-        yield Finding(
-            Severity.INFO,
+        yield DoctorFinding(
+            FindingSeverity.INFO,
             "host-suspended",
             f"this machine has slept for {format_duration(facts.slept_ms // 1000 * 1000)} since it booted",
             "a leader that sleeps for longer than the lease has lost the lease when it wakes",
@@ -239,10 +239,10 @@ def _sleep(facts: HostFacts) -> Iterator[Finding]:
         )
 
 
-def _socket(facts: HostFacts) -> Iterator[Finding]:
-    if facts.socket_is_there and not facts.may_use_socket:
-        yield Finding(
-            Severity.CRITICAL,
+def _socket(facts: HostFacts) -> Iterator[DoctorFinding]:
+    if facts.socket_exists and not facts.may_use_socket:
+        yield DoctorFinding(
+            FindingSeverity.CRITICAL,
             "host-socket",
             f"this user may not use the agent's socket {facts.socket}",
             "jobs of this user cannot ask whether the node leads, and so do not run",
@@ -250,21 +250,21 @@ def _socket(facts: HostFacts) -> Iterator[Finding]:
         )
 
 
-def _files(facts: HostFacts) -> Iterator[Finding]:
-    if facts.file_limit is not None and facts.file_limit < FEWEST_FILES:
-        yield Finding(
-            Severity.WARNING,
+def _files(facts: HostFacts) -> Iterator[DoctorFinding]:
+    if facts.file_limit is not None and facts.file_limit < MIN_OPEN_FILES:
+        yield DoctorFinding(
+            FindingSeverity.WARNING,
             "host-files",
             f"the agent may open {facts.file_limit} files",
             "at the limit it can neither reconnect to Redis nor respond to jobs",
-            f"set LimitNOFILE={FEWEST_FILES} or more in its unit, and restart it",
+            f"set LimitNOFILE={MIN_OPEN_FILES} or more in its unit, and restart it",
         )
 
 
-def _watchdog(facts: HostFacts) -> Iterator[Finding]:
+def _watchdog(facts: HostFacts) -> Iterator[DoctorFinding]:
     if facts.missing_watchdog:
-        yield Finding(
-            Severity.WARNING,
+        yield DoctorFinding(
+            FindingSeverity.WARNING,
             "host-watchdog",
             f"the watchdog {facts.missing_watchdog} does not exist",
             "nothing resets this machine if it freezes as leader; where it is required, it never leads",

@@ -22,8 +22,8 @@ from redis.asyncio.retry import Retry
 from redis.backoff import NoBackoff
 from redis.exceptions import InvalidResponse, RedisError, ResponseError
 
-from leader.instances.endpoint import Credentials, Endpoint
-from leader.instances.resolver import Resolver as Resolver  # noqa: PLC0414
+from leader.instances.endpoint import RedisCredentials, RedisEndpoint
+from leader.instances.resolver import CachingDnsResolver
 
 MAX_REPLY_BYTES = 4_194_304
 """Twice the size of all job runs that a server can store."""
@@ -94,25 +94,29 @@ class _StrictReplyParser(DefaultParser):  # type: ignore[misc,valid-type]
 class _RotatingCredentialProvider(redis.CredentialProvider):
     """Reads the password file on every connect."""
 
-    def __init__(self, credentials: Credentials) -> None:
+    def __init__(self, credentials: RedisCredentials) -> None:
         self._credentials = credentials
 
     async def get_credentials_async(self) -> Any:  # noqa: ANN401  redis-py's type lacks the empty tuple
         """Return the arguments of AUTH, or none to skip it."""
-        user, password = self._credentials.username, self._credentials.newest_password()
+        user, password = self._credentials.username, self._credentials.current_password()
         if user:
             return user, password
         return (password,) if password else ()
 
 
-class Link(Connection):
+class RedisConnection(Connection):
     """A connection to one Redis server that can be opened only once.
 
     `phase` names the current step, for timeout messages. Every failure is raised as a `RedisError`.
     """
 
     def __init__(
-        self, endpoint: Endpoint, resolver: Resolver, step_timeout_s: float, max_bytes: int = MAX_REPLY_BYTES
+        self,
+        endpoint: RedisEndpoint,
+        resolver: CachingDnsResolver,
+        step_timeout_s: float,
+        max_bytes: int = MAX_REPLY_BYTES,
     ) -> None:
         """Prepare to connect. `step_timeout_s` limits the DNS lookup and each address but the last."""
         super().__init__(
@@ -150,11 +154,11 @@ class Link(Connection):
         except redis.ConnectionError:
             return False
 
-    async def ask(self, *command: str) -> Any:  # noqa: ANN401  any Redis value
+    async def execute(self, *command: str) -> Any:  # noqa: ANN401  any Redis value
         """Send one command and return its reply. Raise `ResponseError` for an error reply."""
-        return without_error(await self.exchange(command))[0]
+        return raise_on_error(await self.execute_pipeline(command))[0]
 
-    async def exchange(self, *commands: tuple[str, ...]) -> list[Any]:
+    async def execute_pipeline(self, *commands: tuple[str, ...]) -> list[Any]:
         """Pipeline commands and return their replies, including error replies."""
         with self._translate_errors():
             await self.send_packed_command(self.pack_commands(commands))
@@ -173,7 +177,7 @@ class Link(Connection):
                 self._stream.reply_bytes = 0
 
     @property
-    def certificate_ends(self) -> str:
+    def certificate_expiry(self) -> str:
         """The `notAfter` date of the server's certificate; empty without TLS or if it is pinned."""
         if self._endpoint.credentials.pinned_file:
             return ""
@@ -265,7 +269,7 @@ class Link(Connection):
         return transport
 
 
-def without_error(replies: list[Any]) -> list[Any]:
+def raise_on_error(replies: list[Any]) -> list[Any]:
     """Return the replies, or raise the first `ResponseError` among them."""
     for reply in replies:
         if isinstance(reply, ResponseError):

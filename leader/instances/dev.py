@@ -20,16 +20,17 @@ from pathlib import Path
 from types import FrameType
 
 from leader.errors import InstanceError
-from leader.files import check_place, open_own
-from leader.instances.embedded import EmbeddedQuorum, find_server
+from leader.files import check_directory_owner, open_regular_file
+from leader.instances.embedded import EmbeddedQuorum
+from leader.instances.executable import find_server
 
 DEFAULT_COUNT = 3
 
 _LOCK_NAME = "lock"
 _SOCKET_NAME = "s"
 _LOG_NAME = "supervisor.log"
-_ANSWER_WITHIN_S = 20.0
-_TRY_AGAIN_S = 0.05
+_RESPONSE_TIMEOUT_S = 20.0
+_RETRY_INTERVAL_S = 0.05
 
 # Append the path, so that installed packages take precedence over a checkout.
 _SUPERVISE = (
@@ -38,7 +39,7 @@ _SUPERVISE = (
 )
 
 
-class DevQuorum:
+class DevQuorumHandle:
     """A handle on the shared `--dev` quorum, which runs while any agent holds one."""
 
     def __init__(self, urls: list[str], connection: socket.socket) -> None:
@@ -54,7 +55,7 @@ class DevQuorum:
         self._connection.close()
 
 
-def join_dev_quorum(directory: Path, count: int = DEFAULT_COUNT) -> DevQuorum:
+def join_dev_quorum(directory: Path, count: int = DEFAULT_COUNT) -> DevQuorumHandle:
     """Connect to the quorum in `directory`, starting `count` servers if it is not running.
 
     Block until the servers are ready. No process outlives the last agent.
@@ -66,7 +67,7 @@ def join_dev_quorum(directory: Path, count: int = DEFAULT_COUNT) -> DevQuorum:
     with locked(directory):
         connection = _connect(directory) or _start(directory, count)
         try:
-            return DevQuorum(_read_urls(connection, directory), connection)
+            return DevQuorumHandle(_read_urls(connection, directory), connection)
         except BaseException:
             connection.close()
             raise
@@ -95,8 +96,8 @@ def _lock(directory: Path) -> int:
     while True:
         try:
             directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-            check_place(directory)
-            descriptor = open_own(lock_file(directory), os.O_RDWR | os.O_CREAT, 0o600)
+            check_directory_owner(directory)
+            descriptor = open_regular_file(lock_file(directory), os.O_RDWR | os.O_CREAT, 0o600)
         except FileNotFoundError:
             continue
         except FileExistsError:  # also raised if the directory is removed during mkdir
@@ -128,7 +129,7 @@ def lock_file(directory: Path) -> Path:
 
 def _connect(directory: Path) -> socket.socket | None:
     connection = socket.socket(socket.AF_UNIX)
-    connection.settimeout(_ANSWER_WITHIN_S)
+    connection.settimeout(_RESPONSE_TIMEOUT_S)
     try:
         connection.connect(str(directory / _SOCKET_NAME))
     except OSError:
@@ -162,11 +163,11 @@ def _start(directory: Path, count: int) -> socket.socket:
 
 def _clean(directory: Path) -> None:
     """Remove files left by a killed supervisor, whose servers died with it."""
-    for left in directory.iterdir():
-        if left.is_dir():
-            shutil.rmtree(left, ignore_errors=True)
-        elif left.name != _LOCK_NAME:
-            left.unlink()
+    for path in directory.iterdir():
+        if path.is_dir():
+            shutil.rmtree(path, ignore_errors=True)
+        elif path.name != _LOCK_NAME:
+            path.unlink()
 
 
 def _listen(directory: Path) -> socket.socket:
@@ -185,12 +186,12 @@ def _read_urls(connection: socket.socket, directory: Path) -> list[str]:
     received = b""
     try:
         while not received.endswith(b"\n"):
-            more = connection.recv(4096)
-            if not more:
+            chunk = connection.recv(4096)
+            if not chunk:
                 raise ConnectionResetError
-            received += more
+            received += chunk
     except ConnectionError as error:
-        raise InstanceError(_last_words(directory)) from error
+        raise InstanceError(_startup_error(directory)) from error
     except OSError as error:
         raise InstanceError(
             f"the --dev quorum in {directory} does not answer; end it and try again"
@@ -199,13 +200,13 @@ def _read_urls(connection: socket.socket, directory: Path) -> list[str]:
     return urls
 
 
-def _last_words(directory: Path) -> str:
+def _startup_error(directory: Path) -> str:
     log = directory / _LOG_NAME
     try:
-        words = log.read_text(errors="replace").strip().splitlines()
+        lines = log.read_text(errors="replace").strip().splitlines()
     except OSError:
-        words = []
-    return f"the --dev quorum in {directory} did not start: {words[-1] if words else 'its log is empty'}"
+        lines = []
+    return f"the --dev quorum in {directory} did not start: {lines[-1] if lines else 'its log is empty'}"
 
 
 # The process that owns the servers.
@@ -214,9 +215,9 @@ def _last_words(directory: Path) -> str:
 def supervise() -> None:
     """Run the servers until the last agent disconnects, then remove their files."""
     directory, count, program, descriptor = sys.argv[1:]
-    signal.signal(signal.SIGTERM, _end)
+    signal.signal(signal.SIGTERM, _exit_on_signal)
     listener = socket.socket(fileno=int(descriptor))
-    supervisor = _Supervisor(Path(directory), listener)
+    supervisor = _DevQuorumSupervisor(Path(directory), listener)
     try:
         with EmbeddedQuorum(Path(directory), int(count), program=Path(program)) as quorum:
             supervisor.serve(quorum.urls)
@@ -225,11 +226,11 @@ def supervise() -> None:
     supervisor.remove_directory()
 
 
-def _end(_signal: int, _frame: FrameType | None) -> None:
+def _exit_on_signal(_signal: int, _frame: FrameType | None) -> None:
     sys.exit()
 
 
-class _Supervisor:
+class _DevQuorumSupervisor:
     """Tracks connected agents. The first one holds the directory lock until it receives the URLs."""
 
     def __init__(self, directory: Path, listener: socket.socket) -> None:
@@ -245,15 +246,15 @@ class _Supervisor:
         self._greeting = json.dumps(urls).encode() + b"\n"
         self._listener.setblocking(False)
         self._selector.register(self._listener, selectors.EVENT_READ)
-        while self._agents or not self._is_over():
-            self._take_turns(None if self._agents else _TRY_AGAIN_S)
+        while self._agents or not self._should_exit():
+            self._poll(None if self._agents else _RETRY_INTERVAL_S)
 
     def remove_directory(self) -> None:
         """Delete the directory under the lock that `serve` acquired, which is held until exit."""
         if self._lock is not None and os.path.samestat(os.fstat(self._lock), self._lock_file):
             shutil.rmtree(self._directory, ignore_errors=True)
 
-    def _is_over(self) -> bool:
+    def _should_exit(self) -> bool:
         """Check that no agent is connected or connecting, and if so keep the lock to exclude new ones."""
         try:
             self._lock = try_lock(self._directory)
@@ -261,19 +262,19 @@ class _Supervisor:
             return True  # the directory was removed, so no agent can connect
         if self._lock is None:
             return False  # an agent is joining; the next poll accepts it
-        self._take_turns(0)
+        self._poll(0)
         if self._agents:
             os.close(self._lock)
         return not self._agents
 
-    def _take_turns(self, timeout_s: float | None) -> None:
+    def _poll(self, timeout_s: float | None) -> None:
         for key, _ in self._selector.select(timeout_s):
             if key.fileobj is self._listener:
-                self._welcome()
+                self._accept()
             elif isinstance(key.fileobj, socket.socket):
-                self._hear(key.fileobj)
+                self._drop_if_closed(key.fileobj)
 
-    def _welcome(self) -> None:
+    def _accept(self) -> None:
         with contextlib.suppress(BlockingIOError):
             agent, _ = self._listener.accept()
             self._agents.add(agent)
@@ -281,7 +282,7 @@ class _Supervisor:
             with contextlib.suppress(OSError):  # already disconnected; the next poll notices
                 agent.send(self._greeting)
 
-    def _hear(self, agent: socket.socket) -> None:
+    def _drop_if_closed(self, agent: socket.socket) -> None:
         """Drop an agent that has disconnected. Agents send no data."""
         try:
             if agent.recv(4096):

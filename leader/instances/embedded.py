@@ -20,16 +20,13 @@ from typing import Literal, Self
 from leader import clock
 from leader.errors import InstanceError
 from leader.instances.connection import execute_blocking
-from leader.instances.executable import PROGRAM_VARIABLE as PROGRAM_VARIABLE  # noqa: PLC0414
-from leader.instances.executable import carried_by as carried_by  # noqa: PLC0414
-from leader.instances.executable import find_server as find_server  # noqa: PLC0414
-from leader.instances.executable import server_name
+from leader.instances.executable import find_server, server_name
 
 # Ignore SIGHUP, which can arrive first when the owner's exit orphans the group.
 _WATCHER = ("/bin/sh", "-c", "trap '' HUP INT TERM; read -r _; kill -KILL 0")
 
 
-class OwnedGroup:
+class OwnedProcessGroup:
     """A process group that is killed on `close` or when this process exits."""
 
     def __init__(self) -> None:
@@ -58,11 +55,11 @@ class OwnedGroup:
             watcher.wait()
 
 
-Transport = Literal["unix", "tcp"]
+SocketKind = Literal["unix", "tcp"]
 
-_LONGEST_PATH = 107 if sys.platform == "linux" else 103  # bytes; unix(7), sun_path
-_START_WITHIN_NS = 10_000_000_000
-_ANSWER_WITHIN_S = 5.0
+_MAX_SOCKET_PATH_BYTES = 107 if sys.platform == "linux" else 103  # bytes; unix(7), sun_path
+_START_TIMEOUT_NS = 10_000_000_000
+_REPLY_TIMEOUT_S = 5.0
 _READY = "eady to accept connections"  # in the log of every version: "Ready" or "now ready"
 _POLL_S = 0.002
 
@@ -77,7 +74,7 @@ class EmbeddedQuorum:
         self,
         directory: Path,
         count: int = 3,
-        transport: Transport = "unix",
+        transport: SocketKind = "unix",
         *,
         save: bool = False,
         options: Sequence[str] = (),
@@ -90,10 +87,11 @@ class EmbeddedQuorum:
         """
         self._program = program or find_server()
         self._saves = save
-        self._owner = OwnedGroup()
+        self._owner = OwnedProcessGroup()
         ports = [0] * count if transport == "unix" else _free_ports(count)
         self._servers = [
-            _Server(directory / str(number), port, options) for number, port in enumerate(ports, start=1)
+            _RedisProcess(directory / str(number), port, options)
+            for number, port in enumerate(ports, start=1)
         ]
 
     @property
@@ -113,7 +111,7 @@ class EmbeddedQuorum:
         Raises:
             InstanceError: a server failed to start; the message quotes its log.
         """
-        self._run([server for server in self._servers if not server.runs])
+        self._run([server for server in self._servers if not server.is_running])
 
     def stop(self) -> None:
         """Kill all servers, keeping their snapshots."""
@@ -143,30 +141,30 @@ class EmbeddedQuorum:
         server = self._servers[index]
         server.kill()
         if not keep_data:
-            server.forget()
+            server.delete_snapshots()
         self._run([server])
 
     def save_now(self, index: int) -> None:
         """Write a snapshot of one server's data, which a later restart may go back to."""
         assert self._saves, "these servers keep nothing: EmbeddedQuorum(…, save=True)"
-        self.ask(index, "SAVE")
+        self.execute(index, "SAVE")
 
     def flush(self, index: int) -> None:
         """Delete all keys on one server."""
-        self.ask(index, "FLUSHALL")
+        self.execute(index, "FLUSHALL")
 
-    def ask(self, index: int, *command: str) -> bytes:
+    def execute(self, index: int, *command: str) -> bytes:
         """Send a command to one server and return the start of its raw reply.
 
         Raises:
             OSError: the server did not reply.
         """
-        return self._servers[index].ask(command)
+        return self._servers[index].execute(command)
 
-    def _run(self, servers: Sequence["_Server"]) -> None:
+    def _run(self, servers: Sequence["_RedisProcess"]) -> None:
         for server in servers:
             server.spawn(self._program, self._owner.id)
-        deadline = clock.now_ns() + _START_WITHIN_NS
+        deadline = clock.now_ns() + _START_TIMEOUT_NS
         try:
             for server in servers:
                 server.wait_until_ready(deadline)
@@ -184,34 +182,35 @@ class EmbeddedQuorum:
         self.stop()
 
 
-class _Server:
+class _RedisProcess:
     """One Redis process on a loopback port, or on a Unix socket if the port is 0."""
 
     def __init__(self, directory: Path, port: int, options: Sequence[str]) -> None:
         self.directory = directory.absolute()
         self.process: subprocess.Popen[bytes] | None = None
-        self._logged_before = 0
+        self._log_offset = 0
         self._address: str | tuple[str, int] = ("127.0.0.1", port)
         self.url = f"redis://127.0.0.1:{port}/0"
-        listens: tuple[str, ...] = ("--port", str(port), "--bind", "127.0.0.1")
+        listen_args: tuple[str, ...] = ("--port", str(port), "--bind", "127.0.0.1")
         if not port:
             self._address = path = str(self.directory.with_suffix(".sock"))
             self.url = f"unix://{path}"
-            listens = ("--port", "0", "--unixsocket", path, "--unixsocketperm", "700")
-            if len(os.fsencode(path)) > _LONGEST_PATH:
+            listen_args = ("--port", "0", "--unixsocket", path, "--unixsocketperm", "700")
+            if len(os.fsencode(path)) > _MAX_SOCKET_PATH_BYTES:
                 raise InstanceError(
-                    f"the path {path} is too long for a Unix socket ({_LONGEST_PATH} bytes at most); "
+                    f"the path {path} is too long for a Unix socket ({_MAX_SOCKET_PATH_BYTES} "
+                    "bytes at most); "
                     "choose a directory with a shorter one"
                 )
-        self._options = (*listens, *options)
+        self._options = (*listen_args, *options)
 
     @property
-    def runs(self) -> bool:
+    def is_running(self) -> bool:
         return self.process is not None and self.process.poll() is None
 
     def spawn(self, program: Path, group: int) -> None:
         self.directory.mkdir(parents=True, exist_ok=True)
-        self._logged_before = len(self._words())
+        self._log_offset = len(self._read_log())
         self.process = subprocess.Popen(
             [
                 server_name(program),
@@ -230,16 +229,16 @@ class _Server:
 
     def wait_until_ready(self, deadline_ns: int) -> None:
         assert self.process is not None
-        while not self._answers():
+        while not self._is_ready():
             if self.process.poll() is not None:
                 self.process = None
-                raise InstanceError(f"a server did not start: {self._last_words()}")
+                raise InstanceError(f"a server did not start: {self._last_log_line()}")
             if clock.now_ns() > deadline_ns:
                 raise InstanceError(f"a server does not answer; see its log {self._log}")
             time.sleep(_POLL_S)
 
-    def ask(self, command: Sequence[str]) -> bytes:
-        return execute_blocking(self._address, command, _ANSWER_WITHIN_S)
+    def execute(self, command: Sequence[str]) -> bytes:
+        return execute_blocking(self._address, command, _REPLY_TIMEOUT_S)
 
     def kill(self) -> None:
         process, self.process = self.process, None
@@ -247,7 +246,7 @@ class _Server:
             process.kill()
             process.wait()
 
-    def forget(self) -> None:
+    def delete_snapshots(self) -> None:
         for snapshot in self.directory.glob("*.rdb"):
             snapshot.unlink()
 
@@ -255,25 +254,25 @@ class _Server:
     def _log(self) -> Path:
         return self.directory / "log"
 
-    def _answers(self) -> bool:
+    def _is_ready(self) -> bool:
         """Check that the server replies, even with NOAUTH. Its log rules out another server on the port."""
-        if _READY not in self._words()[self._logged_before :]:
+        if _READY not in self._read_log()[self._log_offset :]:
             return False
         try:
-            return not self.ask(["PING"]).startswith(b"-LOADING")
+            return not self.execute(["PING"]).startswith(b"-LOADING")
         except OSError:
             return False
 
-    def _words(self) -> str:
+    def _read_log(self) -> str:
         """Read the server's log, including earlier runs."""
         try:
             return self._log.read_text(errors="replace")
         except FileNotFoundError:
             return ""
 
-    def _last_words(self) -> str:
-        words = self._words()[self._logged_before :].strip().splitlines()
-        return words[-1] if words else f"nothing in its log {self._log}; try it by hand"
+    def _last_log_line(self) -> str:
+        lines = self._read_log()[self._log_offset :].strip().splitlines()
+        return lines[-1] if lines else f"nothing in its log {self._log}; try it by hand"
 
 
 def _free_ports(count: int) -> list[int]:

@@ -9,15 +9,15 @@ import ssl
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from leader.config.address import Address, hide_password, parse_address
-from leader.config.certificates import UnusableTlsError, client_context
-from leader.config.secrets import password_in
+from leader.config.address import RedisAddress, hide_password, parse_address
+from leader.config.certificates import TlsFileError, client_context
+from leader.config.secrets import read_password_file
 from leader.errors import ConfigurationError
-from leader.instances.problems import UnusableFile
+from leader.instances.problems import CredentialFileError
 
 
 @dataclass(frozen=True, slots=True)
-class Credentials:
+class RedisCredentials:
     """Login and TLS files shared by the quorum. A user or password in a server's URL takes precedence."""
 
     username: str = ""
@@ -29,11 +29,11 @@ class Credentials:
     key_file: Path | None = None
     pinned_file: Path | None = None
 
-    def newest_password(self) -> str:
+    def current_password(self) -> str:
         """Read the password file; fall back to the initial password if it is empty or unreadable."""
         if self.password_file:
             with contextlib.suppress(OSError, UnicodeDecodeError):
-                return password_in(self.password_file) or self.password
+                return read_password_file(self.password_file) or self.password
         return self.password
 
     def tls_context(self) -> ssl.SSLContext:
@@ -45,22 +45,22 @@ class Credentials:
         files = (self.ca_file, self.cert_file, self.key_file, self.pinned_file)
         try:
             return client_context(*(str(file or "") for file in files))
-        except UnusableTlsError as error:
+        except TlsFileError as error:
             message = (
                 f"the TLS file {error.path} cannot be used (it {error.rule}); correct tls under [quorum]"
             )
-            raise UnusableFile(message) from error
+            raise CredentialFileError(message) from error
 
 
 @dataclass(frozen=True, slots=True)
-class Endpoint:
+class RedisEndpoint:
     """A Redis server's address and database, with the credentials to log in."""
 
-    address: Address
-    credentials: Credentials
+    address: RedisAddress
+    credentials: RedisCredentials
 
     @classmethod
-    def of(cls, url: str, credentials: Credentials) -> "Endpoint":
+    def from_url(cls, url: str, credentials: RedisCredentials) -> "RedisEndpoint":
         """Parse a server URL. A user or password in the URL overrides `credentials`.
 
         Raises:
@@ -68,8 +68,8 @@ class Endpoint:
         """
         try:
             address = parse_address(url)
-        except ValueError as broken:
-            raise ConfigurationError(f"the URL {hide_password(url)} {broken}") from broken
+        except ValueError as error:
+            raise ConfigurationError(f"the URL {hide_password(url)} {error}") from error
         if address.username or address.password:
             credentials = replace(
                 credentials, username=address.username, password=address.password, password_file=""
@@ -82,7 +82,7 @@ class Endpoint:
         return self.address.scheme == "rediss"
 
     @property
-    def place(self) -> str:
+    def location(self) -> str:
         """The `host:port` or socket path, for messages."""
         address = self.address
         if address.path:
@@ -95,4 +95,4 @@ class Endpoint:
         address = self.address
         if address.path:
             return f"unix://{address.path}" + (f"?db={address.db}" if address.db else "")
-        return f"{address.scheme}://{self.place}/{address.db}"
+        return f"{address.scheme}://{self.location}/{address.db}"

@@ -16,7 +16,7 @@ MINIMAL_ACL = (
 """The ACL SETUSER rules that one cluster's agents, `doctor` and `quorum` need."""
 
 
-class Kind(StrEnum):
+class RedisProblemKind(StrEnum):
     """The category of a Redis server problem."""
 
     NOT_AUTHENTICATED = "not-authenticated"
@@ -56,12 +56,12 @@ class Kind(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Row:
+class ErrorReplyRule:
     """A pattern for error replies, with their category and message template."""
 
-    kind: Kind
+    kind: RedisProblemKind
     pattern: str
-    sentence: str
+    template: str
 
 
 _NOT_ALLOWED = "Redis server {name} does not let user {user} "
@@ -76,163 +76,167 @@ _A_REPLICA = (
     "or make it one with REPLICAOF NO ONE"
 )
 
-ANSWERS: tuple[Row, ...] = (
-    Row(
-        Kind.KEY,
+ERROR_REPLY_RULES: tuple[ErrorReplyRule, ...] = (
+    ErrorReplyRule(
+        RedisProblemKind.KEY,
         r"LEADERKEY wrongtype (?P<key>\S+)",
         "Redis server {name} has another program's data under the key {key}; move that program elsewhere, "
         "then remove it with: DEL {key}",
     ),
-    Row(
-        Kind.KEY,
+    ErrorReplyRule(
+        RedisProblemKind.KEY,
         r"LEADERKEY unreadable (?P<key>\S+)",
         "Redis server {name} has data under the key {key} that leader did not write; "
         "find out which program did, then remove it with: DEL {key}",
     ),
-    Row(
-        Kind.KEY,
+    ErrorReplyRule(
+        RedisProblemKind.KEY,
         r"LEADERKEY newer (?P<key>\S+)",
         "Redis server {name} has a record from a newer version of leader under {key}; upgrade this node",
     ),
-    Row(
-        Kind.NO_PERMISSION,
+    ErrorReplyRule(
+        RedisProblemKind.NO_PERMISSION,
         r"LEADERCOMMAND (?P<command>\w+) .*(?:can't run this command|no permissions to run)",
         _NOT_ALLOWED + "run {COMMAND}" + _GRANT + "+{command}",
     ),
-    Row(
-        Kind.NO_PERMISSION,
+    ErrorReplyRule(
+        RedisProblemKind.NO_PERMISSION,
         r"no permissions to run the '(?P<command>[^']+)' command",
         _NOT_ALLOWED + "run {COMMAND}" + _GRANT + "+{command}",
     ),
-    Row(
-        Kind.NO_PERMISSION,
+    ErrorReplyRule(
+        RedisProblemKind.NO_PERMISSION,
         r"can't run this command or subcommand",
         _NOT_ALLOWED + "run a command of the script" + _GRANT + MINIMAL_ACL,
     ),
-    Row(
-        Kind.NO_PERMISSION,
+    ErrorReplyRule(
+        RedisProblemKind.NO_PERMISSION,
         r"(?i)(?:can't publish to|permissions to access).* channel",
         _NOT_ALLOWED + "use the channel for notices" + _GRANT + "&leader:{cluster}:*",
     ),
-    Row(
-        Kind.NO_PERMISSION,
+    ErrorReplyRule(
+        RedisProblemKind.NO_PERMISSION,
         r"(?i)(?:can't access at least one of the keys|permissions to access.* key)",
         _NOT_ALLOWED + "use leader's keys" + _GRANT + "~leader:{cluster}:*",
     ),
-    Row(
-        Kind.NO_PERMISSION,
+    ErrorReplyRule(
+        RedisProblemKind.NO_PERMISSION,
         r"NOPERM|ACL failure",
         _NOT_ALLOWED + "run all commands that an agent needs" + _GRANT + MINIMAL_ACL,
     ),
-    Row(
-        Kind.PROTECTED,
+    ErrorReplyRule(
+        RedisProblemKind.PROTECTED,
         r"DENIED|protected mode",
         "Redis server {name} is in protected mode, so it serves its own machine only; set a password there "
         "(requirepass) and here (password_file), or protected-mode no there in a network that you trust",
     ),
-    Row(
-        Kind.NO_PASSWORD_SET,
+    ErrorReplyRule(
+        RedisProblemKind.NO_PASSWORD_SET,
         r"without any password configured|no password is set",
         "Redis server {name} has no password, but this node sends one; set requirepass there, "
         "or remove password_file and the password in the URL here",
     ),
-    Row(
-        Kind.WRONG_PASSWORD,
+    ErrorReplyRule(
+        RedisProblemKind.WRONG_PASSWORD,
         r"WRONGPASS|(?i:invalid password|invalid username)",
         "Redis server {name} refuses the password of user {user}, or has disabled that user; "
         "correct username and password_file under [quorum], or the URL",
     ),
-    Row(
-        Kind.NOT_AUTHENTICATED,
+    ErrorReplyRule(
+        RedisProblemKind.NOT_AUTHENTICATED,
         r"NOAUTH|(?i:authentication required)",
         "Redis server {name} requires a password; "
         "set password_file (and username, with an ACL user) under [quorum]",
     ),
-    Row(
-        Kind.REPLICA,
+    ErrorReplyRule(
+        RedisProblemKind.REPLICA,
         r"MASTERDOWN",
         "Redis server {name} is a replica that has lost its master, so it cannot vote; "
         "list an independent master instead",
     ),
-    Row(Kind.REPLICA, r"READONLY", _A_REPLICA),
-    Row(
-        Kind.LOADING,
+    ErrorReplyRule(RedisProblemKind.REPLICA, r"READONLY", _A_REPLICA),
+    ErrorReplyRule(
+        RedisProblemKind.LOADING,
         r"LOADING",
         "Redis server {name} is still loading its data from disk; wait until it has, or empty it: "
         "a server needs no data to vote",
     ),
-    Row(
-        Kind.BUSY,
+    ErrorReplyRule(
+        RedisProblemKind.BUSY,
         r"\bBUSY\b.*[Yy]ou can only call (?P<ends>[A-Z][A-Z ]*[A-Z](?: or [A-Z][A-Z ]*[A-Z])*)",
         "Redis server {name} is blocked by a script or function that runs for too long; end it there, "
         "as the server says, with {ends}",
     ),
-    Row(
-        Kind.BUSY,
+    ErrorReplyRule(
+        RedisProblemKind.BUSY,
         r"\bBUSY\b",
         "Redis server {name} is blocked by a script that runs for too long; end it there with SCRIPT KILL",
     ),
-    Row(
-        Kind.OUT_OF_MEMORY,
+    ErrorReplyRule(
+        RedisProblemKind.OUT_OF_MEMORY,
         r"\bOOM\b|(?i:out of memory)",
         "Redis server {name} is full and refuses writes; raise maxmemory there, or move other data elsewhere",
     ),
-    Row(
-        Kind.CANNOT_SAVE,
+    ErrorReplyRule(
+        RedisProblemKind.CANNOT_SAVE,
         r"MISCONF.* AOF",
         "Redis server {name} refuses writes because it cannot write its append-only file; free space there, "
         "or CONFIG SET appendonly no (and CONFIG REWRITE): leases do not need its disk",
     ),
-    Row(
-        Kind.CANNOT_SAVE,
+    ErrorReplyRule(
+        RedisProblemKind.CANNOT_SAVE,
         r"MISCONF",
         "Redis server {name} refuses writes because it cannot save to its disk; free space there, "
         "or set stop-writes-on-bgsave-error no: leases do not need its disk",
     ),
-    Row(
-        Kind.TOO_FEW_REPLICAS,
+    ErrorReplyRule(
+        RedisProblemKind.TOO_FEW_REPLICAS,
         r"NOREPLICAS",
         "Redis server {name} refuses writes for lack of replicas; set min-replicas-to-write 0 there: "
         "leases do not need replicas",
     ),
-    Row(
-        Kind.SCRIPT_WRITES,
+    ErrorReplyRule(
+        RedisProblemKind.SCRIPT_WRITES,
         r"(?i)write commands not allowed after non deterministic commands",
         "Redis server {name} does not let scripts write after calling TIME; "
         "CONFIG SET lua-replicate-commands yes there (and CONFIG REWRITE)",
     ),
-    Row(Kind.CLUSTER, r"CLUSTERDOWN|\bMOVED\b|CROSSSLOT|\bASK\b|TRYAGAIN|(?i:same slot)", _A_CLUSTER),
-    Row(
-        Kind.SCRIPT_FORGOTTEN,
+    ErrorReplyRule(
+        RedisProblemKind.CLUSTER,
+        r"CLUSTERDOWN|\bMOVED\b|CROSSSLOT|\bASK\b|TRYAGAIN|(?i:same slot)",
+        _A_CLUSTER,
+    ),
+    ErrorReplyRule(
+        RedisProblemKind.SCRIPT_FORGOTTEN,
         r"NOSCRIPT|No matching script",
         "Redis server {name} forgets scripts as soon as they are loaded; list a plain server, "
         "not a proxy that spreads commands over several",
     ),
-    Row(
-        Kind.KEY,
+    ErrorReplyRule(
+        RedisProblemKind.KEY,
         r"WRONGTYPE",
         "Redis server {name} has another program's data under one of the keys leader:{cluster}:*; "
         "find it with: redis-cli --scan --pattern 'leader:{cluster}:*', then remove it with DEL",
     ),
-    Row(
-        Kind.TOO_MANY_CLIENTS,
+    ErrorReplyRule(
+        RedisProblemKind.TOO_MANY_CLIENTS,
         r"max number of clients",
         "Redis server {name} has reached its client limit; raise maxclients there, or close idle clients",
     ),
-    Row(
-        Kind.UNKNOWN_COMMAND,
+    ErrorReplyRule(
+        RedisProblemKind.UNKNOWN_COMMAND,
         r"(?i:unknown command)\W+(?P<command>[\w|]+)",
         "Redis server {name} does not know the command {COMMAND}, so it cannot vote: it "
         "is a Sentinel, a proxy, "
         "or renames commands; list a plain server",
     ),
-    Row(
-        Kind.UNKNOWN_COMMAND,
+    ErrorReplyRule(
+        RedisProblemKind.UNKNOWN_COMMAND,
         r"(?i:unknown (?:Redis |Valkey )?command|command is not allowed from script)",
         "Redis server {name} blocks commands that leader's scripts need; list a plain server",
     ),
-    Row(
-        Kind.DATABASE,
+    ErrorReplyRule(
+        RedisProblemKind.DATABASE,
         r"(?i:DB index|invalid database)",
         "Redis server {name} has no such database; correct the number at the end of its URL, "
         "or raise databases there",
@@ -242,24 +246,24 @@ ANSWERS: tuple[Row, ...] = (
 UNEXPECTED = "Redis server {name} answered with an unexpected error ({text}); see its log and its version"
 
 ELIGIBILITIES = {
-    "replica": (Kind.REPLICA, _A_REPLICA),
-    "cluster": (Kind.CLUSTER, _A_CLUSTER),
+    "replica": (RedisProblemKind.REPLICA, _A_REPLICA),
+    "cluster": (RedisProblemKind.CLUSTER, _A_CLUSTER),
     "sentinel": (
-        Kind.SENTINEL,
+        RedisProblemKind.SENTINEL,
         (
             "Redis server {name} is a Sentinel, which stores no data, so it cannot vote; "
             "list a plain server instead"
         ),
     ),
     "evicts": (
-        Kind.EVICTS,
+        RedisProblemKind.EVICTS,
         (
             "Redis server {name} may evict leases (maxmemory-policy {detail}), so it cannot vote; "
             "set maxmemory-policy noeviction or a volatile one there"
         ),
     ),
     "mode": (
-        Kind.UNEXPECTED,
+        RedisProblemKind.UNEXPECTED,
         (
             "Redis server {name} runs in a mode that leader does not know ({detail}), so it cannot vote; "
             "list a plain server"

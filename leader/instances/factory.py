@@ -3,17 +3,17 @@
 from pathlib import Path
 
 from leader.config.model import Config, InstanceConfig, QuorumConfig
-from leader.instances.endpoint import Credentials
-from leader.instances.instance import Instance
-from leader.instances.probe import Examiner
-from leader.instances.registry import Texts
-from leader.instances.wire import Caller
+from leader.instances.endpoint import RedisCredentials
+from leader.instances.instance import RedisInstance
+from leader.instances.probe import RedisProbe
+from leader.instances.registry import RegistrationCache
+from leader.instances.wire import RedisClientIdentity
 
 
-def make_instances(config: Config) -> list[Instance]:
+def make_instances(config: Config) -> list[RedisInstance]:
     """Create an unconnected client for each Redis server of the quorum."""
     instances = [
-        Instance(
+        RedisInstance(
             instance.name,
             instance.url,
             cluster=config.cluster,
@@ -23,19 +23,19 @@ def make_instances(config: Config) -> list[Instance]:
         )
         for instance in config.quorum.all_instances
     ]
-    registered = Texts()
-    for made in instances:
-        made.registered = registered
+    cache = RegistrationCache()
+    for client in instances:
+        client.registration_cache = cache
     return instances
 
 
-def make_examiners(config: Config) -> list[Examiner]:
+def make_probes(config: Config) -> list[RedisProbe]:
     """Create a probe for each Redis server, with the same identity as this node's agent."""
     return [
-        Examiner(
+        RedisProbe(
             instance.name,
             instance.url,
-            caller=Caller(config.cluster, config.node.name, instance.db, config.configuration()),
+            caller=RedisClientIdentity(config.cluster, config.node.name, instance.db, config.configuration()),
             credentials=_credentials(instance, config.quorum),
             elections=tuple(config.elections),
         )
@@ -43,12 +43,12 @@ def make_examiners(config: Config) -> list[Examiner]:
     ]
 
 
-def _credentials(instance: InstanceConfig, quorum: QuorumConfig) -> Credentials:
-    is_of_file = bool(instance.password) and not instance.has_own_password
-    return Credentials(
+def _credentials(instance: InstanceConfig, quorum: QuorumConfig) -> RedisCredentials:
+    is_from_file = bool(instance.password) and not instance.has_own_password
+    return RedisCredentials(
         instance.username,
         instance.password,
-        quorum.password_file if is_of_file else "",
+        quorum.password_file if is_from_file else "",
         ca_file=_path(quorum.tls.ca_file),
         cert_file=_path(quorum.tls.cert_file),
         key_file=_path(quorum.tls.key_file),

@@ -7,24 +7,26 @@ from typing import TypeVar
 from leader.clock import SECOND_NS
 from leader.config.model import Config
 from leader.instances.factory import make_instances
-from leader.instances.instance import Instance
-from leader.instances.problems import NoVote, Problem
+from leader.instances.instance import RedisInstance
+from leader.instances.problems import NoVoteError, RedisProblem
 
-PATIENCE_NS = 2 * SECOND_NS
+REQUEST_TIMEOUT_NS = 2 * SECOND_NS
 Result = TypeVar("Result")
 
 
-async def each(config: Config, ask: Callable[[Instance], Awaitable[Result]]) -> dict[str, Result | Problem]:
+async def request_all(
+    config: Config, request: Callable[[RedisInstance], Awaitable[Result]]
+) -> dict[str, Result | RedisProblem]:
     """Run a request on all Redis servers concurrently; return each result or error by server name."""
 
-    async def answer(instance: Instance) -> Result | Problem:
+    async def answer(instance: RedisInstance) -> Result | RedisProblem:
         try:
-            return await ask(instance)
-        except NoVote as error:
+            return await request(instance)
+        except NoVoteError as error:
             return error.problem
         finally:
             await instance.close()
 
     instances = make_instances(config)
-    answers = await asyncio.gather(*map(answer, instances))
-    return dict(zip((instance.name for instance in instances), answers, strict=True))
+    results = await asyncio.gather(*map(answer, instances))
+    return dict(zip((instance.name for instance in instances), results, strict=True))

@@ -5,34 +5,46 @@ As in `wire.py`, replies are untrusted.
 
 from collections.abc import Sequence
 
-from leader.instances.wire import Caller, array, difference, instant, name, process, text, texts, whole
-from leader.protocol.calls import FORMAT
+from leader.instances.wire import (
+    RedisClientIdentity,
+    parse_signed,
+    parse_timestamp_ms,
+    parse_unsigned,
+    require_list,
+    require_name,
+    require_process_id,
+    require_string,
+    require_strings,
+)
+from leader.protocol.calls import RECORD_FORMAT
 from leader.protocol.runs import (
-    LONGEST_LEDGER,
-    MOST_JOBS,
+    MAX_JOBS,
+    MAX_STORED_RUNS,
     ClaimTick,
-    Look,
-    Report,
-    Run,
+    ReadRuns,
+    ReportRun,
+    RunRecord,
     RunState,
-    TickAnswer,
     TickCall,
+    TickCallResult,
     TickReply,
     TickVerdict,
 )
 
-_LARGEST_CODE = 255
+_MAX_EXIT_CODE = 255
 _FIRST_RECORD = 2
 _REPLY_PARTS = 3
 _NO_RUN = ("", "", "", "", "0", "0", "0", "0", "0")
 
 
-def encode(caller: Caller, calls: Sequence[TickCall], sent_ms: int) -> tuple[list[str], list[str]]:
+def encode(
+    caller: RedisClientIdentity, calls: Sequence[TickCall], sent_ms: int
+) -> tuple[list[str], list[str]]:
     """Build KEYS and ARGV for the jobs script. `sent_ms` is the server's estimated time, 0 if unknown."""
     claims = [call.operation for call in calls if isinstance(call.operation, ClaimTick)]
     elections = list(dict.fromkeys(claim.run.election for claim in claims))
     keys = [caller.jobs_key, *(caller.record_key(election) for election in elections)]
-    arguments = [str(FORMAT), caller.jobs_channel, str(LONGEST_LEDGER), str(MOST_JOBS), str(sent_ms)]
+    arguments = [str(RECORD_FORMAT), caller.jobs_channel, str(MAX_STORED_RUNS), str(MAX_JOBS), str(sent_ms)]
     for call in calls:
         arguments += _encode_call(call, elections)
     return keys, arguments
@@ -40,9 +52,9 @@ def encode(caller: Caller, calls: Sequence[TickCall], sent_ms: int) -> tuple[lis
 
 def _encode_call(call: TickCall, elections: list[str]) -> list[str]:
     match call.operation:
-        case Look():
+        case ReadRuns():
             return ["look", call.job, *_NO_RUN, "0", "0", "", ""]
-        case Report(run, gap_ms):
+        case ReportRun(run, gap_ms):
             return ["report", call.job, *_encode_run(run), str(gap_ms), "0", "", ""]
         case ClaimTick(holder, run, gap_ms, judged):
             index = elections.index(run.election) + _FIRST_RECORD
@@ -57,7 +69,7 @@ def _encode_call(call: TickCall, elections: list[str]) -> list[str]:
             ]
 
 
-def _encode_run(run: Run) -> tuple[str, ...]:
+def _encode_run(run: RunRecord) -> tuple[str, ...]:
     numbers = (run.term, run.tick_ms, run.age_ms, run.duration_ms, run.code)
     return (run.nonce, run.state, run.node, run.election, *map(str, numbers))
 
@@ -68,37 +80,40 @@ def decode(reply: object, calls: Sequence[TickCall]) -> TickReply:
     Raises:
         ValueError: the reply is malformed or does not match `calls`.
     """
-    parts = array(reply)
+    parts = require_list(reply)
     if len(parts) != _REPLY_PARTS:
         raise ValueError(f"a reply of {len(parts)} parts")
-    answers = array(parts[2])
+    answers = require_list(parts[2])
     if len(answers) != len(calls):
         raise ValueError(f"{len(answers)} answers to {len(calls)} calls")
-    return TickReply(process(text(parts[1])), tuple(_decode_answer(array(answer)) for answer in answers))
+    return TickReply(
+        require_process_id(require_string(parts[1])),
+        tuple(_decode_answer(require_list(answer)) for answer in answers),
+    )
 
 
-def _decode_answer(parts: list[object]) -> TickAnswer:
+def _decode_answer(parts: list[object]) -> TickCallResult:
     verdict, *runs = parts
-    if len(runs) > MOST_JOBS * LONGEST_LEDGER:
+    if len(runs) > MAX_JOBS * MAX_STORED_RUNS:
         raise ValueError(f"{len(runs)} runs")
-    return TickAnswer(TickVerdict(text(verdict)), tuple(decode_run(run) for run in runs))
+    return TickCallResult(TickVerdict(require_string(verdict)), tuple(decode_run(run) for run in runs))
 
 
-def decode_run(values: object) -> Run:
+def decode_run(values: object) -> RunRecord:
     """Decode a run from a reply or a Pub/Sub message, or raise ValueError."""
-    fields = texts(values)
+    fields = require_strings(values)
     if len(fields) != len(_NO_RUN) + 1:
         raise ValueError(f"a run of {len(fields)} fields")
     job, nonce, state, node, election, term, tick_ms, age_ms, duration_ms, code = fields
-    return Run(
-        job=name(job),
-        nonce=name(nonce),
+    return RunRecord(
+        job=require_name(job),
+        nonce=require_name(nonce),
         state=RunState(state),
-        node=name(node),
-        election=name(election),
-        term=whole(term),
-        tick_ms=instant(tick_ms),
-        age_ms=difference(age_ms),
-        duration_ms=whole(duration_ms),
-        code=whole(code, _LARGEST_CODE),
+        node=require_name(node),
+        election=require_name(election),
+        term=parse_unsigned(term),
+        tick_ms=parse_timestamp_ms(tick_ms),
+        age_ms=parse_signed(age_ms),
+        duration_ms=parse_unsigned(duration_ms),
+        code=parse_unsigned(code, _MAX_EXIT_CODE),
     )

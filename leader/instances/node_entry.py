@@ -8,17 +8,17 @@ from itertools import accumulate
 from typing import Any
 
 from leader.protocol.snapshot import VitalsView
-from leader.sanitize import is_name, printable
+from leader.sanitize import is_valid_name, printable
 
-LONGEST_REASON, LONGEST_CAUSE = 500, 40
+MAX_REASON_CHARS, MAX_CAUSE_CHARS = 500, 40
 """Length limits, in characters, for text from other nodes."""
-MOST_TOLD, BESIDE_REASON = 16_384, 200
+MAX_ENDS_CHARS, END_OVERHEAD_CHARS = 16_384, 200
 """Characters for all ended leaderships (half a registration), and for one without its reason."""
-LARGEST_NUMBER = 2**53
+MAX_NUMBER = 2**53
 
 
 @dataclass(frozen=True, slots=True)
-class EndTold:
+class PublishedLeadershipEnd:
     """The cause of a leadership's end, as published by the former leader."""
 
     election: str
@@ -27,35 +27,35 @@ class EndTold:
     reason: str
 
 
-def as_many_as_are_read(ends: Sequence[EndTold]) -> tuple[EndTold, ...]:
+def trim_ends(ends: Sequence[PublishedLeadershipEnd]) -> tuple[PublishedLeadershipEnd, ...]:
     """Keep the newest (last) items that fit, because readers ignore an oversized registration."""
-    lengths = accumulate(len(json.dumps(end.reason)) + BESIDE_REASON for end in reversed(ends))
-    return tuple(ends[len(ends) - sum(length < MOST_TOLD for length in lengths) :])
+    lengths = accumulate(len(json.dumps(end.reason)) + END_OVERHEAD_CHARS for end in reversed(ends))
+    return tuple(ends[len(ends) - sum(length < MAX_ENDS_CHARS for length in lengths) :])
 
 
-def read_ends(values: Iterable[Mapping[str, object]]) -> tuple[EndTold, ...]:
+def read_ends(values: Iterable[Mapping[str, object]]) -> tuple[PublishedLeadershipEnd, ...]:
     """Parse a node's ended leaderships. Raise KeyError, ValueError or TypeError if they are malformed."""
     return tuple(map(_read_end, values))
 
 
-def _read_end(value: Mapping[str, object]) -> EndTold:
+def _read_end(value: Mapping[str, object]) -> PublishedLeadershipEnd:
     election, term = str(value["election"]), int(str(value["term"]))
-    if not is_name(election) or not 0 <= term <= LARGEST_NUMBER:
+    if not is_valid_name(election) or not 0 <= term <= MAX_NUMBER:
         raise ValueError("no leadership")
     cause, reason = (
-        printable(str(value["cause"]), LONGEST_CAUSE),
-        printable(str(value["reason"]), LONGEST_REASON),
+        printable(str(value["cause"]), MAX_CAUSE_CHARS),
+        printable(str(value["reason"]), MAX_REASON_CHARS),
     )
-    return EndTold(election, term, cause, reason)
+    return PublishedLeadershipEnd(election, term, cause, reason)
 
 
-HIGHEST_PRIORITY = 10_000
-LONGEST_WORD = 100
-LONGEST_PATH = 4096
+MAX_PRIORITY = 10_000
+MAX_STRING_CHARS = 100
+MAX_PATH_CHARS = 4096
 
 
 @dataclass(frozen=True, slots=True)
-class Entry:
+class NodeEntry:
     """The state that a node publishes in the registry.
 
     `processes` maps each Redis address to the identity of the process there. `started_ms` is when the
@@ -78,39 +78,39 @@ class Entry:
     priorities: Mapping[str, int] = field(default_factory=dict)
     roles: Mapping[str, str] = field(default_factory=dict)
     processes: Mapping[str, str] = field(default_factory=dict)
-    ended: tuple[EndTold, ...] = ()
+    ended: tuple[PublishedLeadershipEnd, ...] = ()
     ahead_s: int | None = None
     leaves: bool = False
 
 
-def encode(entry: Entry) -> str:
+def encode(entry: NodeEntry) -> str:
     """Serialize an entry as JSON, without the node name, which is its hash key."""
     values = asdict(entry)
     del values["node"]
     return json.dumps(values, separators=(",", ":"))
 
 
-def decode(node: str, text: str) -> Entry | None:
+def decode(node: str, text: str) -> NodeEntry | None:
     """Parse a node's JSON entry, or return None if this version cannot read it."""
     try:
         values = json.loads(text)
-        return Entry(
+        return NodeEntry(
             node=node,
-            version=_word(values["version"]),
-            generation=_whole(values["generation"]),
-            started_ms=_whole(values["started_ms"]),
-            incarnation=_word(values["incarnation"]),
+            version=_sanitize(values["version"]),
+            generation=_require_unsigned(values["generation"]),
+            started_ms=_require_unsigned(values["started_ms"]),
+            incarnation=_sanitize(values["incarnation"]),
             contends=bool(values["contends"]),
             sees_majority=bool(values["sees_majority"]),
             paused=bool(values.get("paused", False)),
             fit=bool(values.get("fit", True)),
-            reason=printable(str(values.get("reason", "")), LONGEST_REASON),
+            reason=printable(str(values.get("reason", "")), MAX_REASON_CHARS),
             vitals=_vitals(values.get("vitals")),
             priorities={e: _priority(v) for e, v in _elections(values["priorities"]).items()},
-            roles={e: _word(v) for e, v in _elections(values["roles"]).items()},
-            processes={printable(a, LONGEST_PATH): _word(p) for a, p in values["processes"].items()},
+            roles={e: _sanitize(v) for e, v in _elections(values["roles"]).items()},
+            processes={printable(a, MAX_PATH_CHARS): _sanitize(p) for a, p in values["processes"].items()},
             ended=read_ends(values.get("ended", ())),
-            ahead_s=_perhaps_negative(values.get("ahead_s")),
+            ahead_s=_optional_signed(values.get("ahead_s")),
             leaves=bool(values.get("leaves", False)),
         )
     except (ValueError, KeyError, TypeError, AttributeError, OverflowError, RecursionError):
@@ -121,35 +121,38 @@ def _vitals(values: dict[str, Any] | None) -> VitalsView | None:
     if values is None:
         return None
     free = {
-        printable(path, LONGEST_PATH): _figure(share) for path, share in values["free_disk_percent"].items()
+        printable(path, MAX_PATH_CHARS): _require_finite(share)
+        for path, share in values["free_disk_percent"].items()
     }
-    return VitalsView(_figure(values["load_per_cpu"]), _figure(values["memory_percent"]), free)
+    return VitalsView(
+        _require_finite(values["load_per_cpu"]), _require_finite(values["memory_percent"]), free
+    )
 
 
-def _word(value: object) -> str:
-    return printable(str(value), LONGEST_WORD)
+def _sanitize(value: object) -> str:
+    return printable(str(value), MAX_STRING_CHARS)
 
 
 def _priority(value: object) -> int:
     """Validate a priority against the configurable range, so that no node can outrank all others."""
-    if not isinstance(value, int) or not 0 <= value <= HIGHEST_PRIORITY:
+    if not isinstance(value, int) or not 0 <= value <= MAX_PRIORITY:
         raise ValueError("no priority")
     return value
 
 
-def _whole(value: object) -> int:
-    if not isinstance(value, int) or not 0 <= value <= LARGEST_NUMBER:
+def _require_unsigned(value: object) -> int:
+    if not isinstance(value, int) or not 0 <= value <= MAX_NUMBER:
         raise ValueError("invalid or out-of-range integer")
     return value
 
 
-def _perhaps_negative(value: object) -> int | None:
+def _optional_signed(value: object) -> int | None:
     if value is None:
         return None
-    return -_whole(-value) if isinstance(value, int) and value < 0 else _whole(value)
+    return -_require_unsigned(-value) if isinstance(value, int) and value < 0 else _require_unsigned(value)
 
 
-def _figure(value: float) -> float:
+def _require_finite(value: float) -> float:
     """Reject NaN and infinity, which the JSON status cannot represent."""
     if not math.isfinite(value):
         raise ValueError("not a finite number")
@@ -157,6 +160,6 @@ def _figure(value: float) -> float:
 
 
 def _elections(values: Mapping[str, object]) -> Mapping[str, object]:
-    if not all(map(is_name, values)):
+    if not all(map(is_valid_name, values)):
         raise ValueError("no names of elections")
     return values

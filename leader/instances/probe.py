@@ -15,15 +15,21 @@ from dataclasses import dataclass, field
 from redis.exceptions import RedisError, ResponseError
 
 from leader import clock
-from leader.instances.connection import Link
-from leader.instances.endpoint import Credentials, Endpoint
-from leader.instances.error_replies import Kind
-from leader.instances.instance import Instance
-from leader.instances.problems import NoAnswer, NoVote, Problem, Subject, explain_answer
+from leader.instances.connection import RedisConnection
+from leader.instances.endpoint import RedisCredentials, RedisEndpoint
+from leader.instances.error_replies import RedisProblemKind
+from leader.instances.instance import RedisInstance
+from leader.instances.problems import (
+    NoReplyError,
+    NoVoteError,
+    RedisErrorContext,
+    RedisProblem,
+    explain_error_reply,
+)
 from leader.instances.registry import other_clusters, read_index, wall_ms
-from leader.instances.resolver import Resolver
-from leader.instances.wire import Caller, texts
-from leader.protocol.calls import Configuration, Registration
+from leader.instances.resolver import CachingDnsResolver
+from leader.instances.wire import RedisClientIdentity, require_strings
+from leader.protocol.calls import NodeRegistration, QuorumConfiguration
 from leader.sanitize import printable
 
 _NO_COMMAND = "permissions to run"
@@ -32,7 +38,7 @@ _NO_KEY = "key"
 
 
 @dataclass(frozen=True, slots=True)
-class Missing:
+class MissingPermissions:
     """The commands, key pattern and channel pattern that an ACL user lacks."""
 
     commands: tuple[str, ...] = ()
@@ -50,7 +56,9 @@ class Missing:
         return " ".join([*keys, *channels, *(f"+{command}" for command in self.commands)])
 
 
-async def missing_rights(link: Link, caller: Caller, elections: list[str]) -> Missing:
+async def find_missing_permissions(
+    connection: RedisConnection, caller: RedisClientIdentity, elections: list[str]
+) -> MissingPermissions:
     """Find the permissions that the user lacks. The connection ends up subscribed and cannot be reused.
 
     Raises:
@@ -58,18 +66,18 @@ async def missing_rights(link: Link, caller: Caller, elections: list[str]) -> Mi
     """
     commands: list[str] = []
     keys = channels = ""
-    for name, *command in _harmless(caller, elections):
-        error = await _refusal(link, command)
+    for name, *command in _no_op_commands(caller, elections):
+        error = await _permission_error(connection, command)
         if _NO_COMMAND in error:
             commands.append(name)
         elif _NO_CHANNEL in error:
-            channels = caller.own if name == "subscribe" else channels
+            channels = caller.acl_pattern if name == "subscribe" else channels
         elif _NO_KEY in error:
-            keys = caller.own
-    return Missing(tuple(dict.fromkeys(commands)), keys, channels)
+            keys = caller.acl_pattern
+    return MissingPermissions(tuple(dict.fromkeys(commands)), keys, channels)
 
 
-def _harmless(caller: Caller, elections: list[str]) -> list[tuple[str, ...]]:
+def _no_op_commands(caller: RedisClientIdentity, elections: list[str]) -> list[tuple[str, ...]]:
     """List each permission with a command that requires it but changes nothing.
 
     HSET with a missing value is rejected after the permission check. No node has an empty name, and the
@@ -93,32 +101,37 @@ def _harmless(caller: Caller, elections: list[str]) -> list[tuple[str, ...]]:
         ("hlen", "HLEN", caller.jobs_key),
         ("hexists", "HEXISTS", caller.jobs_key, ""),
         ("publish", "PUBLISH", f"{caller.channel}:doctor", ""),
-        ("subscribe", "SUBSCRIBE", caller.channel, caller.jobs_channel, caller.heirs_channel),
+        ("subscribe", "SUBSCRIBE", caller.channel, caller.jobs_channel, caller.successors_channel),
     ]
 
 
-async def _refusal(link: Link, command: list[str]) -> str:
+async def _permission_error(connection: RedisConnection, command: list[str]) -> str:
     """Send a command and return its permission error, or an empty string."""
     try:
-        await link.ask(*command)
+        await connection.execute(*command)
     except ResponseError as error:
         text = str(error)
         return text if "NOPERM" in text or "permission" in text else ""
     return ""
 
 
-NOTHING_MISSING = Missing()
+NOTHING_MISSING = MissingPermissions()
 
 WATCHED_LEASES = 1.25 / 3
 """Sampling time in leases: just over one heartbeat, so that every agent registers, duplicates included."""
-_LONGEST_LINE = 200
-_BEATS = 10
-_GLANCES = 40
+_MAX_LINE_CHARS = 200
+_HEARTBEAT_SAMPLES = 10
+_REGISTRY_SAMPLES = 40
 """Enough to detect two agents with one name, unless they register within 1/30 of a heartbeat interval."""
-_PATIENCE_SHARE = 4
-_READS_THE_CLOCK_AND_WRITES = "redis.call('TIME') return redis.call('DEL', KEYS[1])"
+_STEP_TIMEOUT_DIVISOR = 4
+_WRITE_AFTER_TIME_SCRIPT = "redis.call('TIME') return redis.call('DEL', KEYS[1])"
 """A script that writes after TIME, as the agent's scripts do. The deleted key is unused."""
-_REFUSALS_OF_WRITES = {Kind.OUT_OF_MEMORY, Kind.CANNOT_SAVE, Kind.TOO_FEW_REPLICAS, Kind.REPLICA}
+_WRITE_ERRORS = {
+    RedisProblemKind.OUT_OF_MEMORY,
+    RedisProblemKind.CANNOT_SAVE,
+    RedisProblemKind.TOO_FEW_REPLICAS,
+    RedisProblemKind.REPLICA,
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,11 +139,11 @@ class ClockSample:
     """How far a server's wall clock is ahead of ours, accurate to `uncertainty_ms`."""
 
     ahead_ms: int
-    give_or_take_ms: int
+    uncertainty_ms: int
 
 
 @dataclass(slots=True)
-class Examined:
+class RedisProbeResult:
     """The facts collected about one Redis server. With a `problem` it cannot vote, and most are missing.
 
     `connect_ns` is the time from connecting to the first reply; `heartbeats_ns` are later round trips.
@@ -140,34 +153,40 @@ class Examined:
     name: str
     url: str
     user: str
-    problem: Problem | None = None
+    problem: RedisProblem | None = None
     server: str = ""
     process: str = ""
-    configuration: Configuration | None = None
+    configuration: QuorumConfiguration | None = None
     configured_by: str = ""
     info: Mapping[str, str] = field(default_factory=dict)
-    missing: Missing = NOTHING_MISSING
+    missing: MissingPermissions = NOTHING_MISSING
     connect_ns: int = 0
-    beats_ns: tuple[int, ...] = ()
+    heartbeats_ns: tuple[int, ...] = ()
     clocks: tuple[ClockSample, ...] = ()
-    glances: tuple[tuple[Registration, ...], ...] = ()
-    certificate_ends_ms: int | None = None
+    registry_samples: tuple[tuple[NodeRegistration, ...], ...] = ()
+    certificate_expiry_ms: int | None = None
     other_clusters: tuple[str, ...] = ()
     """Other clusters with live nodes, if the ACL allows listing them."""
 
 
-class Examiner:
+class RedisProbe:
     """Collects diagnostics from one Redis server."""
 
     def __init__(
-        self, name: str, url: str, *, caller: Caller, credentials: Credentials, elections: Sequence[str]
+        self,
+        name: str,
+        url: str,
+        *,
+        caller: RedisClientIdentity,
+        credentials: RedisCredentials,
+        elections: Sequence[str],
     ) -> None:
         """Create the probe without connecting.
 
         Raises:
             ConfigurationError: `url` is invalid.
         """
-        self._instance = Instance(
+        self._instance = RedisInstance(
             name,
             url,
             cluster=caller.cluster,
@@ -175,129 +194,139 @@ class Examiner:
             configuration=caller.configuration,
             credentials=credentials,
         )
-        self._endpoint = Endpoint.of(url, credentials)
-        self._resolver = Resolver(self._endpoint.address.host, self._endpoint.address.port)
+        self._endpoint = RedisEndpoint.from_url(url, credentials)
+        self._resolver = CachingDnsResolver(self._endpoint.address.host, self._endpoint.address.port)
         self._caller = caller
         self._elections = list(elections)
         self._timeout_ns = clock.SECOND_NS
         self._watch_s = caller.configuration.lease_ms / 1000 * WATCHED_LEASES
         user = self._endpoint.credentials.username or "default"
-        self._subject = Subject(name, self._endpoint.place, caller.cluster, user, tls=self._endpoint.tls)
-        self._found = Examined(name, self._instance.url, user)
+        self._error_context = RedisErrorContext(
+            name, self._endpoint.location, caller.cluster, user, tls=self._endpoint.tls
+        )
+        self._result = RedisProbeResult(name, self._instance.url, user)
 
-    async def examine(self, timeout_ns: int) -> Examined:
+    async def examine(self, timeout_ns: int) -> RedisProbeResult:
         """Run all checks, allowing `timeout_ns` for each."""
         self._timeout_ns = timeout_ns
         try:
-            await self._first_beat()
-        except NoVote as error:
-            self._found.problem = error.problem
-            if isinstance(error, NoAnswer):
-                return self._found
-        self._found.server = self._instance.server
-        await self._beside(self._ask_info)
-        await self._beside(self._ask_rights)
+            await self._first_heartbeat()
+        except NoVoteError as error:
+            self._result.problem = error.problem
+            if isinstance(error, NoReplyError):
+                return self._result
+        self._result.server = self._instance.server
+        await self._run_check(self._collect_info)
+        await self._run_check(self._check_permissions)
         await self._watch()
         await self._instance.close()
-        return self._found
+        return self._result
 
-    async def _first_beat(self) -> None:
+    async def _first_heartbeat(self) -> None:
         before = clock.now_ns()
-        await self._beat()
-        self._found.connect_ns, self._found.beats_ns = clock.now_ns() - before, ()
+        await self._heartbeat()
+        self._result.connect_ns, self._result.heartbeats_ns = clock.now_ns() - before, ()
 
-    async def _beat(self) -> None:
+    async def _heartbeat(self) -> None:
         """Send an empty heartbeat, which writes nothing, and record latency and clock offset."""
-        found = self._found
+        found = self._result
         timeout_ns, before_ms = self._timeout_ns, clock.wall_ms()
         reply = await self._instance.call([], registration="", timeout_ns=timeout_ns)
         after_ms = clock.wall_ms()
-        away_ms = abs(after_ms - before_ms)
-        sample = ClockSample(reply.wall_ms - (before_ms + after_ms) // 2, away_ms // 2 + 1)
+        elapsed_ms = abs(after_ms - before_ms)
+        sample = ClockSample(reply.wall_ms - (before_ms + after_ms) // 2, elapsed_ms // 2 + 1)
         found.process = reply.process
         found.configuration, found.configured_by = reply.configuration, reply.configured_by
-        found.beats_ns += (self._instance.round_trip_ns or 0,)
+        found.heartbeats_ns += (self._instance.round_trip_ns or 0,)
         found.clocks += (sample,)
 
-    async def _ask_info(self, link: Link) -> None:
+    async def _collect_info(self, connection: RedisConnection) -> None:
         """Collect INFO, other clusters and the certificate's expiry date."""
-        if link.certificate_ends:
-            self._found.certificate_ends_ms = int(ssl.cert_time_to_seconds(link.certificate_ends) * 1000)
-        lines = [printable(line, _LONGEST_LINE) for line in str(await link.ask("INFO")).splitlines()]
+        if connection.certificate_expiry:
+            self._result.certificate_expiry_ms = int(
+                ssl.cert_time_to_seconds(connection.certificate_expiry) * 1000
+            )
+        lines = [
+            printable(line, _MAX_LINE_CHARS) for line in str(await connection.execute("INFO")).splitlines()
+        ]
         info = dict(line.split(":", 1) for line in lines if ":" in line)
-        others = await other_clusters(link, self._caller.cluster) or ()
-        self._found.info, self._found.other_clusters = info, others
+        others = await other_clusters(connection, self._caller.cluster) or ()
+        self._result.info, self._result.other_clusters = info, others
 
-    async def _ask_rights(self, link: Link) -> None:
+    async def _check_permissions(self, connection: RedisConnection) -> None:
         """Check for refused writes, key conflicts and missing permissions."""
-        await self._try_to_write(link)
-        await self._look_for_strangers(link)
-        self._found.missing = await missing_rights(link, self._caller, self._elections)
+        await self._try_to_write(connection)
+        await self._check_key_types(connection)
+        self._result.missing = await find_missing_permissions(connection, self._caller, self._elections)
 
-    async def _try_to_write(self, link: Link) -> None:
+    async def _try_to_write(self, connection: RedisConnection) -> None:
         """Test writes harmlessly: a server reports memory and disk errors before it checks arguments."""
         try:
-            await link.ask("HSET", self._caller.jobs_key, "field", "value", "odd")
+            await connection.execute("HSET", self._caller.jobs_key, "field", "value", "odd")
         except ResponseError as error:
-            self._notice(str(error), _REFUSALS_OF_WRITES)
+            self._record_problem(str(error), _WRITE_ERRORS)
         try:
-            sha = str(await link.ask("SCRIPT", "LOAD", _READS_THE_CLOCK_AND_WRITES))
-            await link.ask("EVALSHA", sha, "1", f"{self._caller.nodes_key}:nothing")
+            sha = str(await connection.execute("SCRIPT", "LOAD", _WRITE_AFTER_TIME_SCRIPT))
+            await connection.execute("EVALSHA", sha, "1", f"{self._caller.nodes_key}:nothing")
         except ResponseError as error:
-            self._notice(str(error), {Kind.SCRIPT_WRITES})
+            self._record_problem(str(error), {RedisProblemKind.SCRIPT_WRITES})
 
-    async def _look_for_strangers(self, link: Link) -> None:
+    async def _check_key_types(self, connection: RedisConnection) -> None:
         """Detect keys of ours that are not hashes, and so were written by another program."""
         for key in [*self._caller.keys(self._elections), self._caller.jobs_key]:
             try:
-                await link.ask("HMGET", key, "format")
+                await connection.execute("HMGET", key, "format")
             except ResponseError as error:
                 if "WRONGTYPE" in str(error):
-                    self._notice(f"LEADERKEY wrongtype {key}", {Kind.KEY})
+                    self._record_problem(f"LEADERKEY wrongtype {key}", {RedisProblemKind.KEY})
 
-    def _notice(self, text: str, kinds: set[Kind]) -> None:
+    def _record_problem(self, text: str, kinds: set[RedisProblemKind]) -> None:
         """Record an error reply as the problem, if it is the first and is one of `kinds`."""
-        problem = explain_answer(self._subject, text)
-        if problem.kind in kinds and self._found.problem is None:
-            self._found.problem = problem
+        problem = explain_error_reply(self._error_context, text)
+        if problem.kind in kinds and self._result.problem is None:
+            self._result.problem = problem
 
-    async def _beside(self, ask: Callable[[Link], Awaitable[None]], more_s: float = 0) -> None:
+    async def _run_check(
+        self, check: Callable[[RedisConnection], Awaitable[None]], extra_timeout_s: float = 0
+    ) -> None:
         """Run a check on a separate connection, ignoring failures."""
-        link = Link(self._endpoint, self._resolver, self._timeout_ns / clock.SECOND_NS / _PATIENCE_SHARE)
+        connection = RedisConnection(
+            self._endpoint, self._resolver, self._timeout_ns / clock.SECOND_NS / _STEP_TIMEOUT_DIVISOR
+        )
         try:
-            async with asyncio.timeout(self._timeout_ns / clock.SECOND_NS + more_s):
-                await link.open()
-                await ask(link)
+            async with asyncio.timeout(self._timeout_ns / clock.SECOND_NS + extra_timeout_s):
+                await connection.open()
+                await check(connection)
         except (RedisError, OSError, ValueError):  # includes TimeoutError; the heartbeat reports it
             pass
         finally:
-            link.abort()
+            connection.abort()
 
     async def _watch(self) -> None:
         """Sample latency and the registry for slightly longer than one heartbeat interval."""
-        if self._found.problem:
+        if self._result.problem:
             return
-        watching = asyncio.create_task(self._beside(self._glance, self._watch_s))
+        watching = asyncio.create_task(self._run_check(self._sample_registry, self._watch_s))
         try:
-            for _ in range(_BEATS):
-                await self._beat()
-                await asyncio.sleep(self._watch_s / _BEATS)
-        except NoVote as error:
-            self._found.problem = error.problem
+            for _ in range(_HEARTBEAT_SAMPLES):
+                await self._heartbeat()
+                await asyncio.sleep(self._watch_s / _HEARTBEAT_SAMPLES)
+        except NoVoteError as error:
+            self._result.problem = error.problem
         await watching
 
-    async def _glance(self, link: Link) -> None:
+    async def _sample_registry(self, connection: RedisConnection) -> None:
         """Take registry snapshots without removing expired entries, as an agent would."""
-        for _ in range(_GLANCES):
-            now_ms = wall_ms(await link.ask("TIME"))
-            words = texts(await link.ask("HGETALL", self._caller.nodes_key))
-            about = texts(await link.ask("HGETALL", self._caller.about_key))
-            index = read_index(words, now_ms)
-            said = dict(zip(about[::2], about[1::2], strict=True))
-            glance = tuple(
-                Registration(node, age_ms, said[node])
+        for _ in range(_REGISTRY_SAMPLES):
+            now_ms = wall_ms(await connection.execute("TIME"))
+            fields = require_strings(await connection.execute("HGETALL", self._caller.nodes_key))
+            about = require_strings(await connection.execute("HGETALL", self._caller.about_key))
+            index = read_index(fields, now_ms)
+            payloads = dict(zip(about[::2], about[1::2], strict=True))
+            sample = tuple(
+                NodeRegistration(node, age_ms, payloads[node])
                 for node, age_ms, stamp in sorted(index.entries)
-                if stamp and node in said
+                if stamp and node in payloads
             )
-            self._found.glances += (glance,)
-            await asyncio.sleep(self._watch_s / _GLANCES)
+            self._result.registry_samples += (sample,)
+            await asyncio.sleep(self._watch_s / _REGISTRY_SAMPLES)

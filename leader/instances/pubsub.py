@@ -14,37 +14,42 @@ from redis.exceptions import InvalidResponse, RedisError, ResponseError
 
 from leader import clock
 from leader.instances import jobs_wire
-from leader.instances.connection import MAX_MESSAGE_BYTES, Link
-from leader.instances.endpoint import Endpoint
-from leader.instances.problems import Problem, Subject, explain_answer
-from leader.instances.resolver import Resolver
-from leader.instances.wire import Caller, decode_announcement, decode_notice
-from leader.protocol.calls import Announcement, Notice
-from leader.protocol.runs import Run
+from leader.instances.connection import MAX_MESSAGE_BYTES, RedisConnection
+from leader.instances.endpoint import RedisEndpoint
+from leader.instances.problems import RedisErrorContext, RedisProblem, explain_error_reply
+from leader.instances.resolver import CachingDnsResolver
+from leader.instances.wire import RedisClientIdentity, decode_announcement, decode_notice
+from leader.protocol.calls import HandoverAnnouncement, PublishedRecord
+from leader.protocol.runs import RunRecord
 
-Taker = Callable[[str], None]
+MessageHandler = Callable[[str], None]
 """A callback for a message payload. It raises ValueError if it cannot decode the payload."""
 
-_QUIET_S = 15.0
+_KEEPALIVE_S = 15.0
 """Idle time before a keepalive PING. After twice this time the connection is closed."""
 
-_TURN_NS = 5_000_000
-_REST_S = 0.005
+_TIME_SLICE_NS = 5_000_000
+_YIELD_S = 0.005
 """After dispatching for one time slice, pause this long. A flooding server then takes at most half of the
 agent's time, and delays other work by at most one slice.
 """
 
 
-class Subscription:
+class PubSubDispatcher:
     """A subscribed connection that dispatches messages to one handler per channel."""
 
-    def __init__(self, link: Link, takers: Mapping[str, Taker], malformed: Callable[[], None]) -> None:
+    def __init__(
+        self,
+        connection: RedisConnection,
+        handlers: Mapping[str, MessageHandler],
+        on_malformed: Callable[[], None],
+    ) -> None:
         """Wrap a subscribed connection. `on_malformed` is called for each undecodable payload."""
-        self._link = link
-        self._takers = takers
-        self._malformed = malformed
-        self._heard = True
-        self._rest: asyncio.TimerHandle | None = None
+        self._connection = connection
+        self._handlers = handlers
+        self._on_malformed = on_malformed
+        self._received = True
+        self._resume_timer: asyncio.TimerHandle | None = None
 
     async def run(self) -> None:
         """Dispatch messages, pausing after each time slice because buffered reads never yield.
@@ -52,127 +57,139 @@ class Subscription:
         Raises:
             RedisError: the connection ended.
         """
-        probing, busy_ns = asyncio.create_task(self._probe()), 0
+        probing, busy_ns = asyncio.create_task(self._keep_alive()), 0
         try:
             while True:
-                is_buffered, since = await self._link.can_read(), clock.now_ns()
-                message = await self._link.read_reply()
-                self._heard = True
-                self._take(message)
+                is_buffered, since = await self._connection.can_read(), clock.now_ns()
+                message = await self._connection.read_reply()
+                self._received = True
+                self._dispatch(message)
                 busy_ns = busy_ns + clock.now_ns() - since if is_buffered else 0
-                if busy_ns > _TURN_NS:
+                if busy_ns > _TIME_SLICE_NS:
                     busy_ns = 0
-                    await asyncio.sleep(_REST_S)
+                    await asyncio.sleep(_YIELD_S)
         finally:
             probing.cancel()
-            if self._rest is not None:
-                self._rest.cancel()
+            if self._resume_timer is not None:
+                self._resume_timer.cancel()
 
-    def rest(self, duration_s: float) -> None:
+    def pause(self, duration_s: float) -> None:
         """Stop reading from the socket for `duration_s`. Buffered messages are still dispatched."""
-        if self._rest is None and (transport := self._link.transport) and transport.is_reading():
+        if (
+            self._resume_timer is None
+            and (transport := self._connection.transport)
+            and transport.is_reading()
+        ):
             transport.pause_reading()
-            self._rest = asyncio.get_running_loop().call_later(duration_s, self._go_on, transport)
+            self._resume_timer = asyncio.get_running_loop().call_later(duration_s, self._resume, transport)
 
-    def _go_on(self, transport: asyncio.Transport) -> None:
-        self._rest = None
+    def _resume(self, transport: asyncio.Transport) -> None:
+        self._resume_timer = None
         transport.resume_reading()
 
-    def _take(self, message: object) -> None:
+    def _dispatch(self, message: object) -> None:
         match message:
-            case ["message", str(channel), str(payload)] if channel in self._takers:
+            case ["message", str(channel), str(payload)] if channel in self._handlers:
                 try:
-                    self._takers[channel](payload)
+                    self._handlers[channel](payload)
                 except (ValueError, RecursionError):
-                    self._malformed()
+                    self._on_malformed()
 
-    async def _probe(self) -> None:
+    async def _keep_alive(self) -> None:
         """Ping an idle connection, and close it if no reply arrives. An error reply counts as alive."""
         is_probed = False
         with contextlib.suppress(RedisError):
-            while self._heard or not is_probed:
-                is_probed, self._heard = not self._heard, False
+            while self._received or not is_probed:
+                is_probed, self._received = not self._received, False
                 if is_probed:
-                    await self._link.send_command("PING")
-                await asyncio.sleep(_QUIET_S)
-        self._link.abort()
+                    await self._connection.send_command("PING")
+                await asyncio.sleep(_KEEPALIVE_S)
+        self._connection.abort()
 
 
-_CONNECT_S = 5.0
-_FIRST_PAUSE_S = 0.1
-_LONGEST_PAUSE_S = 5.0
+_CONNECT_TIMEOUT_S = 5.0
+_MIN_BACKOFF_S = 0.1
+_MAX_BACKOFF_S = 5.0
 
 
-class NoticeListener:
+class PubSubListener:
     """A reconnecting subscriber for one Redis server. `malformed` counts undecodable messages."""
 
-    def __init__(self, endpoint: Endpoint, resolver: Resolver, subject: Subject, caller: Caller) -> None:
+    def __init__(
+        self,
+        endpoint: RedisEndpoint,
+        resolver: CachingDnsResolver,
+        context: RedisErrorContext,
+        caller: RedisClientIdentity,
+    ) -> None:
         self.malformed = 0
-        self.problem: Problem | None = None
+        self.problem: RedisProblem | None = None
         self._endpoint = endpoint
         self._resolver = resolver
-        self._subject = subject
+        self._error_context = context
         self._caller = caller
-        self._pause_s = _FIRST_PAUSE_S
-        self._subscription: Subscription | None = None
+        self._backoff_s = _MIN_BACKOFF_S
+        self._subscription: PubSubDispatcher | None = None
 
-    def rest(self, duration_s: float) -> None:
+    def pause(self, duration_s: float) -> None:
         """Pause message delivery for `duration_s`."""
         if self._subscription is not None:
-            self._subscription.rest(duration_s)
+            self._subscription.pause(duration_s)
 
     async def listen(
         self,
-        heard: Callable[[Notice], None],
-        heard_run: Callable[[Run], None],
-        heard_announcement: Callable[[Announcement], None],
+        on_notice: Callable[[PublishedRecord], None],
+        on_run: Callable[[RunRecord], None],
+        on_announcement: Callable[[HandoverAnnouncement], None],
     ) -> None:
         """Pass messages to the callbacks until cancelled, reconnecting with backoff."""
-        takers: dict[str, Taker] = {
-            self._caller.channel: lambda said: heard(decode_notice(json.loads(said))),
-            self._caller.jobs_channel: lambda said: heard_run(jobs_wire.decode_run(json.loads(said))),
-            self._caller.heirs_channel: lambda said: heard_announcement(
-                decode_announcement(json.loads(said))
+        handlers: dict[str, MessageHandler] = {
+            self._caller.channel: lambda payload: on_notice(decode_notice(json.loads(payload))),
+            self._caller.jobs_channel: lambda payload: on_run(jobs_wire.decode_run(json.loads(payload))),
+            self._caller.successors_channel: lambda payload: on_announcement(
+                decode_announcement(json.loads(payload))
             ),
         }
         while True:
             try:
-                await self._listen_once(takers)
+                await self._listen_once(handlers)
             except (RedisError, TimeoutError) as error:
-                self._note(error)
+                self._record_refusal(error)
             finally:
                 self._subscription = None
-            await asyncio.sleep(self._pause_s)
-            self._pause_s = min(2 * self._pause_s, _LONGEST_PAUSE_S)
+            await asyncio.sleep(self._backoff_s)
+            self._backoff_s = min(2 * self._backoff_s, _MAX_BACKOFF_S)
 
-    async def _listen_once(self, takers: Mapping[str, Taker]) -> None:
+    async def _listen_once(self, handlers: Mapping[str, MessageHandler]) -> None:
         """Subscribe, and dispatch messages until the connection ends.
 
         Raises:
             RedisError: connecting or subscribing failed.
             TimeoutError: connecting or subscribing took too long.
         """
-        link = Link(self._endpoint, self._resolver, _CONNECT_S / 2, MAX_MESSAGE_BYTES)
+        connection = RedisConnection(
+            self._endpoint, self._resolver, _CONNECT_TIMEOUT_S / 2, MAX_MESSAGE_BYTES
+        )
         try:
-            async with asyncio.timeout(_CONNECT_S):
-                await link.open()
-                match await link.ask("SUBSCRIBE", *takers):
+            async with asyncio.timeout(_CONNECT_TIMEOUT_S):
+                await connection.open()
+                match await connection.execute("SUBSCRIBE", *handlers):
                     case ["subscribe", *_]:
-                        self._subscription = Subscription(link, takers, self._count_malformed)
+                        self._subscription = PubSubDispatcher(connection, handlers, self._count_malformed)
                     case _:
                         raise InvalidResponse("no subscription")
             self.problem = None
-            self._pause_s = _FIRST_PAUSE_S
+            self._backoff_s = _MIN_BACKOFF_S
             with contextlib.suppress(RedisError):  # only a refusal to subscribe is reported
                 await self._subscription.run()
         finally:
-            link.abort()
+            connection.abort()
 
     def _count_malformed(self) -> None:
         self.malformed += 1
 
-    def _note(self, error: Exception) -> None:
+    def _record_refusal(self, error: Exception) -> None:
         """Record a refusal by the server. Network failures are already reported by heartbeats."""
         if isinstance(error, ResponseError):
-            found = explain_answer(self._subject, str(error))
-            self.problem = Problem(found.kind, found.sentence, votes=True)
+            found = explain_error_reply(self._error_context, str(error))
+            self.problem = RedisProblem(found.kind, found.message, votes=True)

@@ -20,35 +20,35 @@ from collections.abc import Iterator
 from typing import NoReturn
 
 from leader.durations import format_duration
-from leader.errors import LeaderError, Refused, UsageError, shortage
-from leader.jobs.options import Words, read
-from leader.jobs.start import become, complain, open_standard_streams
+from leader.errors import LeaderError, Refused, UsageError, describe_resource_error
+from leader.jobs.options import ParsedArguments, parse_job_arguments
+from leader.jobs.start import exec_or_report, open_standard_streams, print_error
 
-LARGEST_TERM = 2**53 - 1
+MAX_TERM = 2**53 - 1
 """The largest possible term, because Redis scripts compute with doubles."""
 
-LONGEST_TEXT = 64
+MAX_TERM_LENGTH = 64
 MODE = 0o600
 """Owner only, because a read-only descriptor is enough to take the lock."""
 
-NEXT_ALARM_S = 0.05
-LONGEST_WAIT_S = 1e8
-FAR_DESCRIPTOR = 64
+ALARM_INTERVAL_S = 0.05
+MAX_WAIT_S = 1e8
+MIN_LOCK_DESCRIPTOR = 64
 """Above the descriptors that scripts use, so that a redirection does not close the lock."""
 
-REMEDIES = {
+FIXES = {
     errno.ENOENT: "create its directory",
     errno.ENOTDIR: "name a file in a directory",
     errno.EISDIR: "name a file in it",
     errno.ENOSPC: "free some disk space",
     errno.EDQUOT: "free some disk space",
 }
-ANOTHER = "run this as a user that may write it and its directory, or name another file"
+DEFAULT_FIX = "run this as a user that may write it and its directory, or name another file"
 
 
-def remedy(error: OSError) -> str:
+def suggest_fix(error: OSError) -> str:
     """Suggest a fix for an operating system error."""
-    return REMEDIES.get(error.errno or 0, ANOTHER)
+    return FIXES.get(error.errno or 0, DEFAULT_FIX)
 
 
 def parse_term(text: str) -> int:
@@ -58,15 +58,15 @@ def parse_term(text: str) -> int:
         ValueError: the text is not a valid term.
     """
     digits = text.strip()
-    if not (text.isascii() and digits.isdecimal() and len(digits) < LONGEST_TEXT):
+    if not (text.isascii() and digits.isdecimal() and len(digits) < MAX_TERM_LENGTH):
         raise ValueError(f"{text!r} is not a valid term")
     term = int(digits)
-    if term > LARGEST_TERM:
+    if term > MAX_TERM:
         raise ValueError(f"{text!r} is not a valid term")
     return term
 
 
-class TermFile:
+class FenceFile:
     """A file with the highest fencing term, locked until `descriptor` and its copies are closed."""
 
     def __init__(self, path: str, timeout_ms: int | None = None) -> None:
@@ -78,8 +78,8 @@ class TermFile:
         _check_link(path)
         self.path = os.path.realpath(path)
         try:
-            with _patience(timeout_ms):
-                self.descriptor = self._take(wait=timeout_ms != 0)
+            with _timeout(timeout_ms):
+                self.descriptor = self._acquire(wait=timeout_ms != 0)
         except (TimeoutError, BlockingIOError):
             raise Refused(
                 f"another command has locked {self.path} and did not end within "
@@ -94,7 +94,7 @@ class TermFile:
         Raises:
             Refused: the file has a higher term or cannot be written; it keeps its content.
         """
-        seen = self.highest()
+        seen = self.read_term()
         if term < seen:
             raise Refused(
                 f"{self.path} has seen term {seen}, and term {term} is older: leave the work to the later "
@@ -103,20 +103,20 @@ class TermFile:
         try:
             self._make_durable(term if term > seen else None)
         except OSError as error:
-            if shortage(error):
+            if describe_resource_error(error):
                 raise
             raise Refused(
-                f"{self.path} cannot be written: {error.strerror}; {remedy(error)}; the command was not "
+                f"{self.path} cannot be written: {error.strerror}; {suggest_fix(error)}; the command was not "
                 "started, and no term is lost"
             ) from None
 
-    def highest(self) -> int:
+    def read_term(self) -> int:
         """Return the recorded term, or 0 if the file is empty.
 
         Raises:
             Refused: the file contains something else; it is left unchanged.
         """
-        text = os.pread(self.descriptor, LONGEST_TEXT, 0).decode("utf-8", "replace")
+        text = os.pread(self.descriptor, MAX_TERM_LENGTH, 0).decode("utf-8", "replace")
         if not text:
             return 0
         try:
@@ -127,17 +127,17 @@ class TermFile:
                 "the highest into it that `leader status` shows; the command was not started"
             ) from None
 
-    def hand_on(self) -> None:
+    def make_inheritable(self) -> None:
         """Keep the lock across an exec."""
         try:
-            far = fcntl.fcntl(self.descriptor, fcntl.F_DUPFD, FAR_DESCRIPTOR)
+            duplicate = fcntl.fcntl(self.descriptor, fcntl.F_DUPFD, MIN_LOCK_DESCRIPTOR)
         except OSError:  # the open file limit is too low
             os.set_inheritable(self.descriptor, True)
             return
         os.close(self.descriptor)
-        self.descriptor = far
+        self.descriptor = duplicate
 
-    def _take(self, *, wait: bool) -> int:
+    def _acquire(self, *, wait: bool) -> int:
         """Lock the file currently at the path and return its descriptor."""
         while True:
             descriptor = _open(self.path)
@@ -179,7 +179,7 @@ class TermFile:
         descriptor = os.open(new, os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, MODE)
         try:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            _resemble(descriptor, os.fstat(self.descriptor))
+            _copy_permissions(descriptor, os.fstat(self.descriptor))
             _write(descriptor, f"{term}\n".encode())
             os.rename(new, self.path)
         except OSError:
@@ -215,10 +215,10 @@ def _open(path: str) -> int:
     except TimeoutError:
         raise
     except OSError as error:
-        if shortage(error):
+        if describe_resource_error(error):
             raise
         raise Refused(
-            f"{path} cannot be opened: {error.strerror}; {remedy(error)}; the command was not started"
+            f"{path} cannot be opened: {error.strerror}; {suggest_fix(error)}; the command was not started"
         ) from None
     if stat.S_ISREG(os.fstat(descriptor).st_mode):
         return descriptor
@@ -233,7 +233,7 @@ def _write(descriptor: int, text: bytes) -> None:
     os.fsync(descriptor)
 
 
-def _resemble(descriptor: int, model: os.stat_result) -> None:
+def _copy_permissions(descriptor: int, model: os.stat_result) -> None:
     """Copy owner, group and mode to a file, as far as permitted."""
     with contextlib.suppress(PermissionError):
         os.fchown(descriptor, -1, model.st_gid)
@@ -244,7 +244,7 @@ def _resemble(descriptor: int, model: os.stat_result) -> None:
 
 
 @contextlib.contextmanager
-def _patience(timeout_ms: int | None) -> Iterator[None]:
+def _timeout(timeout_ms: int | None) -> Iterator[None]:
     """Interrupt blocking calls with TimeoutError after `timeout_ms`.
 
     The alarm repeats, because one that fires just before a blocking call does not interrupt it.
@@ -252,8 +252,8 @@ def _patience(timeout_ms: int | None) -> Iterator[None]:
     if not timeout_ms:
         yield
         return
-    before = signal.signal(signal.SIGALRM, _time_is_up)
-    signal.setitimer(signal.ITIMER_REAL, min(timeout_ms / 1000, LONGEST_WAIT_S), NEXT_ALARM_S)
+    before = signal.signal(signal.SIGALRM, _raise_timeout)
+    signal.setitimer(signal.ITIMER_REAL, min(timeout_ms / 1000, MAX_WAIT_S), ALARM_INTERVAL_S)
     try:
         yield
     finally:
@@ -261,7 +261,7 @@ def _patience(timeout_ms: int | None) -> Iterator[None]:
         signal.signal(signal.SIGALRM, before)
 
 
-def _time_is_up(*_: object) -> NoReturn:
+def _raise_timeout(*_: object) -> NoReturn:
     raise TimeoutError
 
 
@@ -274,74 +274,74 @@ def main(arguments: list[str]) -> int | None:
     """Run `leader fence`; return an exit code if the command does not start, or None for help."""
     open_standard_streams()
     try:
-        words = read(arguments, WITH_VALUE, ())
-        return None if words is None else run(words)
+        args = parse_job_arguments(arguments, WITH_VALUE, ())
+        return None if args is None else run(args)
     except LeaderError as error:
-        complain(PROGRAM, str(error))
+        print_error(PROGRAM, str(error))
         return error.exit_code
 
 
-def run(words: Words) -> int:
+def run(args: ParsedArguments) -> int:
     """Lock the file, record the term and exec the command; return an exit code on failure.
 
     Raises:
         UsageError: the arguments or LEADER_TERM are invalid.
         OSError: the system is out of processes or file descriptors.
     """
-    path, term, code = file_of(words), term_of(words), refused_exit(words)
-    timeout_ms = words.milliseconds("--timeout")
+    path, term, code = file_argument(args), term_argument(args), refused_exit(args)
+    timeout_ms = args.milliseconds("--timeout")
     try:
-        file = TermFile(path, timeout_ms)
+        file = FenceFile(path, timeout_ms)
         file.admit(term)
-        file.hand_on()
-        keep(file)
+        file.make_inheritable()
+        start_lock_holder(file)
     except Refused as refused:
-        complain(PROGRAM, str(refused))
+        print_error(PROGRAM, str(refused))
         return code
-    return become(PROGRAM, words.command, {"LEADER_TERM": str(term)})
+    return exec_or_report(PROGRAM, args.command, {"LEADER_TERM": str(term)})
 
 
-def file_of(words: Words) -> str:
+def file_argument(args: ParsedArguments) -> str:
     """Return the FILE argument.
 
     Raises:
         UsageError: there is not exactly one.
     """
-    if not words.names or not words.names[0]:
+    if not args.positionals or not args.positionals[0]:
         raise UsageError("name the file that keeps the highest term, as in: /var/lib/report/term -- report")
-    if len(words.names) > 1:
-        raise UsageError(f"one file at a time: leave out {words.names[1]!r}; the command goes after --")
-    return words.names[0]
+    if len(args.positionals) > 1:
+        raise UsageError(f"one file at a time: leave out {args.positionals[1]!r}; the command goes after --")
+    return args.positionals[0]
 
 
-def term_of(words: Words) -> int:
+def term_argument(args: ParsedArguments) -> int:
     """Return the term from `--term`, or else from `LEADER_TERM`.
 
     Raises:
         UsageError: the term is missing or invalid.
     """
-    where = "--term" if "--term" in words.values else "LEADER_TERM"
-    text = words.values.get("--term", os.environ.get("LEADER_TERM", ""))
-    if not text and where == "LEADER_TERM":
+    source = "--term" if "--term" in args.values else "LEADER_TERM"
+    text = args.values.get("--term", os.environ.get("LEADER_TERM", ""))
+    if not text and source == "LEADER_TERM":
         raise UsageError("LEADER_TERM is not set: start this under `leader run`, or use --term N")
     try:
         return parse_term(text)
     except ValueError:
         raise UsageError(
-            f"{where} is {text!r}, not a term: it must be a whole number, as `leader run` sets it"
+            f"{source} is {text!r}, not a term: it must be a whole number, as `leader run` sets it"
         ) from None
 
 
-def refused_exit(words: Words) -> int:
+def refused_exit(args: ParsedArguments) -> int:
     """Return the exit code to use when the command is refused.
 
     Raises:
         UsageError: `--refused-exit` is invalid.
     """
-    return words.exit_code("--refused-exit", REFUSED)
+    return args.exit_code("--refused-exit", REFUSED)
 
 
-def keep(file: TermFile) -> None:
+def start_lock_holder(file: FenceFile) -> None:
     """Start a background process that holds the lock until this process exits, even after an exec.
 
     It is detached, so the command has no unexpected child to wait for. Without pidfd (Linux 5.3), only the
@@ -355,19 +355,19 @@ def keep(file: TermFile) -> None:
     except AttributeError:
         return
     except OSError as error:
-        if shortage(error):
+        if describe_resource_error(error):
             raise
         return
     parent = os.fork()
     if parent == 0:
-        _part_and_stand(watched, file.descriptor)
+        _hold_lock_detached(watched, file.descriptor)
     _, status = os.waitpid(parent, 0)
     os.close(watched)
     if status:
         raise BlockingIOError(errno.EAGAIN, os.strerror(errno.EAGAIN))
 
 
-def _part_and_stand(watched: int, descriptor: int) -> NoReturn:
+def _hold_lock_detached(watched: int, descriptor: int) -> NoReturn:
     """Fork a detached process that ignores the command's signals and waits for it to exit."""
     code = 1
     try:

@@ -8,21 +8,21 @@ secrets. Lines are handled as bytes, so the locale has no effect.
 from collections.abc import Iterator
 
 from leader.jobs.start import DIGITS, LETTERS, is_assignment
-from leader.sanitize import LONGEST_NAME
+from leader.sanitize import MAX_NAME_LENGTH
 
 ALPHABET = "abcdefghijklmnopqrstuvwxyz234567"
 """Source: base 32, RFC 4648."""
-CHARACTERS = 10
-BITS = 5 * CHARACTERS
-BLANKS = " \t\r\n"
-SINGLE = "()\n"
-JOINED = "&;|<>"
+HASH_LENGTH = 10
+HASH_BITS = 5 * HASH_LENGTH
+WHITESPACE = " \t\r\n"
+SINGLE_OPERATORS = "()\n"
+COMPOUND_OPERATORS = "&;|<>"
 """Operator characters; consecutive ones form a single operator."""
 SUBSTITUTED = "$"
 """Placeholder for the output of a command substitution."""
-WITHOUT_PROGRAM = "line"
+FALLBACK_NAME = "line"
 
-OF_THE_SHELL = frozenset(
+AUXILIARY_COMMANDS = frozenset(
     (
         *(".", ":", "[", "[[", "case", "cd", "echo", "exit", "export", "false", "for", "leader", "popd"),
         *("printf", "pushd", "read", "set", "shopt", "sleep", "source", "test", "trap", "true", "ulimit"),
@@ -30,7 +30,7 @@ OF_THE_SHELL = frozenset(
     )
 )
 """Commands that only prepare or guard a line's main command."""
-STARTERS = frozenset(
+COMMAND_PREFIXES = frozenset(
     (
         *("!", "{", "}", "builtin", "chronic", "command", "do", "done", "elif", "else", "env", "esac"),
         *("exec", "fi", "if", "ionice", "nice", "nohup", "setsid", "sudo", "then", "time", "timeout"),
@@ -42,19 +42,19 @@ WITH_NAME = "-u"
 """The option of `env` and `sudo` that takes a name."""
 
 
-def name_of_line(user: str, election: str, line: bytes) -> str:
+def job_name_for_line(user: str, election: str, line: bytes) -> str:
     """Derive a job name: the program name plus a ten-character hash of user, election and line."""
-    text = line.strip(BLANKS.encode())
+    text = line.strip(WHITESPACE.encode())
     digest = _sha256(b"\0".join((user.encode("utf-8", "surrogateescape"), election.encode(), text)))
-    number = int.from_bytes(digest, "big") >> (8 * len(digest) - BITS)
-    code = "".join(ALPHABET[number >> shift & 31] for shift in range(BITS - 5, -1, -5))
-    return f"{_readable(program_of(commands_of(text)))[: LONGEST_NAME - CHARACTERS - 1]}-{code}"
+    number = int.from_bytes(digest, "big") >> (8 * len(digest) - HASH_BITS)
+    code = "".join(ALPHABET[number >> shift & 31] for shift in range(HASH_BITS - 5, -1, -5))
+    return f"{_slugify(main_program(split_commands(text)))[: MAX_NAME_LENGTH - HASH_LENGTH - 1]}-{code}"
 
 
-def settings_of(line: bytes) -> dict[str, str]:
+def leading_assignments(line: bytes) -> dict[str, str]:
     """Return the variables assigned before the line's first command."""
     settings: dict[str, str] = {}
-    for words in commands_of(line):
+    for words in split_commands(line):
         for word in words:
             if not is_assignment(word):
                 return settings
@@ -63,9 +63,9 @@ def settings_of(line: bytes) -> dict[str, str]:
     return settings
 
 
-def guards_itself(line: bytes) -> bool:
+def is_once_call(line: bytes) -> bool:
     """Return whether the line is nothing but a call of `leader once`."""
-    commands = commands_of(line)
+    commands = split_commands(line)
     words = [word for word in commands[0] if not is_assignment(word)] if len(commands) == 1 else []
     return [word.rpartition("/")[2] for word in words[:2]] == ["leader", "once"]
 
@@ -73,7 +73,7 @@ def guards_itself(line: bytes) -> bool:
 # The program.
 
 
-def program_of(commands: list[list[str]]) -> str:
+def main_program(commands: list[list[str]]) -> str:
     """Return the first program that is not a shell builtin or wrapper, or "" if there is none."""
     return next(filter(None, map(_program_in, commands)), "")
 
@@ -82,10 +82,10 @@ def _program_in(words: list[str]) -> str:
     is_name = False
     for word in words:
         base = word.rpartition("/")[2]
-        if is_name or is_assignment(word) or _is_option(word) or base in STARTERS:
+        if is_name or is_assignment(word) or _is_option(word) or base in COMMAND_PREFIXES:
             is_name = word == WITH_NAME
         else:
-            return "" if base in OF_THE_SHELL else word
+            return "" if base in AUXILIARY_COMMANDS else word
     return ""
 
 
@@ -94,11 +94,11 @@ def _is_option(word: str) -> bool:
     return word[:1] == "-" or (word[:1] in DIGITS and set(word) <= DIGITS | set(".smhd"))
 
 
-def _readable(program: str) -> str:
+def _slugify(program: str) -> str:
     """Return the program's base name, with dashes for characters that job names do not allow."""
-    kept = LETTERS | DIGITS | {".", "-"}
-    marked = "".join(char if char in kept else " " for char in program.rpartition("/")[2])
-    return "-".join(marked.split()).strip(".-") or WITHOUT_PROGRAM
+    allowed = LETTERS | DIGITS | {".", "-"}
+    marked = "".join(char if char in allowed else " " for char in program.rpartition("/")[2])
+    return "-".join(marked.split()).strip(".-") or FALLBACK_NAME
 
 
 def _sha256(data: bytes) -> bytes:
@@ -116,7 +116,7 @@ def _sha256(data: bytes) -> bytes:
 # A minimal shell tokenizer.
 
 
-def commands_of(line: bytes) -> list[list[str]]:
+def split_commands(line: bytes) -> list[list[str]]:
     """Split a line into simple commands, as Latin-1 words without quotes or redirections."""
     commands: list[list[str]] = [[]]
     is_target = False
@@ -134,49 +134,53 @@ def commands_of(line: bytes) -> list[list[str]]:
 
 def _tokens(text: str) -> Iterator[tuple[str, bool]]:
     """Yield (token, is_operator) for each word and operator."""
-    at = 0
-    while at < len(text):
-        begin, said = at, ""
-        if text[at] in BLANKS.replace("\n", ""):
-            at += 1
-        elif text[at] == "#":
-            at = (text.find("\n", at) + 1 or len(text) + 1) - 1
-        elif text[at] in SINGLE:
-            at += 1
+    index = 0
+    while index < len(text):
+        begin, value = index, ""
+        if text[index] in WHITESPACE.replace("\n", ""):
+            index += 1
+        elif text[index] == "#":
+            index = (text.find("\n", index) + 1 or len(text) + 1) - 1
+        elif text[index] in SINGLE_OPERATORS:
+            index += 1
             yield text[begin], True
-        elif text[at] in JOINED:
-            while at < len(text) and text[at] in JOINED:
-                at += 1
-            yield text[begin:at], True
+        elif text[index] in COMPOUND_OPERATORS:
+            while index < len(text) and text[index] in COMPOUND_OPERATORS:
+                index += 1
+            yield text[begin:index], True
         else:
-            while at < len(text) and text[at] not in BLANKS + SINGLE + JOINED:
-                part, at = _part(text, at)
-                said += part
-            yield said, False
+            while index < len(text) and text[index] not in WHITESPACE + SINGLE_OPERATORS + COMPOUND_OPERATORS:
+                part, index = _read_word_part(text, index)
+                value += part
+            yield value, False
 
 
-def _part(text: str, at: int, *, is_quoted: bool = False) -> tuple[str, int]:
+def _read_word_part(text: str, index: int, *, is_quoted: bool = False) -> tuple[str, int]:
     """Read one quoted string, substitution or character; return its value and the next index."""
-    if text[at] == "\\":
-        return text[at + 1 : at + 2], at + 2
-    if text[at] == "`":
-        return SUBSTITUTED, _behind(text, at + 1, "`")
-    if text.startswith("$(", at):
-        return SUBSTITUTED, _behind(text, at + 2, ")")
-    if text[at] == "'" and not is_quoted:
-        end = text.find("'", at + 1) % (len(text) + 1)
-        return text[at + 1 : end], end + 1
-    if text[at] != '"' or is_quoted:
-        return text[at], at + 1
-    said, at = "", at + 1
-    while at < len(text) and text[at] != '"':
-        part, at = _part(text, at, is_quoted=True)
-        said += part
-    return said, at + 1
+    if text[index] == "\\":
+        return text[index + 1 : index + 2], index + 2
+    if text[index] == "`":
+        return SUBSTITUTED, _skip_substitution(text, index + 1, "`")
+    if text.startswith("$(", index):
+        return SUBSTITUTED, _skip_substitution(text, index + 2, ")")
+    if text[index] == "'" and not is_quoted:
+        end = text.find("'", index + 1) % (len(text) + 1)
+        return text[index + 1 : end], end + 1
+    if text[index] != '"' or is_quoted:
+        return text[index], index + 1
+    value, index = "", index + 1
+    while index < len(text) and text[index] != '"':
+        part, index = _read_word_part(text, index, is_quoted=True)
+        value += part
+    return value, index + 1
 
 
-def _behind(text: str, at: int, end: str) -> int:
+def _skip_substitution(text: str, index: int, end: str) -> int:
     """Return the index after the `end` delimiter of a possibly nested substitution."""
-    while at < len(text) and text[at] != end:
-        at = _behind(text, at + 1, ")") if text[at] == "(" else _part(text, at)[1]
-    return at + 1
+    while index < len(text) and text[index] != end:
+        index = (
+            _skip_substitution(text, index + 1, ")")
+            if text[index] == "("
+            else _read_word_part(text, index)[1]
+        )
+    return index + 1

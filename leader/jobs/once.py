@@ -8,50 +8,50 @@ until the gap has passed. See `leader/protocol/__init__.py` for the safety argum
 import os
 
 from leader.api.claims import (
-    Asking,
+    ClaimAttempt,
     Headers,
     OnceCall,
     OnceRun,
-    Presence,
-    Said,
-    decide,
-    is_ours,
-    tell_end,
+    RequestFields,
+    RunConnection,
+    claim_tick,
+    is_claim_granted,
+    report_end,
 )
-from leader.api.lease_policy import NEVER_NS, Judge
+from leader.api.lease_policy import NEVER_NS, LeasePolicy
 from leader.clock import MILLISECOND_NS, now_ns
 from leader.durations import format_duration
 from leader.errors import AgentUnreachable, LeaderError, Refused, UsageError
-from leader.fastpath import NOT_LEADING, Unknown, ask
-from leader.jobs.options import Words, read
+from leader.fastpath import NOT_LEADING, LeadershipUnknownError, request_leadership
+from leader.jobs.options import ParsedArguments, parse_job_arguments
 from leader.jobs.processes import ignored_signals
 from leader.jobs.start import (
     NOT_FOUND,
     callers_shell,
-    complain,
-    environment_of,
-    give_to_shell,
-    needs_shell,
-    only_shell_knows,
+    job_environment,
     open_standard_streams,
+    print_error,
+    requires_shell,
+    shell_argv,
+    shell_required_message,
 )
-from leader.jobs.supervisor import Front, JobEnd
+from leader.jobs.supervisor import ForegroundProcess, JobExitStatus
 from leader.paths import client_socket
-from leader.protocol.gap import DEFAULT_GAP_MS, LONGEST_GAP_MS, longest_wait_ms
+from leader.protocol.gap import DEFAULT_GAP_MS, MAX_GAP_MS, max_wait_ms
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from leader.jobs.lease import Lease
+    from leader.jobs.lease import JobLease
 
 PROGRAM = "leader once"
 UNDECIDED = 75
 """Exit code EX_TEMPFAIL: leadership was lost, the wait timed out, or no decision was possible."""
-QUESTION_NS = 1_000_000_000
-RESTART_NS = 5_000_000_000
+REQUEST_TIMEOUT_NS = 1_000_000_000
+RESTART_TIMEOUT_NS = 5_000_000_000
 """How long an agent that was restarted after the claim has to resume its leadership."""
-KILL_NS = 10_000_000_000
+KILL_GRACE_NS = 10_000_000_000
 """Time between SIGTERM and SIGKILL after `--max-run`, unless a lease deadline is earlier."""
-REPORT_NS = 30_000_000_000
+REPORT_TIMEOUT_NS = 30_000_000_000
 """Time for the supervisor to kill the job and report, before it counts as hung."""
 WITH_VALUE = (
     *("--election", "--gap", "--wait", "--overlap"),
@@ -60,23 +60,23 @@ WITH_VALUE = (
 FLAGS = ("--rerun-interrupted", "--stop-on-loss")
 
 
-class Options:
+class OnceOptions:
     """The validated options of `leader once`; `wait_ms` is None for the agent's default."""
 
-    def __init__(self, words: Words, program: str = PROGRAM) -> None:
+    def __init__(self, args: ParsedArguments, program: str = PROGRAM) -> None:
         """Validate the options; `program` prefixes messages.
 
         Raises:
             UsageError: an option is invalid or conflicts with another.
         """
         self.program = program
-        self.gap_ms, self.wait_ms = gap_and_wait(words)
-        self.max_run_ms = words.milliseconds("--max-run")
-        self.skipped_exit = words.exit_code("--skipped-exit", 0)
-        self.stops_on_loss = "--stop-on-loss" in words.values
-        self.wishes: Said = {
-            "overlap": overlap(words.values.get("--overlap", "allow"), "--overlap"),
-            "rerun_interrupted": "--rerun-interrupted" in words.values,
+        self.gap_ms, self.wait_ms = parse_gap_and_wait(args)
+        self.max_run_ms = args.milliseconds("--max-run")
+        self.skipped_exit = args.exit_code("--skipped-exit", 0)
+        self.stops_on_loss = "--stop-on-loss" in args.values
+        self.claim_options: RequestFields = {
+            "overlap": parse_overlap(args.values.get("--overlap", "allow"), "--overlap"),
+            "rerun_interrupted": "--rerun-interrupted" in args.values,
         }
 
 
@@ -84,159 +84,166 @@ def main(arguments: list[str]) -> int | None:
     """Run `leader once` and return its exit code, or None if help was requested."""
     open_standard_streams()
     try:
-        words = read(arguments, WITH_VALUE, FLAGS)
-        if words is None:
+        args = parse_job_arguments(arguments, WITH_VALUE, FLAGS)
+        if args is None:
             return None
-        if words.command and only_shell_knows(words.command[0]):
-            complain(PROGRAM, needs_shell((*words.names, "JOB")[0], words.command[0]))
+        if args.command and requires_shell(args.command[0]):
+            print_error(PROGRAM, shell_required_message((*args.positionals, "JOB")[0], args.command[0]))
             return NOT_FOUND
-        if "-c" in words.values:
-            words.command = give_to_shell(words.values["-c"], callers_shell())
-        return once(words)
+        if "-c" in args.values:
+            args.command = shell_argv(args.values["-c"], callers_shell())
+        return once(args)
     except LeaderError as error:
-        complain(PROGRAM, str(error))
-        return code_of(error)
+        print_error(PROGRAM, str(error))
+        return exit_code_for(error)
 
 
-def code_of(error: LeaderError) -> int:
+def exit_code_for(error: LeaderError) -> int:
     """Return the exit code for an error that prevented a decision."""
     return UNDECIDED if isinstance(error, AgentUnreachable | Refused) else error.exit_code
 
 
-def once(words: Words, program: str = PROGRAM) -> int:
+def once(args: ParsedArguments, program: str = PROGRAM) -> int:
     """Claim the tick, run the command if the claim wins, and return the exit code.
 
     Raises:
         LeaderError: the arguments or election are invalid, or the agent refuses or cannot decide.
     """
-    options = Options(words, program)
+    options = OnceOptions(args, program)
     if options.stops_on_loss:
         # Load it before waiting for the claim, during which an upgrade may replace the files.
         import leader.jobs.lease  # noqa: F401, PLC0415 - too slow to load for every job
-    path = client_socket(os.environ, words.values.get("--socket"))
-    call = OnceCall(path, job_of(words), words.values.get("--election", "default"))
+    path = client_socket(os.environ, args.values.get("--socket"))
+    call = OnceCall(path, job_argument(args), args.values.get("--election", "default"))
     if os.isatty(2):
-        options.wishes["by_hand"] = True
-        tell_who_leads(call, program)
-    answer = decide(Asking(call, options.wishes, options.gap_ms, options.wait_ms))
-    return start(call, answer, words, options) if is_ours(answer) else options.skipped_exit
+        options.claim_options["by_hand"] = True
+        explain_wait(call, program)
+    response = claim_tick(ClaimAttempt(call, options.claim_options, options.gap_ms, options.wait_ms))
+    return (
+        run_claimed_job(call, response, args, options) if is_claim_granted(response) else options.skipped_exit
+    )
 
 
-def tell_who_leads(call: OnceCall, program: str) -> None:
+def explain_wait(call: OnceCall, program: str) -> None:
     """Explain to an interactive user that the call will wait because this node does not lead."""
     try:
-        status, headers, _ = ask(call.path, call.election, now_ns() + QUESTION_NS)
-    except Unknown:
+        status, headers, _ = request_leadership(call.path, call.election, now_ns() + REQUEST_TIMEOUT_NS)
+    except LeadershipUnknownError:
         return  # the claim will report the error
     if status != NOT_LEADING:
         return
     node, holder = headers.get("leader-node", "this node"), headers.get("leader-holder")
     if holder:
-        told = f"{holder} leads {call.election}, so this waits for {call.job} to be called there"
-        complain(program, f"{told}; to try a line, run it on {holder}")
+        message = f"{holder} leads {call.election}, so this waits for {call.job} to be called there"
+        print_error(program, f"{message}; to try a line, run it on {holder}")
     else:
-        complain(program, f"{node} sees no leader for {call.election} and is waiting for one")
+        print_error(program, f"{node} sees no leader for {call.election} and is waiting for one")
 
 
-def job_of(words: Words) -> str:
+def job_argument(args: ParsedArguments) -> str:
     """Return the JOB argument.
 
     Raises:
         UsageError: there is not exactly one.
     """
-    if not words.names:
+    if not args.positionals:
         raise UsageError("name the job, the same on every node, as in: once report -- /usr/local/bin/report")
-    if len(words.names) > 1:
-        where = (
-            "put the whole line after -c in quotes" if "-c" in words.values else "the command goes after --"
-        )
-        raise UsageError(f"one job at a time: leave out {words.names[1]!r}; {where}")
-    return words.names[0]
+    if len(args.positionals) > 1:
+        hint = "put the whole line after -c in quotes" if "-c" in args.values else "the command goes after --"
+        raise UsageError(f"one job at a time: leave out {args.positionals[1]!r}; {hint}")
+    return args.positionals[0]
 
 
-def gap_and_wait(words: Words) -> tuple[int, int | None]:
+def parse_gap_and_wait(args: ParsedArguments) -> tuple[int, int | None]:
     """Return `--gap` and `--wait` in milliseconds.
 
     Raises:
         UsageError: a duration is invalid, the gap exceeds claim retention, or the wait is too long for it.
     """
-    said_ms = words.milliseconds("--gap")
-    gap_ms = DEFAULT_GAP_MS if said_ms is None else said_ms
-    if gap_ms > LONGEST_GAP_MS:
+    given_ms = args.milliseconds("--gap")
+    gap_ms = DEFAULT_GAP_MS if given_ms is None else given_ms
+    if gap_ms > MAX_GAP_MS:
         raise UsageError(
-            f"--gap {words.values['--gap']} is more than {format_duration(LONGEST_GAP_MS)}: use a shorter one"
+            f"--gap {args.values['--gap']} is more than {format_duration(MAX_GAP_MS)}: use a shorter one"
         )
-    wait_ms, most_ms = words.milliseconds("--wait"), longest_wait_ms(gap_ms)
-    if wait_ms is not None and wait_ms > most_ms:
+    wait_ms, max_ms = args.milliseconds("--wait"), max_wait_ms(gap_ms)
+    if wait_ms is not None and wait_ms > max_ms:
         raise UsageError(
-            f"--wait {words.values['--wait']} is more than --gap minus 10s, {format_duration(most_ms)}: "
+            f"--wait {args.values['--wait']} is more than --gap minus 10s, {format_duration(max_ms)}: "
             "a late node could run the job twice; use a shorter one, or a longer --gap"
         )
     return gap_ms, wait_ms
 
 
-def overlap(said: str, where: str) -> str:
+def parse_overlap(value: str, source: str) -> str:
     """Validate an overlap policy; `source` names the option or variable in the error.
 
     Raises:
         UsageError: the value is neither `allow` nor `skip`.
     """
-    if said not in ("allow", "skip"):
-        raise UsageError(f"{where} is {said!r}: use allow or skip")
-    return said
+    if value not in ("allow", "skip"):
+        raise UsageError(f"{source} is {value!r}: use allow or skip")
+    return value
 
 
-def start(call: OnceCall, answer: Headers, words: Words, options: Options) -> int:
+def run_claimed_job(call: OnceCall, response: Headers, args: ParsedArguments, options: OnceOptions) -> int:
     """Run the command and report its result; return its exit code, or 75 if it was stopped.
 
     Raises:
         OSError: the system is out of processes or file descriptors.
     """
-    term = int(answer["leader-term"])
-    node, cluster = answer["leader-node"], answer["leader-cluster"]
-    environment = environment_of(call.path, call.election, term, node, cluster)
-    environment |= {"LEADER_JOB": call.job, "LEADER_TICK": answer["leader-tick"]}
-    allowed = allowance(call, term, options)
+    term = int(response["leader-term"])
+    node, cluster = response["leader-node"], response["leader-cluster"]
+    environment = job_environment(call.path, call.election, term, node, cluster)
+    environment |= {"LEADER_JOB": call.job, "LEADER_TICK": response["leader-tick"]}
+    limits = create_policy(call, term, options)
     run = OnceRun(call, term)
-    if allowed is None:
-        complain(options.program, "the command was not started: this node no longer leads")
-        tell_end(run, "stopped", UNDECIDED)
+    if limits is None:
+        print_error(options.program, "the command was not started: this node no longer leads")
+        report_end(run, "stopped", UNDECIDED)
         return UNDECIDED
-    presence = Presence(run)
+    run_connection = RunConnection(run)
     try:
-        front = Front(options.program, ignored_signals(), *allowed, presence)
-        ended = front.run(words.command, environment)
+        foreground = ForegroundProcess(options.program, ignored_signals(), *limits, run_connection)
+        result = foreground.run(args.command, environment)
     except OSError:
-        tell_end(run, "stopped", UNDECIDED)
+        report_end(run, "stopped", UNDECIDED)
         raise
     finally:
-        presence.close()
-    return conclude(run, ended, options.program)
+        run_connection.close()
+    return report_result(run, result, options.program)
 
 
-def allowance(call: OnceCall, term: int, options: Options) -> "tuple[Judge, Lease | None] | None":
+def create_policy(
+    call: OnceCall, term: int, options: OnceOptions
+) -> "tuple[LeasePolicy, JobLease | None] | None":
     """Return the job's stop policy and optional lease, or None if the required lease is lost."""
     if not options.stops_on_loss:
-        judge, lease = Judge(now_ns(), NEVER_NS, grace_ns=KILL_NS + REPORT_NS, margin_ns=REPORT_NS), None
+        policy, lease = (
+            LeasePolicy(
+                now_ns(), NEVER_NS, grace_ns=KILL_GRACE_NS + REPORT_TIMEOUT_NS, margin_ns=REPORT_TIMEOUT_NS
+            ),
+            None,
+        )
     else:
-        from leader.jobs.lease import Lease, wait_to_lead  # noqa: PLC0415 - preloaded by `once`
+        from leader.jobs.lease import JobLease, wait_to_lead  # noqa: PLC0415 - preloaded by `once`
 
-        lease = Lease(call.path, call.election)
-        guard = wait_to_lead(lease, now_ns() + RESTART_NS, options.program)
+        lease = JobLease(call.path, call.election)
+        guard = wait_to_lead(lease, now_ns() + RESTART_TIMEOUT_NS, options.program)
         if guard is None or lease.term != term:
-            lease.leave()
+            lease.close_guard()
             return None
-        judge = lease.judge(guard.lease_ms)
+        policy = lease.create_policy(guard.lease_ms)
     if options.max_run_ms is not None:
-        judge.ends_by_ns = now_ns() + options.max_run_ms * MILLISECOND_NS
-    return judge, lease
+        policy.ends_by_ns = now_ns() + options.max_run_ms * MILLISECOND_NS
+    return policy, lease
 
 
-def conclude(run: OnceRun, ended: JobEnd, program: str) -> int:
+def report_result(run: OnceRun, result: JobExitStatus, program: str) -> int:
     """Report the job's result to the agent and return the exit code."""
-    if ended.lost:
-        complain(program, f"the command was stopped: {ended.lost}")
-        tell_end(run, "stopped", UNDECIDED)
+    if result.stop_reason:
+        print_error(program, f"the command was stopped: {result.stop_reason}")
+        report_end(run, "stopped", UNDECIDED)
         return UNDECIDED
-    tell_end(run, "failed" if ended.exit_code else "done", ended.exit_code)
-    return ended.exit_code
+    report_end(run, "failed" if result.exit_code else "done", result.exit_code)
+    return result.exit_code

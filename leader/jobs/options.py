@@ -7,15 +7,15 @@ dataclasses, typing, pathlib and enum, and uses `_signal`, which is `signal` wit
 from leader.durations import parse_duration_ms
 from leader.errors import UsageError
 
-LARGEST_EXIT = 254
+MAX_EXIT_CODE = 254
 
 
-class Words:
+class ParsedArguments:
     """Parsed option values by name (empty for flags), positional arguments, and the command."""
 
     def __init__(self) -> None:
         self.values: dict[str, str] = {}
-        self.names: list[str] = []
+        self.positionals: list[str] = []
         self.command: list[str] = []
 
     def milliseconds(self, option: str) -> int | None:
@@ -39,64 +39,66 @@ class Words:
             UsageError: the value is not a valid exit code.
         """
         text = self.values.get(option, str(default))
-        if text not in map(str, range(LARGEST_EXIT + 1)):
-            raise UsageError(f"{option} is {text!r}: use a number from 0 to {LARGEST_EXIT}")
+        if text not in map(str, range(MAX_EXIT_CODE + 1)):
+            raise UsageError(f"{option} is {text!r}: use a number from 0 to {MAX_EXIT_CODE}")
         return int(text)
 
 
-def read(arguments: list[str], with_value: tuple[str, ...], flags: tuple[str, ...]) -> Words | None:
+def parse_job_arguments(
+    arguments: list[str], with_value: tuple[str, ...], flags: tuple[str, ...]
+) -> ParsedArguments | None:
     """Parse arguments that must include a command, after `--` or `-c`; return None for help.
 
     Raises:
         UsageError: an option is unknown, lacks a value or follows `--`, or the command is missing.
     """
-    words = scan(arguments, with_value, flags, hint="; the command goes after --")
-    if words is None:
+    args = parse_arguments(arguments, with_value, flags, hint="; the command goes after --")
+    if args is None:
         return None
-    if "-c" in words.values:
-        if words.command:
+    if "-c" in args.values:
+        if args.command:
             raise UsageError("there are two commands: leave out -c, or the one after --")
-        return words
-    if not words.command:
+        return args
+    if not args.command:
         raise UsageError("no command is given: put it after --, as in: -- /usr/local/bin/report")
-    first = words.command[0].partition("=")[0]
+    first = args.command[0].partition("=")[0]
     if first in (*with_value, *flags):
         raise UsageError(f"{first} comes after --, where the command begins: put it before --")
-    return words
+    return args
 
 
-def scan(
+def parse_arguments(
     arguments: list[str],
     with_value: tuple[str, ...],
     flags: tuple[str, ...],
-    look: str = "--help",
+    help_command: str = "--help",
     hint: str = "",
-) -> Words | None:
+) -> ParsedArguments | None:
     """Parse arguments with an optional command; return None if help was requested.
 
     Raises:
         UsageError: an option is unknown or lacks a value.
     """
-    words, left = Words(), list(arguments)
-    while left:
-        word = left.pop(0)
-        name, equals, value = word.partition("=")
-        if word == "--":
-            words.command = left
+    args, remaining = ParsedArguments(), list(arguments)
+    while remaining:
+        argument = remaining.pop(0)
+        name, equals, value = argument.partition("=")
+        if argument == "--":
+            args.command = remaining
             break
-        if word in ("-h", "--help"):
+        if argument in ("-h", "--help"):
             return None
         if name in with_value:
-            if not equals and left[:1] in ([], ["--"]):
-                raise UsageError(f"{name} needs a value: see {look}")
-            words.values[name] = value if equals else left.pop(0)
-        elif word in flags:
-            words.values[word] = ""
+            if not equals and remaining[:1] in ([], ["--"]):
+                raise UsageError(f"{name} needs a value: see {help_command}")
+            args.values[name] = value if equals else remaining.pop(0)
+        elif argument in flags:
+            args.values[argument] = ""
         elif name in flags:
             raise UsageError(f"{name} takes no value: leave out {value!r}")
-        elif word.startswith("-"):
+        elif argument.startswith("-"):
             known = ", ".join(sorted((*with_value, *flags)))
-            raise UsageError(f"there is no option {word!r}: there are {known}{hint}")
+            raise UsageError(f"there is no option {argument!r}: there are {known}{hint}")
         else:
-            words.names.append(word)
-    return words
+            args.positionals.append(argument)
+    return args

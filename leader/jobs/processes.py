@@ -14,7 +14,7 @@ import time
 from collections.abc import Mapping
 
 from leader.clock import now_ns
-from leader.jobs.start import cannot_be_run, complain, execute, given_environment, restore_signals
+from leader.jobs.start import describe_exec_error, execute, original_environment, print_error, restore_signals
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -23,9 +23,9 @@ if TYPE_CHECKING:
 PR_SET_PDEATHSIG = 1
 PR_SET_CHILD_SUBREAPER = 36
 POLL_S = 0.002
-PATIENCE_NS = 5_000_000_000
+KILL_TIMEOUT_NS = 5_000_000_000
 
-OURS = (
+HANDLED_SIGNALS = (
     *(signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT, signal.SIGUSR1, signal.SIGUSR2),
     *(signal.SIGWINCH, signal.SIGCONT, signal.SIGTSTP, signal.SIGTTIN, signal.SIGTTOU, signal.SIGCHLD),
 )
@@ -36,17 +36,17 @@ class JobCommand:
     """A command to run, with extra environment variables and an optional terminal."""
 
     def __init__(
-        self, program: str, words: tuple[str, ...], environment: Mapping[str, str], terminal: int | None
+        self, program: str, argv: tuple[str, ...], environment: Mapping[str, str], terminal: int | None
     ) -> None:
         self.program = program
-        self.words = words
+        self.argv = argv
         self.environment = environment
         self.terminal = terminal
 
 
 def ignored_signals() -> frozenset[int]:
     """Return the signals that were ignored when this process began, as by nohup."""
-    return frozenset(number for number in OURS if signal.getsignal(number) is signal.SIG_IGN)
+    return frozenset(number for number in HANDLED_SIGNALS if signal.getsignal(number) is signal.SIG_IGN)
 
 
 def spawn(command: JobCommand, ignored: frozenset[int]) -> int:
@@ -54,32 +54,32 @@ def spawn(command: JobCommand, ignored: frozenset[int]) -> int:
     parent = os.getpid()
     pid = os.fork()
     if pid == 0:
-        _become(command, ignored, parent)
+        _exec_child(command, ignored, parent)
     with contextlib.suppress(OSError):  # the child races to do the same, and may have exited
         os.setpgid(pid, pid)
     return pid
 
 
-def _become(command: JobCommand, ignored: frozenset[int], parent: int) -> "NoReturn":
+def _exec_child(command: JobCommand, ignored: frozenset[int], parent: int) -> "NoReturn":
     try:
         os.setpgid(0, 0)
         if command.terminal is not None:
-            give_terminal(command.terminal, os.getpid())
-        for number in OURS:
+            set_foreground_group(command.terminal, os.getpid())
+        for number in HANDLED_SIGNALS:
             signal.signal(number, signal.SIG_IGN if number in ignored else signal.SIG_DFL)
         restore_signals()
         signal.set_wakeup_fd(-1)
         die_with_parent()
         if os.getppid() != parent:
             os._exit(1)
-        execute(command.words, {**given_environment(), **command.environment})
+        execute(command.argv, {**original_environment(), **command.environment})
     except (OSError, ValueError) as error:
-        code, why = cannot_be_run(command.words[0], error)
-        complain(command.program, why)
+        code, message = describe_exec_error(command.argv[0], error)
+        print_error(command.program, message)
         os._exit(code)
 
 
-def own_terminal() -> int | None:
+def open_terminal() -> int | None:
     """Open the controlling terminal if this process is alone in the foreground; else return None.
 
     In a pipeline the other commands need the terminal too, so it is not handed to the job.
@@ -96,7 +96,7 @@ def own_terminal() -> int | None:
     return None
 
 
-def give_terminal(terminal: int, group: int) -> None:
+def set_foreground_group(terminal: int, group: int) -> None:
     """Make `group` the terminal's foreground process group."""
     # A background process would be stopped by SIGTTOU.
     before = signal.signal(signal.SIGTTOU, signal.SIG_IGN)
@@ -129,11 +129,11 @@ def descendants(pid: int) -> list[int]:
     for name in os.listdir("/proc"):  # noqa: PTH208 - see options.py
         if name.isdigit() and (parent := _parent(name)) is not None:
             children.setdefault(parent, []).append(int(name))
-    found, left = [], [pid]
-    while left:
-        below = children.get(left.pop(0), [])
+    found, pending = [], [pid]
+    while pending:
+        below = children.get(pending.pop(0), [])
         found += below
-        left += below
+        pending += below
     return found
 
 
@@ -147,7 +147,7 @@ def _parent(pid: str) -> int | None:
     return int(text.rpartition(b")")[2].split()[1])  # the name before it may hold anything
 
 
-def send(number: int, group: int) -> None:
+def signal_tree(number: int, group: int) -> None:
     """Send a signal once to each member of `group` and each descendant of this process."""
     with contextlib.suppress(ProcessLookupError, PermissionError):
         os.killpg(group, number)
@@ -181,11 +181,11 @@ def has_children() -> bool:
 
 def kill_all(group: int) -> bool:
     """Kill the group and all descendants; return False if some survive, such as another user's."""
-    ends_at = now_ns() + PATIENCE_NS
+    deadline_ns = now_ns() + KILL_TIMEOUT_NS
     while has_children():
-        if now_ns() > ends_at:
+        if now_ns() > deadline_ns:
             return False
-        send(signal.SIGKILL, group)
+        signal_tree(signal.SIGKILL, group)
         reap()
         time.sleep(POLL_S)
     return True

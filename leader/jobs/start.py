@@ -16,17 +16,17 @@ if TYPE_CHECKING:
     from typing import NoReturn
 
 SHELL = "/bin/sh"
-LOOKED_AT = 80
+SCRIPT_PROBE_BYTES = 80
 """The number of bytes inspected to recognize a script, as in bash."""
 
 NOT_FOUND, NOT_RUNNABLE = 127, 126
-NOWHERE = (FileNotFoundError, NotADirectoryError, ValueError)
+NOT_FOUND_ERRORS = (FileNotFoundError, NotADirectoryError, ValueError)
 
 
-def complain(program: str, sentence: str) -> None:
+def print_error(program: str, message: str) -> None:
     """Write one line to standard error, prefixed with the program name."""
     with contextlib.suppress(OSError):
-        os.write(2, f"{program}: {sentence}\n".encode("utf-8", "backslashreplace"))
+        os.write(2, f"{program}: {message}\n".encode("utf-8", "backslashreplace"))
 
 
 def open_standard_streams() -> None:
@@ -38,7 +38,7 @@ def open_standard_streams() -> None:
             os.open(os.devnull, os.O_RDWR)
 
 
-def given_environment() -> dict[str, str]:
+def original_environment() -> dict[str, str]:
     """Return the environment that the caller passed, as far as it can be recovered.
 
     Without a locale, as under cron, Python adds LC_CTYPE (PEP 538), which the job should not inherit.
@@ -50,7 +50,7 @@ def given_environment() -> dict[str, str]:
     return environment
 
 
-def environment_of(path: str, election: str, term: int, node: str, cluster: str) -> dict[str, str]:
+def job_environment(path: str, election: str, term: int, node: str, cluster: str) -> dict[str, str]:
     """Return the LEADER_* variables for a job; `path` is the agent's socket."""
     return {
         "LEADER_ELECTION": election,
@@ -67,13 +67,15 @@ def restore_signals() -> None:
         signal.signal(number, signal.SIG_DFL)
 
 
-def cannot_be_run(word: str, error: OSError | ValueError) -> tuple[int, str]:
+def describe_exec_error(word: str, error: OSError | ValueError) -> tuple[int, str]:
     """Return the exit code and message for a command that could not be started."""
-    why = error.strerror if isinstance(error, OSError) else "there is no such command"
-    return NOT_FOUND if isinstance(error, NOWHERE) else NOT_RUNNABLE, f"{word!r} cannot be run: {why}"
+    reason = error.strerror if isinstance(error, OSError) else "there is no such command"
+    return NOT_FOUND if isinstance(
+        error, NOT_FOUND_ERRORS
+    ) else NOT_RUNNABLE, f"{word!r} cannot be run: {reason}"
 
 
-def execute(words: tuple[str, ...], environment: Mapping[str, str]) -> "NoReturn":
+def execute(argv: tuple[str, ...], environment: Mapping[str, str]) -> "NoReturn":
     """Replace this process with the command, searching PATH as a shell does.
 
     Raises:
@@ -83,40 +85,40 @@ def execute(words: tuple[str, ...], environment: Mapping[str, str]) -> "NoReturn
     problem: OSError | None = None
     # os.get_exec_path would load a module, for which there may be no open file left
     path = environment.get("PATH", os.defpath).split(os.pathsep)
-    for place in [""] if "/" in words[0] else path:
+    for directory in [""] if "/" in argv[0] else path:
         try:
-            _execute_file(os.path.join(place, words[0]), words, environment)  # noqa: PTH118 - see options.py
+            _execute_file(os.path.join(directory, argv[0]), argv, environment)  # noqa: PTH118 - see options.py
         except OSError as error:
-            if problem is None or isinstance(problem, NOWHERE):
+            if problem is None or isinstance(problem, NOT_FOUND_ERRORS):
                 problem = error
     raise problem or FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT))
 
 
-def become(program: str, words: list[str], added: Mapping[str, str]) -> int:
+def exec_or_report(program: str, argv: list[str], added: Mapping[str, str]) -> int:
     """Exec the command with extra environment variables; on failure, return the exit code."""
     restore_signals()
     try:
-        execute(tuple(words), {**given_environment(), **added})
+        execute(tuple(argv), {**original_environment(), **added})
     except (OSError, ValueError) as error:
-        code, why = cannot_be_run(words[0], error)
-        complain(program, why)
+        code, reason = describe_exec_error(argv[0], error)
+        print_error(program, reason)
         return code
 
 
-def _execute_file(path: str, words: tuple[str, ...], environment: Mapping[str, str]) -> "NoReturn":
+def _execute_file(path: str, argv: tuple[str, ...], environment: Mapping[str, str]) -> "NoReturn":
     """Exec a file, falling back to the shell for a script without a shebang."""
     try:
-        os.execve(path, words, environment)  # noqa: S606 - the command
+        os.execve(path, argv, environment)  # noqa: S606 - the command
     except OSError as error:
         if error.errno != errno.ENOEXEC or not _is_script(path):
             raise
-    os.execve(SHELL, (SHELL, path, *words[1:]), environment)  # noqa: S606 - likewise
+    os.execve(SHELL, (SHELL, path, *argv[1:]), environment)  # noqa: S606 - likewise
 
 
 def _is_script(path: str) -> bool:
     """Return whether a file is text; a binary for another platform has a NUL near its start."""
     with open(path, "rb") as file:  # noqa: PTH123 - see options.py
-        return b"\0" not in file.read(LOOKED_AT).partition(b"\n")[0]
+        return b"\0" not in file.read(SCRIPT_PROBE_BYTES).partition(b"\n")[0]
 
 
 # Shell command lines.
@@ -144,12 +146,12 @@ def is_assignment(word: str) -> bool:
     return bool(equals and name) and name[0] in LETTERS and set(name) <= LETTERS | DIGITS
 
 
-def only_shell_knows(word: str) -> bool:
+def requires_shell(word: str) -> bool:
     """Return whether a command's first word is a builtin, an assignment or a quoted shell line."""
     return word.partition(" ")[0] in BUILT_IN or is_assignment(word) or " && " in word or "; " in word
 
 
-def needs_shell(job: str, word: str) -> str:
+def shell_required_message(job: str, word: str) -> str:
     """Return the error message for a command that needs a shell."""
     return (
         f"{word!r} is shell syntax, not a program: give the whole line to -c, in quotes, as in: "
@@ -167,7 +169,7 @@ def check_line(line: str) -> None:
         raise UsageError("the line is empty: give -c a quoted command, as in: -c 'cd /srv && ./report'")
 
 
-def give_to_shell(line: str, shell: str) -> list[str]:
+def shell_argv(line: str, shell: str) -> list[str]:
     """Return the argv that runs a line in `shell`, and set SHELL for tools such as `flock -c`.
 
     Raises:
@@ -180,5 +182,5 @@ def give_to_shell(line: str, shell: str) -> list[str]:
 
 def callers_shell() -> str:
     """Return $SHELL if it is compatible with `/bin/sh`, else `/bin/sh`."""
-    named = os.environ.get("SHELL", "")
-    return named if named.startswith("/") and named.rpartition("/")[2] in SHELLS else SHELL
+    shell = os.environ.get("SHELL", "")
+    return shell if shell.startswith("/") and shell.rpartition("/")[2] in SHELLS else SHELL

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from leader.manual.tree import Command, WordKind, kind_of
+from leader.manual.tree import CommandSpec, CompletionSource, completion_source
 
 HEAD = r"""# bash completion for leader
 
@@ -69,7 +69,7 @@ complete -W -c leader-once
 """
 
 
-def script(tree: Command) -> str:
+def script(tree: CommandSpec) -> str:
     """Render the bash completion script."""
     names = " ".join(command.name for command in tree.commands)
     own = " ".join(name for option in tree.options for name in option.names)
@@ -83,19 +83,19 @@ def script(tree: Command) -> str:
     return HEAD + "\n".join(lines) + TAIL
 
 
-def _case(command: Command) -> Iterator[str]:
+def _case(command: CommandSpec) -> Iterator[str]:
     """Yield the `case` branch that completes one command's options, values and arguments."""
     argument = command.first_argument
     options = " ".join(name for option in command.options for name in option.names)
     yield f"        '{' '.join(command.path[1:])}')"
-    yield f"            options='{options}' argument='{_word(kind_of(argument.metavar)) if argument else ''}'"
+    yield f"            options='{options}' argument='{_word(completion_source(argument.metavar)) if argument else ''}'"
     yield '            case "$before" in'
     for option in (option for option in command.options if option.metavar):
-        kind = _word(kind_of(option.metavar))
+        kind = _word(completion_source(option.metavar))
         value = f'_leader_value "$program" \'{kind}\' "$word"; return' if kind else "return"
         yield f"                {'|'.join(option.names)}) {value} ;;"
     yield "            esac ;;"
 
 
-def _word(kind: WordKind) -> str:
+def _word(kind: CompletionSource) -> str:
     return "file" if kind.is_file else kind.names or " ".join(kind.choices)

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from leader.manual.tree import Command, Option, WordKind, kind_of
+from leader.manual.tree import CommandSpec, CompletionSource, OptionSpec, completion_source
 
 HEAD = r"""# fish completion for leader
 
@@ -42,7 +42,7 @@ complete -c leader -n 'contains -- -- (commandline -opc)' -a '(__leader_command)
 """
 
 
-def script(tree: Command) -> str:
+def script(tree: CommandSpec) -> str:
     """Render the fish completion script."""
     lines = [*_names(tree, "test (count (commandline -opc)) -eq 1")]
     for group in (command for command in tree.commands if command.commands):
@@ -52,34 +52,34 @@ def script(tree: Command) -> str:
     return HEAD + "\n".join(lines) + "\n"
 
 
-def _names(command: Command, condition: str) -> Iterator[str]:
+def _names(command: CommandSpec, condition: str) -> Iterator[str]:
     for one in command.commands:
-        yield f"complete -c leader -n '{condition}' -a {one.name} -d {_quoted(one.short)}"
+        yield f"complete -c leader -n '{condition}' -a {one.name} -d {_quoted(one.summary)}"
     yield from (_option(option, condition) for option in command.options)
 
 
-def _words(command: Command) -> Iterator[str]:
+def _words(command: CommandSpec) -> Iterator[str]:
     condition = f"__leader_is {' '.join(command.path[1:])}"
     argument = command.first_argument
     if argument is not None:
-        yield f"complete -c leader -n '{condition}'{_value(kind_of(argument.metavar))}"
+        yield f"complete -c leader -n '{condition}'{_value(completion_source(argument.metavar))}"
     yield from (_option(option, condition) for option in command.options)
 
 
-def _option(option: Option, condition: str) -> str:
+def _option(option: OptionSpec, condition: str) -> str:
     names = "".join(
         f" -l {name[2:]}" if name.startswith("--") else f" -s {name[1:]}" for name in option.names
     )
-    value = _option_value(kind_of(option.metavar)) if option.metavar else ""
+    value = _option_value(completion_source(option.metavar)) if option.metavar else ""
     return f"complete -c leader -n '{condition}'{names}{value} -d {_quoted(option.help)}"
 
 
-def _option_value(kind: WordKind) -> str:
+def _option_value(kind: CompletionSource) -> str:
     """Return the flags that complete an option's value, offering files only where they apply."""
     return " -r -F" if kind.is_file else f" -x{_value(kind)}"
 
 
-def _value(kind: WordKind) -> str:
+def _value(kind: CompletionSource) -> str:
     if kind.is_file:
         return " -F"
     if kind.names:

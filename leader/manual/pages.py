@@ -5,31 +5,31 @@ from pathlib import Path
 
 from leader import __version__
 from leader.cli.app import DURATIONS
-from leader.config.keys import SECTIONS, Key
-from leader.manual.tree import Argument, Command, Option
-from leader.manual.troff import bold, escaped, heading, inline, italic, item, markdown
+from leader.config.keys import SECTIONS, ConfigKeyDoc
+from leader.manual.tree import ArgumentSpec, CommandSpec, OptionSpec
+from leader.manual.troff import bold, escape, heading, inline, italic, item, markdown
 
 CHAPTERS = Path(__file__).parent
 
 
-def pages(tree: Command) -> dict[str, str]:
+def render_pages(tree: CommandSpec) -> dict[str, str]:
     """Return the text of each man page by file name."""
     commands = {f"{_title(command)}.1": _page(command, tree) for command in (tree, *tree.commands)}
     return {**commands, "leader.toml.5": _configuration_page()}
 
 
-def _title(command: Command) -> str:
+def _title(command: CommandSpec) -> str:
     return "-".join(command.path)
 
 
-def _page(command: Command, tree: Command) -> str:
+def _page(command: CommandSpec, tree: CommandSpec) -> str:
     lines = [
-        *_head(_title(command), 1, command.short),
+        *_head(_title(command), 1, command.summary),
         heading("synopsis"),
         *_synopsis(command),
         heading("description"),
         *_paragraphs(command),
-        *_words(command),
+        *_parameters(command),
     ]
     for one in command.commands:
         lines += _inner_command(one) if command is not tree else []
@@ -40,13 +40,13 @@ def _page(command: Command, tree: Command) -> str:
 
 def _head(title: str, section: int, short: str) -> Iterator[str]:
     """Yield the title and the summary line that `whatis` shows."""
-    yield f'.TH "{escaped(title.upper())}" "{section}" "" "leader {__version__}" "leader"'
+    yield f'.TH "{escape(title.upper())}" "{section}" "" "leader {__version__}" "leader"'
     yield heading("name")
-    said = short[:1].lower() + short[1:].rstrip(".")
-    yield f"{escaped(title)} \\- {inline(said)}"
+    description = short[:1].lower() + short[1:].rstrip(".")
+    yield f"{escape(title)} \\- {inline(description)}"
 
 
-def _synopsis(command: Command) -> Iterator[str]:
+def _synopsis(command: CommandSpec) -> Iterator[str]:
     if len(command.path) == 1:
         yield f"{bold(command.name)} {italic('COMMAND')} [{italic('WORDS')}]"
         return
@@ -55,29 +55,29 @@ def _synopsis(command: Command) -> Iterator[str]:
         yield from (".PP", bold(" ".join(one.path)), *words)
 
 
-def _option_word(option: Option) -> str:
+def _option_word(option: OptionSpec) -> str:
     value = f"\\ {italic(option.metavar)}" if option.metavar else ""
     return f"[{bold(option.names[-1])}{value}]"
 
 
-def _argument_word(argument: Argument) -> str:
+def _argument_word(argument: ArgumentSpec) -> str:
     dashes, word = _split(argument)
     whole = f"{bold(dashes)} {italic(word)}" if dashes else italic(word)
     return whole if argument.is_required else f"[{whole}]"
 
 
-def _split(argument: Argument) -> tuple[str, str]:
+def _split(argument: ArgumentSpec) -> tuple[str, str]:
     """Split an argument's metavar into its leading `--`, if any, and its name."""
     dashes, _, word = argument.metavar.rpartition(" ")
-    return dashes, word + ("…" if argument.is_many and not word.endswith("…") else "")
+    return dashes, word + ("…" if argument.is_variadic and not word.endswith("…") else "")
 
 
-def _paragraphs(command: Command) -> Iterator[str]:
+def _paragraphs(command: CommandSpec) -> Iterator[str]:
     for paragraph in command.paragraphs:
         yield from (".PP", inline(paragraph))
 
 
-def _words(command: Command) -> Iterator[str]:
+def _parameters(command: CommandSpec) -> Iterator[str]:
     """Yield the sections on arguments and options."""
     if command.arguments:
         yield heading("arguments")
@@ -88,25 +88,25 @@ def _words(command: Command) -> Iterator[str]:
         yield from _options(command)
 
 
-def _options(command: Command) -> Iterator[str]:
+def _options(command: CommandSpec) -> Iterator[str]:
     for option in command.options:
         value = f" {italic(option.metavar)}" if option.metavar else ""
         default = f" Default: {option.default}." if option.default else ""
         yield from item(", ".join(map(bold, option.names)) + value, option.help + default)
     if any(option.metavar == "D" for option in command.options):
-        yield from (".PP", escaped(DURATIONS))
+        yield from (".PP", escape(DURATIONS))
 
 
-def _inner_command(command: Command) -> Iterator[str]:
+def _inner_command(command: CommandSpec) -> Iterator[str]:
     yield heading(" ".join(command.path[1:]))
     yield from _paragraphs(command)
     yield from _options(command)
 
 
-def _commands(tree: Command) -> Iterator[str]:
+def _commands(tree: CommandSpec) -> Iterator[str]:
     yield heading("commands")
     for command in tree.commands:
-        yield from item(f"{bold(_title(command))}(1)", command.short)
+        yield from item(f"{bold(_title(command))}(1)", command.summary)
     yield heading("options")
     yield from _options(tree)
 
@@ -118,7 +118,7 @@ def _chapter(name: str) -> Iterator[str]:
         yield from markdown(file.read_text(encoding="utf-8"))
 
 
-def _see_also(command: Command, tree: Command) -> Iterator[str]:
+def _see_also(command: CommandSpec, tree: CommandSpec) -> Iterator[str]:
     first = [] if command is tree else [f"{bold(_title(tree))}(1)"]
     yield heading("see also")
     yield ", ".join([*first, f"{bold('leader.toml')}(5)"])
@@ -128,7 +128,7 @@ def _configuration_page() -> str:
     lines = [
         *_head("leader.toml", 5, "the configuration of leader's agent"),
         heading("synopsis"),
-        escaped("/etc/leader/leader.toml"),
+        escape("/etc/leader/leader.toml"),
         heading("description"),
     ]
     for section in SECTIONS:
@@ -139,7 +139,7 @@ def _configuration_page() -> str:
     return _finished([*lines, *_chapter("configuration"), heading("see also"), f"{bold('leader-config')}(1)"])
 
 
-def _key(key: Key) -> Iterator[str]:
+def _key(key: ConfigKeyDoc) -> Iterator[str]:
     default = f" Default: {key.default}." if key.default else " It must be there."
     winner = f" The environment variable {key.variable} wins." if key.variable else ""
     yield from item(f"{bold(key.name)} = {italic(key.takes)}", f"{key.text}{default}{winner}")

@@ -7,9 +7,9 @@ import re
 from collections.abc import Iterable, Iterator
 
 from leader.cli.app import DURATIONS
-from leader.config.keys import SECTIONS, Key, Section
+from leader.config.keys import SECTIONS, ConfigKeyDoc, ConfigSectionDoc
 from leader.manual.pages import CHAPTERS
-from leader.manual.tree import Command
+from leader.manual.tree import CommandSpec
 
 NAME = "reference.md"
 _MAN_PAGE = re.compile(r"`?(leader[\w-]*)\(1\)`?|leader\.toml\(5\)")
@@ -34,7 +34,7 @@ CONFIGURATION = """\
 """
 
 
-def reference(tree: Command) -> dict[str, str]:
+def reference(tree: CommandSpec) -> dict[str, str]:
     """Return the reference page, keyed by its file name."""
     chapter = (CHAPTERS / "leader.md").read_text(encoding="utf-8")
     parts = [
@@ -55,12 +55,12 @@ def _link(found: re.Match[str]) -> str:
     return f"[`{command.replace('-', ' ', 1)}`](#{command})" if command else "[leader.toml](#configuration)"
 
 
-def _table_of_commands(tree: Command) -> str:
-    rows = [(f"[`{' '.join(one.path)}`](#{'-'.join(one.path)})", one.short) for one in tree.commands]
+def _table_of_commands(tree: CommandSpec) -> str:
+    rows = [(f"[`{' '.join(one.path)}`](#{'-'.join(one.path)})", one.summary) for one in tree.commands]
     return f"## Commands\n\n{_table(('command', 'does'), rows)}"
 
 
-def _command(command: Command) -> str:
+def _command(command: CommandSpec) -> str:
     """Render a command's help, its specific exit codes and a link to its chapter."""
     name = command.name
     lines = [f"### {' '.join(command.path)}", "", *_help(command)]
@@ -77,7 +77,7 @@ def _command(command: Command) -> str:
     return "\n".join(lines)
 
 
-def _help(command: Command) -> Iterator[str]:
+def _help(command: CommandSpec) -> Iterator[str]:
     for paragraph in command.paragraphs:
         yield from (paragraph, "")
     rows = [
@@ -99,13 +99,13 @@ def _section(chapter: str, title: str) -> str:
     return text.partition("\n## ")[0].rstrip() + "\n"
 
 
-def _configuration(section: Section) -> str:
+def _configuration(section: ConfigSectionDoc) -> str:
     title = f"### [{section.name}]" if section.name else "### Outside any table"
     text = f"{section.text}\n\n" if section.text else ""
     return f"{title}\n\n{text}{_table(('key', 'takes', 'default', 'meaning'), map(_key, section.keys))}"
 
 
-def _key(key: Key) -> tuple[str, ...]:
+def _key(key: ConfigKeyDoc) -> tuple[str, ...]:
     variable = f" `{key.variable}` wins over it." if key.variable else ""
     return f"`{key.name}`", key.takes, key.default or "required", f"{key.text}{variable}"
 

@@ -16,7 +16,7 @@ FILES = ("FILE", "PATH")
 
 
 @dataclass(frozen=True, slots=True)
-class WordKind:
+class CompletionSource:
     """The source of a value's completions: names from the agent, files, fixed choices, or none."""
 
     names: str = ""
@@ -25,7 +25,7 @@ class WordKind:
 
 
 @dataclass(frozen=True, slots=True)
-class Option:
+class OptionSpec:
     """A command-line option: its names (short first), metavar (empty for a flag), help and default."""
 
     names: tuple[str, ...]
@@ -34,31 +34,31 @@ class Option:
     default: str
 
 
-HELP = Option(("-h", "--help"), "", "Show this message and exit.", "")
+HELP = OptionSpec(("-h", "--help"), "", "Show this message and exit.", "")
 """The option that typer adds automatically."""
 
 
 @dataclass(frozen=True, slots=True)
-class Argument:
+class ArgumentSpec:
     """A positional argument: its metavar, whether it is optional or repeatable, and its default."""
 
     metavar: str
     help: str
     is_required: bool
-    is_many: bool
+    is_variadic: bool
     default: str
 
 
 @dataclass(frozen=True, slots=True)
-class Command:
+class CommandSpec:
     """A command, such as `leader config check`, with its summary, help and parameters."""
 
     path: tuple[str, ...]
-    short: str
+    summary: str
     paragraphs: tuple[str, ...]
-    arguments: tuple[Argument, ...]
-    options: tuple[Option, ...]
-    commands: tuple["Command", ...]
+    arguments: tuple[ArgumentSpec, ...]
+    options: tuple[OptionSpec, ...]
+    commands: tuple["CommandSpec", ...]
 
     @property
     def name(self) -> str:
@@ -66,33 +66,33 @@ class Command:
         return self.path[-1]
 
     @property
-    def first_argument(self) -> Argument | None:
+    def first_argument(self) -> ArgumentSpec | None:
         """The first positional argument, not counting a wrapped command after `--`."""
         return next((one for one in self.arguments if not one.metavar.startswith("-- ")), None)
 
-    def leaves(self) -> Iterator["Command"]:
+    def leaves(self) -> Iterator["CommandSpec"]:
         """Yield the leaf commands below this one, recursively."""
         for command in self.commands:
             yield from command.commands or (command,)
 
 
-def read_tree() -> Command:
+def read_tree() -> CommandSpec:
     """Build the tree of all `leader` commands."""
     return _command(("leader",), build(COMMANDS))
 
 
-def kind_of(metavar: str) -> WordKind:
+def completion_source(metavar: str) -> CompletionSource:
     """Return how to complete a value with this metavar."""
     word = metavar.rstrip("…")
     if word in NAMES:
-        return WordKind(names=word)
-    return WordKind(is_file=word in FILES, choices=tuple(word.split("|")) if "|" in word else ())
+        return CompletionSource(names=word)
+    return CompletionSource(is_file=word in FILES, choices=tuple(word.split("|")) if "|" in word else ())
 
 
-def _command(path: tuple[str, ...], command: Any) -> Command:  # noqa: ANN401 - typer's own kind of command
+def _command(path: tuple[str, ...], command: Any) -> CommandSpec:  # noqa: ANN401 - typer's own kind of command
     paragraphs = tuple(" ".join(part.split()) for part in (command.help or "").split("\n\n"))
     within = getattr(command, "commands", {})
-    return Command(
+    return CommandSpec(
         path,
         command.short_help or paragraphs[0],
         paragraphs,
@@ -102,14 +102,14 @@ def _command(path: tuple[str, ...], command: Any) -> Command:  # noqa: ANN401 - 
     )
 
 
-def _option(option: Any) -> Option:  # noqa: ANN401
+def _option(option: Any) -> OptionSpec:  # noqa: ANN401
     names = tuple(sorted(option.opts, key=len))
     default = "" if option.is_flag or option.default in (None, "", []) else str(option.default)
-    return Option(names, "" if option.is_flag else option.metavar or "VALUE", option.help or "", default)
+    return OptionSpec(names, "" if option.is_flag else option.metavar or "VALUE", option.help or "", default)
 
 
-def _argument(argument: Any) -> Argument:  # noqa: ANN401
+def _argument(argument: Any) -> ArgumentSpec:  # noqa: ANN401
     metavar = argument.metavar or argument.name.upper()
     is_many = argument.nargs != 1
     default = "" if is_many else str(argument.default or "")
-    return Argument(metavar, argument.help or "", argument.required, is_many, default)
+    return ArgumentSpec(metavar, argument.help or "", argument.required, is_many, default)

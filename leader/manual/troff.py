@@ -11,7 +11,7 @@ _ESCAPES = {"\\": "\\e", "-": "\\-", "'": "\\(aq", "`": "\\(ga", "^": "\\(ha", "
 _INLINE = re.compile(r"`([^`]+)`|\*\*([^*]+)\*\*|\[([^\]]+)\]\([^)]*\)")
 
 
-def escaped(text: str) -> str:
+def escape(text: str) -> str:
     """Escape plain text so that troff prints it literally."""
     return "".join(_ESCAPES.get(one, one if one.isascii() else f"\\[u{ord(one):04X}]") for one in text)
 
@@ -20,19 +20,19 @@ def inline(text: str) -> str:
     """Convert inline Markdown: code and emphasis become bold, and links keep only their text."""
     parts, at = [], 0
     for found in _INLINE.finditer(text):
-        parts += [escaped(text[at : found.start()]), _inner(found)]
+        parts += [escape(text[at : found.start()]), _inner(found)]
         at = found.end()
-    return _guarded("".join([*parts, escaped(text[at:])]))
+    return _escape_macro("".join([*parts, escape(text[at:])]))
 
 
 def bold(text: str) -> str:
     """Format literal text in bold."""
-    return f"\\fB{escaped(text)}\\fR"
+    return f"\\fB{escape(text)}\\fR"
 
 
 def italic(text: str) -> str:
     """Format a placeholder in italics."""
-    return f"\\fI{escaped(text)}\\fR"
+    return f"\\fI{escape(text)}\\fR"
 
 
 def heading(text: str) -> str:
@@ -67,7 +67,7 @@ def _block(block: str) -> Iterator[str]:
         case [title] if title.startswith("### "):
             yield f".SS {_quoted(title[4:].replace('`', ''))}"
         case [fence, *lines, _] if fence.startswith("```"):
-            yield from (".PP", ".nf", ".RS 4", *(_guarded(escaped(line)) for line in lines), ".RE", ".fi")
+            yield from (".PP", ".nf", ".RS 4", *(_escape_macro(escape(line)) for line in lines), ".RE", ".fi")
         case [_, rule, *rows] if rule.startswith("| ---"):
             yield from (line for row in rows for line in _row(row))
         case [first, *_] if re.match(r"- |\d+\. ", first):
@@ -95,9 +95,9 @@ def _inner(found: re.Match[str]) -> str:
 
 
 def _quoted(text: str) -> str:
-    return '"' + escaped(text).replace('"', "\\(dq") + '"'
+    return '"' + escape(text).replace('"', "\\(dq") + '"'
 
 
-def _guarded(line: str) -> str:
+def _escape_macro(line: str) -> str:
     """Escape a line that troff would read as a macro."""
     return f"\\&{line}" if line[:1] in {".", "'"} else line

@@ -3,7 +3,7 @@
 import re
 from collections.abc import Iterator
 
-from leader.manual.tree import Command, Option, WordKind, kind_of
+from leader.manual.tree import CommandSpec, CompletionSource, OptionSpec, completion_source
 
 HEAD = r"""#compdef leader leader-once
 
@@ -34,12 +34,12 @@ _leader() {
 """
 
 
-def script(tree: Command) -> str:
+def script(tree: CommandSpec) -> str:
     """Render the zsh completion script."""
     return HEAD + "\n".join([*_level(tree, "    "), "}", "", '_leader "$@"']) + "\n"
 
 
-def _level(command: Command, indent: str) -> Iterator[str]:
+def _level(command: CommandSpec, indent: str) -> Iterator[str]:
     """Yield the completion code for a command with subcommands."""
     yield f"{indent}_arguments -C \\"
     yield from (f"{indent}    {_option(option)} \\" for option in command.options)
@@ -48,7 +48,7 @@ def _level(command: Command, indent: str) -> Iterator[str]:
     yield f"{indent}    command)"
     yield f"{indent}        local -a commands=("
     for one in command.commands:
-        yield f"{indent}            {_quoted(f'{one.name}:{one.short}')}"
+        yield f"{indent}            {_quoted(f'{one.name}:{one.summary}')}"
     yield f"{indent}        )"
     yield f"{indent}        _describe command commands ;;"
     yield f"{indent}    rest)"
@@ -61,28 +61,30 @@ def _level(command: Command, indent: str) -> Iterator[str]:
     yield f"{indent}esac"
 
 
-def _leaf(command: Command, indent: str) -> Iterator[str]:
+def _leaf(command: CommandSpec, indent: str) -> Iterator[str]:
     argument = command.first_argument
     words = [_option(option) for option in command.options]
     if argument is not None:
-        place = "*" if argument.is_many else "1"
-        words.append(_quoted(f"{place}:{argument.metavar.lower()}:{_action(kind_of(argument.metavar))}"))
+        place = "*" if argument.is_variadic else "1"
+        words.append(
+            _quoted(f"{place}:{argument.metavar.lower()}:{_action(completion_source(argument.metavar))}")
+        )
     yield f"{indent}                _arguments \\"
     yield from (f"{indent}                    {word} \\" for word in words[:-1])
     yield f"{indent}                    {words[-1]}"
 
 
-def _option(option: Option) -> str:
+def _option(option: OptionSpec) -> str:
     """Render an option's `_arguments` spec: mutually exclusive names, help and value."""
     text = f"[{_plain(option.help)}]"
     if option.metavar:
-        text += f":{option.metavar.lower()}:{_action(kind_of(option.metavar))}"
+        text += f":{option.metavar.lower()}:{_action(completion_source(option.metavar))}"
     if len(option.names) == 1:
         return _quoted(option.names[0] + text)
     return f"'({' '.join(option.names)})'{{{','.join(option.names)}}}{_quoted(text)}"
 
 
-def _action(kind: WordKind) -> str:
+def _action(kind: CompletionSource) -> str:
     if kind.is_file:
         return "_files"
     return (

@@ -10,19 +10,19 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import StrEnum
 
-FORMAT = 1
+RECORD_FORMAT = 1
 """Version of the record format, so that agents of two releases can share a quorum."""
 
-LARGEST_TERM = 2**53 - 1
+MAX_TERM = 2**53 - 1
 """Lua's numbers are doubles: beyond this they are no longer exact."""
 
 
-def server_of(process: str) -> str:
+def run_id_of(process: str) -> str:
     """Extract the Redis `run_id`, which survives a change of replication id (rule R7)."""
     return process.partition(":")[0]
 
 
-class State(StrEnum):
+class LeaseState(StrEnum):
     """The state of a lease record."""
 
     FRESH = "fresh"
@@ -31,7 +31,7 @@ class State(StrEnum):
 
 
 @dataclass(frozen=True, slots=True, order=True)
-class Version:
+class RecordVersion:
     """Identifies one write of a record by a growing sequence number and the caller's random nonce."""
 
     sequence: int
@@ -42,7 +42,7 @@ class Version:
 
 
 @dataclass(frozen=True, slots=True)
-class Holder:
+class LeaseHolder:
     """The unique identity of one leadership: node, agent incarnation and term."""
 
     node: str
@@ -53,7 +53,7 @@ class Holder:
         return f"{self.node}:{self.incarnation}:{self.term}"
 
     @classmethod
-    def parse(cls, text: str) -> "Holder":
+    def parse(cls, text: str) -> "LeaseHolder":
         """Parse the string form of a holder.
 
         Raises:
@@ -64,7 +64,7 @@ class Holder:
 
 
 @dataclass(frozen=True, slots=True)
-class Record:
+class LeaseRecord:
     """The state of one election as stored on one Redis instance.
 
     `term` is the highest term the instance has seen. The holder's term may be lower, if an incumbent leader
@@ -72,25 +72,25 @@ class Record:
     """
 
     process: str
-    version: Version
-    state: State
+    version: RecordVersion
+    state: LeaseState
     term: int = 0
-    holder: Holder | None = None
+    holder: LeaseHolder | None = None
     lease_ms: int = 0
     successor: str | None = None
 
-    def names(self, holder: Holder | None) -> bool:
+    def is_held_by(self, holder: LeaseHolder | None) -> bool:
         """Return whether exactly this holder, including its term, holds the record."""
-        return self.state is State.HELD and self.holder is not None and self.holder == holder
+        return self.state is LeaseState.HELD and self.holder is not None and self.holder == holder
 
 
 @dataclass(frozen=True, slots=True)
-class Observe:
+class ObserveLease:
     """Read the record, first resetting it to `fresh` if it is missing or from another Redis process."""
 
 
 @dataclass(frozen=True, slots=True)
-class Take:
+class TakeLease:
     """Assign the record to `holder` if it still has the expected version.
 
     - `released`: the record was not watched for a lease, so it must still be `released`.
@@ -99,44 +99,44 @@ class Take:
     - `updates_configuration`: overwrite the older configuration of a lagging instance.
     """
 
-    expected: Version
-    holder: Holder
+    expected: RecordVersion
+    holder: LeaseHolder
     lease_ms: int
     released: bool = False
-    sitting: bool = False
-    updates: bool = False
+    incumbent: bool = False
+    updates_configuration: bool = False
 
 
 @dataclass(frozen=True, slots=True)
-class Renew:
+class RenewLease:
     """Write a new version of the record if `holder` still holds it."""
 
-    holder: Holder
+    holder: LeaseHolder
     lease_ms: int
 
 
 @dataclass(frozen=True, slots=True)
-class Resume:
+class ResumeLease:
     """Transfer the record to a restarted agent's incarnation if `holder` still holds it."""
 
-    holder: Holder
+    holder: LeaseHolder
     incarnation: str
     lease_ms: int
 
 
 @dataclass(frozen=True, slots=True)
-class Release:
+class ReleaseLease:
     """Mark the record `released` if `holder` still holds it."""
 
-    holder: Holder
+    holder: LeaseHolder
     successor: str | None = None
 
 
-Operation = Observe | Take | Renew | Resume | Release
+LeaseOperation = ObserveLease | TakeLease | RenewLease | ResumeLease | ReleaseLease
 
 
 @dataclass(frozen=True, slots=True)
-class Call:
+class LeaseCall:
     """One operation on an election's record, with a nonce that is never reused.
 
     The script raises the stored term to `known_term`, the highest that the agent has seen.
@@ -145,10 +145,10 @@ class Call:
     election: str
     nonce: str
     known_term: int
-    operation: Operation
+    operation: LeaseOperation
 
 
-class Verdict(StrEnum):
+class LeaseVerdict(StrEnum):
     """The outcome of a lease operation; all but the first two are refusals."""
 
     OBSERVED = "observed"
@@ -166,7 +166,7 @@ class Verdict(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Configuration:
+class QuorumConfiguration:
     """The settings that must be compatible for two agents to share a quorum (rule R10).
 
     `fingerprint` identifies the instance list. While the list or the lease changes, `previous` and
@@ -189,11 +189,11 @@ class Configuration:
         """The time a record must stay unchanged before a takeover; during a change, the longer lease."""
         return max(self.lease_ms, self.previous_lease_ms)
 
-    def is_beside(self, other: "Configuration") -> bool:
+    def is_adjacent_to(self, other: "QuorumConfiguration") -> bool:
         """Return whether two configurations are consecutive steps of a change, and so compatible."""
         return self.follows(other) or other.follows(self)
 
-    def follows(self, earlier: "Configuration") -> bool:
+    def follows(self, earlier: "QuorumConfiguration") -> bool:
         """Return whether this configuration begins a change from `earlier` or completes its change."""
         if self.generation != earlier.generation + 1 or bool(self.previous) == bool(earlier.previous):
             return False
@@ -202,15 +202,15 @@ class Configuration:
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class LeaseCallResult:
     """The verdict on one lease operation and the resulting record."""
 
-    verdict: Verdict
-    record: Record
+    verdict: LeaseVerdict
+    record: LeaseRecord
 
 
 @dataclass(frozen=True, slots=True)
-class Registration:
+class NodeRegistration:
     """One entry in an instance's node registry.
 
     `age_ms` uses the instance's clock, so it serves ranking and display, never safety. `text` is the node's
@@ -223,7 +223,7 @@ class Registration:
 
 
 @dataclass(frozen=True, slots=True)
-class Reply:
+class HeartbeatReply:
     """An instance's reply to one call of the heartbeat script.
 
     `process` is its `run_id` and `master_replid`, and `wall_ms` its Unix time. `configuration` belongs to
@@ -232,22 +232,22 @@ class Reply:
 
     process: str
     wall_ms: int
-    configuration: Configuration | None
+    configuration: QuorumConfiguration | None
     configured_by: str
-    answers: tuple[Answer, ...]
+    results: tuple[LeaseCallResult, ...]
 
 
 @dataclass(frozen=True, slots=True)
-class Announcement:
+class HandoverAnnouncement:
     """A leader's advisory message naming its intended successor in each election."""
 
     node: str
-    heirs: Mapping[str, str]
+    successors: Mapping[str, str]
 
 
 @dataclass(frozen=True, slots=True)
-class Notice:
+class PublishedRecord:
     """A record published by its instance after a write."""
 
     election: str
-    record: Record
+    record: LeaseRecord

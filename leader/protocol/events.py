@@ -7,7 +7,7 @@ log can be replayed as a test.
 from dataclasses import dataclass
 from enum import StrEnum
 
-from leader.protocol.calls import Answer, Call, Configuration, Holder, Record
+from leader.protocol.calls import LeaseCall, LeaseCallResult, LeaseHolder, LeaseRecord, QuorumConfiguration
 
 Instant = int
 """A moment on this host's suspend-proof monotonic clock, nanoseconds. Never leaves the machine."""
@@ -16,7 +16,7 @@ NS_PER_MS = 1_000_000
 
 
 @dataclass(frozen=True, slots=True)
-class Replied:
+class ReplyReceived:
     """An instance replied to a call. `own_wall_ms` is local time, used only for plausibility checks."""
 
     instance: str
@@ -24,9 +24,9 @@ class Replied:
     process: str
     wall_ms: int
     own_wall_ms: int
-    configuration: Configuration | None
+    configuration: QuorumConfiguration | None
     configured_by: str
-    answer: Answer
+    result: LeaseCallResult
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,20 +38,20 @@ class CallUnanswered:
 
 
 @dataclass(frozen=True, slots=True)
-class Noticed:
+class RecordPublished:
     """An instance published a record."""
 
     instance: str
-    record: Record
+    record: LeaseRecord
 
 
 @dataclass(frozen=True, slots=True)
-class Announced:
+class HandoverAnnounced:
     """The leader intends to hand over to this node."""
 
 
 @dataclass(frozen=True, slots=True)
-class Ticked:
+class TimerFired:
     """The elector's `wake_at` time has been reached."""
 
 
@@ -73,7 +73,7 @@ class TermNotSaved:
 class HolderSaved:
     """The holder file was rewritten and now lists these holders."""
 
-    holders: tuple[Holder, ...]
+    holders: tuple[LeaseHolder, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,7 +81,7 @@ class HolderNotSaved:
     """The holder file could not be rewritten and may still list its previous holders."""
 
 
-class Cause(StrEnum):
+class LeadershipEndCause(StrEnum):
     """The reason a leadership ended, as used in history, metrics and the event stream."""
 
     RELEASED = "released"
@@ -109,7 +109,7 @@ class Cause(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Candidate:
+class CandidateNode:
     """A node from the registry; `seen_at` is its last registration on this host's clock."""
 
     node: str
@@ -131,30 +131,30 @@ class Candidate:
 
 
 @dataclass(frozen=True, slots=True)
-class RegistrySeen:
+class NodeRegistryRead:
     """The node registry was read; `candidates` excludes this node."""
 
-    candidates: tuple[Candidate, ...]
+    candidates: tuple[CandidateNode, ...]
 
 
 @dataclass(frozen=True, slots=True)
-class ContentionChanged:
+class EligibilityChanged:
     """The local node became eligible to lead, or ineligible (paused, unhealthy, stopping)."""
 
     allowed: bool
     reason: str
-    cause: Cause = Cause.RELEASED
+    cause: LeadershipEndCause = LeadershipEndCause.RELEASED
     """The cause to report if this event ends a leadership."""
 
 
 @dataclass(frozen=True, slots=True)
-class StepDownAsked:
+class StepDownRequested:
     """A hand-over was requested, to `successor` or to the best-ranked candidate."""
 
     reason: str
     successor: str | None = None
-    cause: Cause = Cause.HANDED_OVER
-    rests: bool = True
+    cause: LeadershipEndCause = LeadershipEndCause.HANDED_OVER
+    cooldown: bool = True
     """Whether this node then refrains from claiming for one lease."""
 
 
@@ -165,29 +165,29 @@ class JobsEnded:
     term: int
 
 
-Event = (
-    Replied
+ElectorEvent = (
+    ReplyReceived
     | CallUnanswered
-    | Noticed
-    | Announced
-    | Ticked
+    | RecordPublished
+    | HandoverAnnounced
+    | TimerFired
     | TermSaved
     | TermNotSaved
     | HolderSaved
     | HolderNotSaved
-    | RegistrySeen
-    | ContentionChanged
-    | StepDownAsked
+    | NodeRegistryRead
+    | EligibilityChanged
+    | StepDownRequested
     | JobsEnded
 )
 
 
 @dataclass(frozen=True, slots=True)
-class Send:
+class SendCall:
     """Send a call to an instance, then report `ReplyReceived` or `CallUnanswered`."""
 
     instance: str
-    call: Call
+    call: LeaseCall
 
 
 @dataclass(frozen=True, slots=True)
@@ -198,7 +198,7 @@ class SaveTerm:
     """
 
     term: int
-    claims: bool = False
+    urgent: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -208,24 +208,24 @@ class SaveHolder:
     Report `HolderSaved` or `HolderNotSaved` before applying any later effect.
     """
 
-    holders: tuple[Holder, ...]
+    holders: tuple[LeaseHolder, ...]
 
 
 @dataclass(frozen=True, slots=True)
-class Gained:
+class LeadershipGained:
     """The local node has become the leader."""
 
-    holder: Holder
+    holder: LeaseHolder
     resumed: bool
 
 
 @dataclass(frozen=True, slots=True)
-class Lost:
+class LeadershipEnded:
     """The local node no longer leads; applied before the first release is sent."""
 
-    holder: Holder
+    holder: LeaseHolder
     reason: str
-    cause: Cause
+    cause: LeadershipEndCause
 
 
 @dataclass(frozen=True, slots=True)
@@ -245,7 +245,7 @@ class EndJobs:
     term: int
 
 
-class Bar(StrEnum):
+class ClaimBlockReason(StrEnum):
     """A cluster misconfiguration that prevents a node from claiming leadership."""
 
     OTHER_CONFIGURATION = "other-configuration"
@@ -255,17 +255,27 @@ class Bar(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Barred:
+class ClaimsBlocked:
     """The local node may no longer claim leadership; `node` wrote the conflicting configuration."""
 
-    bar: Bar
+    reason: ClaimBlockReason
     instance: str
     node: str = ""
 
 
 @dataclass(frozen=True, slots=True)
-class Unbarred:
+class ClaimsUnblocked:
     """The local node may claim leadership again."""
 
 
-Effect = Send | SaveTerm | SaveHolder | Gained | Lost | ClaimFailed | EndJobs | Barred | Unbarred
+ElectorEffect = (
+    SendCall
+    | SaveTerm
+    | SaveHolder
+    | LeadershipGained
+    | LeadershipEnded
+    | ClaimFailed
+    | EndJobs
+    | ClaimsBlocked
+    | ClaimsUnblocked
+)

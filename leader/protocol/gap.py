@@ -4,16 +4,16 @@ This module is on the fast path, so it imports nothing.
 """
 
 DEFAULT_GAP_MS = 45_000
-LONGEST_GAP_MS = 7 * 24 * 3600 * 1000
-LATE_MS = 10_000
+MAX_GAP_MS = 7 * 24 * 3600 * 1000
+MAX_CLOCK_LAG_MS = 10_000
 """The tolerated lag of a node's clock; the wait must be this much shorter than the gap."""
 
 
-def longest_wait_ms(gap_ms: int) -> int:
+def max_wait_ms(gap_ms: int) -> int:
     """Return the longest wait that cannot outlast the gap and so start a tick twice."""
-    return max(0, gap_ms - LATE_MS)
+    return max(0, gap_ms - MAX_CLOCK_LAG_MS)
 
 
 def default_wait_ms(gap_ms: int, lease_ms: int) -> int:
     """Return the default wait: two leases, capped at the gap minus 15 s, and at least 0."""
-    return max(0, min(2 * lease_ms, gap_ms - LATE_MS * 3 // 2))
+    return max(0, min(2 * lease_ms, gap_ms - MAX_CLOCK_LAG_MS * 3 // 2))

@@ -8,113 +8,123 @@ instances' clocks and disks.
 from dataclasses import dataclass, field
 from enum import Enum, auto
 
-from leader.protocol.calls import Configuration, Holder, Operation, Record, Release, State, server_of
-from leader.protocol.events import NS_PER_MS, Instant, Replied
+from leader.protocol.calls import (
+    LeaseHolder,
+    LeaseOperation,
+    LeaseRecord,
+    LeaseState,
+    QuorumConfiguration,
+    ReleaseLease,
+    run_id_of,
+)
+from leader.protocol.events import NS_PER_MS, Instant, ReplyReceived
 
-REMEMBERED_CALLS = 64
+MAX_PENDING_CALLS = 64
 """Replies to calls older than this many are ignored.
 
 An elector makes fewer calls per lease, so such a vote has expired, and the next reply shows the same state.
 """
 
 
-class KeptConfiguration(Enum):
+class ConfigurationMatch(Enum):
     """How the configuration stored on an instance relates to this agent's."""
 
     NONE = auto()
     OURS = auto()
-    BESIDE = auto()
+    ADJACENT = auto()
     """The previous or next step of a change, which may share a quorum with ours."""
     OLDER = auto()
     """An earlier, incompatible generation: the instance or this agent's file missed a step."""
     OTHER = auto()
 
 
-def _kept(configuration: Configuration, own: Configuration) -> KeptConfiguration:
+def _compare_configurations(
+    configuration: QuorumConfiguration, own: QuorumConfiguration
+) -> ConfigurationMatch:
     if configuration == own:
-        return KeptConfiguration.OURS
-    if configuration.is_beside(own):
-        return KeptConfiguration.BESIDE
-    return KeptConfiguration.OLDER if configuration.generation < own.generation else KeptConfiguration.OTHER
+        return ConfigurationMatch.OURS
+    if configuration.is_adjacent_to(own):
+        return ConfigurationMatch.ADJACENT
+    return ConfigurationMatch.OLDER if configuration.generation < own.generation else ConfigurationMatch.OTHER
 
 
 @dataclass(frozen=True, slots=True)
-class Pending:
+class PendingCall:
     """A call that has been sent and not yet answered."""
 
-    operation: Operation
+    operation: LeaseOperation
     sent_at: Instant
 
 
 @dataclass(slots=True)
-class Witness:
+class InstanceTracker:
     """Track one Redis instance's record and pending calls; `due` is the time of the next call."""
 
     name: str
     due: Instant
-    record: Record | None = None
-    standing_since: Instant = 0
+    record: LeaseRecord | None = None
+    unchanged_since: Instant = 0
     """Receipt of the first reply or notice that showed this process and version."""
-    longest_lease_ms: int = 0
+    max_lease_ms: int = 0
     """The longest lease ever seen here; a holder may rely on it after the record is lost."""
     process: str = ""
     wall_ms: int = 0
-    kept: KeptConfiguration = KeptConfiguration.NONE
+    configuration_match: ConfigurationMatch = ConfigurationMatch.NONE
     """How the stored configuration relates to ours (rule R10)."""
     configured_by: str = ""
-    silent: bool = True
+    unresponsive: bool = True
     """The newest call to it was not answered."""
-    believed: bool = True
+    plausible: bool = True
     """Its terms are plausible (rule R2)."""
-    asked_at: Instant = -1
+    requested_at: Instant = -1
     """When the newest call that was answered was sent."""
-    answered_at: Instant | None = None
+    replied_at: Instant | None = None
     round_trip_ns: int = 0
-    pending: dict[str, Pending] = field(default_factory=dict)
+    pending: dict[str, PendingCall] = field(default_factory=dict)
 
     @property
     def server(self) -> str:
         """The run id of the Redis server, by which votes are counted (rule R7)."""
-        return server_of(self.process)
+        return run_id_of(self.process)
 
-    def ask(self, nonce: str, operation: Operation, now: Instant) -> None:
+    def on_send(self, nonce: str, operation: LeaseOperation, now: Instant) -> None:
         """Record a call as pending."""
-        self.pending[nonce] = Pending(operation, now)
-        if len(self.pending) > REMEMBERED_CALLS:
+        self.pending[nonce] = PendingCall(operation, now)
+        if len(self.pending) > MAX_PENDING_CALLS:
             del self.pending[next(iter(self.pending))]
 
-    def hear(self, reply: Replied, now: Instant) -> Pending | None:
+    def on_reply(self, reply: ReplyReceived, now: Instant) -> PendingCall | None:
         """Process a reply and return the matching pending call, or None if there is none."""
         pending = self.pending.pop(reply.nonce, None)
         if pending is None:
             return None
-        if self._is_outdated(reply.answer.record, pending.sent_at):
+        if self._is_outdated(reply.result.record, pending.sent_at):
             return pending
         self.process = reply.process
         self.wall_ms = reply.wall_ms
-        self.silent = False
-        self.asked_at = pending.sent_at
-        self.answered_at = now
+        self.unresponsive = False
+        self.requested_at = pending.sent_at
+        self.replied_at = now
         self.round_trip_ns = now - pending.sent_at
-        self._see(reply.answer.record, now)
+        self._store_record(reply.result.record, now)
         return pending
 
-    def miss(self, nonce: str) -> Pending | None:
+    def on_timeout(self, nonce: str) -> PendingCall | None:
         """Record a timeout. The call stays pending, since its reply may arrive late (rule R8)."""
         pending = self.pending.get(nonce)
         if pending is None:
             return None
-        if isinstance(pending.operation, Release):
+        if isinstance(pending.operation, ReleaseLease):
             del self.pending[nonce]
-        if pending.sent_at >= self.asked_at:
-            self.silent = True
+        if pending.sent_at >= self.requested_at:
+            self.unresponsive = True
         return pending
 
     def awaits_release(self) -> bool:
         """Return whether a release is still waiting for its reply."""
-        return any(isinstance(pending.operation, Release) for pending in self.pending.values())
+        return any(isinstance(pending.operation, ReleaseLease) for pending in self.pending.values())
 
-    def notice(self, record: Record, now: Instant) -> bool:
+    def on_published(self, record: LeaseRecord, now: Instant) -> bool:
         """Store a published record if it is newer than the known one; return whether it was.
 
         A record from a different Redis process is ignored until a reply shows it.
@@ -126,41 +136,45 @@ class Witness:
             or record.version.sequence <= known.version.sequence
         ):
             return False
-        self._see(record, now)
+        self._store_record(record, now)
         return True
 
-    def _is_outdated(self, record: Record, sent_at: Instant) -> bool:
+    def _is_outdated(self, record: LeaseRecord, sent_at: Instant) -> bool:
         """Return whether a reply shows an older state than the one that is already known."""
-        if sent_at < self.asked_at:
+        if sent_at < self.requested_at:
             return True
         known = self.record
         return (
             known is not None
             and record.process == known.process
             and record.version.sequence < known.version.sequence
-            and sent_at < self.standing_since
+            and sent_at < self.unchanged_since
         )
 
-    def _see(self, record: Record, now: Instant) -> None:
+    def _store_record(self, record: LeaseRecord, now: Instant) -> None:
         known = self.record
         if known is None or (known.process, known.version) != (record.process, record.version):
-            self.standing_since = now
+            self.unchanged_since = now
         self.record = record
-        self.longest_lease_ms = max(self.longest_lease_ms, record.lease_ms)
+        self.max_lease_ms = max(self.max_lease_ms, record.lease_ms)
 
-    def keeps(self, configuration: Configuration | None, own: Configuration) -> None:
+    def record_configuration(
+        self, configuration: QuorumConfiguration | None, own: QuorumConfiguration
+    ) -> None:
         """Record the configuration that the instance stores, if any (rule R10)."""
-        self.kept = KeptConfiguration.NONE if configuration is None else _kept(configuration, own)
+        self.configuration_match = (
+            ConfigurationMatch.NONE if configuration is None else _compare_configurations(configuration, own)
+        )
         if configuration is not None:
-            self.longest_lease_ms = max(self.longest_lease_ms, configuration.watched_lease_ms)
+            self.max_lease_ms = max(self.max_lease_ms, configuration.watched_lease_ms)
 
     def takeable_at(self, lease_ms: int) -> Instant | None:
         """Return when the record may be taken (rule R1), or None if it is unknown or implausible."""
-        if self.record is None or not self.believed:
+        if self.record is None or not self.plausible:
             return None
-        if self.record.state is State.RELEASED:
-            return self.standing_since
-        return self.standing_since + max(self.longest_lease_ms, lease_ms) * NS_PER_MS
+        if self.record.state is LeaseState.RELEASED:
+            return self.unchanged_since
+        return self.unchanged_since + max(self.max_lease_ms, lease_ms) * NS_PER_MS
 
     def is_takeable(self, lease_ms: int, now: Instant) -> bool:
         """Return whether an agent with this lease duration may take the record now."""
@@ -170,22 +184,22 @@ class Witness:
     def is_new(self, lease_ms: int, now: Instant) -> bool:
         """Return whether the record is `fresh` and must still be watched before it can vote (rule R1)."""
         record = self.record
-        return record is not None and record.state is State.FRESH and not self.is_takeable(lease_ms, now)
+        return record is not None and record.state is LeaseState.FRESH and not self.is_takeable(lease_ms, now)
 
     def is_held(self, now: Instant) -> bool:
         """Return whether the record is held and was renewed within its lease."""
         record = self.record
-        if record is None or record.state is not State.HELD:
+        if record is None or record.state is not LeaseState.HELD:
             return False
-        return now - self.standing_since <= record.lease_ms * NS_PER_MS
+        return now - self.unchanged_since <= record.lease_ms * NS_PER_MS
 
-    def is_of(self, node: str) -> bool:
+    def is_held_by_node(self, node: str) -> bool:
         """Return whether the last seen record is held by this node, in any term."""
         record = self.record
-        if record is None or record.state is not State.HELD or record.holder is None:
+        if record is None or record.state is not LeaseState.HELD or record.holder is None:
             return False
         return record.holder.node == node
 
-    def names(self, holder: Holder) -> bool:
+    def is_held_by(self, holder: LeaseHolder) -> bool:
         """Return whether the last seen record is held by exactly this holder."""
-        return self.record is not None and self.record.names(holder)
+        return self.record is not None and self.record.is_held_by(holder)

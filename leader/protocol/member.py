@@ -15,15 +15,15 @@ from dataclasses import dataclass
 
 from leader.protocol.elector import Elector
 from leader.protocol.events import (
-    ContentionChanged,
-    Effect,
-    Event,
+    ElectorEffect,
+    ElectorEvent,
+    EligibilityChanged,
     Instant,
     JobsEnded,
-    Lost,
+    LeadershipEnded,
     SaveHolder,
 )
-from leader.protocol.tenure import Stage
+from leader.protocol.tenure import TenureStage
 
 NOT_RESUMED = "it could not be resumed after a restart"
 
@@ -34,7 +34,7 @@ class HooksEnded:
 
 
 @dataclass(frozen=True, slots=True)
-class Withdrawn:
+class ElectionWithdrawn:
     """The local process leaves the election for good and hands over if it leads."""
 
     reason: str
@@ -49,26 +49,26 @@ class RunHooks:
     reason: str = ""
 
     @property
-    def set_up(self) -> int:
+    def hook_term(self) -> int:
         """The term whose `on_gained` is in effect after these hooks, or 0."""
         return self.term if self.event == "gained" else 0
 
 
-MemberEvent = Event | HooksEnded | Withdrawn
-MemberEffect = Effect | RunHooks
+MemberEvent = ElectorEvent | HooksEnded | ElectionWithdrawn
+MemberEffect = ElectorEffect | RunHooks
 
 
-class Member:
+class ClusterMember:
     """Coordinate one node's electors with its hooks and drains.
 
     `hook_terms` maps each election with hooks to the term for which `on_gained` has run and `on_lost` has
     not, or 0. It persists across restarts.
     """
 
-    def __init__(self, electors: Mapping[str, Elector], set_up: Mapping[str, int]) -> None:
+    def __init__(self, electors: Mapping[str, Elector], hook_terms: Mapping[str, int]) -> None:
         self.electors = electors
-        self._set_up = dict(set_up)
-        self._hooks_run: set[str] = set()
+        self._hook_terms = dict(hook_terms)
+        self._running_hooks: set[str] = set()
         self._reasons: dict[str, str] = {}
         """Why the last leadership of each election ended."""
         self._jobs_ended: dict[str, JobsEnded] = {}
@@ -97,22 +97,22 @@ class Member:
         """Process one event of an election and return the effects to apply, in order."""
         match event:
             case HooksEnded():
-                self._hooks_run.discard(election)
+                self._running_hooks.discard(election)
                 hooks = self._next_hooks(election)
                 if hooks or election not in self._jobs_ended:
                     return hooks
                 event = self._jobs_ended.pop(election)
-            case JobsEnded() if election in self._hooks_run:
+            case JobsEnded() if election in self._running_hooks:
                 self._jobs_ended[election] = event
                 return []
-            case Withdrawn(reason):
+            case ElectionWithdrawn(reason):
                 self._withdrawn.add(election)
-                event = ContentionChanged(allowed=False, reason=reason)
-            case ContentionChanged() if election in self._withdrawn:
+                event = EligibilityChanged(allowed=False, reason=reason)
+            case EligibilityChanged() if election in self._withdrawn:
                 return []
         effects = self.electors[election].handle(event, now)
         for effect in effects:
-            if isinstance(effect, Lost):
+            if isinstance(effect, LeadershipEnded):
                 self._reasons[election] = effect.reason
         return [*effects, *self._next_hooks(election)]
 
@@ -122,21 +122,21 @@ class Member:
         A resumed leadership runs no hooks. The holder is erased before `on_lost` runs, or a restart could
         resume it, unless the file already lists a newer leadership in its place.
         """
-        elector, up = self.electors[election], self._set_up.get(election)
-        if up is None or election in self._hooks_run or elector.resumes:
+        elector, hook_term = self.electors[election], self._hook_terms.get(election)
+        if hook_term is None or election in self._running_hooks or elector.is_resuming:
             return []
         tenure = elector.tenure
-        leads = tenure.holder.term if tenure is not None and tenure.stage is Stage.LEADING else 0
-        if leads == up:
+        leading_term = tenure.holder.term if tenure is not None and tenure.stage is TenureStage.LEADING else 0
+        if leading_term == hook_term:
             return []
         hooks = (
-            RunHooks("lost", up, self._reasons.get(election, NOT_RESUMED))
-            if up
-            else RunHooks("gained", leads)
+            RunHooks("lost", hook_term, self._reasons.get(election, NOT_RESUMED))
+            if hook_term
+            else RunHooks("gained", leading_term)
         )
-        self._hooks_run.add(election)
-        self._set_up[election] = hooks.set_up
-        is_replaced = tenure is not None and leads and tenure.filed
+        self._running_hooks.add(election)
+        self._hook_terms[election] = hooks.hook_term
+        is_replaced = tenure is not None and leading_term and tenure.persisted
         return [hooks] if is_replaced else [SaveHolder(()), hooks]
 
     # Drains.
@@ -149,19 +149,21 @@ class Member:
         """End one drain, whether or not it succeeded."""
         self._drains[election] -= 1
 
-    def drains(self, election: str) -> bool:
+    def is_draining(self, election: str) -> bool:
         """Return whether a drain blocks new work in this election."""
         return self._drains[election] > 0
 
     # Readiness for a restart.
 
     @property
-    def is_at_rest(self) -> bool:
+    def is_quiescent(self) -> bool:
         """Whether no hand-over or hook is in progress, so the process may be replaced."""
-        return not self._hooks_run and not any(elector.gives_up for elector in self.electors.values())
+        return not self._running_hooks and not any(
+            elector.is_handing_over for elector in self.electors.values()
+        )
 
     @property
-    def unfiled(self) -> list[str]:
+    def unpersisted_elections(self) -> list[str]:
         """The elections that a restart could not resume, because no holder is saved for them."""
         tenures = {election: elector.tenure for election, elector in self.electors.items()}
-        return [election for election, tenure in tenures.items() if tenure is None or not tenure.filed]
+        return [election for election, tenure in tenures.items() if tenure is None or not tenure.persisted]

@@ -9,54 +9,54 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
 from leader.protocol.events import NS_PER_MS, Instant
-from leader.protocol.runs import FOREVER, LONGEST_LEDGER, Job, KnownRun, Run, RunState
+from leader.protocol.runs import FOREVER, MAX_STORED_RUNS, CachedRun, JobKey, RunRecord, RunState
 
 MINUTE_NS = 60_000_000_000
 HOUR, DAY = 60, 24 * 60
 """In minutes."""
-FORGOTTEN_NS = 8 * DAY * MINUTE_NS
+JOB_EXPIRY_NS = 8 * DAY * MINUTE_NS
 """A job not called for this long is assumed removed from the crontab and no longer failing."""
-WRONG = (RunState.FAILED, RunState.STOPPED, RunState.INTERRUPTED, RunState.MISSED)
+FAILURE_STATES = (RunState.FAILED, RunState.STOPPED, RunState.INTERRUPTED, RunState.MISSED)
 
 
-def is_in_trouble(runs: Sequence[KnownRun], now: Instant) -> bool:
+def is_failing(runs: Sequence[CachedRun], now: Instant) -> bool:
     """Return whether the job is still scheduled and its latest finished run was unsuccessful."""
-    last = _last(runs)
-    return last is not None and last.run.state in WRONG and now - runs[0].since < FORGOTTEN_NS
+    last = _last_finished(runs)
+    return last is not None and last.run.state in FAILURE_STATES and now - runs[0].since < JOB_EXPIRY_NS
 
 
-def _last(runs: Iterable[KnownRun]) -> KnownRun | None:
+def _last_finished(runs: Iterable[CachedRun]) -> CachedRun | None:
     return next((known for known in runs if known.run.state is not RunState.RUNNING), None)
 
 
 @dataclass(frozen=True, slots=True)
-class News:
+class JobNotification:
     """A notification that a job has failed or recovered.
 
     `run` is the failed run, or the successful one if only a recovery is reported. `failures` of the last
     `runs` runs were unsuccessful.
     """
 
-    run: Run
+    run: RunRecord
     since: Instant
-    wrong: int
+    failures: int
     runs: int
-    is_well: bool
+    is_recovered: bool
 
 
 @dataclass(slots=True)
-class _Heard:
+class _JobNotificationState:
     """The failed runs of one job, by nonce, that have and have not been sent to a receiver."""
 
-    wrong_since: Instant = FOREVER
+    failing_since: Instant = FOREVER
     """The call time of the last reported failure, or `FOREVER` after a reported recovery."""
-    told: set[str] = field(default_factory=set)
-    untold: dict[str, KnownRun] = field(default_factory=dict)
+    sent: set[str] = field(default_factory=set)
+    unsent: dict[str, CachedRun] = field(default_factory=dict)
     """The newest first."""
-    quiet_until: Instant = 0
+    rate_limited_until: Instant = 0
 
 
-class Teller:
+class NotificationThrottle:
     """Batch, rate-limit and retry job notifications for one receiver.
 
     `failures` counts consecutive failed deliveries.
@@ -66,76 +66,82 @@ class Teller:
         self.failures = 0
         self._minute_ns = minute_ns
         self._next_at = FOREVER
-        self._heard: dict[Job, _Heard] = {}
+        self._states: dict[JobKey, _JobNotificationState] = {}
 
-    def due(self, jobs: Iterable[tuple[Job, Sequence[KnownRun]]], now: Instant) -> list[News]:
+    def due(self, jobs: Iterable[tuple[JobKey, Sequence[CachedRun]]], now: Instant) -> list[JobNotification]:
         """Return the notifications to send now, given all jobs whose election this node leads.
 
         They stay due until `record_delivery` reports success; later events join the batch.
         """
-        heard: dict[Job, _Heard] = {}
-        news: list[News] = []
+        states: dict[JobKey, _JobNotificationState] = {}
+        notifications: list[JobNotification] = []
         for job, runs in jobs:
-            if job not in self._heard:
-                if not any(known.run.state in WRONG for known in runs):
+            if job not in self._states:
+                if not any(known.run.state in FAILURE_STATES for known in runs):
                     continue
-                self._heard[job] = _Heard(_wrong_since(known for known in runs if self._is_old(known, now)))
-            heard[job] = self._heard[job]
-            self._learn(heard[job], runs, now)
-            news += _news(heard[job], runs, now)
-        self._heard = heard
-        if not news:
+                self._states[job] = _JobNotificationState(
+                    _failing_since(known for known in runs if self._is_old(known, now))
+                )
+            states[job] = self._states[job]
+            self._update_unsent(states[job], runs, now)
+            notifications += _due_notifications(states[job], runs, now)
+        self._states = states
+        if not notifications:
             self.failures, self._next_at = 0, FOREVER
         elif self._next_at == FOREVER:
             self._next_at = now + self._minute_ns
-        return news if now >= self._next_at else []
+        return notifications if now >= self._next_at else []
 
-    def ended(self, news: Iterable[News], now: Instant, *, is_told: bool) -> None:
+    def record_delivery(
+        self, notifications: Iterable[JobNotification], now: Instant, *, delivered: bool
+    ) -> None:
         """Record a delivery attempt; failures back off exponentially from a minute to an hour."""
-        if not is_told:
+        if not delivered:
             self._next_at = now + min(2**self.failures, HOUR) * self._minute_ns
             self.failures += 1
             return
         self.failures, self._next_at = 0, FOREVER
-        for one in news:
-            heard = self._heard[one.run.job, one.run.election]
-            heard.wrong_since = FOREVER if one.is_well else one.since
-            heard.told.update(heard.untold)  # each notification counts all recent failures
-            heard.untold = {}
-            if one.run.state in WRONG:
-                heard.quiet_until = now + HOUR * self._minute_ns
+        for notification in notifications:
+            state = self._states[notification.run.job, notification.run.election]
+            state.failing_since = FOREVER if notification.is_recovered else notification.since
+            state.sent.update(state.unsent)  # each notification counts all recent failures
+            state.unsent = {}
+            if notification.run.state in FAILURE_STATES:
+                state.rate_limited_until = now + HOUR * self._minute_ns
 
-    def _learn(self, heard: _Heard, runs: Sequence[KnownRun], now: Instant) -> None:
+    def _update_unsent(self, state: _JobNotificationState, runs: Sequence[CachedRun], now: Instant) -> None:
         """Update the unsent failures: a missed tick may have started since, or a run been evicted."""
-        wrong = {known.run.nonce: known for known in runs if known.run.state in WRONG}
-        heard.told.intersection_update(wrong)
-        news = {
+        failures = {known.run.nonce: known for known in runs if known.run.state in FAILURE_STATES}
+        state.sent.intersection_update(failures)
+        unsent = {
             nonce: known
-            for nonce, known in wrong.items()
-            if nonce in heard.untold or (nonce not in heard.told and not self._is_old(known, now))
+            for nonce, known in failures.items()
+            if nonce in state.unsent or (nonce not in state.sent and not self._is_old(known, now))
         }
-        is_full = len(runs) == LONGEST_LEDGER
-        gone = {n: k for n, k in heard.untold.items() if is_full and k.since < runs[-1].since}
-        heard.untold = news or gone
+        is_full = len(runs) == MAX_STORED_RUNS
+        evicted = {n: k for n, k in state.unsent.items() if is_full and k.since < runs[-1].since}
+        state.unsent = unsent or evicted
 
-    def _is_old(self, known: KnownRun, now: Instant) -> bool:
+    def _is_old(self, known: CachedRun, now: Instant) -> bool:
         """Return whether a run ended an hour ago or, if interrupted (end unknown), began a day ago."""
         minutes = DAY if known.run.state is RunState.INTERRUPTED else HOUR
         return now - known.since - known.run.duration_ms * NS_PER_MS >= minutes * self._minute_ns
 
 
-def _wrong_since(runs: Iterable[KnownRun]) -> Instant:
+def _failing_since(runs: Iterable[CachedRun]) -> Instant:
     """Return the call time of the latest finished run if it failed, else `FOREVER`."""
-    last = _last(runs)
-    return last.since if last is not None and last.run.state in WRONG else FOREVER
+    last = _last_finished(runs)
+    return last.since if last is not None and last.run.state in FAILURE_STATES else FOREVER
 
 
-def _news(heard: _Heard, runs: Sequence[KnownRun], now: Instant) -> Iterable[News]:
+def _due_notifications(
+    state: _JobNotificationState, runs: Sequence[CachedRun], now: Instant
+) -> Iterable[JobNotification]:
     """Yield the notification that is due for one job, if any."""
-    last, wrong = _last(runs), sum(known.run.state in WRONG for known in runs)
-    is_well = last is not None and last.run.state is RunState.DONE
-    told = next(iter(heard.untold.values())) if heard.untold and now >= heard.quiet_until else None
-    if told is None and last is not None and is_well and last.since >= heard.wrong_since:
-        told = last
-    if told is not None:
-        yield News(told.run, told.since, wrong, len(runs), is_well)
+    last, failures = _last_finished(runs), sum(known.run.state in FAILURE_STATES for known in runs)
+    is_recovered = last is not None and last.run.state is RunState.DONE
+    subject = next(iter(state.unsent.values())) if state.unsent and now >= state.rate_limited_until else None
+    if subject is None and last is not None and is_recovered and last.since >= state.failing_since:
+        subject = last
+    if subject is not None:
+        yield JobNotification(subject.run, subject.since, failures, len(runs), is_recovered)

@@ -17,7 +17,7 @@ def majority(instances: int) -> int:
     return instances // 2 + 1
 
 
-def sure_ns(lease_ms: int) -> int:
+def validity_ns(lease_ms: int) -> int:
     """Return how long a grant may be relied on: 0.9 of the lease (rule R3).
 
     The remainder allows for clock rates that differ by less than 10 %.
@@ -26,14 +26,14 @@ def sure_ns(lease_ms: int) -> int:
 
 
 @dataclass(frozen=True, slots=True)
-class Grant:
+class LeaseGrant:
     """One instance's vote: the server that gave it, and when the request for it was *sent*."""
 
     server: str
     sent_at: Instant
 
 
-def votes(grants: Mapping[str, Grant]) -> list[Instant]:
+def votes(grants: Mapping[str, LeaseGrant]) -> list[Instant]:
     """Return the send times of all grants that count, newest first: one per name and one per server."""
     newest: dict[str, Instant] = {}
     for grant in grants.values():
@@ -41,12 +41,12 @@ def votes(grants: Mapping[str, Grant]) -> list[Instant]:
     return sorted(newest.values(), reverse=True)
 
 
-def deadline(grants: Mapping[str, Grant], needed: int, lease_ms: int) -> Instant | None:
+def deadline(grants: Mapping[str, LeaseGrant], needed: int, lease_ms: int) -> Instant | None:
     """Return the `needed`-th newest send time plus 0.9 lease, or None with too few grants (rule R3)."""
     sent = votes(grants)
     if len(sent) < needed:
         return None
-    return sent[needed - 1] + sure_ns(lease_ms)
+    return sent[needed - 1] + validity_ns(lease_ms)
 
 
 def nth_earliest(moments: Iterable[tuple[str, Instant]], needed: int) -> Instant | None:
@@ -62,7 +62,7 @@ def nth_earliest(moments: Iterable[tuple[str, Instant]], needed: int) -> Instant
 
 
 @dataclass(frozen=True, slots=True)
-class Voters:
+class JointQuorum:
     """The instance lists that each need a majority: the current one and, during a change, the old.
 
     Adjacent steps of a change thus share a list, and two majorities of one list share an instance.
@@ -80,29 +80,29 @@ class Voters:
         for names in self.lists:
             yield {name: vote for name, vote in votes.items() if name in names}, majority(len(names))
 
-    def agree(self, servers: Mapping[str, str]) -> bool:
+    def has_majority(self, servers: Mapping[str, str]) -> bool:
         """Return whether these instances, counted once per server, are a majority of every list (R7)."""
-        return all(len(set(ours.values())) >= needed for ours, needed in self._by_list(servers))
+        return all(len(set(members.values())) >= needed for members, needed in self._by_list(servers))
 
-    def deadline(self, grants: Mapping[str, Grant], lease_ms: int) -> Instant | None:
+    def deadline(self, grants: Mapping[str, LeaseGrant], lease_ms: int) -> Instant | None:
         """Return the earliest lease deadline of all lists, or None if one lacks a majority."""
-        ends = [deadline(ours, needed, lease_ms) for ours, needed in self._by_list(grants)]
+        ends = [deadline(members, needed, lease_ms) for members, needed in self._by_list(grants)]
         return None if None in ends else min(end for end in ends if end is not None)
 
-    def opening(self, moments: Mapping[str, tuple[str, Instant]]) -> Instant | None:
+    def majority_ready_at(self, moments: Mapping[str, tuple[str, Instant]]) -> Instant | None:
         """Return when a majority of every list is ready, if ever, given (server, time) by instance."""
-        ready = [nth_earliest(ours.values(), needed) for ours, needed in self._by_list(moments)]
+        ready = [nth_earliest(members.values(), needed) for members, needed in self._by_list(moments)]
         return None if None in ready else max(moment for moment in ready if moment is not None)
 
-    def spare(self, names: Iterable[str]) -> int:
+    def spare_votes(self, names: Iterable[str]) -> int:
         """Return how many of these instances may fail without losing quorum; negative without quorum."""
         given = set(names)
-        return min(len(given.intersection(ours)) - majority(len(ours)) for ours in self.lists)
+        return min(len(given.intersection(members)) - majority(len(members)) for members in self.lists)
 
-    def may_agree(self, names: Iterable[str]) -> bool:
+    def has_any_majority(self, names: Iterable[str]) -> bool:
         """Return whether these are a majority of any list, which may suffice for an adjacent step."""
         given = set(names)
-        return any(len(given.intersection(ours)) >= majority(len(ours)) for ours in self.lists)
+        return any(len(given.intersection(members)) >= majority(len(members)) for members in self.lists)
 
 
 def lower_median(values: Sequence[int]) -> int:

@@ -9,49 +9,49 @@ from collections.abc import Iterable, Mapping
 from dataclasses import asdict, dataclass
 from functools import lru_cache
 
-from leader.protocol.calls import Configuration, Holder
+from leader.protocol.calls import LeaseHolder, QuorumConfiguration
 from leader.protocol.events import Instant
 
 
-class TermDisk:
+class TermPersistence:
     """Track the highest term saved to disk, pending writes and write failures."""
 
     def __init__(self, highest_term: int) -> None:
         self.fails = False
         """The last term could not be saved."""
         self.highest_term = highest_term
-        self._asked_term = highest_term
-        self._rests_until: Instant = 0
+        self._requested_term = highest_term
+        self._retry_at: Instant = 0
 
-    def lacks(self, term: int, now: Instant) -> bool:
+    def needs_write(self, term: int, now: Instant) -> bool:
         """Return whether this term exceeds all saved and pending terms and may be written now."""
-        return term > self._asked_term and now >= self._rests_until
+        return term > self._requested_term and now >= self._retry_at
 
-    def holds(self, term: int) -> bool:
+    def is_saved(self, term: int) -> bool:
         """Return whether this term, or a higher one, is on disk."""
         return term <= self.highest_term
 
-    def was_asked(self, term: int) -> bool:
+    def was_requested(self, term: int) -> bool:
         """Return whether a write of this term or a higher one is pending or complete."""
-        return term <= self._asked_term
+        return term <= self._requested_term
 
-    def asked(self, term: int) -> None:
+    def on_requested(self, term: int) -> None:
         """Note that this term is being written."""
-        self._asked_term = max(self._asked_term, term)
+        self._requested_term = max(self._requested_term, term)
 
-    def saved(self, term: int) -> None:
+    def on_saved(self, term: int) -> None:
         """Note that this term is on disk."""
         self.fails = False
         self.highest_term = max(self.highest_term, term)
 
-    def failed(self, try_again_at: Instant) -> None:
+    def on_failed(self, retry_at: Instant) -> None:
         """Record a failed write and schedule unsaved terms for a retry."""
         self.fails = True
-        self._asked_term, self._rests_until = self.highest_term, try_again_at
+        self._requested_term, self._retry_at = self.highest_term, retry_at
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class HolderFileScope:
     """The boot, machine, directory and configuration in which a holder file is valid.
 
     `directory` is the device and inode of the runtime directory, so a copy does not match.
@@ -62,51 +62,53 @@ class Place:
     directory: str
     cluster: str
     node: str
-    configuration: Configuration
+    configuration: QuorumConfiguration
 
 
-def write(
-    place: Place, holders: Mapping[str, tuple[Holder, ...]], set_up: Mapping[str, int] | None = None
+def encode_holder_file(
+    scope: HolderFileScope,
+    holders: Mapping[str, tuple[LeaseHolder, ...]],
+    hook_terms: Mapping[str, int] | None = None,
 ) -> str:
     """Serialize the holder file: its scope, each election's holders, and the hook terms."""
     named = {election: [str(holder) for holder in ours] for election, ours in holders.items() if ours}
-    hooks = {"hooks": dict(set_up)} if set_up else {}
-    return json.dumps({"place": _values(place), "holders": named, **hooks})
+    hooks = {"hooks": dict(hook_terms)} if hook_terms else {}
+    return json.dumps({"place": _scope_dict(scope), "holders": named, **hooks})
 
 
 @lru_cache(maxsize=1)
-def _values(place: Place) -> dict[str, object]:
+def _scope_dict(scope: HolderFileScope) -> dict[str, object]:
     """Convert the scope to a dict; cached because the file is written while there is no leader."""
-    return asdict(place)
+    return asdict(scope)
 
 
-def resumable(text: str, here: Place) -> dict[str, tuple[Holder, ...]]:
+def resumable_holders(text: str, scope: HolderFileScope) -> dict[str, tuple[LeaseHolder, ...]]:
     """Return the holders to resume by election, or none if the file's scope does not match.
 
     Only the newest term of an election counts; its holders are incarnations of one leadership. Without a boot
     id nothing is resumed, since the file could predate the boot.
     """
-    if not here.boot:
+    if not scope.boot:
         return {}
     try:
         saved = json.loads(text)
-        if saved["place"] != asdict(here):
+        if saved["place"] != asdict(scope):
             return {}
         parsed = {
-            str(election): tuple(Holder.parse(item) for item in items)
+            str(election): tuple(LeaseHolder.parse(item) for item in items)
             for election, items in saved["holders"].items()
         }
     except (ValueError, KeyError, TypeError, AttributeError, RecursionError):
         return {}
-    return {election: _newest(holders, here.node) for election, holders in parsed.items() if holders}
+    return {election: _newest(holders, scope.node) for election, holders in parsed.items() if holders}
 
 
-def _newest(holders: tuple[Holder, ...], node: str) -> tuple[Holder, ...]:
+def _newest(holders: tuple[LeaseHolder, ...], node: str) -> tuple[LeaseHolder, ...]:
     term = max(holder.term for holder in holders)
     return tuple(holder for holder in holders if holder.term == term and holder.node == node)
 
 
-def set_up(text: str, here: Place, elections: Iterable[str]) -> dict[str, int]:
+def read_hook_terms(text: str, scope: HolderFileScope, elections: Iterable[str]) -> dict[str, int]:
     """R, by election, the term for which `on_gained` has run and `on_lost` has not, or 0.
 
     This state survives configuration changes but not reboots. An election without an entry had no hooks yet,
@@ -115,15 +117,15 @@ def set_up(text: str, here: Place, elections: Iterable[str]) -> dict[str, int]:
     found = dict.fromkeys(elections, 0)
     try:
         saved = json.loads(text)
-        there = Place(**saved["place"])
-        if here.boot and (there.boot, there.machine, there.directory) == (
-            here.boot,
-            here.machine,
-            here.directory,
+        saved_scope = HolderFileScope(**saved["place"])
+        if scope.boot and (saved_scope.boot, saved_scope.machine, saved_scope.directory) == (
+            scope.boot,
+            scope.machine,
+            scope.directory,
         ):
             hooks, held = saved.get("hooks", {}), saved["holders"]
             for election in found:
-                named = [Holder.parse(item).term for item in held.get(election, ())]
+                named = [LeaseHolder.parse(item).term for item in held.get(election, ())]
                 found[election] = int(hooks.get(election, max(named, default=0)))
     except (ValueError, KeyError, TypeError, AttributeError, RecursionError):
         pass

@@ -12,19 +12,19 @@ from collections.abc import Container, Iterable, Iterator
 from dataclasses import dataclass, field
 from enum import StrEnum
 
-from leader.protocol.calls import Holder
+from leader.protocol.calls import LeaseHolder
 from leader.protocol.events import NS_PER_MS, Instant
 from leader.protocol.gap import DEFAULT_GAP_MS
 from leader.protocol.quorum import lower_median
 
-LONGEST_LEDGER = 10
+MAX_STORED_RUNS = 10
 """How many runs of one job an instance keeps."""
-REMEMBERED = 2 * LONGEST_LEDGER
+MAX_CACHED_RUNS = 2 * MAX_STORED_RUNS
 """Per job; more than one instance stores, because instances may hold different runs."""
-MOST_JOBS = 500
+MAX_JOBS = 500
 """The number of jobs that an instance stores and an agent caches."""
 
-Job = tuple[str, str]
+JobKey = tuple[str, str]
 FOREVER: Instant = 2**63
 
 
@@ -64,7 +64,7 @@ _RANKS = {RunState.MISSED: 0, RunState.RUNNING: 1, RunState.INTERRUPTED: 2}
 
 
 @dataclass(frozen=True, slots=True)
-class Run:
+class RunRecord:
     """One scheduled run of a job, as stored on an instance.
 
     `tick_ms` is the Unix time at which `once` was called on `node`, and distinguishes ticks. `age_ms` is the
@@ -84,7 +84,7 @@ class Run:
 
 
 @dataclass(frozen=True, slots=True)
-class Look:
+class ReadRuns:
     """Read a job's stored runs."""
 
 
@@ -95,21 +95,21 @@ class ClaimTick:
     An instance that stores any other start refuses. Missed runs within `gap_ms` no longer count as missed.
     """
 
-    holder: Holder
-    run: Run
+    holder: LeaseHolder
+    run: RunRecord
     gap_ms: int
-    judged: tuple[str, ...] = ()
+    cleared: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
-class Report:
+class ReportRun:
     """Store a run's outcome; a missed run is stored only if none started within `gap_ms`."""
 
-    run: Run
+    run: RunRecord
     gap_ms: int = 0
 
 
-TickOperation = Look | ClaimTick | Report
+TickOperation = ReadRuns | ClaimTick | ReportRun
 
 
 @dataclass(frozen=True, slots=True)
@@ -136,11 +136,11 @@ class TickVerdict(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class TickAnswer:
+class TickCallResult:
     """The verdict on one call and the job's resulting runs, newest first."""
 
     verdict: TickVerdict
-    runs: tuple[Run, ...]
+    runs: tuple[RunRecord, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -148,80 +148,80 @@ class TickReply:
     """An instance's reply to one call of the jobs script."""
 
     process: str
-    answers: tuple[TickAnswer, ...]
+    results: tuple[TickCallResult, ...]
 
 
 # The agent's cache.
 
 
 @dataclass(slots=True)
-class KnownRun:
+class CachedRun:
     """The latest known state of a run, and its call time on this host's clock."""
 
-    run: Run
+    run: RunRecord
     since: Instant
-    noticed_at: Instant
+    first_seen_at: Instant
     """When this agent first saw the run: an upper bound on its call time."""
-    is_shown: bool = False
+    is_confirmed: bool = False
     """Whether the run is local or was seen in a reply; a published message may be stale."""
     is_own: bool = False
     """Whether this agent started the run or reported its outcome."""
-    _dates: dict[str, Instant] = field(default_factory=dict)
+    _call_times: dict[str, Instant] = field(default_factory=dict)
     """The first call time reported by each instance."""
 
-    def date(self, instance: str, since: Instant) -> None:
+    def record_call_time(self, instance: str, since: Instant) -> None:
         """Refine the run's call time with one instance's estimate."""
-        self.is_shown = True
-        if instance not in self._dates and not self.is_own:
-            self._dates[instance] = since
-            self.since = min(self.noticed_at, lower_median(list(self._dates.values())))
+        self.is_confirmed = True
+        if instance not in self._call_times and not self.is_own:
+            self._call_times[instance] = since
+            self.since = min(self.first_seen_at, lower_median(list(self._call_times.values())))
 
 
-class Memory:
+class RunCache:
     """The recent runs of each job, merged from all instances."""
 
     def __init__(self) -> None:
-        self._jobs: dict[Job, dict[str, KnownRun]] = {}
+        self._jobs: dict[JobKey, dict[str, CachedRun]] = {}
 
     # Updates.
 
-    def show(self, instance: str, runs: Iterable[Run], now: Instant) -> None:
+    def on_reply(self, instance: str, runs: Iterable[RunRecord], now: Instant) -> None:
         """Merge the runs from an instance's reply."""
         for run in runs:
-            self._learn(run, now).date(instance, now - run.age_ms * NS_PER_MS)
+            self._merge(run, now).record_call_time(instance, now - run.age_ms * NS_PER_MS)
 
-    def notice(self, run: Run, now: Instant) -> None:
+    def on_published(self, run: RunRecord, now: Instant) -> None:
         """Merge a run that an instance published."""
-        self._learn(run, now)
+        self._merge(run, now)
 
-    def keep(self, run: Run, since: Instant) -> None:
+    def add_own(self, run: RunRecord, since: Instant) -> None:
         """Store a run of this node that was called at `since`."""
-        known = self._learn(run, since)
-        known.since, known.is_own, known.is_shown = since, True, True
+        known = self._merge(run, since)
+        known.since, known.is_own, known.is_confirmed = since, True, True
 
-    def _learn(self, run: Run, now: Instant) -> KnownRun:
+    def _merge(self, run: RunRecord, now: Instant) -> CachedRun:
         """Insert or update a run, keeping the state with the higher precedence."""
         job = run.job, run.election
         runs = self._jobs.setdefault(job, {})
         known = runs.get(run.nonce)
         if known is None:
-            known = runs[run.nonce] = KnownRun(run, now - max(0, run.age_ms) * NS_PER_MS, now)
-            self._make_room(job)
+            known = runs[run.nonce] = CachedRun(run, now - max(0, run.age_ms) * NS_PER_MS, now)
+            self._evict(job)
         elif known.run.state.rank <= run.state.rank:
             known.run = run
         return known
 
-    def _make_room(self, job: Job) -> None:
+    def _evict(self, job: JobKey) -> None:
         """Evict the oldest run (missed ones first) and the oldest job when over the limits."""
         runs = self._jobs[job]
-        if len(runs) > REMEMBERED:
+        if len(runs) > MAX_CACHED_RUNS:
             del runs[min(runs, key=lambda nonce: (runs[nonce].run.state.is_start, runs[nonce].since))]
-        if len(self._jobs) > MOST_JOBS:
+        if len(self._jobs) > MAX_JOBS:
             del self._jobs[min(self._jobs, key=lambda job: max(r.since for r in self._jobs[job].values()))]
 
-    def forget_missed(self, kept: Iterable[str], only: str = "") -> None:
+    def forget_missed(self, stored: Iterable[str], only: str = "") -> None:
         """Drop missed runs that no instance stores, as they did start; `only` selects one job."""
-        nonces = set(kept)
+        nonces = set(stored)
         for job, runs in tuple(self._jobs.items()):
             if only not in ("", job[0]):
                 continue
@@ -233,45 +233,45 @@ class Memory:
 
     # Queries.
 
-    def jobs(self) -> list[Job]:
+    def jobs(self) -> list[JobKey]:
         """Return all known jobs, sorted by name."""
         return sorted(self._jobs)
 
-    def of(self, job: str, election: str) -> tuple[KnownRun, ...]:
+    def runs_of(self, job: str, election: str) -> tuple[CachedRun, ...]:
         """Return a job's known runs, newest first."""
         return tuple(sorted(self._jobs.get((job, election), {}).values(), key=lambda known: -known.since))
 
-    def all(self) -> Iterator[KnownRun]:
+    def all(self) -> Iterator[CachedRun]:
         """Iterate over the known runs of all jobs."""
         return (known for runs in tuple(self._jobs.values()) for known in tuple(runs.values()))
 
-    def find(self, run: Run) -> KnownRun | None:
+    def find(self, run: RunRecord) -> CachedRun | None:
         """Return the cache entry for a run, if any."""
         return self._jobs.get((run.job, run.election), {}).get(run.nonce)
 
-    def forsaken(self, node: str, stood_for: Container[str], before: Instant) -> list[KnownRun]:
+    def orphaned_runs(self, node: str, held: Container[str], before: Instant) -> list[CachedRun]:
         """Return this node's unfinished runs older than `before` that no client holds."""
-        ours = (known for known in self.all() if known.run.node == node and known.run.nonce not in stood_for)
+        ours = (known for known in self.all() if known.run.node == node and known.run.nonce not in held)
         return [known for known in ours if known.run.state is RunState.RUNNING and known.since < before]
 
-    def own_news(self, node: str, shown: Iterable[Run]) -> list[KnownRun]:
+    def runs_to_rewrite(self, node: str, stored: Iterable[RunRecord]) -> list[CachedRun]:
         """Return this node's runs that are missing or outdated among an instance's `stored` runs.
 
         Rewriting them preserves each job's newest starts, and the results of older runs, when an instance
         loses data. A claim that may not have won is left out, since copying it would make it look won.
         """
-        ranks = {run.nonce: run.state.rank for run in shown}
+        ranks = {run.nonce: run.state.rank for run in stored}
         newest = {known.run.nonce for job in self._jobs for known in self._newest_starts(job)}
         own = (known for known in self.all() if known.run.node == node)
-        sure = (known for known in own if known.is_own or known.run.state is not RunState.RUNNING)
+        confirmed = (known for known in own if known.is_own or known.run.state is not RunState.RUNNING)
         return [
             known
-            for known in sure
+            for known in confirmed
             if (known.run.nonce in newest and known.run.nonce not in ranks)
             or known.run.state.rank > ranks.get(known.run.nonce, known.run.state.rank)
         ]
 
-    def _newest_starts(self, job: Job) -> list[KnownRun]:
+    def _newest_starts(self, job: JobKey) -> list[CachedRun]:
         """Return the starts of the newest tick by the callers' clocks; an instance's may be set back."""
         starts = [known for known in self._jobs[job].values() if known.run.state.is_start]
         newest_ms = max((known.run.tick_ms for known in starts), default=0)

@@ -8,17 +8,17 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import StrEnum
 
-NOT_YET = "nobody leads yet: "
+NO_LEADER_YET = "nobody leads yet: "
 """Prefix of the reason while a first election is under way."""
-UNSEEN = "this node sees no majority"
+NO_MAJORITY_SEEN = "this node sees no majority"
 """The reason given when the leader is unknown."""
 
 
-MOST_APART_S = 10
+MAX_CLOCK_SKEW_S = 10
 """The tolerated clock skew between nodes, derived from the gap and wait timeout of `leader once`."""
 
 
-class Role(StrEnum):
+class ElectionRole(StrEnum):
     """A node's role in one election."""
 
     HOLDER = "holder"
@@ -27,7 +27,7 @@ class Role(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Leadership:
+class LeadershipStatus:
     """Whether this node leads an election, computed at the time of the request (rule R6).
 
     `remaining_ms` is the guaranteed remaining lease, or 0 if this node does not lead. If `holder` is empty,
@@ -42,11 +42,11 @@ class Leadership:
     remaining_ms: int
     unknown: str = ""
 
-    def who(self, does: str) -> str:
+    def describe_leader(self, verb: str) -> str:
         """Describe the leader with the given verb: `a leads`, `nobody leads`, or why it is unknown."""
         if self.unknown and not self.holder:
-            return f"who {does} is unknown: {self.unknown}"
-        return f"{self.holder or 'nobody'} {does}"
+            return f"who {verb} is unknown: {self.unknown}"
+        return f"{self.holder or 'nobody'} {verb}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,7 +71,7 @@ class ElectionView:
     """
 
     election: str
-    role: Role
+    role: ElectionRole
     leader: str
     term: int
     since_ms: int
@@ -142,14 +142,14 @@ class NodeView:
     ahead_s: int | None = None
 
 
-def clocks_apart(ahead_s: Mapping[str, int | None]) -> str:
+def describe_clock_skew(ahead_s: Mapping[str, int | None]) -> str:
     """Describe the largest clock skew between nodes, or return "" if it is tolerable."""
     known = {node: seconds for node, seconds in ahead_s.items() if seconds is not None}
     if not known:
         return ""
     first, last = max(known, key=lambda node: known[node]), min(known, key=lambda node: known[node])
-    apart_s = known[first] - known[last]
-    return f"the clock of {first} is {apart_s} s ahead of that of {last}" if apart_s > MOST_APART_S else ""
+    skew_s = known[first] - known[last]
+    return f"the clock of {first} is {skew_s} s ahead of that of {last}" if skew_s > MAX_CLOCK_SKEW_S else ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -262,7 +262,7 @@ class HistoryView:
     leaderships: tuple[LeadershipView, ...]
     incidents: tuple[IncidentView, ...]
 
-    def only(self, election: str, most: int | None) -> "HistoryView":
+    def filtered(self, election: str, limit: int | None) -> "HistoryView":
         """Filter leaderships by election, if one is given, and cut both lists to `limit` entries."""
-        wanted = tuple(one for one in self.leaderships if election in ("", one.election))
-        return HistoryView(wanted[:most], self.incidents[:most])
+        wanted = tuple(leadership for leadership in self.leaderships if election in ("", leadership.election))
+        return HistoryView(wanted[:limit], self.incidents[:limit])

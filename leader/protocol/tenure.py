@@ -8,23 +8,23 @@ from enum import Enum, auto
 from typing import assert_never
 
 from leader.protocol.calls import (
-    Configuration,
-    Holder,
-    Observe,
-    Operation,
-    Release,
-    Renew,
-    Resume,
-    State,
-    Take,
-    server_of,
+    LeaseHolder,
+    LeaseOperation,
+    LeaseState,
+    ObserveLease,
+    QuorumConfiguration,
+    ReleaseLease,
+    RenewLease,
+    ResumeLease,
+    TakeLease,
+    run_id_of,
 )
 from leader.protocol.events import Instant
-from leader.protocol.instance_tracker import KeptConfiguration, Witness
-from leader.protocol.quorum import Grant, Voters, sure_ns
+from leader.protocol.instance_tracker import ConfigurationMatch, InstanceTracker
+from leader.protocol.quorum import JointQuorum, LeaseGrant, validity_ns
 
 
-class Stage(Enum):
+class TenureStage(Enum):
     """The stages of a lease from claim to release."""
 
     SAVING_TERM = auto()
@@ -36,32 +36,32 @@ class Stage(Enum):
     LEADING = auto()
     YIELDING = auto()
     """No longer leader; the jobs are being ended (rule R4)."""
-    STRIKING = auto()
+    ERASING = auto()
     """The holder is being removed from the holder file; the releases follow."""
 
 
-COLLECTING = frozenset({Stage.CLAIMING, Stage.RESUMING, Stage.LEADING})
+COLLECTING = frozenset({TenureStage.CLAIMING, TenureStage.RESUMING, TenureStage.LEADING})
 """The stages in which a grant counts; in all others a reply is an observation only."""
 
 
 @dataclass(slots=True)
-class Tenure:
+class LeaseTenure:
     """One attempt to claim, hold and release a lease; `began` is the start of the current stage."""
 
-    holder: Holder
-    stage: Stage
+    holder: LeaseHolder
+    stage: TenureStage
     began: Instant
-    voters: Voters
-    configuration: Configuration
-    ancestors: tuple[Holder, ...] = ()
+    quorum: JointQuorum
+    configuration: QuorumConfiguration
+    ancestors: tuple[LeaseHolder, ...] = ()
     """The holders of the same term by earlier incarnations, that a restart may resume."""
-    asked: set[str] = field(default_factory=set)
+    requested: set[str] = field(default_factory=set)
     """Every instance that may ever have granted this holder."""
-    grants: dict[str, Grant] = field(default_factory=dict)
+    grants: dict[str, LeaseGrant] = field(default_factory=dict)
     refused: set[str] = field(default_factory=set)
     unknown: set[str] = field(default_factory=set)
     successor: str | None = None
-    filed: bool = False
+    persisted: bool = False
     """Whether the holder file (rule R5) may list this holder: a write was requested and has not failed."""
     reserve_ns: int = 0
     """How much earlier grants expire than rule R3 requires."""
@@ -75,100 +75,106 @@ class Tenure:
         """The lease duration of each grant, before the allowance for clock drift."""
         return self.configuration.held_lease_ms
 
-    def enter(self, stage: Stage, now: Instant) -> None:
+    def enter(self, stage: TenureStage, now: Instant) -> None:
         """Enter a stage, dropping all grants unless that stage collects them (rule R4)."""
         self.stage = stage
         self.began = now
         if stage not in COLLECTING:
             self.grants.clear()
-        self.count()
+        self.update_deadline()
 
     def grant(self, instance: str, process: str, sent_at: Instant) -> None:
         """Count a vote, by the time its request was sent (rules R3, R8)."""
         newest = self.grants.get(instance)
         if newest is None or sent_at > newest.sent_at:
-            self.grants[instance] = Grant(server_of(process), sent_at)
+            self.grants[instance] = LeaseGrant(run_id_of(process), sent_at)
         self.refused.discard(instance)
         self.unknown.discard(instance)
-        self.count()
+        self.update_deadline()
 
-    def count(self) -> None:
+    def update_deadline(self) -> None:
         """Recompute the deadline from the grants (rule R3); it is cached because reads dominate.
 
         A leader's deadline never moves back. A newer vote can count for less than the one it replaces, if an
         instance name now leads to another listed server. But clients already have the old deadline, and the
         records granted for it cannot be taken any sooner.
         """
-        moment = self.voters.deadline(self.grants, self.lease_ms)
-        sure_until = None if moment is None else moment - self.reserve_ns
-        if self.stage is Stage.LEADING and self.deadline is not None:
-            sure_until = max(self.deadline, sure_until or self.deadline)
-        self.deadline = sure_until
+        moment = self.quorum.deadline(self.grants, self.lease_ms)
+        valid_until = None if moment is None else moment - self.reserve_ns
+        if self.stage is TenureStage.LEADING and self.deadline is not None:
+            valid_until = max(self.deadline, valid_until or self.deadline)
+        self.deadline = valid_until
 
-    def counts(self, operation: Operation) -> bool:
+    def counts_as_vote(self, operation: LeaseOperation) -> bool:
         """Return whether a grant of this operation counts as a vote in the current stage (rule R4)."""
         if self.stage not in COLLECTING:
             return False
         match operation:
-            case Take() | Renew():
+            case TakeLease() | RenewLease():
                 return operation.holder == self.holder
-            case Resume():
+            case ResumeLease():
                 return operation.holder in self.ancestors and operation.incarnation == self.holder.incarnation
-            case Observe() | Release():
+            case ObserveLease() | ReleaseLease():
                 return False
             case _:
                 assert_never(operation)
 
-    def can_resume(self, witness: Witness) -> bool:
+    def can_resume(self, tracker: InstanceTracker) -> bool:
         """Return whether the record names an earlier incarnation that this holder may resume (rule R5)."""
-        return self.stage is Stage.RESUMING and any(witness.names(ancestor) for ancestor in self.ancestors)
+        return self.stage is TenureStage.RESUMING and any(
+            tracker.is_held_by(ancestor) for ancestor in self.ancestors
+        )
 
-    def is_named_by(self, witness: Witness) -> bool:
+    def is_named_by(self, tracker: InstanceTracker) -> bool:
         """Return whether the instance's record names this holder or one that it can resume."""
-        return self.stage in COLLECTING and (witness.names(self.holder) or self.can_resume(witness))
+        return self.stage in COLLECTING and (tracker.is_held_by(self.holder) or self.can_resume(tracker))
 
-    def due_operation(self, witness: Witness, now: Instant) -> Operation:
+    def due_operation(self, tracker: InstanceTracker, now: Instant) -> LeaseOperation:
         """Return the operation to send to an instance at its next heartbeat."""
-        record = witness.record
+        record = tracker.record
         if record is None or self.stage not in COLLECTING:
-            return Observe()
-        if witness.names(self.holder) or (witness.name in self.grants and witness.name not in self.refused):
-            self.asked.add(witness.name)
-            return Renew(self.holder, self.lease_ms)
-        if self.can_resume(witness) and record.holder is not None:
-            return Resume(record.holder, self.holder.incarnation, self.lease_ms)
-        if self.stage is Stage.LEADING and witness.is_takeable(self.configuration.watched_lease_ms, now):
-            self.asked.add(witness.name)
-            return self.take(witness, sitting=True)
-        return Observe()
+            return ObserveLease()
+        if tracker.is_held_by(self.holder) or (
+            tracker.name in self.grants and tracker.name not in self.refused
+        ):
+            self.requested.add(tracker.name)
+            return RenewLease(self.holder, self.lease_ms)
+        if self.can_resume(tracker) and record.holder is not None:
+            return ResumeLease(record.holder, self.holder.incarnation, self.lease_ms)
+        if self.stage is TenureStage.LEADING and tracker.is_takeable(
+            self.configuration.watched_lease_ms, now
+        ):
+            self.requested.add(tracker.name)
+            return self.take(tracker, incumbent=True)
+        return ObserveLease()
 
-    def take(self, witness: Witness, *, sitting: bool) -> Take:
+    def take(self, tracker: InstanceTracker, *, incumbent: bool) -> TakeLease:
         """Build the compare-and-set operation that takes the instance's last seen record."""
-        record = witness.record
+        record = tracker.record
         assert record is not None
-        released = record.state is State.RELEASED
-        updates = witness.kept is KeptConfiguration.OLDER
-        return Take(record.version, self.holder, self.lease_ms, released, sitting, updates)
+        released = record.state is LeaseState.RELEASED
+        updates = tracker.configuration_match is ConfigurationMatch.OLDER
+        return TakeLease(record.version, self.holder, self.lease_ms, released, incumbent, updates)
 
     def leads(self, now: Instant) -> bool:
         """Return whether this holder is the leader at this moment: computed, never stored (rule R6)."""
         moment = self.deadline
-        return self.stage is Stage.LEADING and moment is not None and now < moment
+        return self.stage is TenureStage.LEADING and moment is not None and now < moment
 
-    def told_until(self, now: Instant) -> Instant | None:
+    def publishable_deadline(self, now: Instant) -> Instant | None:
         """Return the deadline that may be published to clients that cannot query again, or None.
 
         Only a holder in the holder file (rule R5) qualifies, since it is erased before its release (rule R4).
         """
-        return self.deadline if self.filed and self.leads(now) else None
+        return self.deadline if self.persisted and self.leads(now) else None
 
     def relies_on(self, instance: str, now: Instant) -> bool:
         """Return whether that instance's vote still counts at this moment."""
         grant = self.grants.get(instance)
-        return grant is not None and now < grant.sent_at + sure_ns(self.lease_ms) - self.reserve_ns
+        return grant is not None and now < grant.sent_at + validity_ns(self.lease_ms) - self.reserve_ns
 
-    def is_hopeless(self) -> bool:
+    def cannot_win(self) -> bool:
         """Return whether a majority is out of reach even if all outstanding requests are granted."""
-        waited_for = self.asked - self.grants.keys() - self.refused - self.unknown
+        waited_for = self.requested - self.grants.keys() - self.refused - self.unknown
         servers = {name: grant.server for name, grant in self.grants.items()}
-        return not self.voters.agree(servers | {name: f"of {name}" for name in waited_for})
+        return not self.quorum.has_majority(servers | {name: f"of {name}" for name in waited_for})

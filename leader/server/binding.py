@@ -17,9 +17,9 @@ from pathlib import Path
 from typing import Any, Self
 
 from leader.errors import AlreadyRunning, ConfigurationError, Refused
-from leader.paths import LONGEST_SOCKET_PATH
+from leader.paths import MAX_SOCKET_PATH_BYTES
 from leader.server.peers import group_id
-from leader.threads import start_deaf
+from leader.threads import start_with_signals_blocked
 
 BACKLOG = 4096
 """A backlog of 100 rejects 900 of 1,000 simultaneous clients. The kernel's own limit also applies."""
@@ -28,7 +28,7 @@ DIRECTORY_MODE = 0o755
 SOCKET_MODE = 0o666
 
 
-def make_place(path: Path) -> None:
+def make_socket_directory(path: Path) -> None:
     """Create the socket's directory, accessible to all users, if it is missing.
 
     Raises:
@@ -37,7 +37,7 @@ def make_place(path: Path) -> None:
     try:
         make_directory(path.parent)
     except OSError as error:
-        raise cannot_listen(path, error) from error
+        raise listen_error(path, error) from error
 
 
 def bind_socket(path: str | os.PathLike[str], mode: int = SOCKET_MODE, group: str = "") -> socket.socket:
@@ -52,17 +52,17 @@ def bind_socket(path: str | os.PathLike[str], mode: int = SOCKET_MODE, group: st
         Refused: the path is not a socket, or the operating system reported an error.
     """
     target = Path(path)
-    beside = target.with_name(".new")
-    check_length(target, beside)
+    temporary = target.with_name(".new")
+    check_length(target, temporary)
     try:
         make_directory(target.parent)
-        make_way(target)
-        return listen(beside, target, mode, group)
+        check_path_free(target)
+        return listen(temporary, target, mode, group)
     except OSError as error:
-        raise cannot_listen(target, error) from error
+        raise listen_error(target, error) from error
 
 
-def cannot_listen(target: Path, error: OSError) -> Refused:
+def listen_error(target: Path, error: OSError) -> Refused:
     """Build the error for a socket that could not be created."""
     return Refused(
         f"the agent cannot listen at {target}: {error.strerror or error}; "
@@ -75,12 +75,12 @@ def remove_socket(path: str | os.PathLike[str]) -> None:
     Path(path).unlink(missing_ok=True)
 
 
-def check_length(target: Path, beside: Path) -> None:
+def check_length(target: Path, temporary: Path) -> None:
     """Reject a socket path that exceeds the kernel's length limit."""
-    longest = max(len(os.fsencode(target)), len(os.fsencode(beside)))
-    if longest > LONGEST_SOCKET_PATH:
+    length = max(len(os.fsencode(target)), len(os.fsencode(temporary)))
+    if length > MAX_SOCKET_PATH_BYTES:
         raise ConfigurationError(
-            f"the socket's path {target} is {longest} bytes long and may have {LONGEST_SOCKET_PATH}: "
+            f"the socket's path {target} is {length} bytes long and may have {MAX_SOCKET_PATH_BYTES}: "
             "name a shorter one with --socket or LEADER_SOCKET"
         )
 
@@ -94,7 +94,7 @@ def make_directory(directory: Path) -> None:
     directory.chmod(DIRECTORY_MODE)
 
 
-def make_way(target: Path) -> None:
+def check_path_free(target: Path) -> None:
     """Raise an error unless the path is free or holds a stale socket."""
     try:
         kind = target.lstat().st_mode
@@ -122,7 +122,7 @@ def is_listening(target: Path) -> bool:
 
 
 @contextlib.contextmanager
-def _made_with(mode: int) -> Iterator[None]:
+def _creation_mode(mode: int) -> Iterator[None]:
     """Set the umask so that new files get `mode`; a later chmod could be redirected by a symlink."""
     before = os.umask(~mode & 0o777)
     try:
@@ -131,17 +131,17 @@ def _made_with(mode: int) -> Iterator[None]:
         os.umask(before)
 
 
-def set_rights(path: Path, mode: int, group: str) -> None:
+def set_permissions(path: Path, mode: int, group: str) -> None:
     """Set the socket's mode and, where possible, its group.
 
     Raises:
         OSError: there is no such file, or it is not ours.
     """
-    give(path, group)
+    set_group(path, group)
     path.chmod(mode)
 
 
-def give(path: Path, group: str) -> None:
+def set_group(path: Path, group: str) -> None:
     """Change a file's group, if the group exists and this user is permitted to."""
     number = group_id(group)
     if number is not None:
@@ -149,16 +149,16 @@ def give(path: Path, group: str) -> None:
             os.lchown(path, -1, number)
 
 
-def listen(beside: Path, target: Path, mode: int, group: str) -> socket.socket:
+def listen(temporary: Path, target: Path, mode: int, group: str) -> socket.socket:
     """Listen on a temporary path, then rename it to `target`."""
-    beside.unlink(missing_ok=True)
+    temporary.unlink(missing_ok=True)
     listening = socket.socket(socket.AF_UNIX)
     try:
-        with _made_with(mode):
-            listening.bind(str(beside))
-        give(beside, group)
+        with _creation_mode(mode):
+            listening.bind(str(temporary))
+        set_group(temporary, group)
         listening.listen(BACKLOG)
-        beside.rename(target)
+        temporary.rename(target)
     except OSError:
         listening.close()
         raise
@@ -169,30 +169,30 @@ def listen(beside: Path, target: Path, mode: int, group: str) -> socket.socket:
 
 ALL_ADDRESSES = "::"
 
-VANISHED_S = 30
+KEEPALIVE_TIMEOUT_S = 30
 """Idle time before TCP keepalive probes start, and the timeout for unacknowledged probes or data."""
 PROBE_S = 10
 
-Found = Sequence[tuple[socket.AddressFamily, socket.SocketKind, int, str, Any]]
+AddressInfo = Sequence[tuple[socket.AddressFamily, socket.SocketKind, int, str, Any]]
 
 
 @dataclass(frozen=True, slots=True)
-class Door:
+class TcpListener:
     """The address of `[api] listen` and its listening socket; there is no socket if the address is empty."""
 
     address: str = ""
     listening: socket.socket | None = None
 
     @classmethod
-    def opened(cls, address: str, patience_s: float | None = None) -> Self:
+    def open(cls, address: str, timeout_s: float | None = None) -> Self:
         """Listen on `address`. `timeout_s` limits name resolution; None leaves that to the system.
 
         Raises:
             ConfigurationError: binding failed, for example because the port is in use.
         """
-        return cls(address, bind_tcp(address, patience_s)) if address else cls()
+        return cls(address, bind_tcp(address, timeout_s)) if address else cls()
 
-    def moved(self, address: str, patience_s: float) -> "Door":
+    def rebind(self, address: str, timeout_s: float) -> "TcpListener":
         """Return this listener if its address matches, or else open a new one. This one stays open.
 
         Raises:
@@ -201,9 +201,9 @@ class Door:
         if address == self.address:
             return self
         if self.listening is None or address.rpartition(":")[2] != self.address.rpartition(":")[2]:
-            return Door.opened(address, patience_s)
+            return TcpListener.open(address, timeout_s)
         self.listening.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
-        return Door(address, bind_tcp(address, patience_s, shares_port=True))
+        return TcpListener(address, bind_tcp(address, timeout_s, shares_port=True))
 
     def close(self) -> None:
         """Close the listening socket, if there is one."""
@@ -212,7 +212,7 @@ class Door:
 
     # Passing the socket across a reload.
 
-    def handed_on(self) -> str:
+    def export_for_exec(self) -> str:
         """Make the socket survive exec, and return the string that `inherited` parses."""
         if self.listening is None:
             return ""
@@ -229,7 +229,7 @@ class Door:
         return cls(address, socket.socket(fileno=int(descriptor)))
 
 
-def bind_tcp(address: str, patience_s: float | None = None, *, shares_port: bool = False) -> socket.socket:
+def bind_tcp(address: str, timeout_s: float | None = None, *, shares_port: bool = False) -> socket.socket:
     """Listen on `host:port`, where the host may be a name or an IPv6 address in brackets.
 
     `shares_port` sets SO_REUSEPORT, to share the port with another socket of this user; see socket(7).
@@ -240,15 +240,15 @@ def bind_tcp(address: str, patience_s: float | None = None, *, shares_port: bool
     host, _, port = address.rpartition(":")
     host = host.removeprefix("[").removesuffix("]")
     try:
-        family, kind, protocol, _, where = look_up(host, int(port), patience_s)[0]
+        family, kind, protocol, _, socket_address = resolve_address(host, int(port), timeout_s)[0]
         with contextlib.ExitStack() as undo:
             listening = undo.enter_context(socket.socket(family, kind, protocol))
             listening.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             listening.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, int(shares_port))
             if family is socket.AF_INET6:
                 listening.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, int(host != ALL_ADDRESSES))
-            notice_who_vanishes(listening)
-            listening.bind(where)
+            enable_keepalive(listening)
+            listening.bind(socket_address)
             listening.listen(BACKLOG)
             undo.pop_all()
     except OSError as error:
@@ -259,40 +259,40 @@ def bind_tcp(address: str, patience_s: float | None = None, *, shares_port: bool
     return listening
 
 
-def look_up(host: str, port: int, patience_s: float | None) -> Found:
+def resolve_address(host: str, port: int, timeout_s: float | None) -> AddressInfo:
     """Resolve a listening address. Names are resolved in a thread, because a resolver can hang.
 
     Raises:
         OSError: the host is unknown, or name resolution timed out.
     """
-    ask = partial(socket.getaddrinfo, host, port, type=socket.SOCK_STREAM)
+    query = partial(socket.getaddrinfo, host, port, type=socket.SOCK_STREAM)
     with contextlib.suppress(socket.gaierror):
-        return ask(flags=socket.AI_PASSIVE | socket.AI_NUMERICHOST)
-    found: Future[Found] = Future()
+        return query(flags=socket.AI_PASSIVE | socket.AI_NUMERICHOST)
+    found: Future[AddressInfo] = Future()
 
-    def answer() -> None:
+    def resolve() -> None:
         try:
-            found.set_result(ask(flags=socket.AI_PASSIVE))
+            found.set_result(query(flags=socket.AI_PASSIVE))
         except OSError as error:
             found.set_exception(error)
 
-    start_deaf(threading.Thread(target=answer, name=f"resolve {host}", daemon=True))
+    start_with_signals_blocked(threading.Thread(target=resolve, name=f"resolve {host}", daemon=True))
     try:
-        return found.result(patience_s)
+        return found.result(timeout_s)
     except TimeoutError:
         raise TimeoutError(f"no address of {host} was found in time") from None
 
 
-def notice_who_vanishes(listening: socket.socket) -> None:
+def enable_keepalive(listening: socket.socket) -> None:
     """Enable TCP keepalive, which accepted connections inherit.
 
     An event stream sends nothing while nothing changes, so a dead peer would otherwise go unnoticed.
     """
     listening.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
     for option, value in (
-        (socket.TCP_KEEPIDLE, VANISHED_S),
+        (socket.TCP_KEEPIDLE, KEEPALIVE_TIMEOUT_S),
         (socket.TCP_KEEPINTVL, PROBE_S),
-        (socket.TCP_KEEPCNT, VANISHED_S // PROBE_S),
-        (socket.TCP_USER_TIMEOUT, VANISHED_S * 1000),
+        (socket.TCP_KEEPCNT, KEEPALIVE_TIMEOUT_S // PROBE_S),
+        (socket.TCP_USER_TIMEOUT, KEEPALIVE_TIMEOUT_S * 1000),
     ):
         listening.setsockopt(socket.IPPROTO_TCP, option, value)

@@ -14,67 +14,69 @@ from typing import Protocol
 import h11
 
 from leader.server import probes
-from leader.server.http import Request, Response, refusal, start_of_stream, whole
-from leader.server.limits import Limits, Party, Turns
-from leader.server.peers import Peer, peer
-from leader.server.source import EventListener, Leave
+from leader.server.http import HttpRequest, HttpResponse, encode_response, error_response, start_of_stream
+from leader.server.limits import ClientId, FairScheduler, ServerLimits
+from leader.server.peers import PeerCredentials, read_peer_credentials
+from leader.server.source import EventListener, Unsubscribe
 
 
 class ConnectionOwner(Protocol):
     """The listener interface that a connection uses."""
 
-    limits: Limits
-    turns: Turns
+    limits: ServerLimits
+    turns: FairScheduler
     buffer: bytearray
     """Temporary receive buffer shared by all connections."""
 
-    def opened(self, connection: "Connection") -> None:
+    def opened(self, connection: "HttpConnection") -> None:
         """Register a new, idle connection."""
 
-    def closed(self, connection: "Connection") -> None:
+    def closed(self, connection: "HttpConnection") -> None:
         """Unregister a closed connection."""
 
-    def answered(self, connection: "Connection") -> None:
+    def mark_idle(self, connection: "HttpConnection") -> None:
         """Mark a connection as idle after a response."""
 
-    def respond(self, request: Request) -> Response:
+    def respond(self, request: HttpRequest) -> HttpResponse:
         """Return the response to a request."""
 
-    def may_defer(self, connection: "Connection") -> bool:
+    def may_defer(self, connection: "HttpConnection") -> bool:
         """Reserve a slot for a deferred response and mark the connection busy.
 
         Return False if none is free.
         """
 
-    def may_stream(self, connection: "Connection") -> bool:
+    def may_stream(self, connection: "HttpConnection") -> bool:
         """Reserve a slot for a streaming response; return False if none is free."""
 
-    def unread(self, connection: "Connection", waiting_bytes: int) -> None:
+    def record_unread(self, connection: "HttpConnection", waiting_bytes: int) -> None:
         """Record how many response bytes the client has not yet read."""
 
-    def streaming(self, connection: "Connection", joins: Callable[[EventListener], Leave]) -> None:
+    def start_stream(
+        self, connection: "HttpConnection", subscribe: Callable[[EventListener], Unsubscribe]
+    ) -> None:
         """Subscribe a streaming connection to its events and mark it busy."""
 
 
-class Connection(asyncio.BufferedProtocol):
+class HttpConnection(asyncio.BufferedProtocol):
     """The server side of one HTTP connection; `client_id` identifies the user or address behind it."""
 
-    def __init__(self, host: ConnectionOwner, party: Party = None) -> None:
-        self.party = party
-        self._host = host
+    def __init__(self, host: ConnectionOwner, client_id: ClientId = None) -> None:
+        self.client_id = client_id
+        self._owner = host
         self._limits = host.limits
         self._transport: asyncio.Transport
         self._request: h11.Request | None = None
         self._body = b""
-        self.peer: Peer | None = None
-        self._later: asyncio.Future[Response] | None = None
+        self.peer: PeerCredentials | None = None
+        self._deferred: asyncio.Future[HttpResponse] | None = None
         self._discarded_bytes = 0
         self._discards = False
-        self._waits = False
+        self._is_paused = False
         self._is_queued = False
-        self._has_answered = False
-        self._retires = False
-        self._is_plain = True
+        self._has_responded = False
+        self._is_draining = False
+        self._may_bypass_h11 = True
         """True until h11 has received data; only then may the probe parser be used."""
         self.streams = False
 
@@ -91,43 +93,43 @@ class Connection(asyncio.BufferedProtocol):
         client = transport.get_extra_info("socket")
         with contextlib.suppress(OSError):
             client.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, self._limits.sent_bytes)
-            self.peer = peer(client)
-        self._host.opened(self)
+            self.peer = read_peer_credentials(client)
+        self._owner.opened(self)
 
     def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 - asyncio's signature
         """Cancel any deferred response and unregister from the listener."""
-        self._waits = True
-        if self._later is not None:
-            self._later.cancel()
-        self._host.closed(self)
+        self._is_paused = True
+        if self._deferred is not None:
+            self._deferred.cancel()
+        self._owner.closed(self)
 
     def get_buffer(self, sizehint: int) -> bytearray:  # noqa: ARG002 - asyncio's signature
         """Return the shared receive buffer, whose size limits each read."""
-        return self._host.buffer
+        return self._owner.buffer
 
     def buffer_updated(self, nbytes: int) -> None:
         """Process received bytes, or discard them if no further request is accepted."""
-        if self._discards or self._later is not None:
+        if self._discards or self._deferred is not None:
             self._discarded_bytes += nbytes
-            if self._discarded_bytes > self._most_unasked:
+            if self._discarded_bytes > self._max_unprocessed_bytes:
                 self.abort()
                 return
         if self._discards:
             return
-        self._take_in(bytes(memoryview(self._host.buffer)[:nbytes]))
+        self._receive(bytes(memoryview(self._owner.buffer)[:nbytes]))
 
     @property
-    def _most_unasked(self) -> int:
+    def _max_unprocessed_bytes(self) -> int:
         """The limit on unprocessed input, which is lower for buffered than for discarded bytes."""
         limits = self._limits
         return limits.discard_bytes if self._discards else limits.header_bytes + limits.body_bytes
 
-    def _take_in(self, data: bytes) -> None:
-        if self._is_plain and self._host.turns.goes_on() and self._answer_plainly(data):
+    def _receive(self, data: bytes) -> None:
+        if self._may_bypass_h11 and self._owner.turns.has_budget() and self._respond_to_probe(data):
             return
-        self._is_plain = False
+        self._may_bypass_h11 = False
         self._http.receive_data(data)
-        if self._later is None and not self._is_queued:
+        if self._deferred is None and not self._is_queued:
             self._advance()
 
     def eof_received(self) -> bool:
@@ -137,70 +139,70 @@ class Connection(asyncio.BufferedProtocol):
     def pause_writing(self) -> None:
         """Stop processing requests until the client reads its responses."""
         if not self.streams:
-            self._wait()
-            self._host.unread(self, self.behind_bytes)
+            self._pause()
+            self._owner.record_unread(self, self.buffered_bytes)
 
     def resume_writing(self) -> None:
         """Resume processing requests now that the client has read its responses."""
         if not self.streams:
-            self._host.unread(self, 0)
-            self._go_on()
+            self._owner.record_unread(self, 0)
+            self._resume()
 
     def send_line(self, data: bytes) -> None:
         """Send one line of a streaming response."""
         self._write(h11.Data(data))
 
     @property
-    def is_gone(self) -> bool:
+    def is_closing(self) -> bool:
         """Whether the connection is closing or closed."""
         return self._transport.is_closing()
 
     @property
-    def behind_bytes(self) -> int:
+    def buffered_bytes(self) -> int:
         """The number of bytes waiting in the write buffer."""
         return self._transport.get_write_buffer_size()
 
     @property
     def keeps_up(self) -> bool:
         """Whether the connection is streaming and its write buffer is empty."""
-        return self.streams and not self.behind_bytes
+        return self.streams and not self.buffered_bytes
 
     def finish(self, last: bytes) -> None:
         """End a stream with a final line, which the client can read until the idle timeout."""
         self._write(h11.Data(last))
         self._write(h11.EndOfMessage())
         self.streams = False
-        self._host.answered(self)
+        self._owner.mark_idle(self)
         self.close()
 
     def retire(self) -> None:
         """Close the connection as soon as it has had at least one response."""
-        self._retires = True
-        if self._has_answered:
+        self._is_draining = True
+        if self._has_responded:
             self.close()
 
     def close(self) -> None:
         """Close the connection after flushing the write buffer."""
-        self._waits = True
+        self._is_paused = True
         self._transport.close()
 
     def abort(self) -> None:
         """Close the connection immediately."""
-        self._waits = True
+        self._is_paused = True
         self._transport.abort()
 
-    def _answer_plainly(self, data: bytes) -> bool:
+    def _respond_to_probe(self, data: bytes) -> bool:
         """Respond to a probe without h11; return False for other requests and for deferred responses."""
-        question = None if self._waits else probes.read(data)
-        if question is None:
+        probe = None if self._is_paused else probes.parse_probe(data)
+        if probe is None:
             return False
-        response = self._host.respond(Request(question.method, question.target, b"", self.peer))
-        if response.later is not None:
+        response = self._owner.respond(HttpRequest(probe.method, probe.target, b"", self.peer))
+        if response.produce is not None:
             return False
-        self._transport.write(probes.write(question, response))
-        self._has_answered = True
-        self._host.answered(self)
-        if question.closes or self._retires:
+        self._transport.write(probes.encode_probe_response(probe, response))
+        self._has_responded = True
+        self._owner.mark_idle(self)
+        if probe.closes or self._is_draining:
             self.close()
         return True
 
@@ -208,7 +210,7 @@ class Connection(asyncio.BufferedProtocol):
         """Process a limited number of HTTP events within the time budget, and queue the rest."""
         try:
             for _ in range(self._limits.steps):
-                if not self._host.turns.goes_on():
+                if not self._owner.turns.has_budget():
                     break
                 if not self._may_step or not self._step():
                     return
@@ -216,13 +218,13 @@ class Connection(asyncio.BufferedProtocol):
             self._reject(error.error_status_hint, f"this is not a valid request: {error}")
             return
         if self._may_step:
-            self._wait()
+            self._pause()
             self._is_queued = True
-            self._host.turns.wait(self.party, self._go_on)
+            self._owner.turns.enqueue(self.client_id, self._resume)
 
     @property
     def _may_step(self) -> bool:
-        return not (self._waits or self._discards or self._transport.is_closing())
+        return not (self._is_paused or self._discards or self._transport.is_closing())
 
     def _step(self) -> bool:
         """Process one HTTP event; return whether more may be available."""
@@ -234,7 +236,7 @@ class Connection(asyncio.BufferedProtocol):
                 if len(self._body) > self._limits.body_bytes:
                     self._reject(413, f"the body is larger than {self._limits.body_bytes} bytes")
             case h11.EndOfMessage():
-                self._answer()
+                self._respond()
             case _:
                 return False
         return True
@@ -248,72 +250,72 @@ class Connection(asyncio.BufferedProtocol):
         elif self._http.they_are_waiting_for_100_continue:
             self._write(h11.InformationalResponse(status_code=100, headers=[]))
 
-    def _answer(self) -> None:
+    def _respond(self) -> None:
         assert self._request is not None
         method, target = self._request.method.decode("ascii"), self._request.target.decode("latin-1")
-        is_of_page = any(name == b"origin" for name, _ in self._request.headers)
-        response = self._host.respond(Request(method, target, self._body, self.peer, is_of_page))
-        if response.later is not None and not self._host.may_defer(self):
-            response = refusal(503, "too many clients are waiting: try again later")
-        if response.joins is not None and not self._is_head and not self._host.may_stream(self):
-            response = refusal(503, "too many clients are streaming: close one, or poll /v1/status")
-        if response.later is not None:
-            self._defer(response.later())
-        elif response.joins is not None:
+        has_origin = any(name == b"origin" for name, _ in self._request.headers)
+        response = self._owner.respond(HttpRequest(method, target, self._body, self.peer, has_origin))
+        if response.produce is not None and not self._owner.may_defer(self):
+            response = error_response(503, "too many clients are waiting: try again later")
+        if response.subscribe is not None and not self._is_head and not self._owner.may_stream(self):
+            response = error_response(503, "too many clients are streaming: close one, or poll /v1/status")
+        if response.produce is not None:
+            self._defer(response.produce())
+        elif response.subscribe is not None:
             self._stream(response)
             if not self.streams:
-                self._end_answer()
+                self._finish_response()
         else:
             self._send(response)
-            self._end_answer()
+            self._finish_response()
 
     @property
     def _is_head(self) -> bool:
         """Whether the current request uses the HEAD method."""
         return self._request is not None and self._request.method == b"HEAD"
 
-    def _end_answer(self) -> None:
+    def _finish_response(self) -> None:
         """Prepare for the next request, or close the connection if none may follow."""
-        self._has_answered = True
-        self._host.answered(self)
-        if self._retires or self._http.our_state is h11.MUST_CLOSE:
+        self._has_responded = True
+        self._owner.mark_idle(self)
+        if self._is_draining or self._http.our_state is h11.MUST_CLOSE:
             self.close()
         else:
             self._request = None
             self._http.start_next_cycle()
 
-    def _defer(self, answer: Awaitable[Response]) -> None:
+    def _defer(self, response: Awaitable[HttpResponse]) -> None:
         """Send a response once it is ready, reading meanwhile only to detect a disconnect."""
-        self._waits = True
-        self._later = asyncio.ensure_future(answer)
-        self._later.add_done_callback(self._send_late)
+        self._is_paused = True
+        self._deferred = asyncio.ensure_future(response)
+        self._deferred.add_done_callback(self._send_deferred)
 
-    def _send_late(self, later: asyncio.Future[Response]) -> None:
-        self._later = None
+    def _send_deferred(self, later: asyncio.Future[HttpResponse]) -> None:
+        self._deferred = None
         self._discarded_bytes = 0
         if later.cancelled() or self._transport.is_closing():
             return
         error = later.exception()
         if error is not None:
-            self._send(refusal(500, "a bug in leader: see the agent's log"))
+            self._send(error_response(500, "a bug in leader: see the agent's log"))
             self.close()
             raise error
-        self._waits = False
+        self._is_paused = False
         self._send(later.result())  # pauses again if the client does not read
-        self._end_answer()
+        self._finish_response()
         self._advance()
 
-    def _stream(self, response: Response) -> None:
+    def _stream(self, response: HttpResponse) -> None:
         self._write(start_of_stream(response))
         if self._is_head:
             self._write(h11.EndOfMessage())
             return
         self.streams = self._discards = True
         self._write(h11.Data(response.body))
-        assert response.joins is not None
-        self._host.streaming(self, response.joins)
+        assert response.subscribe is not None
+        self._owner.start_stream(self, response.subscribe)
 
-    def _reject(self, status: int, sentence: str) -> None:
+    def _reject(self, status: int, message: str) -> None:
         """Send an error response, half-close the connection and discard further input.
 
         Closing at once would reset the connection before the client has read the error.
@@ -322,26 +324,26 @@ class Connection(asyncio.BufferedProtocol):
         if self._http.our_state not in (h11.IDLE, h11.SEND_RESPONSE):
             self.abort()
             return
-        self._send(refusal(status, sentence, (("Connection", "close"),)))
+        self._send(error_response(status, message, (("Connection", "close"),)))
         if self._transport.can_write_eof():
             self._transport.write_eof()
 
-    def _send(self, response: Response) -> None:
-        self._transport.write(whole(self._http, response, with_body=not self._is_head))
+    def _send(self, response: HttpResponse) -> None:
+        self._transport.write(encode_response(self._http, response, with_body=not self._is_head))
 
     def _write(self, event: h11.Event) -> None:
         data = self._http.send(event)
         if data and not self._transport.is_closing():
             self._transport.write(data)
 
-    def _wait(self) -> None:
-        self._waits = True
+    def _pause(self) -> None:
+        self._is_paused = True
         self._transport.pause_reading()
 
-    def _go_on(self) -> None:
+    def _resume(self) -> None:
         self._is_queued = False
         if self._transport.is_closing():
             return
-        self._waits = False
+        self._is_paused = False
         self._transport.resume_reading()
         self._advance()

@@ -6,42 +6,42 @@ from functools import partial
 
 from leader.errors import Refused
 from leader.server.http import (
-    Request,
-    Response,
+    HttpRequest,
+    HttpResponse,
     deferred,
-    document,
+    error_response,
+    json_response,
     no_such_election,
-    refusal,
 )
-from leader.server.peers import Peer
-from leader.server.request_body import LONGEST_MS, Body, Unfit, name_of
-from leader.server.source import Source, StepDown
+from leader.server.peers import PeerCredentials
+from leader.server.request_body import MAX_DURATION_MS, BadRequestError, JsonRequestBody, validate_name
+from leader.server.source import ApiSource, StepDownRequest
 
-LONGEST_REASON = 200
-LONGEST_PAUSE_MS = 10 * 366 * 24 * 3600 * 1000
-Act = Callable[[Source, Body, Peer], Response]
+MAX_REASON_LENGTH = 200
+MAX_PAUSE_MS = 10 * 366 * 24 * 3600 * 1000
+ControlHandler = Callable[[ApiSource, JsonRequestBody, PeerCredentials], HttpResponse]
 """Validates an operator's request, raising `BadRequestError`, and defers its execution."""
 
 
-def steer(source: Source, request: Request, parts: list[str]) -> Response | None:
+def route_control_request(source: ApiSource, request: HttpRequest, parts: list[str]) -> HttpResponse | None:
     """Authorize and validate a control request, and defer its execution; return None for other paths."""
-    act = _act(parts)
-    if act is None:
+    handler = _find_handler(parts)
+    if handler is None:
         return None
     path = "/".join(parts)
     if request.method != "POST":
-        return refusal(405, f"{path} changes state: use POST", (("Allow", "POST"),))
-    forbidden = source.forbids(request.peer)
+        return error_response(405, f"{path} changes state: use POST", (("Allow", "POST"),))
+    forbidden = source.control_denial_reason(request.peer)
     if forbidden or request.peer is None:
-        source.control().deny(path, forbidden, request.peer)
-        return refusal(403, forbidden)
+        source.control().log_denied(path, forbidden, request.peer)
+        return error_response(403, forbidden)
     try:
-        return act(source, Body(request.body), request.peer)
-    except Unfit as error:
-        return refusal(400, str(error))
+        return handler(source, JsonRequestBody(request.body), request.peer)
+    except BadRequestError as error:
+        return error_response(400, str(error))
 
 
-def _act(parts: list[str]) -> Act | None:
+def _find_handler(parts: list[str]) -> ControlHandler | None:
     match parts:
         case ["", "v1", "elections", election, "step-down"]:
             return partial(step_down, election)
@@ -55,40 +55,42 @@ def _act(parts: list[str]) -> Act | None:
             return None
 
 
-def _defer_action(action: Callable[[], Awaitable[object]]) -> Response:
+def _defer_action(action: Callable[[], Awaitable[object]]) -> HttpResponse:
     """Run a validated action once it has a waiting slot; respond with its result, or 409 if it is refused."""
 
-    async def execute() -> Response:
+    async def execute() -> HttpResponse:
         try:
-            return document(200, await action())
+            return json_response(200, await action())
         except Refused as error:
-            return refusal(409, str(error))
+            return error_response(409, str(error))
 
     return deferred(execute)
 
 
-def step_down(election: str, source: Source, body: Body, peer: Peer) -> Response:
+def step_down(election: str, source: ApiSource, body: JsonRequestBody, peer: PeerCredentials) -> HttpResponse:
     """Hand over the leadership, and respond once this node has stopped leading."""
-    order = StepDown(
+    request = StepDownRequest(
         election,
         to=body.name("to", "") if body.has("to") else None,
         drains=body.flag("drain"),
         is_forced=body.flag("force"),
-        timeout_ms=body.number("timeout_ms", LONGEST_MS),
+        timeout_ms=body.number("timeout_ms", MAX_DURATION_MS),
         within_term=body.number("within_term", 0),
         within_job=body.name("within_job", "") if body.has("within_job") else "",
     )
     if election not in source.elections():
         return no_such_election(source.elections(), election)
-    return _defer_action(partial(source.control().step_down, order, peer))
+    return _defer_action(partial(source.control().step_down, request, peer))
 
 
-def pause(source: Source, body: Body, peer: Peer) -> Response:
+def pause(source: ApiSource, body: JsonRequestBody, peer: PeerCredentials) -> HttpResponse:
     """Keep this node from leading."""
-    reason = body.text("reason", LONGEST_REASON)
-    for_ms = body.number("for_ms", 0, LONGEST_PAUSE_MS) if body.has("for_ms") else None
+    reason = body.text("reason", MAX_REASON_LENGTH)
+    for_ms = body.number("for_ms", 0, MAX_PAUSE_MS) if body.has("for_ms") else None
     if for_ms == 0:
-        raise Unfit("for_ms must be more than 0: leave it out for a pause that lasts until it is resumed")
+        raise BadRequestError(
+            "for_ms must be more than 0: leave it out for a pause that lasts until it is resumed"
+        )
 
     async def action() -> object:
         paused = await source.control().pause(reason, for_ms, peer)
@@ -97,7 +99,7 @@ def pause(source: Source, body: Body, peer: Peer) -> Response:
     return _defer_action(action)
 
 
-def resume(source: Source, _body: Body, peer: Peer) -> Response:
+def resume(source: ApiSource, _body: JsonRequestBody, peer: PeerCredentials) -> HttpResponse:
     """Let this node lead again."""
 
     async def action() -> object:
@@ -106,9 +108,9 @@ def resume(source: Source, _body: Body, peer: Peer) -> Response:
     return _defer_action(action)
 
 
-def forget(node: str, source: Source, _body: Body, peer: Peer) -> Response:
+def forget(node: str, source: ApiSource, _body: JsonRequestBody, peer: PeerCredentials) -> HttpResponse:
     """Drop a node from the registry."""
-    name = name_of(node, "node")
+    name = validate_name(node, "node")
 
     async def action() -> object:
         await source.control().forget(name, peer)

@@ -9,15 +9,15 @@ from urllib.parse import unquote
 
 import h11
 
-from leader.server.peers import Peer
-from leader.server.source import EventListener, Leave
+from leader.server.peers import PeerCredentials
+from leader.server.source import EventListener, Unsubscribe
 
-READ = ("GET", "HEAD", "OPTIONS")
+READ_METHODS = ("GET", "HEAD", "OPTIONS")
 """Methods allowed on read-only routes; load balancers probe with HEAD or OPTIONS."""
 
 
 @dataclass(frozen=True, slots=True)
-class Request:
+class HttpRequest:
     """A complete HTTP request; `peer` is None if the kernel provides no credentials.
 
     `has_origin` is true if it has an Origin header, which browsers send on behalf of web pages.
@@ -26,12 +26,12 @@ class Request:
     method: str
     target: str
     body: bytes = b""
-    peer: Peer | None = None
-    is_of_page: bool = False
+    peer: PeerCredentials | None = None
+    has_origin: bool = False
 
 
 @dataclass(frozen=True, slots=True)
-class Response:
+class HttpResponse:
     """An HTTP response: immediate, streaming or deferred.
 
     With `subscribe`, the body continues line by line until either side closes. With `produce`, the result of
@@ -41,42 +41,42 @@ class Response:
     status: int
     body: bytes = b""
     headers: tuple[tuple[str, str], ...] = ()
-    kind: str = "application/json"
+    content_type: str = "application/json"
     """The body's media type."""
-    joins: Callable[[EventListener], Leave] | None = None
+    subscribe: Callable[[EventListener], Unsubscribe] | None = None
     """Called when the stream starts, with a callback that sends one event."""
-    later: Callable[[], Awaitable["Response"]] | None = None
+    produce: Callable[[], Awaitable["HttpResponse"]] | None = None
     """Produces the actual, non-streaming response; cancelled if the client disconnects."""
-    is_common: bool = False
+    is_shareable: bool = False
     """Whether concurrent requests may share one result of an expensive `produce` call."""
 
 
-def deferred(later: Callable[[], Awaitable[Response]]) -> Response:
+def deferred(produce: Callable[[], Awaitable[HttpResponse]]) -> HttpResponse:
     """Build a response that a coroutine will produce later."""
-    return Response(200, later=later)
+    return HttpResponse(200, produce=produce)
 
 
-def refusal(status: int, sentence: str, headers: tuple[tuple[str, str], ...] = ()) -> Response:
+def error_response(status: int, message: str, headers: tuple[tuple[str, str], ...] = ()) -> HttpResponse:
     """Build a JSON error response."""
-    return document(status, {"error": sentence}, headers)
+    return json_response(status, {"error": message}, headers)
 
 
-def document(status: int, content: object, headers: tuple[tuple[str, str], ...] = ()) -> Response:
+def json_response(status: int, content: object, headers: tuple[tuple[str, str], ...] = ()) -> HttpResponse:
     """Build a JSON response from a mapping or a dataclass."""
-    return Response(status, line(content), headers)
+    return HttpResponse(status, json_line(content), headers)
 
 
-def headers_of(response: Response) -> list[tuple[str, str]]:
+def headers_of(response: HttpResponse) -> list[tuple[str, str]]:
     """Return the headers of a non-streaming response."""
     return [
-        ("Content-Type", response.kind),
+        ("Content-Type", response.content_type),
         ("Content-Length", str(len(response.body))),
         ("Cache-Control", "no-store"),
         *response.headers,
     ]
 
 
-def line(content: object) -> bytes:
+def json_line(content: object) -> bytes:
     """Encode a value as one line of JSON."""
     return json.dumps(content, default=_fields).encode() + b"\n"
 
@@ -86,7 +86,7 @@ def _fields(value: Any) -> dict[str, object]:  # noqa: ANN401 - dataclasses have
     return {field.name: getattr(value, field.name) for field in fields(value)}
 
 
-def parts_of(target: str) -> list[str]:
+def split_path(target: str) -> list[str]:
     """Split a request target into decoded path segments, dropping the query and any proxy-style origin."""
     path = target.partition("?")[0]
     if path.startswith("http://"):
@@ -94,34 +94,34 @@ def parts_of(target: str) -> list[str]:
     return [unquote(part) for part in path.split("/")]
 
 
-def printable(text: str) -> str:
+def sanitize_header(text: str) -> str:
     """Make text safe for a header, so that values written by other agents cannot corrupt a response."""
     return "".join(char if " " <= char <= "~" else "?" for char in text).strip()
 
 
-def no_such_election(elections: Collection[str], election: str) -> Response:
+def no_such_election(elections: Collection[str], election: str) -> HttpResponse:
     """Build a 404 response that lists the existing elections."""
     names = sorted(elections)
-    there = ", ".join(names) or "none"
-    content = {"error": f"there is no election {election!r}; there is: {there}", "elections": names}
-    return document(404, content, (("Leader-Elections", printable(", ".join(names))),))
+    available = ", ".join(names) or "none"
+    content = {"error": f"there is no election {election!r}; there is: {available}", "elections": names}
+    return json_response(404, content, (("Leader-Elections", sanitize_header(", ".join(names))),))
 
 
 STREAM_HEADERS = [("Content-Type", "application/x-ndjson"), ("Cache-Control", "no-store")]
 
 
-def whole(http: h11.Connection, response: Response, *, with_body: bool) -> bytes:
+def encode_response(http: h11.Connection, response: HttpResponse, *, with_body: bool) -> bytes:
     """Encode a complete, non-streaming response with h11."""
     head = http.send(_start(response, headers_of(response))) or b""
     body = (http.send(h11.Data(response.body)) or b"") if with_body else b""
     return head + body + (http.send(h11.EndOfMessage()) or b"")
 
 
-def start_of_stream(response: Response) -> h11.Response:
+def start_of_stream(response: HttpResponse) -> h11.Response:
     """Return the status line and headers of a streaming response."""
     return _start(response, STREAM_HEADERS)
 
 
-def _start(response: Response, headers: list[tuple[str, str]]) -> h11.Response:
+def _start(response: HttpResponse, headers: list[tuple[str, str]]) -> h11.Response:
     reason = HTTPStatus(response.status).phrase
     return h11.Response(status_code=response.status, headers=headers, reason=reason)

@@ -11,76 +11,78 @@ from secrets import token_hex
 
 from leader import clock
 from leader.durations import format_duration
-from leader.protocol.gap import DEFAULT_GAP_MS, LONGEST_GAP_MS, default_wait_ms, longest_wait_ms
-from leader.protocol.runs import Run, RunState
+from leader.protocol.gap import DEFAULT_GAP_MS, MAX_GAP_MS, default_wait_ms, max_wait_ms
+from leader.protocol.runs import RunRecord, RunState
 from leader.protocol.snapshot import JobView
-from leader.protocol.tick_claim import Decision, Wish
+from leader.protocol.tick_claim import ClaimDecision, ClaimRequest
 from leader.server.http import (
-    Request,
-    Response,
+    HttpRequest,
+    HttpResponse,
     deferred,
-    document,
-    line,
+    error_response,
+    json_line,
+    json_response,
     no_such_election,
-    printable,
-    refusal,
+    sanitize_header,
 )
-from leader.server.request_body import Body, Unfit, name_of
-from leader.server.source import Source
+from leader.server.request_body import BadRequestError, JsonRequestBody, validate_name
+from leader.server.source import ApiSource
 
-ENDS = (RunState.DONE, RunState.FAILED, RunState.STOPPED)
-RECORDED_S = 2.0
+END_STATES = (RunState.DONE, RunState.FAILED, RunState.STOPPED)
+RECORD_TIMEOUT_S = 2.0
 """How long the response to a result report waits for a majority to store it."""
 
 
-def change(source: Source, request: Request, parts: list[str]) -> Response | None:
+def route_job_request(source: ApiSource, request: HttpRequest, parts: list[str]) -> HttpResponse | None:
     """Handle a claim, run or end request; return None for any other path."""
     match parts:
-        case ["", "v1", "jobs", job, what] if what in CHANGES:
+        case ["", "v1", "jobs", job, action] if action in HANDLERS:
             if request.method != "POST":
-                return refusal(405, f"{'/'.join(parts)} changes state: use POST", (("Allow", "POST"),))
-            if forbidden := source.forbids_claims(request.peer):
-                return refused(403, forbidden)
+                return error_response(405, f"{'/'.join(parts)} changes state: use POST", (("Allow", "POST"),))
+            if forbidden := source.claim_denial_reason(request.peer):
+                return job_error_response(403, forbidden)
             try:
-                return CHANGES[what](source, job, Body(request.body))
-            except Unfit as error:
-                return refused(400, str(error))
+                return HANDLERS[action](source, job, JsonRequestBody(request.body))
+            except BadRequestError as error:
+                return job_error_response(400, str(error))
         case _:
             return None
 
 
-def refused(status: int, sentence: str) -> Response:
+def job_error_response(status: int, message: str) -> HttpResponse:
     """Build an error response that repeats the message in a header, since `leader once` parses no JSON."""
-    return refusal(status, sentence, (("Leader-Error", printable(sentence)),))
+    return error_response(status, message, (("Leader-Error", sanitize_header(message)),))
 
 
 # Claims.
 
 
-def claim(source: Source, job: str, body: Body) -> Response:
+def claim(source: ApiSource, job: str, body: JsonRequestBody) -> HttpResponse:
     """Validate a claim request and defer the response until the claim is decided.
 
     Raises:
         BadRequestError: the body is invalid.
     """
-    wish = _wish(source, job, body)
-    if wish.election not in source.elections():
-        return no_such_election(source.elections(), wish.election)
-    return deferred(partial(_decided, source, wish))
+    request = _parse_claim(source, job, body)
+    if request.election not in source.elections():
+        return no_such_election(source.elections(), request.election)
+    return deferred(partial(_await_decision, source, request))
 
 
-def _wish(source: Source, job: str, body: Body) -> Wish:
-    gap_ms = body.number("gap_ms", DEFAULT_GAP_MS, LONGEST_GAP_MS)
-    wait_ms = body.number("wait_ms", default_wait_ms(gap_ms, source.about().lease_ms), LONGEST_GAP_MS)
-    most_ms = longest_wait_ms(gap_ms)
-    if body.has("wait_ms") and wait_ms > most_ms:
-        raise Unfit(f"wait_ms {wait_ms} is more than {most_ms}: a late caller could start the run again")
-    return Wish(
-        job=name_of(job, "job"),
+def _parse_claim(source: ApiSource, job: str, body: JsonRequestBody) -> ClaimRequest:
+    gap_ms = body.number("gap_ms", DEFAULT_GAP_MS, MAX_GAP_MS)
+    wait_ms = body.number("wait_ms", default_wait_ms(gap_ms, source.about().lease_ms), MAX_GAP_MS)
+    max_ms = max_wait_ms(gap_ms)
+    if body.has("wait_ms") and wait_ms > max_ms:
+        raise BadRequestError(
+            f"wait_ms {wait_ms} is more than {max_ms}: a late caller could start the run again"
+        )
+    return ClaimRequest(
+        job=validate_name(job, "job"),
         nonce=body.name("nonce", token_hex(16)),
         node=source.about().node,
         election=body.name("election", "default"),
-        tick_ms=body.number("tick_ms", clock.wall_ms(), clock.LATEST_MS),
+        tick_ms=body.number("tick_ms", clock.wall_ms(), clock.MAX_WALL_MS),
         gap_ms=gap_ms,
         wait_ms=wait_ms,
         overlaps=body.choice("overlap", ("allow", "skip")) == "allow",
@@ -95,26 +97,30 @@ def _rounded(wait_ms: int) -> int:
     return round(wait_ms, -2) if wait_ms >= clock.SECOND_MS else wait_ms
 
 
-async def _decided(source: Source, wish: Wish) -> Response:
-    tick = await source.claim(wish)
+async def _await_decision(source: ApiSource, request: ClaimRequest) -> HttpResponse:
+    tick = await source.claim(request)
     if tick is None or tick.decision is None:
-        return _told(
-            wish, "undecided", error="the agent stops or restarts before this run is decided: try again"
+        return _claim_response(
+            request, "undecided", error="the agent stops or restarts before this run is decided: try again"
         )
     decision = str(tick.decision)
-    if tick.decision is Decision.YOURS:
+    if tick.decision is ClaimDecision.YOURS:
         about = source.about()
-        called = clock.utc_iso(wish.tick_ms)
-        return _told(wish, decision, cluster=about.cluster, node=about.node, term=tick.term, tick=called)
-    if tick.decision is Decision.MISSED:
-        waited, why = format_duration(_rounded(wish.wait_ms)), source.why_not_claimed(wish.election)
-        hint = "" if wish.wait_ms else "; give it time with --wait, or with a --gap of more than 15s"
-        return _told(wish, decision, error=f"no node has started this job within {waited}: {why}{hint}")
-    other = tick.in_the_way
+        called = clock.utc_iso(request.tick_ms)
+        return _claim_response(
+            request, decision, cluster=about.cluster, node=about.node, term=tick.term, tick=called
+        )
+    if tick.decision is ClaimDecision.MISSED:
+        waited, reason = format_duration(_rounded(request.wait_ms)), source.unclaimed_reason(request.election)
+        hint = "" if request.wait_ms else "; give it time with --wait, or with a --gap of more than 15s"
+        return _claim_response(
+            request, decision, error=f"no node has started this job within {waited}: {reason}{hint}"
+        )
+    other = tick.conflicting_run
     if other is None:
-        return _told(wish, decision)
-    return _told(
-        wish,
+        return _claim_response(request, decision)
+    return _claim_response(
+        request,
         decision,
         node=other.node,
         term=other.term,
@@ -123,87 +129,97 @@ async def _decided(source: Source, wish: Wish) -> Response:
     )
 
 
-def _told(wish: Wish, claim: str, **more: str | int) -> Response:
+def _claim_response(request: ClaimRequest, claim: str, **details: str | int) -> HttpResponse:
     """Build a claim response, with the decision and its details in both the body and the headers."""
-    content = {"claim": claim, "job": wish.job, "election": wish.election, "nonce": wish.nonce, **more}
-    headers = tuple((f"Leader-{name.title()}", printable(str(value))) for name, value in content.items())
-    return document(503 if "error" in more else 200, content, headers)
+    content = {
+        "claim": claim,
+        "job": request.job,
+        "election": request.election,
+        "nonce": request.nonce,
+        **details,
+    }
+    headers = tuple(
+        (f"Leader-{name.title()}", sanitize_header(str(value))) for name, value in content.items()
+    )
+    return json_response(503 if "error" in details else 200, content, headers)
 
 
 # Runs.
 
 
-def _run(source: Source, job: str, body: Body, state: RunState) -> Run:
+def _parse_run(source: ApiSource, job: str, body: JsonRequestBody, state: RunState) -> RunRecord:
     if not body.has("nonce"):
-        raise Unfit("the nonce of the claim is missing: send it to identify the run")
-    return Run(
-        job=name_of(job, "job"),
+        raise BadRequestError("the nonce of the claim is missing: send it to identify the run")
+    return RunRecord(
+        job=validate_name(job, "job"),
         nonce=body.name("nonce", ""),
         state=state,
         node=source.about().node,
         election=body.name("election", "default"),
         term=body.number("term", 0),
-        tick_ms=body.number("tick_ms", clock.wall_ms(), clock.LATEST_MS),
+        tick_ms=body.number("tick_ms", clock.wall_ms(), clock.MAX_WALL_MS),
         age_ms=(clock.now_ns() - body.called_at()) // clock.MILLISECOND_NS,
         duration_ms=body.number("duration_ms", 0),
         code=body.number("code", 0, 255),
     )
 
 
-def run(source: Source, job: str, body: Body) -> Response:
+def run(source: ApiSource, job: str, body: JsonRequestBody) -> HttpResponse:
     """Open the stream that marks a run as active for as long as its client stays connected.
 
     Raises:
         BadRequestError: the body is invalid.
     """
-    found = _run(source, job, body, RunState.RUNNING)
-    return Response(
-        200, line({"event": "running", "job": job}), joins=lambda _listener: source.run_connected(found)
+    found = _parse_run(source, job, body, RunState.RUNNING)
+    return HttpResponse(
+        200,
+        json_line({"event": "running", "job": job}),
+        subscribe=lambda _listener: source.run_connected(found),
     )
 
 
-def end(source: Source, job: str, body: Body) -> Response:
+def end(source: ApiSource, job: str, body: JsonRequestBody) -> HttpResponse:
     """Record a run's result, and respond with whether a majority of the instances has stored it.
 
     Raises:
         BadRequestError: the body is invalid.
     """
-    state = RunState(body.choice("state", tuple(map(str, ENDS))))
-    return deferred(partial(_recorded, source, _run(source, job, body, state)))
+    state = RunState(body.choice("state", tuple(map(str, END_STATES))))
+    return deferred(partial(_record_end, source, _parse_run(source, job, body, state)))
 
 
-async def _recorded(source: Source, ended: Run) -> Response:
+async def _record_end(source: ApiSource, ended: RunRecord) -> HttpResponse:
     written = source.run_ended(ended)
     try:
-        async with asyncio.timeout(RECORDED_S):
+        async with asyncio.timeout(RECORD_TIMEOUT_S):
             await written.wait()
     except TimeoutError:
-        return document(202, {"recorded": False})
-    return document(200, {"recorded": True})
+        return json_response(202, {"recorded": False})
+    return json_response(200, {"recorded": True})
 
 
-CHANGES = {"claim": claim, "run": run, "end": end}
+HANDLERS = {"claim": claim, "run": run, "end": end}
 
 
 # The ledger.
 
 
-def jobs(source: Source) -> Response:
+def jobs(source: ApiSource) -> HttpResponse:
     """Respond with all jobs and their recent ticks, freshly read from the instances."""
 
-    async def later() -> Response:
-        return document(200, {"jobs": await source.jobs()})
+    async def later() -> HttpResponse:
+        return json_response(200, {"jobs": await source.jobs()})
 
-    return replace(deferred(later), is_common=True)
+    return replace(deferred(later), is_shareable=True)
 
 
-def one_job(source: Source, job: str) -> Response:
+def one_job(source: ApiSource, job: str) -> HttpResponse:
     """Respond with one job and its recent ticks."""
 
-    async def later() -> Response:
+    async def later() -> HttpResponse:
         found: tuple[JobView, ...] = await source.jobs(job)
         if not found:
-            return refusal(404, f"no run of job {job!r} is known: see /v1/jobs")
-        return document(200, found[0])
+            return error_response(404, f"no run of job {job!r} is known: see /v1/jobs")
+        return json_response(200, found[0])
 
     return deferred(later)

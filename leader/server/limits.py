@@ -12,15 +12,15 @@ from ipaddress import IPv6Address
 from typing import Generic, TypeVar
 
 from leader import clock
-from leader.server.peers import user_of
+from leader.server.peers import peer_uid
 
-Party = Hashable
+ClientId = Hashable
 Member = TypeVar("Member")
-BITS_OF_A_SITE = 64
+IPV6_HOST_BITS = 64
 
 
 @dataclass(frozen=True, slots=True)
-class Limits:
+class ServerLimits:
     """Resource limits per listening socket and per connection.
 
     `evictable_ms` is the idle time after which a connection may be evicted from a full server. `waiting`
@@ -42,7 +42,7 @@ class Limits:
     turn_ms: int = 1
     steps: int = 16
     idle_ms: int = 30_000
-    pressed_ms: int = 20
+    evictable_ms: int = 20
     header_bytes: int = 16_384
     body_bytes: int = 16_384
     read_bytes: int = 16_384
@@ -52,60 +52,60 @@ class Limits:
     discard_bytes: int = 1_048_576
 
 
-REMOTE = Limits(connections=256, streams=16, waiting=16)
+TCP_LIMITS = ServerLimits(connections=256, streams=16, waiting=16)
 """Lower limits for TCP, so that unauthenticated clients cannot starve the agent or exhaust its memory."""
 
 
-def party_of(client: socket.socket, address: object) -> Party:
+def identify_client(client: socket.socket, address: object) -> ClientId:
     """Identify a client by its local user ID, its IPv4 address or its IPv6 /64 network."""
     match address:
         case (str(host), int(), int(), int()):
-            return int(IPv6Address(host.partition("%")[0])) >> BITS_OF_A_SITE if ":" in host else host
+            return int(IPv6Address(host.partition("%")[0])) >> IPV6_HOST_BITS if ":" in host else host
         case (str(host), int()):
             return host
         case _:
-            return user_of(client)
+            return peer_uid(client)
 
 
-class PartyPlaces(Generic[Member]):
+class ClientSlots(Generic[Member]):
     """Occupied slots with their start times, grouped by client and ordered oldest first."""
 
     def __init__(self) -> None:
-        self._parties: dict[Party, dict[Member, float]] = {}
+        self._by_client: dict[ClientId, dict[Member, float]] = {}
         self._size = 0
 
     def __len__(self) -> int:
         return self._size
 
-    def count(self, party: Party) -> int:
+    def count(self, client_id: ClientId) -> int:
         """Return the number of slots that a client occupies."""
-        return len(self._parties.get(party, ()))
+        return len(self._by_client.get(client_id, ()))
 
-    def put(self, party: Party, member: Member, since: float) -> None:
+    def put(self, client_id: ClientId, member: Member, since: float) -> None:
         """Give `member` a slot as its client's newest, replacing any slot that it had."""
-        self.discard(party, member)
-        self._parties.setdefault(party, {})[member] = since
+        self.discard(client_id, member)
+        self._by_client.setdefault(client_id, {})[member] = since
         self._size += 1
 
-    def discard(self, party: Party, member: Member) -> None:
+    def discard(self, client_id: ClientId, member: Member) -> None:
         """Free the slot of `member`, if it has one."""
-        members = self._parties.get(party, {})
+        members = self._by_client.get(client_id, {})
         if members.pop(member, None) is not None:
             self._size -= 1
             if not members:
-                del self._parties[party]
+                del self._by_client[client_id]
 
-    def first_of_most(self) -> tuple[Member, float] | None:
+    def eviction_candidate(self) -> tuple[Member, float] | None:
         """Return the oldest entry of the client with the most slots, or None if there are no entries."""
-        most = max(self._parties.values(), key=len, default=None)
-        return None if most is None else next(iter(most.items()))
+        largest = max(self._by_client.values(), key=len, default=None)
+        return None if largest is None else next(iter(largest.items()))
 
-    def firsts(self) -> list[tuple[Member, float]]:
+    def oldest_per_client(self) -> list[tuple[Member, float]]:
         """Return the oldest entry of each client."""
-        return [next(iter(members.items())) for members in self._parties.values()]
+        return [next(iter(members.items())) for members in self._by_client.values()]
 
 
-class Turns:
+class FairScheduler:
     """Limit request processing per event loop iteration, so that the agent's own work is not delayed.
 
     Work that exceeds the time budget runs in later iterations, round-robin by client.
@@ -114,9 +114,9 @@ class Turns:
     def __init__(self, turn_ms: float) -> None:
         self._turn_ns = int(turn_ms * clock.MILLISECOND_NS)
         self._until_ns: int | None = None
-        self._waiting: dict[Party, deque[Callable[[], None]]] = {}
+        self._waiting: dict[ClientId, deque[Callable[[], None]]] = {}
 
-    def goes_on(self) -> bool:
+    def has_budget(self) -> bool:
         """Return whether this iteration's budget has time left."""
         now = clock.now_ns()
         if self._until_ns is None:
@@ -124,18 +124,18 @@ class Turns:
             asyncio.get_running_loop().call_soon(self._begin)
         return now < self._until_ns
 
-    def wait(self, party: Party, work: Callable[[], None]) -> None:
+    def enqueue(self, client_id: ClientId, work: Callable[[], None]) -> None:
         """Queue a client's work for a later iteration."""
-        self._waiting.setdefault(party, deque()).append(work)
-        self.goes_on()
+        self._waiting.setdefault(client_id, deque()).append(work)
+        self.has_budget()
 
     def _begin(self) -> None:
         """Reset the time budget and run queued work first."""
         self._until_ns = None
-        while self._waiting and self.goes_on():
-            party, queue = next(iter(self._waiting.items()))
+        while self._waiting and self.has_budget():
+            client_id, queue = next(iter(self._waiting.items()))
             work = queue.popleft()
-            del self._waiting[party]
+            del self._waiting[client_id]
             if queue:
-                self._waiting[party] = queue
+                self._waiting[client_id] = queue
             work()

@@ -17,27 +17,27 @@ from prometheus_client.metrics_core import (
 from prometheus_client.registry import Collector
 
 from leader.clock import SECOND_MS
-from leader.protocol.events import Cause
+from leader.protocol.events import LeadershipEndCause
 from leader.protocol.snapshot import AgentView, ElectionView, InstanceView
-from leader.server.http import Response
-from leader.server.source import INCIDENTS, Figures, Source
+from leader.server.http import HttpResponse
+from leader.server.source import INCIDENTS, AgentCounters, ApiSource
 
 INSTANCE, JOB = "redis_instance", "leader_job"
 """Label names; Prometheus reserves `instance` and `job`."""
 
 
-def render(source: Source) -> Response:
+def render(source: ApiSource) -> HttpResponse:
     """Build the response to a Prometheus scrape."""
     registry = CollectorRegistry()
     registry.register(ProcessCollector(registry=None))
-    registry.register(Scrape(source))
-    return Response(200, generate_latest(registry), kind=CONTENT_TYPE_PLAIN_0_0_4)
+    registry.register(AgentMetricsCollector(source))
+    return HttpResponse(200, generate_latest(registry), content_type=CONTENT_TYPE_PLAIN_0_0_4)
 
 
-class Scrape(Collector):
+class AgentMetricsCollector(Collector):
     """Prometheus collector for one scrape of the agent."""
 
-    def __init__(self, source: Source) -> None:
+    def __init__(self, source: ApiSource) -> None:
         self._source = source
 
     def describe(self) -> list[Metric]:
@@ -46,17 +46,17 @@ class Scrape(Collector):
 
     def collect(self) -> Iterator[Metric]:
         """Yield all metrics except the process metrics."""
-        view, figures = self._source.view(), self._source.figures()
-        yield from _agent(view, ready=not self._source.unready())
+        view, counters = self._source.view(), self._source.counters()
+        yield from _agent(view, ready=not self._source.unready_reasons())
         yield from _elections(view)
-        yield from _transitions(view, figures)
-        yield from _instances(view.instances, figures)
-        yield from _jobs(view, figures)
+        yield from _transitions(view, counters)
+        yield from _instances(view.instances, counters)
+        yield from _jobs(view, counters)
         yield _counter(
             "leader_clock_incidents_total",
             "How often the agent stalled, or the wall clock jumped, by kind.",
             "kind",
-            dict.fromkeys(INCIDENTS, 0) | dict(figures.incidents),
+            dict.fromkeys(INCIDENTS, 0) | dict(counters.incidents),
         )
 
 
@@ -103,38 +103,38 @@ def _elections(view: AgentView) -> Iterator[Metric]:
     )
 
 
-def _transitions(view: AgentView, figures: Figures) -> Iterator[Metric]:
+def _transitions(view: AgentView, counters: AgentCounters) -> Iterator[Metric]:
     elections = [election.election for election in view.elections]
     none = dict.fromkeys(elections, 0)
     yield _counter(
         "leader_leaderships_gained_total",
         "How often this node was elected.",
         "election",
-        none | dict(figures.gained),
+        none | dict(counters.gained),
     )
     yield _counter(
         "leader_leaderships_resumed_total",
         "How often a leadership of this node went on after a restart of the agent.",
         "election",
-        none | dict(figures.resumed),
+        none | dict(counters.resumed),
     )
     yield _counter(
         "leader_claims_failed_total",
         "How often a claim of this node found no majority.",
         "election",
-        none | dict(figures.failed_claims),
+        none | dict(counters.failed_claims),
     )
     lost = CounterMetricFamily(
         "leader_leaderships_lost_total",
         "How often a leadership of this node has ended, by cause.",
         labels=["election", "cause"],
     )
-    for pair in ((election, str(cause)) for election in elections for cause in Cause):
-        lost.add_metric(pair, figures.lost.get(pair, 0))
+    for pair in ((election, str(cause)) for election in elections for cause in LeadershipEndCause):
+        lost.add_metric(pair, counters.lost.get(pair, 0))
     yield lost
 
 
-def _instances(instances: tuple[InstanceView, ...], figures: Figures) -> Iterator[Metric]:
+def _instances(instances: tuple[InstanceView, ...], counters: AgentCounters) -> Iterator[Metric]:
     up = GaugeMetricFamily(
         "leader_instance_up", "1 if the instance votes: it answered within a lease.", labels=[INSTANCE]
     )
@@ -148,20 +148,20 @@ def _instances(instances: tuple[InstanceView, ...], figures: Figures) -> Iterato
         up.add_metric([instance.name], instance.votes)
         for kind, count in instance.errors.items():
             errors.add_metric([instance.name, kind], count)
-        measured = figures.round_trips.get(instance.name)
+        measured = counters.round_trips.get(instance.name)
         if measured is not None:
             bounds = [(str(bound), count) for bound, count in measured.at_most]
             trips.add_metric([instance.name], [*bounds, ("+Inf", measured.count)], measured.total_s)
     yield from (up, errors, trips)
 
 
-def _jobs(view: AgentView, figures: Figures) -> Iterator[Metric]:
+def _jobs(view: AgentView, counters: AgentCounters) -> Iterator[Metric]:
     runs = CounterMetricFamily(
         "leader_job_runs_total",
         "Runs of `leader once` on any node that were reported to this node, by result.",
         labels=[JOB, "result"],
     )
-    for (job, result), count in figures.runs.items():
+    for (job, result), count in counters.runs.items():
         runs.add_metric([job, result], count)
     trouble = GaugeMetricFamily(
         "leader_job_in_trouble",

@@ -20,7 +20,7 @@ CREDENTIALS = struct.Struct("3i")
 
 
 @dataclass(frozen=True, slots=True)
-class Peer:
+class PeerCredentials:
     """A client process's credentials at connect time; `groups` includes its primary group."""
 
     pid: int
@@ -29,7 +29,7 @@ class Peer:
     groups: frozenset[int]
 
 
-def user_of(sock: socket.socket) -> int | None:
+def peer_uid(sock: socket.socket) -> int | None:
     """Return the user ID of the socket's peer, or None if the kernel does not provide it."""
     try:
         return int(
@@ -39,7 +39,7 @@ def user_of(sock: socket.socket) -> int | None:
         return None
 
 
-def peer(sock: socket.socket) -> Peer:
+def read_peer_credentials(sock: socket.socket) -> PeerCredentials:
     """Return the credentials of the socket's peer. Linux only.
 
     Raises:
@@ -48,7 +48,7 @@ def peer(sock: socket.socket) -> Peer:
     pid, uid, gid = CREDENTIALS.unpack(
         sock.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, CREDENTIALS.size)
     )
-    return Peer(pid, uid, gid, supplementary_groups(sock) | {gid})
+    return PeerCredentials(pid, uid, gid, supplementary_groups(sock) | {gid})
 
 
 def supplementary_groups(sock: socket.socket) -> frozenset[int]:
@@ -62,7 +62,7 @@ def supplementary_groups(sock: socket.socket) -> frozenset[int]:
     return frozenset(struct.unpack(f"{len(data) // 4}I", data))
 
 
-def why_forbidden(peer: Peer | None, group: str) -> str:
+def control_denial_reason(peer: PeerCredentials | None, group: str) -> str:
     """Explain why a peer may not make changes; return "" for root, the agent's user and group members.
 
     Supplementary groups count as they were when the process connected.
@@ -75,9 +75,9 @@ def why_forbidden(peer: Peer | None, group: str) -> str:
     return f"user {user} may not do this: {_how_to_join(user, group)}"
 
 
-def why_not_claim(peer: Peer | None, group: str, users: Collection[str]) -> str:
+def claim_denial_reason(peer: PeerCredentials | None, group: str, users: Collection[str]) -> str:
     """Explain why a peer may not run jobs under `leader once`; return "" for operators and `users`."""
-    forbidden = why_forbidden(peer, group)
+    forbidden = control_denial_reason(peer, group)
     if not forbidden or peer is None:
         return forbidden
     user = _user_name(peer.uid)

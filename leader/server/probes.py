@@ -9,9 +9,9 @@ import re
 from dataclasses import dataclass
 from http import HTTPStatus
 
-from leader.server.http import Response, headers_of
+from leader.server.http import HttpResponse, headers_of
 
-LONGEST = 2048
+MAX_PROBE_BYTES = 2048
 """Requests of this many bytes or more are left to h11."""
 
 _VALUE = rb" ?[!-~](?:[ -~]*[!-~])?\r\n"
@@ -30,7 +30,7 @@ _REQUEST = re.compile(
 
 
 @dataclass(frozen=True, slots=True)
-class Plain:
+class ProbeRequest:
     """A simple leadership probe; `closes` is true if the connection ends after the response."""
 
     method: str
@@ -38,9 +38,9 @@ class Plain:
     closes: bool
 
 
-def read(data: bytes) -> Plain | None:
+def parse_probe(data: bytes) -> ProbeRequest | None:
     """Parse data that is exactly one complete probe; return None for anything else."""
-    if len(data) >= LONGEST:
+    if len(data) >= MAX_PROBE_BYTES:
         return None
     found = _REQUEST.fullmatch(data)
     if found is None:
@@ -49,14 +49,14 @@ def read(data: bytes) -> Plain | None:
     if minor == b"1" and host is None:
         return None
     closes = minor == b"0" or (connection is not None and connection.lower().endswith(b"close\r\n"))
-    return Plain(method.decode(), target.decode(), closes)
+    return ProbeRequest(method.decode(), target.decode(), closes)
 
 
-def write(plain: Plain, response: Response) -> bytes:
+def encode_probe_response(probe: ProbeRequest, response: HttpResponse) -> bytes:
     """Encode the response to a probe."""
     reason = HTTPStatus(response.status).phrase
     lines = [f"HTTP/1.1 {response.status} {reason}", *(f"{n}: {v}" for n, v in headers_of(response))]
-    if plain.closes:
+    if probe.closes:
         lines.append("Connection: close")
     head = "\r\n".join([*lines, "\r\n"]).encode("latin-1")
-    return head if plain.method == "HEAD" else head + response.body
+    return head if probe.method == "HEAD" else head + response.body

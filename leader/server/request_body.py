@@ -4,18 +4,18 @@ import json
 from collections.abc import Mapping
 
 from leader import clock
-from leader.protocol.gap import LONGEST_GAP_MS
-from leader.sanitize import NAME_RULE, is_name
+from leader.protocol.gap import MAX_GAP_MS
+from leader.sanitize import NAME_RULE, is_valid_name
 
-LONGEST_MS = 2**53
-LARGEST_INSTANT = 2**63
+MAX_DURATION_MS = 2**53
+MAX_TIMESTAMP_NS = 2**63
 
 
-class Unfit(ValueError):
+class BadRequestError(ValueError):
     """A request has an invalid body or name; the message is one sentence for the client."""
 
 
-class Body:
+class JsonRequestBody:
     """A request's JSON object. Missing fields get defaults, and invalid ones raise `BadRequestError`."""
 
     def __init__(self, data: bytes) -> None:
@@ -24,45 +24,45 @@ class Body:
         except (ValueError, RecursionError):
             content = None
         if not isinstance(content, dict):
-            raise Unfit("the body is not a JSON object: send one, such as {}")
+            raise BadRequestError("the body is not a JSON object: send one, such as {}")
         self._content: Mapping[str, object] = content
 
-    def number(self, name: str, default: int, greatest: int = LONGEST_MS) -> int:
+    def number(self, name: str, default: int, maximum: int = MAX_DURATION_MS) -> int:
         """Return a field as a non-negative integer."""
         value = self._content.get(name, default)
-        if not isinstance(value, int) or isinstance(value, bool) or not 0 <= value <= greatest:
-            raise Unfit(f"{name} must be a whole number from 0 to {greatest}")
+        if not isinstance(value, int) or isinstance(value, bool) or not 0 <= value <= maximum:
+            raise BadRequestError(f"{name} must be a whole number from 0 to {maximum}")
         return value
 
     def name(self, name: str, default: str) -> str:
         """Return a field as a valid name, such as that of an election."""
-        return name_of(self._content.get(name, default), name)
+        return validate_name(self._content.get(name, default), name)
 
     def flag(self, name: str) -> bool:
         """Return a boolean field, which defaults to false."""
         value = self._content.get(name, False)
         if not isinstance(value, bool):
-            raise Unfit(f"{name} must be true or false")
+            raise BadRequestError(f"{name} must be true or false")
         return value
 
     def choice(self, name: str, choices: tuple[str, ...]) -> str:
         """Return a field that must be one of `choices`; the first is the default."""
         value = self._content.get(name, choices[0])
         if value not in choices:
-            raise Unfit(f"{name} must be one of {', '.join(choices)}")
+            raise BadRequestError(f"{name} must be one of {', '.join(choices)}")
         return str(value)
 
     def called_at(self) -> int:
         """Return when `once` was called, in boot clock nanoseconds; use now if missing or implausible."""
         now = clock.now_ns()
-        said = self.number("called_at_ns", now, LARGEST_INSTANT)
-        return said if now - LONGEST_GAP_MS * clock.MILLISECOND_NS < said <= now else now
+        reported = self.number("called_at_ns", now, MAX_TIMESTAMP_NS)
+        return reported if now - MAX_GAP_MS * clock.MILLISECOND_NS < reported <= now else now
 
-    def text(self, name: str, longest: int) -> str:
+    def text(self, name: str, max_length: int) -> str:
         """Return a field as one line of printable text, which defaults to empty."""
         value = self._content.get(name, "")
-        if not isinstance(value, str) or len(value) > longest or not value.isprintable():
-            raise Unfit(f"{name} must be one line of at most {longest} characters")
+        if not isinstance(value, str) or len(value) > max_length or not value.isprintable():
+            raise BadRequestError(f"{name} must be one line of at most {max_length} characters")
         return value.strip()
 
     def has(self, name: str) -> bool:
@@ -70,12 +70,12 @@ class Body:
         return self._content.get(name) is not None
 
 
-def name_of(value: object, what: str) -> str:
+def validate_name(value: object, label: str) -> str:
     """Validate and return the name of a job, election or node.
 
     Raises:
         BadRequestError: the name is invalid.
     """
-    if not isinstance(value, str) or not is_name(value):
-        raise Unfit(f"{what} {value!r} cannot be a name: use {NAME_RULE}")
+    if not isinstance(value, str) or not is_valid_name(value):
+        raise BadRequestError(f"{label} {value!r} cannot be a name: use {NAME_RULE}")
     return value

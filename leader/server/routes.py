@@ -4,47 +4,49 @@ from dataclasses import asdict, fields
 from functools import partial
 
 from leader import clock
-from leader.protocol.snapshot import Leadership
+from leader.protocol.snapshot import LeadershipStatus
 from leader.server import job_routes
-from leader.server.control_routes import steer
+from leader.server.control_routes import route_control_request
 from leader.server.http import (
-    READ,
-    Request,
-    Response,
+    READ_METHODS,
+    HttpRequest,
+    HttpResponse,
     deferred,
-    document,
-    line,
+    error_response,
+    json_line,
+    json_response,
     no_such_election,
-    parts_of,
-    printable,
-    refusal,
+    sanitize_header,
+    split_path,
 )
-from leader.server.source import Source
+from leader.server.source import ApiSource
 
-LONGEST_EVERY_S = 3600
-LEADERSHIP_FIELDS = tuple(field.name for field in fields(Leadership))
+MAX_REFRESH_S = 3600
+LEADERSHIP_FIELDS = tuple(field.name for field in fields(LeadershipStatus))
 
 
-def respond(source: Source, request: Request) -> Response:
+def respond(source: ApiSource, request: HttpRequest) -> HttpResponse:
     """Route a request and return its response."""
-    parts = parts_of(request.target)
+    parts = split_path(request.target)
     path = "/".join(parts)
-    if request.is_of_page and request.method not in READ:
-        sentence = "a web page may not make changes: send no Origin header"
-        return refusal(403, sentence, (("Leader-Error", sentence),))
-    change = job_routes.change(source, request, parts) or steer(source, request, parts)
+    if request.has_origin and request.method not in READ_METHODS:
+        message = "a web page may not make changes: send no Origin header"
+        return error_response(403, message, (("Leader-Error", message),))
+    change = job_routes.route_job_request(source, request, parts) or route_control_request(
+        source, request, parts
+    )
     if change is not None:
         return change
-    answer = find(source, parts, request.target.partition("?")[2])
-    if answer is None:
-        there = "/, /v1/status, /v1/history, /v1/jobs, /v1/events, /leader, /livez, /readyz, /metrics"
-        return refusal(404, f"there is no {path}: see {there}")
-    if request.method not in READ:
-        return refusal(405, f"{path} is read-only: use GET", (("Allow", ", ".join(READ)),))
-    return answer
+    response = route_read_request(source, parts, request.target.partition("?")[2])
+    if response is None:
+        available = "/, /v1/status, /v1/history, /v1/jobs, /v1/events, /leader, /livez, /readyz, /metrics"
+        return error_response(404, f"there is no {path}: see {available}")
+    if request.method not in READ_METHODS:
+        return error_response(405, f"{path} is read-only: use GET", (("Allow", ", ".join(READ_METHODS)),))
+    return response
 
 
-def find(source: Source, parts: list[str], query: str) -> Response | None:  # noqa: C901, PLR0911, PLR0912 - one for each route
+def route_read_request(source: ApiSource, parts: list[str], query: str) -> HttpResponse | None:  # noqa: C901, PLR0911, PLR0912 - one for each route
     """Return the response of a read-only route, or None if the path is unknown."""
     match parts:
         case ["", ""]:
@@ -56,11 +58,11 @@ def find(source: Source, parts: list[str], query: str) -> Response | None:  # no
         case ["", "v1", "elections", election]:
             return one_election(source, election)
         case ["", "v1", "status"]:
-            return document(200, source.view())
+            return json_response(200, source.view())
         case ["", "v1", "history"]:
-            return document(200, source.history())
+            return json_response(200, source.history())
         case ["", "v1", "events"]:
-            return Response(200, line(snapshot(source)), joins=source.subscribe)
+            return HttpResponse(200, json_line(snapshot(source)), subscribe=source.subscribe)
         case ["", "v1", "elections", election, "guard"]:
             return guard(source, election)
         case ["", "v1", "elections", election, "work"]:
@@ -73,15 +75,15 @@ def find(source: Source, parts: list[str], query: str) -> Response | None:  # no
             return metrics(source)
         case ["", "livez"]:
             alive = source.alive()
-            return document(200 if alive else 503, {"alive": alive})
+            return json_response(200 if alive else 503, {"alive": alive})
         case ["", "readyz"]:
-            reasons = source.unready()
-            return document(503 if reasons else 200, {"ready": not reasons, "reasons": reasons})
+            reasons = source.unready_reasons()
+            return json_response(503 if reasons else 200, {"ready": not reasons, "reasons": reasons})
         case _:
             return None
 
 
-def leader(source: Source, election: str) -> Response:
+def leader(source: ApiSource, election: str) -> HttpResponse:
     """Respond with 200 if this node leads and 503 if not, waiting until that is decided."""
     if election not in source.elections():
         return no_such_election(source.elections(), election)
@@ -91,73 +93,75 @@ def leader(source: Source, election: str) -> Response:
     content = {name: getattr(leadership, name) for name in LEADERSHIP_FIELDS}
     if not leadership.unknown:
         del content["unknown"]
-    return document(200 if leadership.leader else 503, content, leadership_headers(leadership))
+    return json_response(200 if leadership.leader else 503, content, leadership_headers(leadership))
 
 
-async def _leader_once_known(source: Source, election: str) -> Response:
+async def _leader_once_known(source: ApiSource, election: str) -> HttpResponse:
     """Wait for a restarted agent to decide, since a 503 would be wrong if it resumes its lease."""
-    await source.known(election)
+    await source.wait_until_known(election)
     return leader(source, election)
 
 
-def leadership_headers(leadership: Leadership) -> tuple[tuple[str, str], ...]:
+def leadership_headers(leadership: LeadershipStatus) -> tuple[tuple[str, str], ...]:
     """Return the leadership state as headers, for clients that parse no JSON."""
     return (
         ("Leader-Remaining-Ms", str(leadership.remaining_ms)),
         ("Leader-Term", str(leadership.term)),
-        ("Leader-Node", printable(leadership.node)),
-        ("Leader-Holder", printable(leadership.holder)),
+        ("Leader-Node", sanitize_header(leadership.node)),
+        ("Leader-Holder", sanitize_header(leadership.holder)),
         *((("Leader-Unknown", leadership.unknown),) if leadership.unknown else ()),
     )
 
 
-def metrics(source: Source) -> Response:
+def metrics(source: ApiSource) -> HttpResponse:
     """Respond to a Prometheus scrape, importing the library (1.8 MB of memory) on first use."""
     from leader.server.metrics import render  # noqa: PLC0415 - an agent that nobody scrapes stays small
 
     return render(source)
 
 
-def page(source: Source, query: str) -> Response:
+def page(source: ApiSource, query: str) -> HttpResponse:
     """Respond with the HTML status page; `/?every=10` makes it refresh every 10 seconds."""
     from leader.tui.page import POLICY, write_page  # noqa: PLC0415 - as above
 
     headers = [("Content-Security-Policy", POLICY)]
     if query:
         name, _, every = query.partition("=")
-        if name != "every" or not every.isdecimal() or not 0 < int(every) <= LONGEST_EVERY_S:
-            return refusal(400, f"/?{query} is not a page: use /, or /?every=10 for one that reloads itself")
+        if name != "every" or not every.isdecimal() or not 0 < int(every) <= MAX_REFRESH_S:
+            return error_response(
+                400, f"/?{query} is not a page: use /, or /?every=10 for one that reloads itself"
+            )
         headers.append(("Refresh", every))
     text = write_page(source.view(), source.history(), clock.utc_iso(clock.wall_ms()))
-    return Response(200, text.encode(), tuple(headers), kind="text/html; charset=utf-8")
+    return HttpResponse(200, text.encode(), tuple(headers), content_type="text/html; charset=utf-8")
 
 
-def guard(source: Source, election: str) -> Response:
+def guard(source: ApiSource, election: str) -> HttpResponse:
     """Open a guard stream, which signals when to stop work and delays a hand-over until it closes."""
     if election not in source.elections():
         return no_such_election(source.elections(), election)
-    if source.control().drains(election):
-        return refusal(503, f"this node is about to hand {election} over, so no new job starts here")
+    if source.control().is_draining(election):
+        return error_response(503, f"this node is about to hand {election} over, so no new job starts here")
     about = {"event": "guarding", **asdict(source.about())}
-    return Response(200, line(about), joins=partial(source.guard, election))
+    return HttpResponse(200, json_line(about), subscribe=partial(source.guard, election))
 
 
-def one_election(source: Source, election: str) -> Response:
+def one_election(source: ApiSource, election: str) -> HttpResponse:
     """Respond with the details of one election."""
     for view in source.view().elections:
         if view.election == election:
-            return document(200, view)
+            return json_response(200, view)
     return no_such_election(source.elections(), election)
 
 
-def work(source: Source, election: str) -> Response:
+def work(source: ApiSource, election: str) -> HttpResponse:
     """Respond with the work running on this node under an election."""
     if election not in source.elections():
         return no_such_election(source.elections(), election)
     running = source.control().work(election)
-    return document(200, {"election": election, "running": str(running) if running else ""})
+    return json_response(200, {"election": election, "running": str(running) if running else ""})
 
 
-def snapshot(source: Source) -> dict[str, object]:
+def snapshot(source: ApiSource) -> dict[str, object]:
     """Return the first event of a stream: the agent's full state."""
     return {"event": "snapshot", "status": source.view()}

@@ -9,53 +9,55 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Generic, TypeVar
 
-from leader.server.http import READ, Request, Response, deferred, parts_of, refusal
-from leader.server.limits import REMOTE, Limits
-from leader.server.listener import Listener, Trusted
+from leader.server.http import READ_METHODS, HttpRequest, HttpResponse, deferred, error_response, split_path
+from leader.server.limits import TCP_LIMITS, ServerLimits
+from leader.server.listener import HttpListener, PrivilegeCheck
 from leader.server.routes import respond
-from leader.server.source import Source
+from leader.server.source import ApiSource
 
-Found = TypeVar("Found")
-DEFAULT_LIMITS = Limits()
+Result = TypeVar("Result")
+DEFAULT_LIMITS = ServerLimits()
 
 
-class Shared(Generic[Found]):
+class RequestCoalescer(Generic[Result]):
     """Run one call at a time; callers that arrive during a call share the result of the next."""
 
     def __init__(self) -> None:
-        self._turn = asyncio.Lock()
-        self._next: asyncio.Task[Found] | None = None
+        self._lock = asyncio.Lock()
+        self._next: asyncio.Task[Result] | None = None
 
-    async def get(self, work: Callable[[], Awaitable[Found]]) -> Found:
+    async def get(self, work: Callable[[], Awaitable[Result]]) -> Result:
         """Return the result of a call started after this request. Cancellation affects no other caller."""
         if self._next is None:
             self._next = asyncio.create_task(self._do(work))
         return await asyncio.shield(self._next)
 
-    async def _do(self, work: Callable[[], Awaitable[Found]]) -> Found:
-        async with self._turn:
+    async def _do(self, work: Callable[[], Awaitable[Result]]) -> Result:
+        async with self._lock:
             self._next = None
             return await work()
 
 
-class Server:
+class ApiServer:
     """Serve the agent's API on any number of listening sockets, which the caller must close."""
 
-    def __init__(self, source: Source, limits: Limits = DEFAULT_LIMITS) -> None:
+    def __init__(self, source: ApiSource, limits: ServerLimits = DEFAULT_LIMITS) -> None:
         self._source = source
         self._limits = limits
-        self._listeners: list[Listener] = []
-        self._common: Shared[Response] = Shared()
-        self._turn = asyncio.Lock()
+        self._listeners: list[HttpListener] = []
+        self._coalescer: RequestCoalescer[HttpResponse] = RequestCoalescer()
+        self._remote_lock = asyncio.Lock()
 
     def serve(self, listening: socket.socket) -> None:
         """Serve the full API on a listening Unix socket, from `bind_socket` or inherited across a reload.
 
         Must be called on the running event loop.
         """
-        self._serve(listening, self._respond, self._limits, lambda peer: not self._source.forbids(peer))
+        self._serve(
+            listening, self._respond, self._limits, lambda peer: not self._source.control_denial_reason(peer)
+        )
 
-    def serve_remotely(self, listening: socket.socket, limits: Limits = REMOTE) -> None:
+    def serve_remotely(self, listening: socket.socket, limits: ServerLimits = TCP_LIMITS) -> None:
         """Serve the read-only API on a listening TCP socket.
 
         It has separate limits, so that remote clients cannot use up the Unix socket's slots.
@@ -65,15 +67,15 @@ class Server:
     def _serve(
         self,
         listening: socket.socket,
-        respond: Callable[[Request], Response],
-        limits: Limits,
-        trusted: Trusted,
+        respond: Callable[[HttpRequest], HttpResponse],
+        limits: ServerLimits,
+        trusted: PrivilegeCheck,
     ) -> None:
-        listener = Listener(listening, respond, limits, trusted)
+        listener = HttpListener(listening, respond, limits, trusted)
         self._listeners.append(listener)
         listener.start()
 
-    async def see_off(self) -> None:
+    async def drain(self) -> None:
         """Stop accepting and finish pending requests, leaving event streams open.
 
         The listening sockets stay open, so that new clients queue for the successor process.
@@ -82,32 +84,32 @@ class Server:
 
     async def close(self) -> None:
         """Finish pending requests, end the event streams and close every connection."""
-        await self.see_off()
+        await self.drain()
         for listener in self._listeners:
-            listener.cut_off_all()
+            listener.abort_all()
 
-    def _respond(self, request: Request) -> Response:
+    def _respond(self, request: HttpRequest) -> HttpResponse:
         response = respond(self._source, request)
-        if response.is_common and response.later is not None:
-            return deferred(partial(self._common.get, response.later))
+        if response.is_shareable and response.produce is not None:
+            return deferred(partial(self._coalescer.get, response.produce))
         return response
 
-    def _respond_remotely(self, request: Request) -> Response:
+    def _respond_remotely(self, request: HttpRequest) -> HttpResponse:
         """Handle a TCP request, processing expensive ones one at a time."""
-        parts = parts_of(request.target)
-        refused = refuse(request, parts)
+        parts = split_path(request.target)
+        refused = check_remote_request(request, parts)
         if refused is not None:
             return refused
         if is_cheap(parts) or is_stream(request, parts):
             return self._respond(request)
-        return deferred(partial(self._in_turn, request))
+        return deferred(partial(self._respond_serially, request))
 
-    async def _in_turn(self, request: Request) -> Response:
+    async def _respond_serially(self, request: HttpRequest) -> HttpResponse:
         """Produce at most one expensive response per event loop iteration, to keep renewals on time."""
-        async with self._turn:
+        async with self._remote_lock:
             await asyncio.sleep(0)
             response = self._respond(request)
-            return await response.later() if response.later is not None else response
+            return await response.produce() if response.produce is not None else response
 
 
 # TCP clients are unauthenticated, so they can neither change anything nor delay a hand-over. Through DNS
@@ -115,17 +117,19 @@ class Server:
 # `Host` is not checked; load balancers omit it or send arbitrary values.
 
 
-def refuse(request: Request, parts: list[str]) -> Response | None:
+def check_remote_request(request: HttpRequest, parts: list[str]) -> HttpResponse | None:
     """Return an error response if the request is not allowed over TCP, or else None."""
-    if request.method not in READ:
-        return refusal(
+    if request.method not in READ_METHODS:
+        return error_response(
             405,
             "Unix socket only: changes are not accepted over TCP, which has no authentication",
-            (("Allow", ", ".join(READ)),),
+            (("Allow", ", ".join(READ_METHODS)),),
         )
     match parts:
         case ["", "v1", "elections", _, "guard"]:
-            return refusal(403, "Unix socket only: a hand-over waits for guards, so they are on this machine")
+            return error_response(
+                403, "Unix socket only: a hand-over waits for guards, so they are on this machine"
+            )
         case _:
             return None
 
@@ -135,6 +139,6 @@ def is_cheap(parts: list[str]) -> bool:
     return parts[-1] in ("leader", "livez", "readyz")
 
 
-def is_stream(request: Request, parts: list[str]) -> bool:
+def is_stream(request: HttpRequest, parts: list[str]) -> bool:
     """Return whether the request opens the event stream."""
     return request.method != "HEAD" and parts == ["", "v1", "events"]

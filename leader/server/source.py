@@ -8,21 +8,21 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from leader.protocol.runs import Run
-from leader.protocol.snapshot import AgentView, HistoryView, JobView, Leadership, PauseView
-from leader.protocol.tick_claim import Tick, Wish
-from leader.server.peers import Peer
+from leader.protocol.runs import RunRecord
+from leader.protocol.snapshot import AgentView, HistoryView, JobView, LeadershipStatus, PauseView
+from leader.protocol.tick_claim import ClaimRequest, TickClaimer
+from leader.server.peers import PeerCredentials
 
-Change = Mapping[str, object]
+ChangeEvent = Mapping[str, object]
 """One change, ready for JSON: `{"event": "gained", "election", "term", "node", "reason", "at"}`."""
 
-EventListener = Callable[[Change], None]
-Leave = Callable[[], None]
+EventListener = Callable[[ChangeEvent], None]
+Unsubscribe = Callable[[], None]
 """Cancels a subscription or registration."""
 
 
 @dataclass(frozen=True, slots=True)
-class About:
+class AgentIdentity:
     """The cluster name, node name and lease duration, which are fixed while an agent runs."""
 
     cluster: str
@@ -37,7 +37,7 @@ INCIDENTS = ("frozen", "suspended", "clock-jumped")
 
 
 @dataclass(frozen=True, slots=True)
-class Histogram:
+class LatencyHistogram:
     """Cumulative counts of durations per upper bound in seconds, with their total count and sum."""
 
     at_most: tuple[tuple[float, int], ...]
@@ -46,7 +46,7 @@ class Histogram:
 
 
 @dataclass(frozen=True, slots=True)
-class Figures:
+class AgentCounters:
     """Counters that have only increased since the agent started. Current state is in `AgentView`."""
 
     gained: Mapping[str, int] = field(default_factory=dict)
@@ -58,7 +58,7 @@ class Figures:
     failed_claims: Mapping[str, int] = field(default_factory=dict)
     incidents: Mapping[str, int] = field(default_factory=dict)
     """Clock incidents, by kind."""
-    round_trips: Mapping[str, Histogram] = field(default_factory=dict)
+    round_trips: Mapping[str, LatencyHistogram] = field(default_factory=dict)
     """Round-trip times, by instance."""
     runs: Mapping[tuple[str, str], int] = field(default_factory=dict)
     """Runs on any node that were reported to this node, by job and result."""
@@ -68,7 +68,7 @@ class Figures:
 
 
 @dataclass(frozen=True, slots=True)
-class StepDown:
+class StepDownRequest:
     """A request to hand over an election to the node `to`, or to the best candidate.
 
     `drains` waits for local work to finish. `is_forced` proceeds even if no node seems able to take over.
@@ -86,7 +86,7 @@ class StepDown:
 
 
 @dataclass(frozen=True, slots=True)
-class HandedOver:
+class HandoverResult:
     """The result of a hand-over; `successor` is the nominated node, or empty."""
 
     election: str
@@ -96,7 +96,7 @@ class HandedOver:
 
 
 @dataclass(frozen=True, slots=True)
-class Paused:
+class PauseResult:
     """The result of a pause request; `warning` is set if no node is left to lead."""
 
     pause: PauseView
@@ -104,7 +104,7 @@ class Paused:
 
 
 @dataclass(frozen=True, slots=True)
-class Work:
+class RunningWork:
     """The work on this node that a drain of one election waits for.
 
     `guarded` counts `leader run` commands and library blocks; `jobs` names the running `once` jobs.
@@ -128,51 +128,51 @@ class Work:
         return " and ".join([*parts, *(f"job {job}" for job in self.jobs)]) or "nothing"
 
 
-class Control(Protocol):
+class OperatorControl(Protocol):
     """Operator actions on the agent. Callers are already authorized; `peer` is for the log."""
 
-    async def step_down(self, order: StepDown, peer: Peer) -> HandedOver:
+    async def step_down(self, request: StepDownRequest, peer: PeerCredentials) -> HandoverResult:
         """Hand over and return once this node has stopped leading. If cancelled earlier, it keeps leading.
 
         Raises:
             Refused: the hand-over was rejected, and nothing has changed.
         """
 
-    async def pause(self, reason: str, for_ms: int | None, peer: Peer) -> Paused:
+    async def pause(self, reason: str, for_ms: int | None, peer: PeerCredentials) -> PauseResult:
         """Keep this node from leading until it is resumed or `for_ms` has passed.
 
         Raises:
             Refused: the pause could not be saved.
         """
 
-    async def resume(self, peer: Peer) -> bool:
+    async def resume(self, peer: PeerCredentials) -> bool:
         """End the pause; return False if there was none.
 
         Raises:
             Refused: the pause could not be removed.
         """
 
-    async def forget(self, node: str, peer: Peer) -> None:
+    async def forget(self, node: str, peer: PeerCredentials) -> None:
         """Remove a departed node from the registry.
 
         Raises:
             Refused: the node is alive or unknown, or an instance did not reply.
         """
 
-    def deny(self, what: str, why: str, peer: Peer | None) -> None:
+    def log_denied(self, action: str, reason: str, peer: PeerCredentials | None) -> None:
         """Log an unauthorized request."""
 
-    def work(self, election: str) -> Work:
+    def work(self, election: str) -> RunningWork:
         """Return the work that a drain of this election would wait for."""
 
-    def drains(self, election: str) -> bool:
+    def is_draining(self, election: str) -> bool:
         """Return whether a drain is in progress, so that no new work may start."""
 
 
-class Source(Protocol):
+class ApiSource(Protocol):
     """The API server's interface to the agent. Results are computed per call; only async methods may wait."""
 
-    def about(self) -> About:
+    def about(self) -> AgentIdentity:
         """Return the cluster name, node name and lease duration."""
 
     def elections(self) -> Collection[str]:
@@ -181,10 +181,10 @@ class Source(Protocol):
     def is_known(self, election: str) -> bool:
         """Return whether the leadership is decided; False while a restarted agent resumes (rule R5)."""
 
-    async def known(self, election: str) -> None:
+    async def wait_until_known(self, election: str) -> None:
         """Wait until it is decided whether this node leads."""
 
-    def leadership(self, election: str) -> Leadership:
+    def leadership(self, election: str) -> LeadershipStatus:
         """Return whether this node leads the election, and how long its lease remains valid (rule R6)."""
 
     def view(self) -> AgentView:
@@ -193,43 +193,43 @@ class Source(Protocol):
     def history(self) -> HistoryView:
         """Return past leaderships and incidents."""
 
-    def figures(self) -> Figures:
+    def counters(self) -> AgentCounters:
         """Return the counters accumulated since the agent started."""
 
-    def unready(self) -> list[str]:
+    def unready_reasons(self) -> list[str]:
         """Return the reasons why the agent is not ready; the list is empty if it is ready."""
 
     def alive(self) -> bool:
         """Return whether the agent's loops are running."""
 
-    def subscribe(self, listener: EventListener) -> Leave:
+    def subscribe(self, listener: EventListener) -> Unsubscribe:
         """Call `listener` on the event loop for each change; return a function that unsubscribes."""
 
-    def guard(self, election: str, listener: EventListener) -> Leave:
+    def guard(self, election: str, listener: EventListener) -> Unsubscribe:
         """Register a guard whose `listener` is called when work must stop; return a function that removes it.
 
         A planned hand-over waits until all guards are removed, at most until the deadline (rule R4).
         """
 
-    def forbids(self, peer: Peer | None) -> str:
+    def control_denial_reason(self, peer: PeerCredentials | None) -> str:
         """Explain why a peer may not make changes and how to fix that; return "" if it may."""
 
-    def forbids_claims(self, peer: Peer | None) -> str:
+    def claim_denial_reason(self, peer: PeerCredentials | None) -> str:
         """Explain why a peer may not claim ticks, which more users may do; return "" if it may."""
 
-    def control(self) -> Control:
+    def control(self) -> OperatorControl:
         """Return the interface for operator actions."""
 
-    async def claim(self, wish: Wish) -> Tick | None:
+    async def claim(self, request: ClaimRequest) -> TickClaimer | None:
         """Wait until a claim is decided and return it, or None if the agent stops first."""
 
-    def why_not_claimed(self, election: str) -> str:
+    def unclaimed_reason(self, election: str) -> str:
         """Explain why no node claimed a tick of this election."""
 
-    def run_connected(self, run: Run) -> Leave:
+    def run_connected(self, run: RunRecord) -> Unsubscribe:
         """Mark a run's client as connected; return a function that marks it as disconnected."""
 
-    def run_ended(self, run: Run) -> asyncio.Event:
+    def run_ended(self, run: RunRecord) -> asyncio.Event:
         """Record a run's result; return an event that is set once a majority has stored it."""
 
     async def jobs(self, only: str = "") -> tuple[JobView, ...]:

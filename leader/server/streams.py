@@ -3,52 +3,54 @@
 from collections.abc import Callable
 from functools import partial
 
-from leader.server.connection import Connection
-from leader.server.http import line
-from leader.server.limits import Limits
-from leader.server.source import Change, EventListener, Leave
+from leader.server.connection import HttpConnection
+from leader.server.http import json_line
+from leader.server.limits import ServerLimits
+from leader.server.source import ChangeEvent, EventListener, Unsubscribe
 
-TOO_SLOW = line({"event": "dropped", "reason": "this reader is too slow; connect again for a new snapshot"})
-STOPPED = line({"event": "ended", "reason": "the agent stops or restarts; connect again"})
+TOO_SLOW = json_line(
+    {"event": "dropped", "reason": "this reader is too slow; connect again for a new snapshot"}
+)
+STOPPED = json_line({"event": "ended", "reason": "the agent stops or restarts; connect again"})
 
 
-class Streams:
+class EventStreams:
     """The subscriptions of streaming connections. Readers that fall too far behind are dropped."""
 
-    def __init__(self, limits: Limits) -> None:
+    def __init__(self, limits: ServerLimits) -> None:
         self._limits = limits
-        self._leaves: dict[Connection, Leave] = {}
+        self._subscriptions: dict[HttpConnection, Unsubscribe] = {}
 
     @property
     def are_full(self) -> bool:
         """Whether the stream limit has been reached."""
-        return len(self._leaves) >= self._limits.streams
+        return len(self._subscriptions) >= self._limits.streams
 
-    def begin(self, connection: Connection, joins: Callable[[EventListener], Leave]) -> None:
+    def begin(self, connection: HttpConnection, subscribe: Callable[[EventListener], Unsubscribe]) -> None:
         """Subscribe a connection, which then receives one line per event."""
-        self._leaves[connection] = joins(partial(self._tell, connection))
+        self._subscriptions[connection] = subscribe(partial(self._send_event, connection))
 
-    def forget(self, connection: Connection) -> None:
+    def forget(self, connection: HttpConnection) -> None:
         """Cancel a connection's subscription, if it has one."""
-        leave = self._leaves.pop(connection, None)
-        if leave is not None:
-            leave()
+        unsubscribe = self._subscriptions.pop(connection, None)
+        if unsubscribe is not None:
+            unsubscribe()
 
     def end_all(self) -> None:
         """End every stream with a shutdown event."""
-        for connection in tuple(self._leaves):
+        for connection in tuple(self._subscriptions):
             self._end(connection, STOPPED)
 
-    def _tell(self, connection: Connection, change: Change) -> None:
+    def _send_event(self, connection: HttpConnection, change: ChangeEvent) -> None:
         """Send one event, or drop the reader if its buffer would exceed the limit."""
-        data = line(change)
-        if connection.is_gone:
+        data = json_line(change)
+        if connection.is_closing:
             self.forget(connection)
-        elif connection.behind_bytes + len(data) > self._limits.stream_bytes:
+        elif connection.buffered_bytes + len(data) > self._limits.stream_bytes:
             self._end(connection, TOO_SLOW)
         else:
             connection.send_line(data)
 
-    def _end(self, connection: Connection, last: bytes) -> None:
+    def _end(self, connection: HttpConnection, last: bytes) -> None:
         self.forget(connection)
         connection.finish(last)

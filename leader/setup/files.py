@@ -26,11 +26,11 @@ CONFIGURATION, PASSWORD, CERTIFICATE = "leader.toml", "password", "server.pem"
 NAMES = (PASSWORD, CERTIFICATE, CONFIGURATION)
 """In write order: the machine counts as a node once the last file exists."""
 GROUP = "leader"
-LARGEST = 100_000
-LONGEST_TOKEN = 1_000_000
+MAX_FILE_BYTES = 100_000
+MAX_TOKEN_BYTES = 1_000_000
 """An upper bound on the size of the files, compressed or not."""
 
-TEXT = """\
+CONFIG_TEMPLATE = """\
 # Written by `leader setup`. It must be the same on every node.
 cluster = "prod"
 
@@ -45,40 +45,40 @@ OPENSSL = (
 )
 EXTENSIONS = "[req]\ndistinguished_name=who\n[who]\n[own]\nbasicConstraints=critical,CA:FALSE\n"
 
-Files = Mapping[str, str]
+SetupFiles = Mapping[str, str]
 
 
-def configuration(urls: Sequence[str], username: str, *, password: bool, certificate: bool) -> str:
+def render_configuration(urls: Sequence[str], username: str, *, password: bool, certificate: bool) -> str:
     """Render a configuration file for these Redis servers."""
-    text = TEXT.format(instances=json.dumps(urls))
+    text = CONFIG_TEMPLATE.format(instances=json.dumps(urls))
     text += f"username = {json.dumps(username)}\n" if username else ""
     text += f'password_file = "{FOLDER}/{PASSWORD}"\n' if password else ""
     return text + (f'tls = {{pinned_file = "{FOLDER}/{CERTIFICATE}"}}\n' if certificate else "")
 
 
-def new_secrets() -> Files:
+def new_secrets() -> SetupFiles:
     """Generate a password and a certificate with its key, reusing those of an interrupted setup."""
-    there = present()
+    existing = read_existing()
     if not shutil.which(OPENSSL[0]):
         raise Refused("openssl is not installed, and the TLS certificate needs it: apt install openssl")
     made = subprocess.run(OPENSSL, input=EXTENSIONS, capture_output=True, text=True, check=False)  # noqa: S603
     if made.returncode != 0:
         raise Refused(f"openssl could not create a certificate: {made.stderr.strip() or 'no error output'}")
-    return {PASSWORD: secrets.token_urlsafe(32), CERTIFICATE: made.stdout, **there}
+    return {PASSWORD: secrets.token_urlsafe(32), CERTIFICATE: made.stdout, **existing}
 
 
-def present() -> Files:
+def read_existing() -> SetupFiles:
     """Read the setup files that exist on this machine."""
-    places = {name: Path(FOLDER, name) for name in NAMES}
+    paths = {name: Path(FOLDER, name) for name in NAMES}
     return {
-        name: read_limited(place, LARGEST).decode(errors="replace")
-        for name, place in places.items()
-        if place.exists()
+        name: read_limited(path, MAX_FILE_BYTES).decode(errors="replace")
+        for name, path in paths.items()
+        if path.exists()
     }
 
 
 @contextmanager
-def tried(files: Files) -> Iterator[Config]:
+def staged_config(files: SetupFiles) -> Iterator[Config]:
     """Write the files to a private temporary directory and yield their configuration.
 
     Raises:
@@ -90,13 +90,13 @@ def tried(files: Files) -> Iterator[Config]:
         yield load(f"{folder}/{CONFIGURATION}", {})
 
 
-def check_others(files: Files) -> None:
+def check_conflicts(files: SetupFiles) -> None:
     """Check that none of the files already exists with different content.
 
     Raises:
         Refused: an existing file differs.
     """
-    for name, text in present().items():
+    for name, text in read_existing().items():
         if text != files.get(name):
             raise Refused(
                 f"this machine has {FOLDER}/{name} of another cluster: to leave that cluster, run "
@@ -104,31 +104,31 @@ def check_others(files: Files) -> None:
             )
 
 
-def write(files: Files) -> None:
+def write(files: SetupFiles) -> None:
     """Write each missing file atomically, leaving existing files unchanged."""
-    there = present()
+    existing = read_existing()
     Path(FOLDER).mkdir(exist_ok=True)
     os.umask(0o077)
     for name in NAMES:
-        if name in files and name not in there:
+        if name in files and name not in existing:
             replace(Path(FOLDER, name), files[name], durably=True)
 
 
-def let_service_read() -> None:
+def grant_service_access() -> None:
     """Give the service's group read access to the files that are not world-readable."""
-    for place in (Path(FOLDER, name) for name in NAMES):
-        if place.exists() and not place.stat().st_mode & 0o004:
+    for path in (Path(FOLDER, name) for name in NAMES):
+        if path.exists() and not path.stat().st_mode & 0o004:
             with suppress(LookupError):  # there is no package, so there is no group
-                shutil.chown(place, group=GROUP)
-                place.chmod(0o640)
+                shutil.chown(path, group=GROUP)
+                path.chmod(0o640)
 
 
-def token_of(files: Files) -> str:
+def encode_token(files: SetupFiles) -> str:
     """Encode the files as a one-line join token with an integrity check."""
     return base64.urlsafe_b64encode(zlib.compress(json.dumps(files).encode(), 9)).decode()
 
 
-def files_in(token: str) -> Files:
+def decode_token(token: str) -> SetupFiles:
     """Decode a join token, ignoring whitespace added by a terminal.
 
     Raises:
@@ -136,7 +136,7 @@ def files_in(token: str) -> Files:
     """
     packed = zlib.decompressobj()
     try:
-        text = packed.decompress(base64.urlsafe_b64decode("".join(token.split())), LONGEST_TOKEN)
+        text = packed.decompress(base64.urlsafe_b64decode("".join(token.split())), MAX_TOKEN_BYTES)
         files = json.loads(text) if packed.eof else None
     except (ValueError, RecursionError, zlib.error):
         files = None

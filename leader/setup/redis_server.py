@@ -25,7 +25,7 @@ maxmemory-policy noeviction
 user default off
 user {user} on #{digest} {rights}
 """
-EVERYWHERE = "* -::*"
+ALL_INTERFACES = "* -::*"
 
 
 def find_program() -> tuple[str, str]:
@@ -43,7 +43,7 @@ def find_program() -> tuple[str, str]:
     )
 
 
-def settings(config: Config) -> str:
+def render_settings(config: Config) -> str:
     """Render the Redis server's configuration.
 
     Raises:
@@ -56,7 +56,7 @@ def settings(config: Config) -> str:
             f"{config.source} lists externally managed servers: `leader redis` needs username, password_file "
             "and tls.pinned_file under [quorum], as `leader setup` writes them"
         )
-    own, address = own_server(config) or (listed, EVERYWHERE)
+    own, address = find_local_server(config) or (listed, ALL_INTERFACES)
     return SETTINGS.format(
         port=own.port,
         address=address,
@@ -72,10 +72,18 @@ def runs_servers(config: Config) -> bool:
     return bool(config.quorum.tls.pinned_file)
 
 
-def own_server(config: Config) -> tuple[InstanceConfig, str] | None:
+def find_local_server(config: Config) -> tuple[InstanceConfig, str] | None:
     """Return the listed Redis server that has a local address, and that address, if any."""
     listed = config.quorum.all_instances if runs_servers(config) else ()
-    return next(((one, address) for one in listed for address in _addresses(one) if _is_ours(address)), None)
+    return next(
+        (
+            (instance, address)
+            for instance in listed
+            for address in _addresses(instance)
+            if _is_local(address)
+        ),
+        None,
+    )
 
 
 def _addresses(instance: InstanceConfig) -> list[str]:
@@ -84,15 +92,15 @@ def _addresses(instance: InstanceConfig) -> list[str]:
         found = socket.getaddrinfo(instance.host, None, type=socket.SOCK_STREAM)
     except OSError:
         return []
-    addresses = [str(place[0]) for *_, place in found]
+    addresses = [str(socket_address[0]) for *_, socket_address in found]
     return [address for address in addresses if not ip_address(address).is_loopback]
 
 
-def _is_ours(address: str) -> bool:
+def _is_local(address: str) -> bool:
     """Return whether this machine can bind to the address."""
-    with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET) as trial:
+    with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET) as probe:
         try:
-            trial.bind((address, 0))
+            probe.bind((address, 0))
         except OSError:
             return False
     return True

@@ -10,6 +10,7 @@ from typing import Any, TypeVar
 
 from leader.protocol.snapshot import (
     AgentView,
+    ElectionRole,
     ElectionView,
     HistoryView,
     IncidentView,
@@ -18,38 +19,37 @@ from leader.protocol.snapshot import (
     LeadershipView,
     NodeView,
     PauseView,
-    Role,
     RunView,
     VitalsView,
     VoteView,
 )
 
 Value = TypeVar("Value")
-Reader = Callable[[Any], object]
+FieldDecoder = Callable[[Any], object]
 
 
-def _each(kind: type) -> Reader:
-    return lambda said: tuple(_read(kind, one) for one in said)
+def _tuple_of(model: type) -> FieldDecoder:
+    return lambda value: tuple(_decode_dataclass(model, item) for item in value)
 
 
-def _perhaps(kind: type) -> Reader:
-    return lambda said: None if said is None else _read(kind, said)
+def _optional(model: type) -> FieldDecoder:
+    return lambda value: None if value is None else _decode_dataclass(model, value)
 
 
-READERS: dict[type, dict[str, Reader]] = {
+FIELD_DECODERS: dict[type, dict[str, FieldDecoder]] = {
     AgentView: {
-        "elections": _each(ElectionView),
-        "instances": _each(InstanceView),
-        "nodes": _each(NodeView),
-        "jobs": _each(JobView),
-        "pause": _perhaps(PauseView),
+        "elections": _tuple_of(ElectionView),
+        "instances": _tuple_of(InstanceView),
+        "nodes": _tuple_of(NodeView),
+        "jobs": _tuple_of(JobView),
+        "pause": _optional(PauseView),
         "other_clusters": tuple,
     },
-    ElectionView: {"role": Role, "votes": _each(VoteView)},
-    HistoryView: {"leaderships": _each(LeadershipView), "incidents": _each(IncidentView)},
+    ElectionView: {"role": ElectionRole, "votes": _tuple_of(VoteView)},
+    HistoryView: {"leaderships": _tuple_of(LeadershipView), "incidents": _tuple_of(IncidentView)},
     InstanceView: {"last_round_trips_ms": tuple},
-    JobView: {"runs": _each(RunView)},
-    NodeView: {"vitals": _perhaps(VitalsView)},
+    JobView: {"runs": _tuple_of(RunView)},
+    NodeView: {"vitals": _optional(VitalsView)},
 }
 """Converters for the fields whose JSON value cannot be used directly."""
 
@@ -60,30 +60,30 @@ def read_agent(document: Mapping[str, Any]) -> AgentView:
     Raises:
         ValueError: A field is missing or invalid.
     """
-    return _whole(AgentView, document, "the status")
+    return _decode_response(AgentView, document, "the status")
 
 
 def read_job(document: Mapping[str, Any]) -> JobView:
     """Decode one entry of `/v1/jobs`; raise ValueError if it is invalid."""
-    return _whole(JobView, document, "a job")
+    return _decode_response(JobView, document, "a job")
 
 
 def read_history(document: Mapping[str, Any]) -> HistoryView:
     """Decode the response of `/v1/history`; raise ValueError if it is invalid."""
-    return _whole(HistoryView, document, "the history")
+    return _decode_response(HistoryView, document, "the history")
 
 
-def _whole(kind: type[Value], document: Mapping[str, Any], what: str) -> Value:
+def _decode_response(model: type[Value], document: Mapping[str, Any], description: str) -> Value:
     try:
-        return _read(kind, document)
+        return _decode_dataclass(model, document)
     except (KeyError, TypeError) as error:
-        raise ValueError(f"not {what} of an agent: {error}") from error
+        raise ValueError(f"not {description} of an agent: {error}") from error
 
 
-def _read(kind: type[Value], document: Mapping[str, Any]) -> Value:
-    known = [f.name for f in fields(kind) if f.name in document or f.default is MISSING]  # type: ignore[arg-type]  # a dataclass
+def _decode_dataclass(model: type[Value], document: Mapping[str, Any]) -> Value:
+    known = [f.name for f in fields(model) if f.name in document or f.default is MISSING]  # type: ignore[arg-type]  # a dataclass
     values = {name: document[name] for name in known}
-    for name, read in READERS.get(kind, {}).items():
+    for name, read in FIELD_DECODERS.get(model, {}).items():
         if name in values:
             values[name] = read(values[name])
-    return kind(**values)
+    return model(**values)

@@ -9,27 +9,27 @@ from rich.text import Text
 
 from leader.sanitize import printable
 from leader.tui import formatting
-from leader.tui.formatting import brief
-from leader.tui.table import NOTHING, Column, Table
+from leader.tui.formatting import short_duration
+from leader.tui.table import EMPTY_VALUE, TableColumn, TableData
 
 COLOURS = ("cyan", "magenta", "yellow")
 GOOD, BAD = "bold green", "bold red"
 BAR_WIDTH = 20
-SHOWN_EVENTS = 8
+MAX_SHOWN_EVENTS = 8
 
 
 @dataclass(frozen=True, slots=True)
-class ResultLine:
+class DemoResultRow:
     """One row of the demo's result table: a measurement, its limit and whether the check passed."""
 
-    what: str
+    label: str
     measured: str
     allowed: str
-    good: bool
+    passed: bool
 
 
 @dataclass(frozen=True, slots=True)
-class NodeLine:
+class DemoNodeRow:
     """A node in the live display; `role` is empty while it is down, `remaining_ms` is 0 unless it leads."""
 
     name: str
@@ -40,7 +40,7 @@ class NodeLine:
 
 
 @dataclass(frozen=True, slots=True)
-class InstanceLine:
+class DemoServerState:
     """A Redis server in the live display: its injected fault and its lease record as an agent sees it."""
 
     name: str
@@ -49,33 +49,38 @@ class InstanceLine:
 
 
 @dataclass(frozen=True, slots=True)
-class LiveView:
+class DemoFrame:
     """One frame of the live display; `recent` lists the nodes that ran each recent tick."""
 
     headline: str
     lease_ms: int
-    nodes: Sequence[NodeLine]
-    instances: Sequence[InstanceLine]
+    nodes: Sequence[DemoNodeRow]
+    instances: Sequence[DemoServerState]
     recent: Sequence[Sequence[str]]
     summary: str
     chapter: str
     events: Sequence[str]
 
 
-def closing_table(lines: Iterable[ResultLine]) -> Table:
+def result_table(lines: Iterable[DemoResultRow]) -> TableData:
     """Build the final table of measurements and their limits."""
-    table = Table(Column("MEASURED", min_width=20), Column("TOOK"), Column("ALLOWED"), Column("RESULT"))
+    table = TableData(
+        TableColumn("MEASURED", min_width=20),
+        TableColumn("TOOK"),
+        TableColumn("ALLOWED"),
+        TableColumn("RESULT"),
+    )
     for line in lines:
         table.add_row(
-            formatting.cell(line.what),
+            formatting.cell(line.label),
             formatting.cell(line.measured),
             formatting.cell(line.allowed),
-            formatting.cell("ok" if line.good else "failed", GOOD if line.good else BAD),
+            formatting.cell("ok" if line.passed else "failed", GOOD if line.passed else BAD),
         )
     return table
 
 
-def live(view: LiveView) -> Group:
+def render_frame(view: DemoFrame) -> Group:
     """Render one frame of the live display."""
     return Group(
         cell(view.headline, "bold"),
@@ -85,30 +90,30 @@ def live(view: LiveView) -> Group:
         _instance_table(view),
         Text(""),
         Text.assemble(("TICKS    ", "bold"), "`leader is-leader && job` on every node, each 250 ms; run by:"),
-        _strip(view),
+        _tick_strip(view),
         cell(view.summary),
         Text(""),
         Text.assemble(("NOW      ", "bold"), view.chapter),
-        *(_event(event) for event in view.events[-SHOWN_EVENTS:]),
+        *(_event(event) for event in view.events[-MAX_SHOWN_EVENTS:]),
     )
 
 
-def _node_table(view: LiveView) -> RichTable:
-    table = columns("NODE", "ROLE", "TERM", "LEASE LEFT", "", "JOBS RUN")
+def _node_table(view: DemoFrame) -> RichTable:
+    table = borderless_table("NODE", "ROLE", "TERM", "LEASE LEFT", "", "JOBS RUN")
     for number, node in enumerate(view.nodes):
         leads = node.remaining_ms > 0
         table.add_row(
             cell(node.name, COLOURS[number % len(COLOURS)]),
             cell(*_role(node)),
             cell(str(node.term) if leads else ""),
-            cell(brief(node.remaining_ms) if leads else ""),
+            cell(short_duration(node.remaining_ms) if leads else ""),
             _bar(node.remaining_ms, view.lease_ms),
             cell(str(node.runs)),
         )
     return table
 
 
-def _role(node: NodeLine) -> tuple[str, str]:
+def _role(node: DemoNodeRow) -> tuple[str, str]:
     if not node.role:
         return "down", BAD
     return ("leads", GOOD) if node.remaining_ms > 0 else (node.role, "")
@@ -120,16 +125,16 @@ def _bar(remaining_ms: int, lease_ms: int) -> Text:
     return Text("#" * full + " " * (BAR_WIDTH - full), style="green")
 
 
-def _instance_table(view: LiveView) -> RichTable:
+def _instance_table(view: DemoFrame) -> RichTable:
     """Build a table with one column per Redis server."""
-    table = columns("INSTANCE", *(instance.name for instance in view.instances))
+    table = borderless_table("INSTANCE", *(instance.name for instance in view.instances))
     states = (cell(instance.state, "green" if instance.state == "up" else BAD) for instance in view.instances)
     table.add_row(cell("STATE", "bold"), *states)
     table.add_row(cell("RECORD", "bold"), *(cell(instance.record) for instance in view.instances))
     return table
 
 
-def _strip(view: LiveView) -> Text:
+def _tick_strip(view: DemoFrame) -> Text:
     """Draw one character per tick: the number of the node that ran it, `.` for none, `!` for several."""
     numbers = {node.name: number for number, node in enumerate(view.nodes)}
     strip = Text("         ")
@@ -151,10 +156,10 @@ def _event(text: str) -> Text:
 
 def cell(text: str, style: str = "") -> Text:
     """Create literal rich text; empty text becomes `-`."""
-    return Text(printable(text) or NOTHING, style=style)
+    return Text(printable(text) or EMPTY_VALUE, style=style)
 
 
-def columns(*titles: str) -> RichTable:
+def borderless_table(*titles: str) -> RichTable:
     """Create an empty borderless table in which only the last column wraps."""
     table = RichTable(box=None, pad_edge=False, padding=(0, 2, 0, 0), header_style="bold")
     for title in titles[:-1]:

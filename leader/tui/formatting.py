@@ -6,24 +6,24 @@ from leader.clock import SECOND_MS
 from leader.durations import format_duration
 from leader.protocol.snapshot import ElectionView
 from leader.sanitize import printable
-from leader.tui.table import NOTHING, Cell
+from leader.tui.table import EMPTY_VALUE, StyledText
 
-NAMED = 3
+MAX_LISTED_NAMES = 3
 """The maximum number of elections or jobs listed by name in one message."""
-FINE_BELOW_MS = 10 * SECOND_MS
+TENTHS_BELOW_MS = 10 * SECOND_MS
 MINUTES_FROM_MS = 600 * SECOND_MS
 HOURS_FROM_MS = 48 * 3600 * SECOND_MS
 
 ROLE_STYLES = {"holder": "bold green", "observer": "dim"}
 
 
-def brief(milliseconds: int | None) -> str:
+def short_duration(milliseconds: int | None) -> str:
     """Format a duration compactly, rounding down: `42ms`, `8.1s`, `3m12s`, `5h2m`."""
     if milliseconds is None:
-        return NOTHING
+        return EMPTY_VALUE
     if milliseconds < SECOND_MS:
         return f"{milliseconds}ms"
-    if milliseconds < FINE_BELOW_MS:
+    if milliseconds < TENTHS_BELOW_MS:
         return f"{milliseconds // 100 / 10:.1f}s"
     unit_ms = SECOND_MS
     if milliseconds >= HOURS_FROM_MS:
@@ -33,37 +33,37 @@ def brief(milliseconds: int | None) -> str:
     return format_duration(milliseconds // unit_ms * unit_ms)
 
 
-def ago(milliseconds: int | None) -> str:
+def format_age(milliseconds: int | None) -> str:
     """Format an age as `3m ago`, or as `never` for None."""
-    return "never" if milliseconds is None else f"{brief(milliseconds)} ago"
+    return "never" if milliseconds is None else f"{short_duration(milliseconds)} ago"
 
 
-def who_leads(elections: Iterable[ElectionView]) -> Iterator[str]:
+def describe_leaderless(elections: Iterable[ElectionView]) -> Iterator[str]:
     """Yield one message for the elections without a leader and one for those whose leader is unknown."""
-    without = [election for election in elections if not election.leader]
-    if vacant := [election.election for election in without if not election.unknown]:
-        yield f"nobody leads {_some(vacant)}"
-    if unseen := [election.election for election in without if election.unknown]:
-        yield f"who leads {_some(unseen)} is unknown: {next(e.unknown for e in without if e.unknown)}"
+    leaderless = [election for election in elections if not election.leader]
+    if vacant := [election.election for election in leaderless if not election.unknown]:
+        yield f"nobody leads {_list_names(vacant)}"
+    if unknown := [election.election for election in leaderless if election.unknown]:
+        yield f"who leads {_list_names(unknown)} is unknown: {next(e.unknown for e in leaderless if e.unknown)}"
 
 
-def _some(names: list[str]) -> str:
-    rest = len(names) - NAMED
-    return ", ".join(names[:NAMED]) + (f" and {rest} more" if rest > 0 else "")
+def _list_names(names: list[str]) -> str:
+    rest = len(names) - MAX_LISTED_NAMES
+    return ", ".join(names[:MAX_LISTED_NAMES]) + (f" and {rest} more" if rest > 0 else "")
 
 
-def cell(text: str, style: str = "") -> Cell:
+def cell(text: str, style: str = "") -> StyledText:
     """Create a cell from untrusted text, made printable; empty text becomes `-`."""
-    return Cell(printable(text) or NOTHING, style)
+    return StyledText(printable(text) or EMPTY_VALUE, style)
 
 
-def leader_cell(election: ElectionView) -> Cell:
+def leader_cell(election: ElectionView) -> StyledText:
     """Return a cell with the leader's name, `nobody` or `unknown`."""
     if election.leader:
         return cell(election.leader, "bold green")
     return cell("unknown", "bold yellow") if election.unknown else cell("nobody", "bold red")
 
 
-def role_cell(role: str) -> Cell:
+def role_cell(role: str) -> StyledText:
     """Return a cell with the role in its colour."""
     return cell(role, ROLE_STYLES.get(role, ""))

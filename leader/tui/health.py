@@ -12,12 +12,12 @@ from enum import IntEnum
 
 from leader.protocol.snapshot import AgentView, ElectionView, IncidentView, JobView
 from leader.sanitize import printable
-from leader.tui.formatting import NAMED, brief, who_leads
+from leader.tui.formatting import MAX_LISTED_NAMES, describe_leaderless, short_duration
 
-LATELY_MS = 3_600_000
+WARNING_WINDOW_MS = 3_600_000
 """How long a missed or interrupted run, a freeze or a clock jump stays a warning."""
 
-LOST = ("missed", "interrupted")
+LOST_RUN_STATES = ("missed", "interrupted")
 
 
 class NagiosState(IntEnum):
@@ -30,7 +30,7 @@ class NagiosState(IntEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class JudgedHealth:
+class HealthInputs:
     """The agent status and the selected elections, jobs and incidents that `leader health` evaluates."""
 
     agent: AgentView
@@ -39,39 +39,39 @@ class JudgedHealth:
     incidents: tuple[IncidentView, ...]
 
 
-def leaderless(known: JudgedHealth) -> list[str]:
+def leaderless(inputs: HealthInputs) -> list[str]:
     """Return the names of the elections without a known leader."""
-    return [election.election for election in known.elections if not election.leader]
+    return [election.election for election in inputs.elections if not election.leader]
 
 
-def verdict(known: JudgedHealth) -> tuple[NagiosState, str]:
+def evaluate_health(inputs: HealthInputs) -> tuple[NagiosState, str]:
     """Return the overall severity and the line to print for the monitoring system."""
-    found = troubles(known)
-    severity = max((severity for severity, _ in found), default=NagiosState.OK)
-    said = "; ".join([sentence for _, sentence in found]) or _well(known)
-    return severity, line(severity, said, _performance(known))
+    problems = find_problems(inputs)
+    severity = max((severity for severity, _ in problems), default=NagiosState.OK)
+    summary = "; ".join([message for _, message in problems]) or _healthy_summary(inputs)
+    return severity, format_plugin_output(severity, summary, _performance_data(inputs))
 
 
-def troubles(known: JudgedHealth) -> list[tuple[NagiosState, str]]:
+def find_problems(inputs: HealthInputs) -> list[tuple[NagiosState, str]]:
     """Return the severity and message of every problem, critical ones first."""
-    critical = [(NagiosState.CRITICAL, sentence) for sentence in _critical(known)]
-    return critical + [(NagiosState.WARNING, sentence) for sentence in _warning(known)]
+    critical = [(NagiosState.CRITICAL, message) for message in _critical_problems(inputs)]
+    return critical + [(NagiosState.WARNING, message) for message in _warnings(inputs)]
 
 
-def line(severity: NagiosState, said: str, performance: Iterable[str] = ()) -> str:
+def format_plugin_output(severity: NagiosState, summary: str, performance: Iterable[str] = ()) -> str:
     """Format a plugin output line, replacing any `|` in the message, as it would start performance data."""
-    text = f"LEADER {severity.name} - {printable(said).replace('|', '/')}"
+    text = f"LEADER {severity.name} - {printable(summary).replace('|', '/')}"
     return " ".join([text, "|", *performance]) if performance else text
 
 
-def _critical(known: JudgedHealth) -> Iterable[str]:
-    if known.agent.tolerates < 0:
-        yield known.agent.verdict
-    yield from who_leads(known.elections)
+def _critical_problems(inputs: HealthInputs) -> Iterable[str]:
+    if inputs.agent.tolerates < 0:
+        yield inputs.agent.verdict
+    yield from describe_leaderless(inputs.elections)
 
 
-def _warning(known: JudgedHealth) -> Iterable[str]:
-    agent = known.agent
+def _warnings(inputs: HealthInputs) -> Iterable[str]:
+    agent = inputs.agent
     for instance in agent.instances:
         if not instance.votes:
             yield instance.problem or f"Redis server {instance.name} has not responded within the last lease"
@@ -79,59 +79,63 @@ def _warning(known: JudgedHealth) -> Iterable[str]:
         yield f"this node is paused: {agent.pause.reason or 'no reason was given'}"
     if agent.unfit:
         yield f"this node fails its health check: {agent.unfit}"
-    for barred in dict.fromkeys(e.barred for e in known.elections if e.barred):
+    for barred in dict.fromkeys(e.barred for e in inputs.elections if e.barred):
         yield f"this node cannot become leader: {barred}"
-    yield from _jobs(known)
-    for incident in known.incidents:
-        if incident.ms_ago < LATELY_MS:
-            yield f"{incident.sentence} {brief(incident.ms_ago)} ago"
+    yield from _job_warnings(inputs)
+    for incident in inputs.incidents:
+        if incident.ms_ago < WARNING_WINDOW_MS:
+            yield f"{incident.sentence} {short_duration(incident.ms_ago)} ago"
 
 
-def _jobs(known: JudgedHealth) -> Iterable[str]:
+def _job_warnings(inputs: HealthInputs) -> Iterable[str]:
     """Yield warnings about undelivered alerts, failing jobs and recently missed or interrupted runs."""
-    if known.agent.untold:
-        yield known.agent.untold
-    troubled = [job for job in known.jobs if job.in_trouble]
-    yield from map(_trouble, troubled[:NAMED])
-    if len(troubled) > NAMED:
-        yield f"{len(troubled) - NAMED} more jobs are failing"
-    for job in known.jobs:
+    if inputs.agent.untold:
+        yield inputs.agent.untold
+    failing = [job for job in inputs.jobs if job.in_trouble]
+    yield from map(_describe_failing_job, failing[:MAX_LISTED_NAMES])
+    if len(failing) > MAX_LISTED_NAMES:
+        yield f"{len(failing) - MAX_LISTED_NAMES} more jobs are failing"
+    for job in inputs.jobs:
         if not job.in_trouble:
             yield from _lost_ticks(job)
 
 
-def _trouble(job: JobView) -> str:
+def _describe_failing_job(job: JobView) -> str:
     """Describe a failing job by its latest finished run, if the agent reported one."""
-    over = [run for run in job.runs if run.state != "running"]
-    last = f" {over[0].state} {brief(over[0].ms_ago)} ago on {over[0].node}" if over else " is failing"
+    finished = [run for run in job.runs if run.state != "running"]
+    last = (
+        f" {finished[0].state} {short_duration(finished[0].ms_ago)} ago on {finished[0].node}"
+        if finished
+        else " is failing"
+    )
     return f"job {job.job}{last}"
 
 
 def _lost_ticks(job: JobView) -> Iterable[str]:
-    for state in LOST:
-        lately = [run for run in job.runs if run.state == state and run.ms_ago < LATELY_MS]
-        if lately:
-            times = "a scheduled run" if len(lately) == 1 else f"{len(lately)} scheduled runs"
-            yield f"{times} of job {job.job} {state} in the last hour, the last {brief(lately[0].ms_ago)} ago"
+    for state in LOST_RUN_STATES:
+        recent = [run for run in job.runs if run.state == state and run.ms_ago < WARNING_WINDOW_MS]
+        if recent:
+            times = "a scheduled run" if len(recent) == 1 else f"{len(recent)} scheduled runs"
+            yield f"{times} of job {job.job} {state} in the last hour, the last {short_duration(recent[0].ms_ago)} ago"
 
 
-def _well(known: JudgedHealth) -> str:
+def _healthy_summary(inputs: HealthInputs) -> str:
     """Summarize the leaders and the quorum of a healthy cluster."""
-    node = known.agent.node
-    led = [f"{e.election}: {'this node' if e.leader == node else e.leader} leads" for e in known.elections]
-    more = [f"{len(led) - NAMED} more elections"] if len(led) > NAMED else []
-    return "; ".join([*led[:NAMED], *more, known.agent.verdict])
+    node = inputs.agent.node
+    led = [f"{e.election}: {'this node' if e.leader == node else e.leader} leads" for e in inputs.elections]
+    more = [f"{len(led) - MAX_LISTED_NAMES} more elections"] if len(led) > MAX_LISTED_NAMES else []
+    return "; ".join([*led[:MAX_LISTED_NAMES], *more, inputs.agent.verdict])
 
 
-def _performance(known: JudgedHealth) -> list[str]:
-    agent, total = known.agent, len(known.agent.instances)
+def _performance_data(inputs: HealthInputs) -> list[str]:
+    agent, total = inputs.agent, len(inputs.agent.instances)
     voting = sum(instance.votes for instance in agent.instances)
     trips = [instance.round_trip_ms for instance in agent.instances if instance.round_trip_ms is not None]
-    led = [election for election in known.elections if election.remaining_ms]
+    led = [election for election in inputs.elections if election.remaining_ms]
     values = [
         f"instances={voting};{total}:;{agent.majority}:;0;{total}",
-        f"leaderless={len(leaderless(known))};;0;0;{len(known.elections)}",
-        f"led={len(led)};;;0;{len(known.elections)}",
+        f"leaderless={len(leaderless(inputs))};;0;0;{len(inputs.elections)}",
+        f"led={len(led)};;;0;{len(inputs.elections)}",
         f"nodes={len(agent.nodes)};;;0",
     ]
     if led:

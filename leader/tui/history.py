@@ -3,8 +3,8 @@
 from collections.abc import Iterable
 
 from leader.protocol.snapshot import HistoryView, IncidentView, LeadershipView
-from leader.tui.formatting import ago, brief, cell
-from leader.tui.table import NOTHING, Cell, Column, Part, Table
+from leader.tui.formatting import cell, format_age, short_duration
+from leader.tui.table import EMPTY_VALUE, OutputPart, StyledText, TableColumn, TableData
 
 CAUSE_STYLES = {
     "expired": "red",
@@ -16,42 +16,52 @@ CAUSE_STYLES = {
 }
 
 
-def page(history: HistoryView) -> list[Part]:
+def history_report(history: HistoryView) -> list[OutputPart]:
     """Build the table of leaderships, followed by the table of incidents if there are any."""
-    incidents = (Cell(""), incident_table(history.incidents)) if history.incidents else ()
+    incidents = (StyledText(""), incident_table(history.incidents)) if history.incidents else ()
     return [leadership_table(history.leaderships), *incidents]
 
 
-def leadership_table(leaderships: Iterable[LeadershipView]) -> Table:
+def leadership_table(leaderships: Iterable[LeadershipView]) -> TableData:
     """Build a table with one row per leadership."""
-    table = Table(
-        Column("ELECTION", min_width=8),
-        Column("NODE", min_width=8),
-        Column("BEGAN", rank=2),
-        Column("LASTED"),
-        Column("ENDED BY"),
-        Column("GAP", rank=1),
-        Column("TERM", rank=3),
-        Column("REASON", is_note=True),
+    table = TableData(
+        TableColumn("ELECTION", min_width=8),
+        TableColumn("NODE", min_width=8),
+        TableColumn("BEGAN", rank=2),
+        TableColumn("LASTED"),
+        TableColumn("ENDED BY"),
+        TableColumn("GAP", rank=1),
+        TableColumn("TERM", rank=3),
+        TableColumn("REASON", is_note=True),
     )
-    for one in leaderships:
-        ended = cell(one.cause, CAUSE_STYLES.get(one.cause, ""))
+    for leadership in leaderships:
+        ended = cell(leadership.cause, CAUSE_STYLES.get(leadership.cause, ""))
         table.add_row(
-            cell(one.election),
-            cell(one.node),
-            cell(one.began),
-            cell(brief(one.lasted_ms)),
-            ended if one.ended else cell("still leads", "bold green"),
-            cell(NOTHING if one.gap_ms is None else brief(one.gap_ms)),
-            cell(str(one.term)),
-            cell(one.reason),
+            cell(leadership.election),
+            cell(leadership.node),
+            cell(leadership.began),
+            cell(short_duration(leadership.lasted_ms)),
+            ended if leadership.ended else cell("still leads", "bold green"),
+            cell(EMPTY_VALUE if leadership.gap_ms is None else short_duration(leadership.gap_ms)),
+            cell(str(leadership.term)),
+            cell(leadership.reason),
         )
     return table
 
 
-def incident_table(incidents: Iterable[IncidentView]) -> Table:
+def incident_table(incidents: Iterable[IncidentView]) -> TableData:
     """Build a table with one row per incident on this node."""
-    table = Table(Column("INCIDENT"), Column("AT", rank=1), Column("AGO"), Column("WHAT", is_note=True))
-    for one in incidents:
-        table.add_row(cell(one.kind, "red"), cell(one.at), cell(ago(one.ms_ago)), cell(one.sentence))
+    table = TableData(
+        TableColumn("INCIDENT"),
+        TableColumn("AT", rank=1),
+        TableColumn("AGO"),
+        TableColumn("WHAT", is_note=True),
+    )
+    for incident in incidents:
+        table.add_row(
+            cell(incident.kind, "red"),
+            cell(incident.at),
+            cell(format_age(incident.ms_ago)),
+            cell(incident.sentence),
+        )
     return table

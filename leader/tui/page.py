@@ -10,10 +10,10 @@ from hashlib import sha256
 
 from leader.protocol.snapshot import AgentView, HistoryView
 from leader.tui.history import incident_table, leadership_table
-from leader.tui.status import election_table, headline, instance_table, job_table, node_table, standing
-from leader.tui.table import Cell, Table
+from leader.tui.status import election_table, headline, instance_table, job_table, node_table, summary_lines
+from leader.tui.table import StyledText, TableData
 
-SHOWN = 20
+MAX_HISTORY_ROWS = 20
 """The limit on leaderships and on incidents, equal to the default of `leader history`."""
 STYLE = """
 :root { color-scheme: light dark; font: 15px/1.5 system-ui, sans-serif }
@@ -40,7 +40,7 @@ POLICY = (
 
 def write_page(view: AgentView, history: HistoryView, at: str) -> str:
     """Render the complete HTML page, labelled with the timestamp `at`."""
-    shown = history.only("", SHOWN)
+    shown = history.filtered("", MAX_HISTORY_ROWS)
     tables = {
         "Elections": election_table(view),
         "Jobs": job_table(view.jobs),
@@ -49,31 +49,31 @@ def write_page(view: AgentView, history: HistoryView, at: str) -> str:
         "Leaderships": leadership_table(shown.leaderships),
         "Incidents": incident_table(shown.incidents),
     }
-    lines = [*standing(view), Cell(f"as of {at}", "dim")]
+    lines = [*summary_lines(view), StyledText(f"as of {at}", "dim")]
     return "".join(
         [
             '<!doctype html><html lang="en"><meta charset="utf-8">',
             '<meta name="viewport" content="width=device-width">',
-            _marked("title", Cell(f"leader: {view.cluster}")),
+            _element("title", StyledText(f"leader: {view.cluster}")),
             f"<style>{STYLE}</style>",
-            _marked("h1", headline(view)),
-            *(_marked("p", line) for line in lines if isinstance(line, Cell)),
+            _element("h1", headline(view)),
+            *(_element("p", line) for line in lines if isinstance(line, StyledText)),
             *(part for title, table in tables.items() if table.rows for part in _section(title, table)),
             "</html>",
         ]
     )
 
 
-def _section(title: str, table: Table) -> Iterator[str]:
+def _section(title: str, table: TableData) -> Iterator[str]:
     """Render a titled table that scrolls sideways when too wide, also by keyboard."""
     yield f'<h2>{title}</h2><div role="region" aria-label="{title}" tabindex="0"><table><tr>'
-    yield "".join([_marked("th", Cell(column.title.capitalize())) for column in table.columns])
+    yield "".join([_element("th", StyledText(column.title.capitalize())) for column in table.columns])
     for row in table.rows:
-        yield "<tr>" + "".join([_marked("td", cell) for cell in row])
+        yield "<tr>" + "".join([_element("td", cell) for cell in row])
     yield "</table></div>"
 
 
-def _marked(tag: str, cell: Cell) -> str:
+def _element(tag: str, cell: StyledText) -> str:
     """Render a cell as an HTML element with its text escaped."""
     text = cell.text.replace("&", "&amp;").replace("<", "&lt;").replace(">", "&gt;")
     return f'<{tag} class="{cell.style}">{text}</{tag}>' if cell.style else f"<{tag}>{text}</{tag}>"

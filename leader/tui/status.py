@@ -9,17 +9,24 @@ from enum import StrEnum
 from leader.durations import format_duration
 from leader.protocol.snapshot import (
     AgentView,
+    ElectionRole,
     ElectionView,
     JobView,
     NodeView,
     PauseView,
-    Role,
     RunView,
     VitalsView,
-    clocks_apart,
+    describe_clock_skew,
 )
-from leader.tui.formatting import ago, brief, cell, leader_cell, role_cell, who_leads
-from leader.tui.table import NOTHING, Cell, Column, Part, Table
+from leader.tui.formatting import (
+    cell,
+    describe_leaderless,
+    format_age,
+    leader_cell,
+    role_cell,
+    short_duration,
+)
+from leader.tui.table import EMPTY_VALUE, OutputPart, StyledText, TableColumn, TableData
 
 STATE_STYLES = {
     "running": "bold green",
@@ -28,20 +35,20 @@ STATE_STYLES = {
     "interrupted": "bold red",
     "missed": "bold red",
 }
-LAST = (
-    Column("STATE"),
-    Column("NODE", min_width=8),
-    Column("AGO"),
-    Column("TOOK", rank=2),
-    Column("CODE", rank=3),
+RUN_COLUMNS = (
+    TableColumn("STATE"),
+    TableColumn("NODE", min_width=8),
+    TableColumn("AGO"),
+    TableColumn("TOOK", rank=2),
+    TableColumn("CODE", rank=3),
 )
 
 
-def overview(view: AgentView) -> list[Part]:
+def status_report(view: AgentView) -> list[OutputPart]:
     """Build the report on the whole cluster as one node sees it."""
     return [
         headline(view),
-        *standing(view),
+        *summary_lines(view),
         *section(election_table(view)),
         *section(instance_table(view)),
         *section(node_table(view)),
@@ -49,18 +56,18 @@ def overview(view: AgentView) -> list[Part]:
     ]
 
 
-def standing(view: AgentView) -> list[Part]:
+def summary_lines(view: AgentView) -> list[OutputPart]:
     """Return the quorum summary and any warnings on pause, health check, alerts, clocks and cluster name."""
-    lines: list[Part] = [verdict_line(view)]
+    lines: list[OutputPart] = [verdict_line(view)]
     if view.pause:
-        lines.append(cell(pause_sentence(view.node, view.pause), "bold yellow"))
+        lines.append(cell(describe_pause(view.node, view.pause), "bold yellow"))
     if view.unfit:
         lines.append(cell(f"this node, {view.node}, fails its health check: {view.unfit}", "bold yellow"))
     if view.untold:
         lines.append(cell(view.untold, "bold yellow"))
-    if apart := clocks_apart({n.name: n.ahead_s for n in view.nodes if n.seen_ms_ago < view.lease_ms}):
+    if skew := describe_clock_skew({n.name: n.ahead_s for n in view.nodes if n.seen_ms_ago < view.lease_ms}):
         lines.append(
-            cell(f"{apart}: their crontabs start jobs at different times, so synchronise them", "bold yellow")
+            cell(f"{skew}: their crontabs start jobs at different times, so synchronise them", "bold yellow")
         )
     if view.other_clusters:
         others = ", ".join(view.other_clusters)
@@ -74,12 +81,12 @@ def standing(view: AgentView) -> list[Part]:
     return lines
 
 
-def section(table: Table) -> Iterable[Part]:
+def section(table: TableData) -> Iterable[OutputPart]:
     """Return a blank line and the table, or nothing if the table has no rows."""
-    return (Cell(""), table) if table.rows else ()
+    return (StyledText(""), table) if table.rows else ()
 
 
-def headline(view: AgentView) -> Cell:
+def headline(view: AgentView) -> StyledText:
     """Return the line with cluster, node, lease, quorum generation, pending changes and version."""
     changes = f" ({view.changes})" if view.changes else ""
     return cell(
@@ -88,32 +95,32 @@ def headline(view: AgentView) -> Cell:
     )
 
 
-def verdict_line(view: AgentView) -> Cell:
+def verdict_line(view: AgentView) -> StyledText:
     """Summarize whether there is a majority, how many servers may fail, and which elections lack a leader."""
-    if without := list(who_leads(view.elections)):
-        return cell("; ".join([view.verdict, *without]), "bold red")
+    if leaderless := list(describe_leaderless(view.elections)):
+        return cell("; ".join([view.verdict, *leaderless]), "bold red")
     return cell(view.verdict, "bold red" if view.tolerates < 0 else "green" if view.tolerates else "yellow")
 
 
-def pause_sentence(node: str, pause: PauseView) -> str:
+def describe_pause(node: str, pause: PauseView) -> str:
     """Describe who paused this node, for how long, and why."""
     left = "until `leader resume`"
     if pause.remaining_ms is not None:
-        left = f"for {brief(pause.remaining_ms)} more, or {left}"
-    why = f": {pause.reason}" if pause.reason else ""
-    return f"this node, {node}, was paused by {pause.by} at {pause.since} {left}{why}"
+        left = f"for {short_duration(pause.remaining_ms)} more, or {left}"
+    reason = f": {pause.reason}" if pause.reason else ""
+    return f"this node, {node}, was paused by {pause.by} at {pause.since} {left}{reason}"
 
 
-def election_table(view: AgentView) -> Table:
+def election_table(view: AgentView) -> TableData:
     """Build a table with one row per election."""
-    table = Table(
-        Column("ELECTION", min_width=10),
-        Column("LEADER", min_width=10),
-        Column("TERM", rank=4),
-        Column("THIS NODE IS", rank=1),
-        Column("FOR", rank=3),
-        Column("LEASE LEFT", rank=2),
-        Column("REMARK", is_note=True),
+    table = TableData(
+        TableColumn("ELECTION", min_width=10),
+        TableColumn("LEADER", min_width=10),
+        TableColumn("TERM", rank=4),
+        TableColumn("THIS NODE IS", rank=1),
+        TableColumn("FOR", rank=3),
+        TableColumn("LEASE LEFT", rank=2),
+        TableColumn("REMARK", is_note=True),
     )
     for election in view.elections:
         table.add_row(
@@ -121,8 +128,8 @@ def election_table(view: AgentView) -> Table:
             leader_cell(election),
             cell(str(election.term)),
             role_cell(election.role),
-            cell(brief(election.since_ms)),
-            cell(brief(election.remaining_ms) if election.role is Role.HOLDER else ""),
+            cell(short_duration(election.since_ms)),
+            cell(short_duration(election.remaining_ms) if election.role is ElectionRole.HOLDER else ""),
             cell(remark(election)),
         )
     return table
@@ -133,16 +140,16 @@ def remark(election: ElectionView) -> str:
     return "" if election.reason == f"{election.leader} leads" else election.reason
 
 
-def instance_table(view: AgentView) -> Table:
+def instance_table(view: AgentView) -> TableData:
     """Build a table with each Redis server's voting state, latency and current problem."""
-    table = Table(
-        Column("INSTANCE", min_width=8),
-        Column("VOTES"),
-        Column("MEDIAN", rank=1),
-        Column("P99", rank=3),
-        Column("ANSWERED", rank=2),
-        Column("SERVER", rank=4),
-        Column("PROBLEM", is_note=True),
+    table = TableData(
+        TableColumn("INSTANCE", min_width=8),
+        TableColumn("VOTES"),
+        TableColumn("MEDIAN", rank=1),
+        TableColumn("P99", rank=3),
+        TableColumn("ANSWERED", rank=2),
+        TableColumn("SERVER", rank=4),
+        TableColumn("PROBLEM", is_note=True),
     )
     for instance in view.instances:
         table.add_row(
@@ -150,7 +157,7 @@ def instance_table(view: AgentView) -> Table:
             cell(*(("yes", "green") if instance.votes else ("no", "bold red"))),
             cell(_round_trip(instance.round_trip_ms)),
             cell(_round_trip(instance.round_trip_p99_ms)),
-            cell(ago(instance.answered_ms_ago)),
+            cell(format_age(instance.answered_ms_ago)),
             cell(instance.server),
             cell(instance.problem, "red"),
         )
@@ -174,29 +181,29 @@ class NodeState(StrEnum):
     READY = "ready"
 
 
-def node_table(view: AgentView) -> Table:
+def node_table(view: AgentView) -> TableData:
     """Build a table of the registered nodes with their role or, given several elections, those they lead."""
     several = len(view.elections) > 1
     only = view.elections[0].election if view.elections else ""
-    table = Table(
-        Column("NODE", min_width=8),
-        Column("LEADS" if several else "ROLE", min_width=16),
-        Column("STATE"),
-        Column("PRIORITY", rank=2),
-        Column("LAST SEEN", rank=1),
-        Column("VERSION", rank=3),
-        Column("LOAD", rank=4),
-        Column("MEMORY", rank=5),
-        Column("DISK FREE", rank=6, min_width=9),
-        Column("REASON", is_note=True),
+    table = TableData(
+        TableColumn("NODE", min_width=8),
+        TableColumn("LEADS" if several else "ROLE", min_width=16),
+        TableColumn("STATE"),
+        TableColumn("PRIORITY", rank=2),
+        TableColumn("LAST SEEN", rank=1),
+        TableColumn("VERSION", rank=3),
+        TableColumn("LOAD", rank=4),
+        TableColumn("MEMORY", rank=5),
+        TableColumn("DISK FREE", rank=6, min_width=9),
+        TableColumn("REASON", is_note=True),
     )
     for node in view.nodes:
         table.add_row(
             cell(node.name, "bold" if node.name == view.node else ""),
-            _leads(node.roles) if several else role_cell(node.roles.get(only, "")),
+            _led_elections_cell(node.roles) if several else role_cell(node.roles.get(only, "")),
             state_cell(node, view.lease_ms),
-            cell(_range(node.priority)),
-            cell(ago(node.seen_ms_ago)),
+            cell(_priority_range(node.priority)),
+            cell(format_age(node.seen_ms_ago)),
             cell(node.version),
             *_vitals(node.vitals),
             cell(node.reason, "yellow"),
@@ -204,7 +211,7 @@ def node_table(view: AgentView) -> Table:
     return table
 
 
-def state_of(node: NodeView, lease_ms: int) -> NodeState:
+def node_state(node: NodeView, lease_ms: int) -> NodeState:
     """Return the most significant reason why a node cannot lead, or READY."""
     if node.paused:
         return NodeState.PAUSED
@@ -215,30 +222,30 @@ def state_of(node: NodeView, lease_ms: int) -> NodeState:
     return NodeState.SILENT if node.seen_ms_ago >= lease_ms else NodeState.READY
 
 
-def state_cell(node: NodeView, lease_ms: int) -> Cell:
+def state_cell(node: NodeView, lease_ms: int) -> StyledText:
     """Return a cell with the node's state, highlighted unless it is ready."""
-    state = state_of(node, lease_ms)
+    state = node_state(node, lease_ms)
     return cell(state, "" if state is NodeState.READY else "yellow")
 
 
-def _leads(roles: Mapping[str, str]) -> Cell:
+def _led_elections_cell(roles: Mapping[str, str]) -> StyledText:
     """List the elections that a node leads, or show `observer` if it is a candidate in none."""
-    led = [election for election, role in roles.items() if role == Role.HOLDER]
-    if not led and roles and set(roles.values()) == {Role.OBSERVER}:
+    led = [election for election, role in roles.items() if role == ElectionRole.HOLDER]
+    if not led and roles and set(roles.values()) == {ElectionRole.OBSERVER}:
         return cell("observer", "dim")
     number = f"{len(led)}: " if len(led) > 1 else ""
     return cell(number + ", ".join(led) if led else "", "bold green" if led else "")
 
 
-def _range(priority: Mapping[str, int]) -> str:
+def _priority_range(priority: Mapping[str, int]) -> str:
     """Format a node's priority, as a range if it differs between elections."""
     if not priority:
         return ""
-    least, most = min(priority.values()), max(priority.values())
-    return str(most) if least == most else f"{least}-{most}"
+    lowest, highest = min(priority.values()), max(priority.values())
+    return str(highest) if lowest == highest else f"{lowest}-{highest}"
 
 
-def _vitals(vitals: VitalsView | None) -> tuple[Cell, Cell, Cell]:
+def _vitals(vitals: VitalsView | None) -> tuple[StyledText, StyledText, StyledText]:
     """Return cells for load per CPU, memory in use and free space on the fullest disk."""
     if vitals is None:
         return cell(""), cell(""), cell("")
@@ -253,30 +260,35 @@ def _vitals(vitals: VitalsView | None) -> tuple[Cell, Cell, Cell]:
 # Jobs.
 
 
-def job_table(jobs: Iterable[JobView]) -> Table:
+def job_table(jobs: Iterable[JobView]) -> TableData:
     """Build a table with each job's latest run and its counts of retained missed and interrupted runs."""
-    table = Table(Column("JOB", min_width=12), *LAST, Column("MISSED", rank=1), Column("INTERRUPTED", rank=1))
+    table = TableData(
+        TableColumn("JOB", min_width=12),
+        *RUN_COLUMNS,
+        TableColumn("MISSED", rank=1),
+        TableColumn("INTERRUPTED", rank=1),
+    )
     for job in jobs:
         if job.runs:
-            counts = (cell(str(count or NOTHING)) for count in (job.missed, job.interrupted))
-            table.add_row(cell(job.job), *_last(job.runs[0]), *counts)
+            counts = (cell(str(count or EMPTY_VALUE)) for count in (job.missed, job.interrupted))
+            table.add_row(cell(job.job), *_run_cells(job.runs[0]), *counts)
     return table
 
 
-def run_table(job: JobView) -> Table:
+def run_table(job: JobView) -> TableData:
     """Build a table of one job's recent runs, newest first."""
-    table = Table(Column("TICK"), *LAST, Column("TERM", rank=4))
+    table = TableData(TableColumn("TICK"), *RUN_COLUMNS, TableColumn("TERM", rank=4))
     for run in job.runs:
-        table.add_row(cell(run.tick), *_last(run), cell(str(run.term) if run.term else ""))
+        table.add_row(cell(run.tick), *_run_cells(run), cell(str(run.term) if run.term else ""))
     return table
 
 
-def _last(run: RunView) -> list[Cell]:
-    code = NOTHING if run.code is None else str(run.code)
+def _run_cells(run: RunView) -> list[StyledText]:
+    code = EMPTY_VALUE if run.code is None else str(run.code)
     return [
         cell(run.state, STATE_STYLES.get(run.state, "")),
         cell(run.node),
-        cell(brief(run.ms_ago)),
-        cell(brief(run.duration_ms)),
+        cell(short_duration(run.ms_ago)),
+        cell(short_duration(run.duration_ms)),
         cell(code),
     ]

@@ -8,23 +8,23 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from unicodedata import combining, east_asian_width
 
-NOTHING = "-"
+EMPTY_VALUE = "-"
 GAP = "  "
 
 
 @dataclass(frozen=True, slots=True)
-class Cell:
+class StyledText:
     """Literal text, never markup, with a rich style such as `bold red`."""
 
     text: str
     style: str = ""
 
 
-Row = tuple[Cell, ...]
+TableRow = tuple[StyledText, ...]
 
 
 @dataclass(frozen=True, slots=True)
-class Column:
+class TableColumn:
     """A column's header and its behaviour on a narrow terminal.
 
     Attributes:
@@ -39,29 +39,29 @@ class Column:
     is_note: bool = False
 
 
-class Table:
+class TableData:
     """The columns and rows of a table, independent of the output format."""
 
-    def __init__(self, *columns: Column) -> None:
+    def __init__(self, *columns: TableColumn) -> None:
         self.columns = columns
-        self.rows: list[Row] = []
+        self.rows: list[TableRow] = []
 
-    def add_row(self, *cells: Cell) -> None:
+    def add_row(self, *cells: StyledText) -> None:
         """Append a row with one cell per column."""
         self.rows.append(cells)
 
 
-Part = Table | Cell
+OutputPart = TableData | StyledText
 """A table or a paragraph of a command's output."""
 
 
-def plain(*parts: Part) -> str:
+def format_plain(*parts: OutputPart) -> str:
     """Format output for a pipe: no colour, wrapping, truncation or trailing spaces."""
     return "".join(f"{line.rstrip()}\n" for part in parts for line in _plain_lines(part))
 
 
-def _plain_lines(part: Part) -> Iterator[str]:
-    if isinstance(part, Cell):
+def _plain_lines(part: OutputPart) -> Iterator[str]:
+    if isinstance(part, StyledText):
         yield part.text
         return
     rows = [[column.title for column in part.columns], *([cell.text for cell in row] for row in part.rows)]

@@ -11,7 +11,7 @@ from rich.console import Console, ConsoleOptions, RenderResult
 from rich.segment import Segment
 from rich.text import Text
 
-from leader.tui.table import GAP, NOTHING, Cell, Part, Table
+from leader.tui.table import EMPTY_VALUE, GAP, OutputPart, StyledText, TableData
 
 INDENT = "  "
 
@@ -19,33 +19,35 @@ INDENT = "  "
 class TerminalPage:
     """A rich renderable that stacks tables and paragraphs and fits them to the available width."""
 
-    def __init__(self, parts: Iterable[Part]) -> None:
+    def __init__(self, parts: Iterable[OutputPart]) -> None:
         self._parts = tuple(parts)
 
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
         """Yield the lines without trailing spaces, which would wrap when the window shrinks."""
         width = options.max_width
         for part in self._parts:
-            lines = _table(console, part, width) if isinstance(part, Table) else _wrap(console, part, width)
+            lines = (
+                _table(console, part, width) if isinstance(part, TableData) else _wrap(console, part, width)
+            )
             for line in lines:
                 length = cell_len("".join(segment.text for segment in line).rstrip())
                 yield from Segment.adjust_line_length(line, length)
                 yield Segment.line()
 
 
-def print_page(parts: Iterable[Part], width: int, *, colour: bool) -> None:
+def print_page(parts: Iterable[OutputPart], width: int, *, colour: bool) -> None:
     """Draw on standard output; without `colour`, write no escape sequences at all."""
     # Without a height, rich ignores the width on dumb terminals.
     console = Console(width=width, height=1, color_system="standard" if colour else None)
     console.print(TerminalPage(parts), crop=False)
 
 
-def to_text(cell: Cell) -> Text:
+def to_text(cell: StyledText) -> Text:
     """Convert a cell to literal rich text."""
     return Text(cell.text, style=cell.style)
 
 
-def fit_columns(table: Table, width: int) -> dict[int, int]:
+def fit_columns(table: TableData, width: int) -> dict[int, int]:
     """Choose the columns to show in `width` and return their widths by column index.
 
     Optional columns without values are always dropped. To save more space, the note moves below its row,
@@ -55,7 +57,7 @@ def fit_columns(table: Table, width: int) -> dict[int, int]:
     full = {
         index: max(map(cell_len, [column.title, *(row[index].text for row in table.rows)]))
         for index, column in enumerate(columns)
-        if not (column.rank or column.is_note) or any(row[index].text != NOTHING for row in table.rows)
+        if not (column.rank or column.is_note) or any(row[index].text != EMPTY_VALUE for row in table.rows)
     }
     if _total(full.values()) <= width:
         return full
@@ -76,7 +78,7 @@ def _total(widths: Collection[int]) -> int:
     return sum(widths) + len(GAP) * (len(widths) - 1)
 
 
-def _table(console: Console, table: Table, width: int) -> Iterator[list[Segment]]:
+def _table(console: Console, table: TableData, width: int) -> Iterator[list[Segment]]:
     """Draw a table, with the notes that do not fit below their rows. A note of all rows appears once."""
     widths = fit_columns(table, width)
     header, *lines = _grid(console, table, widths)
@@ -84,28 +86,30 @@ def _table(console: Console, table: Table, width: int) -> Iterator[list[Segment]
     yield header
     if not table.columns[-1].is_note or len(table.columns) - 1 in widths:
         yield from lines
-    elif len(notes) > 1 and len(set(notes)) == 1 and notes[0].text != NOTHING:
+    elif len(notes) > 1 and len(set(notes)) == 1 and notes[0].text != EMPTY_VALUE:
         yield from lines
         yield from _wrap(console, notes[0], width, "each: ")
     else:
         for line, note in zip(lines, notes, strict=True):
             yield line
-            if note.text != NOTHING:
+            if note.text != EMPTY_VALUE:
                 yield from _wrap(console, note, width, INDENT)
 
 
-def _grid(console: Console, table: Table, widths: dict[int, int]) -> list[list[Segment]]:
+def _grid(console: Console, table: TableData, widths: dict[int, int]) -> list[list[Segment]]:
     """Draw the header and one line per row. Required columns stay even if the terminal must wrap them."""
     grid = rich_table.Table(box=None, padding=(0, len(GAP), 0, 0))
     for index, width in widths.items():
         grid.add_column(Text(table.columns[index].title), width=width, no_wrap=True)
     for row in table.rows:
-        cells = (*row[:-1], Cell("")) if table.columns[-1].is_note and row[-1].text == NOTHING else row
+        cells = (
+            (*row[:-1], StyledText("")) if table.columns[-1].is_note and row[-1].text == EMPTY_VALUE else row
+        )
         grid.add_row(*(to_text(cells[index]) for index in widths))
     return console.render_lines(grid, console.options.update_width(_total(widths.values()) + len(GAP)))
 
 
-def _wrap(console: Console, cell: Cell, width: int, prefix: str = "") -> Iterator[list[Segment]]:
+def _wrap(console: Console, cell: StyledText, width: int, prefix: str = "") -> Iterator[list[Segment]]:
     """Wrap a paragraph with a hanging indent after `prefix`."""
     options = console.options.update_width(max(1, width - len(prefix)))
     for index, line in enumerate(console.render_lines(to_text(cell), options, pad=False)):

@@ -15,15 +15,15 @@ from collections.abc import Sequence
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
-from leader.agent.agent import Agent, Directories
+from leader.agent.agent import Agent, AgentDirectories
 from leader.agent.descriptors import raise_limit
-from leader.agent.shutdown import Leaving
+from leader.agent.shutdown import ShutdownPlan
 from leader.clock import now_ns
 from leader.config.load import from_document
 from leader.config.model import Config
 from leader.instances.factory import make_instances
-from leader.instances.instance import Instance
-from leader.protocol.calls import Call, Reply, Take
+from leader.instances.instance import RedisInstance
+from leader.protocol.calls import HeartbeatReply, LeaseCall, TakeLease
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,18 +43,25 @@ class Crowded:
         return json.dumps(asdict(self))
 
 
-class Told(Instance):
+class Told(RedisInstance):
     """An instance that tells of each claim that is sent to it."""
 
     node = ""
 
     async def call(
-        self, calls: Sequence[Call], *, registration: str, timeout_ns: int, reads: bool = False
-    ) -> Reply:
+        self,
+        calls: Sequence[LeaseCall],
+        *,
+        registration: str,
+        timeout_ns: int,
+        prefetch_registry: bool = False,
+    ) -> HeartbeatReply:
         """As the instance does it."""
-        if any(isinstance(call.operation, Take) for call in calls):
+        if any(isinstance(call.operation, TakeLease) for call in calls):
             tell("claims", self.node, now_ns(), self.name)
-        return await super().call(calls, registration=registration, timeout_ns=timeout_ns, reads=reads)
+        return await super().call(
+            calls, registration=registration, timeout_ns=timeout_ns, prefetch_registry=prefetch_registry
+        )
 
 
 def tell(*words: object) -> None:
@@ -67,7 +74,7 @@ class Member:
 
     def __init__(self, name: str, config: Config, directory: Path) -> None:
         self.name = name
-        directories = Directories(directory / "run", directory / "state")
+        directories = AgentDirectories(directory / "run", directory / "state")
         for place in (directories.runtime, directories.state):
             place.mkdir(parents=True, exist_ok=True)
         instances = make_instances(config)
@@ -75,7 +82,7 @@ class Member:
             instance.__class__ = Told  # it has the same parts, and tells
             instance.node = name
         self._agent = Agent(config, directories, directory / "s", instances)
-        self._agent.changes.subscribe(self._happened)
+        self._agent.event_bus.subscribe(self._happened)
         self._task: asyncio.Task[None] | None = None
 
     def _happened(self, change: dict[str, object]) -> None:
@@ -89,7 +96,7 @@ class Member:
     async def release(self) -> None:
         """Hand over what it holds, and end."""
         assert self._task is not None
-        self._agent.departure.begin(Leaving("it was told to"))
+        self._agent.shutdown_signal.trigger(ShutdownPlan("it was told to"))
         await self._task
 
     async def crash(self) -> None:
@@ -97,7 +104,7 @@ class Member:
         assert self._task is not None
         self._task.cancel()
         await asyncio.gather(self._task, return_exceptions=True)
-        for lane in self._agent.lanes.values():
+        for lane in self._agent.workers.values():
             await lane.instance.close()
 
 

@@ -26,9 +26,9 @@ from redis import Redis
 
 from leader import clock
 from leader.instances.embedded import EmbeddedQuorum
-from leader.instances.instance import Instance
-from leader.instances.registry import Texts
-from leader.protocol.calls import Call, Configuration, Observe
+from leader.instances.instance import RedisInstance
+from leader.instances.registry import RegistrationCache
+from leader.protocol.calls import LeaseCall, ObserveLease, QuorumConfiguration
 from tests.benchmarks.meter import cpu_ns, serving, using
 from tests.benchmarks.nodes import Cluster
 from tests.benchmarks.rows import OWN, Figure, exit_code, tell
@@ -105,22 +105,22 @@ def played(url: str, count: int) -> Iterator[Crowd]:
         thread.join()
 
 
-def followers(url: str, count: int) -> tuple[str, list[Instance]]:
+def followers(url: str, count: int) -> tuple[str, list[RedisInstance]]:
     """What each registers, as the leader does, and its way to the server."""
     with Redis.from_url(url, decode_responses=True) as server:
         generation, fingerprint = server.hmget("leader:bench:configuration", "generation", "fingerprint")
         registration = str(server.hget("leader:bench:about", "n0"))
-    configuration = Configuration(int(generation), fingerprint, LEASE_S * 1000)
-    texts = Texts()  # each has read what the others registered, long ago
+    configuration = QuorumConfiguration(int(generation), fingerprint, LEASE_S * 1000)
+    texts = RegistrationCache()  # each has read what the others registered, long ago
     instances = []
     for number in range(count):
-        instance = Instance("s1", url, cluster="bench", node=f"p{number}", configuration=configuration)
-        instance.registered = texts
+        instance = RedisInstance("s1", url, cluster="bench", node=f"p{number}", configuration=configuration)
+        instance.registration_cache = texts
         instances.append(instance)
     return registration, instances
 
 
-async def follow(instance: Instance, registration: str, crowd: Crowd) -> None:
+async def follow(instance: RedisInstance, registration: str, crowd: Crowd) -> None:
     """One node's part: it listens, and at each beat it asks who leads, and registers."""
 
     def hear(_notice: object) -> None:
@@ -140,11 +140,11 @@ async def follow(instance: Instance, registration: str, crowd: Crowd) -> None:
         await instance.close()
 
 
-async def beat(instance: Instance, registration: str, number: int) -> int:
+async def beat(instance: RedisInstance, registration: str, number: int) -> int:
     """What an agent asks at each beat; how many nodes it sees, if it is this server's turn to show them."""
     reads = number % SERVERS == 0
-    ask = Call("default", f"played-{number}", 0, Observe())
-    await instance.call([ask], registration=registration, timeout_ns=TIMEOUT_NS, reads=reads)
+    ask = LeaseCall("default", f"played-{number}", 0, ObserveLease())
+    await instance.call([ask], registration=registration, timeout_ns=TIMEOUT_NS, prefetch_registry=reads)
     return len(await instance.read_registry(timeout_ns=TIMEOUT_NS)) if reads else 0
 
 

@@ -26,14 +26,14 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from leader.agent.membership import Registry
+from leader.agent.membership import NodeRegistry
 from leader.clock import now_ns
-from leader.instances.node_entry import Entry, encode
-from leader.protocol.calls import Registration
+from leader.instances.node_entry import NodeEntry, encode
+from leader.protocol.calls import NodeRegistration
 from leader.protocol.snapshot import AgentView, HistoryView
 from leader.server.binding import bind_socket
-from leader.server.http import line
-from leader.server.server import Server
+from leader.server.http import json_line
+from leader.server.server import ApiServer
 from leader.tui.page import write_page
 from tests.benchmarks.goals import exit_code, judge
 from tests.unit.api.fakes import HandmadeSource
@@ -141,17 +141,17 @@ def drain(descriptor: int) -> None:
 class Large(HandmadeSource):
     """Knows one view."""
 
-    known: AgentView | None = None
+    wait_until_known: AgentView | None = None
 
     def view(self) -> AgentView:
         """It."""
-        assert self.known is not None
-        return self.known
+        assert self.wait_until_known is not None
+        return self.wait_until_known
 
 
 async def serve(path: Path, view: AgentView) -> None:
     """Answer until ended; a line on standard output says that it has begun."""
-    server = Server(Large(known=view))
+    server = ApiServer(Large(wait_until_known=view))
     server.serve(bind_socket(path))
     print("serving", flush=True)
     await asyncio.Event().wait()
@@ -187,7 +187,7 @@ def hold(times: int) -> None:
     view = large(elections, nodes)
     registry = heard_of(view)
     no_history = HistoryView((), ())
-    for kind, write in (("JSON", line), ("the page", lambda known: write_page(known, no_history, ""))):
+    for kind, write in (("JSON", json_line), ("the page", lambda known: write_page(known, no_history, ""))):
         took = measured(
             lambda write=write: write(replace(view, nodes=registry.views(now_ns()))),
             times,
@@ -197,15 +197,15 @@ def hold(times: int) -> None:
         print(f"{what}: {took}; {judge(what, took.wall, LOOP_GOAL_MS, 'ms')}")
 
 
-def heard_of(view: AgentView) -> Registry:
+def heard_of(view: AgentView) -> NodeRegistry:
     """The registry of an agent to which every instance showed all nodes."""
-    registry = Registry()
+    registry = NodeRegistry()
     shown = [
-        Registration(
+        NodeRegistration(
             node.name,
             node.seen_ms_ago,
             encode(
-                Entry(
+                NodeEntry(
                     node.name,
                     node.version,
                     1,
@@ -222,8 +222,8 @@ def heard_of(view: AgentView) -> Registry:
         for node in view.nodes
     ]
     for instance in view.instances:
-        registry.learn(instance.name, shown, now_ns())
-    assert len(registry.views(now_ns())) == len(json.loads(line(view))["nodes"])
+        registry.update(instance.name, shown, now_ns())
+    assert len(registry.views(now_ns())) == len(json.loads(json_line(view))["nodes"])
     return registry
 
 

@@ -8,7 +8,7 @@ import subprocess
 import sys
 from collections.abc import Iterator, Sequence
 
-from leader.api.transport import ask
+from leader.api.transport import send_request
 from leader.clock import now_ns
 from tests.chaos.history import NS_PER_S, SET_CLOCK
 from tests.chaos.kinds import Aim, On, kind
@@ -64,7 +64,7 @@ def stepped_down(aim: Aim) -> Iterator[None]:
     """It is asked to hand over, which it does if it leads."""
     deadline_ns = now_ns() + int(STEP_DOWN_WITHIN_S * NS_PER_S)
     try:
-        ask(str(aim.node.socket), "/v1/elections/default/step-down", deadline_ns, b"{}")
+        send_request(str(aim.node.socket), "/v1/elections/default/step-down", deadline_ns, b"{}")
     except OSError:
         aim.lab.timeline.tell(f"stepped down: {aim.node} does not answer")
     yield

@@ -92,7 +92,7 @@ class Server:
 
     def ask(self, *words: str) -> bytes:
         """Its reply to one command, on a connection of its own, raw."""
-        return self._process.ask(0, *words)
+        return self._process.execute(0, *words)
 
     def fill_disk(self) -> None:
         """Leave no byte free where it saves."""
@@ -117,9 +117,9 @@ class Server:
         copy = Copy(process, port)
         try:
             process.start()
-            process.ask(0, "REPLICAOF", "127.0.0.1", str(self._port))
+            process.execute(0, "REPLICAOF", "127.0.0.1", str(self._port))
             until(copy.is_in_step, "the replica has all data", COPY_WITHIN_S)
-            process.ask(0, "REPLICAOF", "NO", "ONE")
+            process.execute(0, "REPLICAOF", "NO", "ONE")
             yield copy
         finally:
             if not copy.is_promoted:
@@ -153,4 +153,4 @@ class Copy:
 
     def is_in_step(self) -> bool:
         """Whether it has all that its master had."""
-        return b"master_link_status:up" in self.process.ask(0, "INFO", "replication")
+        return b"master_link_status:up" in self.process.execute(0, "INFO", "replication")

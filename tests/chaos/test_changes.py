@@ -19,7 +19,7 @@ def test_each_step_of_the_operator_is_a_neighbour_of_the_one_before() -> None:
         for step in (FIRST, *islice(steps(FIRST, SPARE, "1200ms"), ONE_ROUND)):
             file.write_text(step.text("a"))
             configurations.append(load(str(file)).configuration())
-    assert all(after.is_beside(before) for before, after in pairwise(configurations))
+    assert all(after.is_adjacent_to(before) for before, after in pairwise(configurations))
     assert [configuration.generation for configuration in configurations] == list(range(1, ONE_ROUND + 2))
 
 

@@ -97,6 +97,6 @@ def test_a_lock_that_is_lost_is_noticed(peers: Cluster, quorum: EmbeddedQuorum) 
     first = peers.wait_for_leader()
     number = until(lambda: number_of(first), "it leads for now")
     for index in range(len(quorum.urls)):
-        quorum.ask(index, "SET", f"redlock:{KEY}", "somebody else's", "PX", "60000")
+        quorum.execute(index, "SET", f"redlock:{KEY}", "somebody else's", "PX", "60000")
     until(lambda: number_of(first) != number, "it leads no more")
     until(lambda: peers.leader() is None, "nobody leads")

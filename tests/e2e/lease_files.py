@@ -5,7 +5,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-from leader.agent.lease_files import own_sign
+from leader.agent.lease_files import process_marker
 from leader.clock import now_ns
 
 TICKS_PER_S = 100
@@ -24,7 +24,7 @@ def good_words(election: str = "default", left_s: float = 60) -> list[str]:
     """A good name, of an agent that is the test's own process, so many seconds before its end."""
     now = now_ns() // NS_PER_TICK
     until = now + round(left_s * TICKS_PER_S)
-    return [election, "7", "a", str(now - 100), str(until), *own_sign().split(":")]
+    return [election, "7", "a", str(now - 100), str(until), *process_marker().split(":")]
 
 
 def write(leases: Path, words: list[str], text: str = "\n") -> Path:
@@ -85,8 +85,8 @@ def of_a_zombie(leases: Path, words: list[str]) -> None:
     there, here = os.pipe()
     pid = os.fork()
     if pid == 0:
-        own_sign.cache_clear()
-        os.write(here, own_sign().encode())
+        process_marker.cache_clear()
+        os.write(here, process_marker().encode())
         os._exit(0)
     os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT)
     words[5:] = os.read(there, 100).decode().split(":")

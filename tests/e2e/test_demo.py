@@ -25,9 +25,9 @@ TIMES = {
     "three agents run to the first leader",
     "kill -9 of the leading agent to the next leader",
     "SIGTERM to the leading agent to the next leader",
-    "one instance killed: back to its vote",
-    "one instance hung: back to its vote",
-    "one instance emptied: back to its vote",
+    "one server killed to its next vote",
+    "one server hung to its next vote",
+    "one server emptied to its next vote",
     "majority killed to nobody leading",
     "majority back to the next leader",
 }

@@ -91,7 +91,7 @@ class Servers:
 
         def make(name: str) -> Target:
             def value() -> str:
-                return server.ask(0, "HGET", name, "value").decode().split("\r\n")[1]
+                return server.execute(0, "HGET", name, "value").decode().split("\r\n")[1]
 
             return Target(EXAMPLES / "redis.sh", name, {"REDIS_URL": server.urls[0]}, value)
 

@@ -199,7 +199,7 @@ def test_a_tick_that_nobody_could_claim_is_missed_and_told(
     until(lambda: not leader.leads(), "nobody leads")
     code, output, complaint = end(start(leader, job, "echo", "never", options=("--wait", "1s")))
     assert (code, output, len(complaint.splitlines())) == (UNDECIDED, "", 1)
-    assert "1 of 3 instances answer" in complaint
+    assert "1 of 3 Redis servers respond" in complaint
     for index in (0, 1):
         quorum.resume(index)
     until(lambda: state(leader, job) == "missed", "it is written down")
@@ -440,16 +440,16 @@ def test_an_ordinary_user_may_claim_only_as_a_member_of_the_group(
         (["--", "true"], "name the job"),
         (["a", "b", "--", "true"], "one job at a time"),
         (["a"], "no command is given"),
-        (["a", "--wait", "40s", "--", "true"], "a late waiter could start the tick again"),
+        (["a", "--wait", "40s", "--", "true"], "a late node could run the job twice"),
         (
             ["a", "--gap", "1m", "--wait", "51s", "--", "true"],
-            "is more than --gap less 10s, 50s: a late waiter",
+            "is more than --gap minus 10s, 50s: a late node",
         ),
         (["a", "--gap", "soon", "--", "true"], "--gap"),
         (["a", "--overlap", "maybe", "--", "true"], "use allow or skip"),
         (["a", "--skipped-exit", "255", "--", "true"], "from 0 to 254"),
         (["a/b", "--", "true"], "cannot be a name"),
-        (["a", "-c", " "], "there is no line"),
+        (["a", "-c", " "], "the line is empty"),
         (["a", "-c", "cd", "/srv"], "put the whole line after -c in quotes"),
         (["a", "-c", "true", "--", "true"], "there are two commands"),
         (["a", "--election", "nope", "--", "true"], "there is no election 'nope'; there is: default"),

@@ -11,7 +11,7 @@ from uuid import uuid4
 import pytest
 
 from leader.clock import now_ns
-from leader.tui.top.app import AWAY
+from leader.tui.top.app import OFFLINE_MESSAGE
 from tests.e2e.terminal import on_terminal
 from tests.support.agents import PROJECT, Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.polling import NS_PER_S, until
@@ -100,7 +100,7 @@ def test_a_step_down_by_key_hands_over_and_shows_within_a_second(cluster: Cluste
     with top_of(leader, cluster.directory) as screen:
         screen.shows("ELECTIONS", f"default  {leader.name} ")
         screen.press("d")
-        screen.shows("y: do it")
+        screen.shows("y: confirm")
         screen.press("y")
         shows_within_a_second(screen, cluster.wait_for_leader(other_than=leader))
 
@@ -110,7 +110,7 @@ def test_it_follows_a_change_of_leader_a_restart_and_a_new_size(cluster: Cluster
     leader = cluster.settle()
     (other,) = cluster.others(leader)
     with top_of(other, cluster.directory) as screen:
-        screen.shows("ELECTIONS", f"default  {leader.name} ", "WHAT HAPPENED")
+        screen.shows("ELECTIONS", f"default  {leader.name} ", "RECENT EVENTS")
         leader.kill()
         shows_within_a_second(screen, cluster.wait_for_leader(other_than=leader))
         screen.tmux("resize-window", "-x", "120", "-y", "40")
@@ -118,9 +118,9 @@ def test_it_follows_a_change_of_leader_a_restart_and_a_new_size(cluster: Cluster
         screen.press("1")
         screen.shows("UTC", "gained", "WHY IT DOES NOT LEAD")
         other.kill()
-        screen.shows(AWAY, "default")
+        screen.shows(OFFLINE_MESSAGE, "default")
         other.start()
-        until(lambda: AWAY not in screen.text() and "default" in screen.text(), "top goes on")
+        until(lambda: OFFLINE_MESSAGE not in screen.text() and "default" in screen.text(), "top goes on")
         screen.press("C-c")
         screen.shows("ended with 0")
 

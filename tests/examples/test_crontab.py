@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from leader.doctor import Severity
-from leader.doctor.crontab import examine
+from leader.doctor import FindingSeverity
+from leader.doctor.crontab import check_text
 from tests.e2e.crontabs import next_minute
 from tests.e2e.installed import installed
 from tests.examples.crons import GROUP, PRINTS, Crons
@@ -29,8 +29,10 @@ A_MINUTE_AND_MORE_S = 130.0
 @pytest.mark.parametrize("path", NAMES)
 def test_the_doctor_finds_nothing_wrong_with_it(path: str) -> None:
     """All that it notes is that cron mails what the jobs print, which is meant."""
-    found = examine(NAMES[path], example(path).read_text(), ("default",), HOST)
-    assert [(finding.code, finding.severity) for finding in found] == [("crontab-mailed", Severity.INFO)]
+    found = check_text(NAMES[path], example(path).read_text(), ("default",), HOST)
+    assert [(finding.code, finding.severity) for finding in found] == [
+        ("crontab-mailed", FindingSeverity.INFO)
+    ]
 
 
 @pytest.mark.needs("crontab", "root")

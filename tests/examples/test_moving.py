@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from leader.doctor.crontab import examine
+from leader.doctor.crontab import check_text
 from tests.examples.as_told import environment_of, shell
 from tests.examples.site import USER
 from tests.support.agents import Cluster, Node, quorum_of
@@ -81,7 +81,7 @@ def nodes(agents: Cluster) -> list[Node]:
 def test_the_lines_after_are_sound(path: str) -> None:
     """The doctor finds nothing wrong with them, and `crontab` would install the file."""
     assert commands(path, "#")
-    assert {finding.code for finding in examine(USER, example(path).read_text(), (), HOST)} == {
+    assert {finding.code for finding in check_text(USER, example(path).read_text(), (), HOST)} == {
         "crontab-mailed"
     }
 
@@ -103,7 +103,7 @@ def test_set_nx_starts_a_job_twice_when_its_server_has_forgotten_and_once_does_n
         before, meanwhile = (job.line(command, port) for command in commands(SET_NX, "#"))
         at_once(nodes, [before, before])
         assert job.starts() == [""]
-        server.ask(0, "FLUSHALL")
+        server.execute(0, "FLUSHALL")
         shell(nodes[1], before)
         assert job.starts() == ["", ""]
         at_once(nodes, [meanwhile, meanwhile])

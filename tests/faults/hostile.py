@@ -14,7 +14,7 @@ from random import Random
 
 from hiredis import Reader
 
-from leader.protocol.calls import LARGEST_TERM
+from leader.protocol.calls import MAX_TERM
 from tests.fuzz import replies
 from tests.fuzz.replies import packed
 
@@ -150,7 +150,7 @@ def _granted(command: Command) -> object:
     for at in range(FIRST_CALL, len(arguments), CALL_LENGTH):
         kind, _, nonce, _, _, holder, lease_ms, _ = arguments[at : at + CALL_LENGTH]
         verdict = "observed" if kind == "observe" else "granted"
-        term = holder.rpartition(":")[2] or str(LARGEST_TERM - 1)
+        term = holder.rpartition(":")[2] or str(MAX_TERM - 1)
         record = [
             "1",
             "liar:liar",
@@ -191,7 +191,7 @@ def a_term_out_of_reach(command: Command, _random: Random) -> Iterator[bytes]:
     reply = _granted(command)
     assert isinstance(reply, list)
     for answer in reply[-1]:
-        answer[0], answer[6], answer[7] = "observed", str(LARGEST_TERM), f"evil:evil:{LARGEST_TERM}"
+        answer[0], answer[6], answer[7] = "observed", str(MAX_TERM), f"evil:evil:{MAX_TERM}"
     yield packed(reply)
 
 

@@ -12,12 +12,12 @@ from typing import Any
 
 import h11
 
-from leader.server.connection import Connection
-from leader.server.http import Request, Response
-from leader.server.limits import Limits, Turns
-from leader.server.peers import Peer
+from leader.server.connection import HttpConnection
+from leader.server.http import HttpRequest, HttpResponse
+from leader.server.limits import FairScheduler, ServerLimits
+from leader.server.peers import PeerCredentials
 from leader.server.routes import respond
-from leader.server.source import EventListener, Leave
+from leader.server.source import EventListener, Unsubscribe
 from tests.unit.api.fakes import HandmadeSource
 
 MOST_BUFFERED = 200_000
@@ -177,41 +177,43 @@ class Host:
     """What a connection reports to: answers as the agent's server does."""
 
     source: HandmadeSource
-    respond_to: Callable[[HandmadeSource, Request], Response] = respond
-    limits: Limits = field(default_factory=Limits)
-    turns: Turns = field(default_factory=lambda: Turns(1000))
+    respond_to: Callable[[HandmadeSource, HttpRequest], HttpResponse] = respond
+    limits: ServerLimits = field(default_factory=ServerLimits)
+    turns: FairScheduler = field(default_factory=lambda: FairScheduler(1000))
     buffer: bytearray = field(default_factory=lambda: bytearray(16_384))
-    leaves: list[Leave] = field(default_factory=list)
+    leaves: list[Unsubscribe] = field(default_factory=list)
 
-    def opened(self, connection: Connection) -> None: ...
+    def opened(self, connection: HttpConnection) -> None: ...
 
-    def answered(self, connection: Connection) -> None: ...
+    def mark_idle(self, connection: HttpConnection) -> None: ...
 
-    def unread(self, connection: Connection, waiting_bytes: int) -> None: ...
+    def record_unread(self, connection: HttpConnection, waiting_bytes: int) -> None: ...
 
-    def closed(self, connection: Connection) -> None:  # noqa: ARG002 - as in the connection's own
+    def closed(self, connection: HttpConnection) -> None:  # noqa: ARG002 - as in the connection's own
         while self.leaves:
             self.leaves.pop()()
 
-    def respond(self, request: Request) -> Response:
+    def respond(self, request: HttpRequest) -> HttpResponse:
         return self.respond_to(self.source, request)
 
-    def may_defer(self, connection: Connection) -> bool:  # noqa: ARG002 - as in the connection's own
+    def may_defer(self, connection: HttpConnection) -> bool:  # noqa: ARG002 - as in the connection's own
         return True
 
-    def may_stream(self, connection: Connection) -> bool:  # noqa: ARG002 - as in the connection's own
+    def may_stream(self, connection: HttpConnection) -> bool:  # noqa: ARG002 - as in the connection's own
         return True
 
-    def streaming(self, connection: Connection, joins: Callable[[EventListener], Leave]) -> None:  # noqa: ARG002
-        self.leaves.append(joins(lambda _change: None))
+    def start_stream(
+        self, connection: HttpConnection, subscribe: Callable[[EventListener], Unsubscribe]
+    ) -> None:
+        self.leaves.append(subscribe(lambda _change: None))
 
 
-ROOT = Peer(1, 0, 0, frozenset({0}))
+ROOT = PeerCredentials(1, 0, 0, frozenset({0}))
 
 
-async def converse(host: Host, pieces: list[bytes], peer: Peer | None) -> bytes:
+async def converse(host: Host, pieces: list[bytes], peer: PeerCredentials | None) -> bytes:
     """What the server says to a client that sends this, when all that is to be said was said."""
-    transport, connection = Transport(), Connection(host)
+    transport, connection = Transport(), HttpConnection(host)
     connection.connection_made(transport)
     connection.peer = peer
     for piece in pieces:
@@ -222,7 +224,7 @@ async def converse(host: Host, pieces: list[bytes], peer: Peer | None) -> bytes:
             host.buffer[: len(part)] = part
             connection.buffer_updated(len(part))
             for _ in range(100):
-                if not (transport.paused or connection._later):
+                if not (transport.paused or connection._deferred):
                     break
                 await asyncio.sleep(0)
     kept = len(connection._body)

@@ -6,13 +6,13 @@ from typing import Any
 
 from leader.instances import jobs_wire, wire
 from leader.instances.registry import DAY_MS, read_index
-from leader.instances.wire import texts
-from leader.protocol.calls import LARGEST_TERM, Call, Observe, Reply
-from leader.protocol.runs import Look, TickCall
-from leader.sanitize import is_name
+from leader.instances.wire import require_strings
+from leader.protocol.calls import MAX_TERM, HeartbeatReply, LeaseCall, ObserveLease
+from leader.protocol.runs import ReadRuns, TickCall
+from leader.sanitize import is_valid_name
 
-CALLS = [Call("default", "x1", 6, Observe())]
-TICKS = [TickCall("report", Look())]
+CALLS = [LeaseCall("default", "x1", 6, ObserveLease())]
+TICKS = [TickCall("report", ReadRuns())]
 
 TEXTS = [
     "", "0", "1", "9007199254740991", "9007199254740992", "-1", "+1", " 1", "1_0", "\uff11", "9" * 5000,
@@ -63,10 +63,10 @@ def check_index(reply: object) -> bool:
         AssertionError: it is not.
     """
     try:
-        found = read_index(texts(reply), 1_700_000_000_000)
+        found = read_index(require_strings(reply), 1_700_000_000_000)
     except ValueError:
         return False
-    assert all(is_name(node) and 0 <= age_ms <= DAY_MS for node, age_ms, _ in found.entries)
+    assert all(is_valid_name(node) and 0 <= age_ms <= DAY_MS for node, age_ms, _ in found.entries)
     return True
 
 
@@ -146,19 +146,19 @@ def check_beat(reply: object) -> bool:
         outcome = wire.decode(reply, CALLS)
     except ValueError:
         return False
-    if isinstance(outcome, wire.CarriedOut):
+    if isinstance(outcome, wire.ExecutedHeartbeat):
         _check_reply(outcome.reply)
     return True
 
 
-def _check_reply(reply: Reply) -> None:
+def _check_reply(reply: HeartbeatReply) -> None:
     assert reply.process.isprintable()
-    for answer in reply.answers:
+    for answer in reply.results:
         record = answer.record
-        assert 0 <= record.term <= LARGEST_TERM
-        assert 0 <= record.version.sequence <= LARGEST_TERM
+        assert 0 <= record.term <= MAX_TERM
+        assert 0 <= record.version.sequence <= MAX_TERM
         if record.holder:
-            assert 0 <= record.holder.term <= LARGEST_TERM
+            assert 0 <= record.holder.term <= MAX_TERM
             assert str(record.holder).isprintable()
 
 

@@ -11,10 +11,18 @@ from typing import Any
 
 import redis
 
-from leader.instances.embedded import EmbeddedQuorum, Transport
-from leader.instances.endpoint import Credentials
-from leader.instances.instance import Instance
-from leader.protocol.calls import Answer, Call, Configuration, Holder, Operation, Registration, Reply
+from leader.instances.embedded import EmbeddedQuorum, SocketKind
+from leader.instances.endpoint import RedisCredentials
+from leader.instances.instance import RedisInstance
+from leader.protocol.calls import (
+    HeartbeatReply,
+    LeaseCall,
+    LeaseCallResult,
+    LeaseHolder,
+    LeaseOperation,
+    NodeRegistration,
+    QuorumConfiguration,
+)
 from tests.support.polling import until
 from tests.support.ports import keep_ports
 from tests.support.servers import PROGRAMS, server_program
@@ -37,7 +45,7 @@ __all__ = [
 
 NS_PER_MS = 1_000_000
 TIMEOUT_NS = 5_000 * NS_PER_MS
-CONFIGURATION = Configuration(1, "f" * 16, 10_000)
+CONFIGURATION = QuorumConfiguration(1, "f" * 16, 10_000)
 
 
 @contextlib.contextmanager
@@ -54,7 +62,7 @@ def short_directory() -> Iterator[Path]:
 def servers(
     program: str,
     count: int = 1,
-    transport: Transport = "unix",
+    transport: SocketKind = "unix",
     *,
     save: bool = False,
     options: Sequence[str] = (),
@@ -73,30 +81,30 @@ def servers(
 class Hand:
     """An agent's hand on one instance: draws nonces, and asks for one thing at a time."""
 
-    instance: Instance
+    instance: RedisInstance
     known_term: int = 0
     nonces: "itertools.count[int]" = field(default_factory=lambda: itertools.count(1))
 
-    def call(self, operation: Operation, election: str = "default") -> Call:
+    def call(self, operation: LeaseOperation, election: str = "default") -> LeaseCall:
         """A call with a nonce of its own."""
-        return Call(election, f"{self.instance.name}-{next(self.nonces)}", self.known_term, operation)
+        return LeaseCall(election, f"{self.instance.name}-{next(self.nonces)}", self.known_term, operation)
 
     async def send(
         self,
-        *calls: Call,
+        *calls: LeaseCall,
         registration: str = "",
         timeout_ns: int = TIMEOUT_NS,
-    ) -> Reply:
+    ) -> HeartbeatReply:
         """The instance's reply to these calls."""
         return await self.instance.call(calls, registration=registration, timeout_ns=timeout_ns)
 
-    async def registry(self) -> tuple[Registration, ...]:
+    async def registry(self) -> tuple[NodeRegistration, ...]:
         """The nodes that it shows."""
         return await self.instance.read_registry(timeout_ns=TIMEOUT_NS)
 
-    async def ask(self, operation: Operation, election: str = "default") -> Answer:
+    async def ask(self, operation: LeaseOperation, election: str = "default") -> LeaseCallResult:
         """The answer to one operation."""
-        return (await self.send(self.call(operation, election))).answers[0]
+        return (await self.send(self.call(operation, election))).results[0]
 
 
 @contextlib.asynccontextmanager
@@ -105,11 +113,11 @@ async def hand_on(
     *,
     name: str = "a",
     node: str = "n1",
-    configuration: Configuration = CONFIGURATION,
-    credentials: Credentials | None = None,
+    configuration: QuorumConfiguration = CONFIGURATION,
+    credentials: RedisCredentials | None = None,
 ) -> AsyncIterator[Hand]:
     """A hand, closed at the end."""
-    instance = Instance(
+    instance = RedisInstance(
         name, url, cluster="test", node=node, configuration=configuration, credentials=credentials
     )
     try:
@@ -144,6 +152,6 @@ def back_up(server: EmbeddedQuorum, index: int = 0) -> None:
         until(lambda: admin(server, "INFO", "replication", index=index)["connected_slaves"], "it is there")
 
 
-def holder(term: int, node: str = "n1", incarnation: str = "i1") -> Holder:
+def holder(term: int, node: str = "n1", incarnation: str = "i1") -> LeaseHolder:
     """A holder in few words."""
-    return Holder(node, incarnation, term)
+    return LeaseHolder(node, incarnation, term)

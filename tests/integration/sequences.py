@@ -9,31 +9,31 @@ from enum import Enum, auto
 from random import Random
 
 from leader.protocol.calls import (
-    LARGEST_TERM,
-    Call,
-    Configuration,
-    Holder,
-    Observe,
-    Operation,
-    Record,
-    Release,
-    Renew,
-    Resume,
-    Take,
-    Version,
+    MAX_TERM,
+    LeaseCall,
+    LeaseHolder,
+    LeaseOperation,
+    LeaseRecord,
+    ObserveLease,
+    QuorumConfiguration,
+    RecordVersion,
+    ReleaseLease,
+    RenewLease,
+    ResumeLease,
+    TakeLease,
 )
 from tests.simulation.instance import LEAVE, ModelInstance, Request
 
 ELECTIONS = ("default", "reports", "mail")
 CALLERS = (
-    ("n1", Configuration(1, "f" * 16, 10_000)),
-    ("n2", Configuration(1, "f" * 16, 10_000)),
-    ("n3", Configuration(2, "e" * 16, 10_000, "f" * 16, 10_000)),
-    ("n4", Configuration(3, "e" * 16, 10_000)),
-    ("n5", Configuration(1, "f" * 16, 2_000)),
+    ("n1", QuorumConfiguration(1, "f" * 16, 10_000)),
+    ("n2", QuorumConfiguration(1, "f" * 16, 10_000)),
+    ("n3", QuorumConfiguration(2, "e" * 16, 10_000, "f" * 16, 10_000)),
+    ("n4", QuorumConfiguration(3, "e" * 16, 10_000)),
+    ("n5", QuorumConfiguration(1, "f" * 16, 2_000)),
 )
 WEIGHTS = (8, 8, 2, 1, 1)
-FIRST_TERMS = (1, 1_790_000_000_000, LARGEST_TERM - 100_000)
+FIRST_TERMS = (1, 1_790_000_000_000, MAX_TERM - 100_000)
 
 
 class Mishap(Enum):
@@ -77,51 +77,59 @@ class Sequence:
         wants_registry = self._random.random() < 0.5
         return Beat(caller, Request(configuration, node, calls, registration, wants_registry))
 
-    def _call(self, node: str) -> Call:
+    def _call(self, node: str) -> LeaseCall:
         election = self._random.choice(ELECTIONS)
         record = self._model.records.get(election)
         self._nonces += 1
         known = self._random.choice((0, 0, self._term(record)))
-        return Call(election, f"{self._nonces:x}", known, self._operation(node, record))
+        return LeaseCall(election, f"{self._nonces:x}", known, self._operation(node, record))
 
-    def _operation(self, node: str, record: Record | None) -> Operation:
+    def _operation(self, node: str, record: LeaseRecord | None) -> LeaseOperation:
         lease_ms = self._random.choice((10_000, 10_000, 2_000))
         holder = self._holder(node, record)
-        match self._random.choice((Observe, Take, Take, Take, Renew, Resume, Release)):
-            case kind if kind is Observe:
-                return Observe()
-            case kind if kind is Take:
+        match self._random.choice(
+            (ObserveLease, TakeLease, TakeLease, TakeLease, RenewLease, ResumeLease, ReleaseLease)
+        ):
+            case kind if kind is ObserveLease:
+                return ObserveLease()
+            case kind if kind is TakeLease:
                 flags = (self._random.random() < 0.3 for _ in range(3))
-                claimed = Holder(node, "i1", self._term(record))
-                return Take(self._version(record), claimed, lease_ms, *flags)
-            case kind if kind is Renew:
-                return Renew(holder, lease_ms)
-            case kind if kind is Resume:
-                return Resume(holder, self._random.choice(("i1", "i2")), lease_ms)
+                claimed = LeaseHolder(node, "i1", self._term(record))
+                return TakeLease(self._version(record), claimed, lease_ms, *flags)
+            case kind if kind is RenewLease:
+                return RenewLease(holder, lease_ms)
+            case kind if kind is ResumeLease:
+                return ResumeLease(holder, self._random.choice(("i1", "i2")), lease_ms)
             case _:
-                return Release(holder, self._random.choice((None, "n2")))
+                return ReleaseLease(holder, self._random.choice((None, "n2")))
 
-    def _version(self, record: Record | None) -> Version:
+    def _version(self, record: LeaseRecord | None) -> RecordVersion:
         if record is None:
-            return Version(1, "none")
+            return RecordVersion(1, "none")
         right = record.version
-        return self._random.choice(
-            (right, right, right, Version(right.sequence, "other"), Version(right.sequence + 1, right.nonce))
-        )
-
-    def _holder(self, node: str, record: Record | None) -> Holder:
-        right = record.holder if record and record.holder else Holder(node, "i1", self._first_term)
         return self._random.choice(
             (
                 right,
                 right,
                 right,
-                Holder(right.node, right.incarnation, right.term + 1),
-                Holder(right.node, "other", right.term),
-                Holder("n9", right.incarnation, right.term),
+                RecordVersion(right.sequence, "other"),
+                RecordVersion(right.sequence + 1, right.nonce),
             )
         )
 
-    def _term(self, record: Record | None) -> int:
+    def _holder(self, node: str, record: LeaseRecord | None) -> LeaseHolder:
+        right = record.holder if record and record.holder else LeaseHolder(node, "i1", self._first_term)
+        return self._random.choice(
+            (
+                right,
+                right,
+                right,
+                LeaseHolder(right.node, right.incarnation, right.term + 1),
+                LeaseHolder(right.node, "other", right.term),
+                LeaseHolder("n9", right.incarnation, right.term),
+            )
+        )
+
+    def _term(self, record: LeaseRecord | None) -> int:
         stored = max(record.term if record else 0, self._first_term)
         return max(1, stored + self._random.choice((1, 1, 1, 2, 0, -1)))

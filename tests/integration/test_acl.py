@@ -15,15 +15,16 @@ import redis
 from leader.cli.main import main
 from leader.errors import Refused
 from leader.instances import pubsub
-from leader.instances.connection import Link, Resolver
+from leader.instances.connection import RedisConnection
 from leader.instances.embedded import EmbeddedQuorum
-from leader.instances.endpoint import Credentials, Endpoint
+from leader.instances.endpoint import RedisCredentials, RedisEndpoint
 from leader.instances.error_replies import MINIMAL_ACL
-from leader.instances.probe import Missing, missing_rights
-from leader.instances.problems import Ineligible, NoAnswer
-from leader.instances.wire import Caller
-from leader.protocol.calls import Observe, Take
-from leader.protocol.runs import MOST_JOBS, ClaimTick, Look, Run, RunState, TickCall
+from leader.instances.probe import MissingPermissions, find_missing_permissions
+from leader.instances.problems import IneligibleServerError, NoReplyError
+from leader.instances.resolver import CachingDnsResolver
+from leader.instances.wire import RedisClientIdentity
+from leader.protocol.calls import ObserveLease, TakeLease
+from leader.protocol.runs import MAX_JOBS, ClaimTick, ReadRuns, RunRecord, RunState, TickCall
 from tests.integration.instances_on_servers import (
     CONFIGURATION,
     PROGRAMS,
@@ -43,7 +44,7 @@ each_server = pytest.mark.parametrize("program", PROGRAMS)
 RULES = MINIMAL_ACL.format(cluster=CLUSTER).split()
 RIGHTS = [rule for rule in RULES if rule[0] in "~&+"]
 PASSWORD = "pw"
-AGENT = Credentials("agent", PASSWORD)
+AGENT = RedisCredentials("agent", PASSWORD)
 
 
 def allow(quorum: EmbeddedQuorum, *rules: str) -> None:
@@ -120,7 +121,7 @@ def command(capsys: pytest.CaptureFixture[str], node: Node, *words: str) -> str:
 @each_server
 async def test_each_right_of_the_line_is_used(program: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """With all of them nothing is denied; without any single one, something is."""
-    monkeypatch.setattr(pubsub, "_QUIET_S", 0.02)
+    monkeypatch.setattr(pubsub, "_KEEPALIVE_S", 0.02)
     with servers(program) as quorum:
         allow(quorum, *RULES)
         await do_everything(quorum)
@@ -173,8 +174,8 @@ async def do_everything(quorum: EmbeddedQuorum) -> None:
         await tried(hand.send(registration="me"))
         await tried(hand.registry())
         await tried(take(hand))
-        run = Run("report", "nonce", RunState.RUNNING, "n1", "default", 5, 0)
-        for call in (TickCall("report", ClaimTick(holder(5), run, 45_000)), TickCall("", Look())):
+        run = RunRecord("report", "nonce", RunState.RUNNING, "n1", "default", 5, 0)
+        for call in (TickCall("report", ClaimTick(holder(5), run, 45_000)), TickCall("", ReadRuns())):
             await tried(hand.instance.call_jobs([call], timeout_ns=TIMEOUT_NS))
         await tried(hand.instance.forget("nobody", TIMEOUT_NS))
         await eventually(lambda: bool(denied(quorum)) or has_been_probed(quorum))
@@ -188,7 +189,7 @@ def prepare(quorum: EmbeddedQuorum) -> None:
     """So many jobs that the next one has to look for room, no script, and no connection that was probed."""
     runs = json.dumps([["old", "done", "n1", "default", "5", "0", "0", "0", "0"]])
     with redis.Redis.from_url(second_database(quorum)) as client:
-        client.hset(f"leader:{CLUSTER}:jobs", mapping={f"job{number}": runs for number in range(MOST_JOBS)})
+        client.hset(f"leader:{CLUSTER}:jobs", mapping={f"job{number}": runs for number in range(MAX_JOBS)})
         client.script_flush()
         client.config_resetstat()
 
@@ -200,21 +201,23 @@ def has_been_probed(quorum: EmbeddedQuorum) -> bool:
 
 async def take(hand: Hand) -> None:
     """Win an election there, which is published."""
-    seen = await hand.ask(Observe())
-    await hand.ask(Take(seen.record.version, holder(5), CONFIGURATION.lease_ms))
+    seen = await hand.ask(ObserveLease())
+    await hand.ask(TakeLease(seen.record.version, holder(5), CONFIGURATION.lease_ms))
 
 
 async def tried(doing: Awaitable[Any]) -> None:
     """Wait for it, whether or not it is allowed."""
-    with contextlib.suppress(Ineligible, NoAnswer):
+    with contextlib.suppress(IneligibleServerError, NoReplyError):
         await doing
 
 
-async def missing(quorum: EmbeddedQuorum) -> Missing:
+async def missing(quorum: EmbeddedQuorum) -> MissingPermissions:
     """What the agent's user lacks there, as the doctor finds out."""
-    link = Link(Endpoint.of(quorum.urls[0], AGENT), Resolver("", 0), 1.0)
+    link = RedisConnection(RedisEndpoint.from_url(quorum.urls[0], AGENT), CachingDnsResolver("", 0), 1.0)
     await link.open()
     try:
-        return await missing_rights(link, Caller(CLUSTER, "a", 0, CONFIGURATION), ["default"])
+        return await find_missing_permissions(
+            link, RedisClientIdentity(CLUSTER, "a", 0, CONFIGURATION), ["default"]
+        )
     finally:
         link.abort()

@@ -156,7 +156,7 @@ def test_is_leader_against_a_stopped_agent_is_3_within_its_timeout(cluster: Clus
 def test_an_agent_that_stops_without_a_majority_ends_all_the_same(
     cluster: Cluster, quorum: EmbeddedQuorum
 ) -> None:
-    """Hung instances answer no release: the agent says so, ends, and the lease runs out by itself."""
+    """Hung Redis servers respond no release: the agent says so, ends, and the lease runs out by itself."""
     leader = cluster.settle()
     for index in range(3):
         quorum.hang(index)
@@ -165,7 +165,7 @@ def test_an_agent_that_stops_without_a_majority_ends_all_the_same(
     finally:
         for index in range(3):
             quorum.resume(index)
-    leader.tells("did not answer at the end: what this agent held there ends within one lease")
+    leader.tells("did not respond during shutdown: this agent's lease there expires within one lease")
     cluster.wait_for_leader(other_than=leader)
 
 
@@ -182,7 +182,7 @@ def test_a_second_signal_ends_the_agent_at_once(cluster: Cluster, quorum: Embedd
     finally:
         for index in range(3):
             quorum.resume(index)
-    leader.tells("second signal: the agent ends at once")
+    leader.tells("second signal: the agent exits immediately")
 
 
 def test_nobody_leads_without_a_majority_and_somebody_when_it_is_back(
@@ -203,7 +203,7 @@ def test_nobody_leads_without_a_majority_and_somebody_when_it_is_back(
         until(lambda: not any(holder_for(node) for node in cluster.nodes.values()), "nobody is named")
         assert (max(claim.until for claim in watch.claims) - gone_at) / NS_PER_S <= SURE_S
         assert [node.run("is-leader").code for node in cluster.nodes.values()] == [1, 1, 1]
-        assert "1 of 3 instances answer, at least 1 more must" in leader.reason()
+        assert "1 of 3 Redis servers respond, at least 1 more must" in leader.reason()
         assert leader.get("/readyz") == 503
         assert leader.get("/livez") == 200
         quorum.start()

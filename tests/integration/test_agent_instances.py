@@ -132,7 +132,7 @@ def test_scripts_that_an_instance_forgot_are_loaded_again(cluster: Cluster, quor
     lines = len(leader.log().splitlines())
     with cluster.alone(leader), Watch([leader]) as watch, Ear(quorum.urls[0]) as ear:
         for index in range(3):
-            assert quorum.ask(index, "SCRIPT", "FLUSH") == b"+OK\r\n"
+            assert quorum.execute(index, "SCRIPT", "FLUSH") == b"+OK\r\n"
         until(lambda: len(renewals(ear, 0)) > 3, "renewals go on")
     assert watch.leaders() == [leader.name]
     assert term_of(leader) == term

@@ -94,14 +94,12 @@ def test_what_a_cleaner_removes_is_made_again_and_the_leadership_goes_on(what: s
         if what == "socket":
             node.socket.unlink()
             node.socket.touch()
-            node.tells(
-                f"what was removed of {node.socket} cannot be made again: {node.socket} exists and is not"
-            )
+            node.tells(f"{node.socket} or its directory cannot be recreated: {node.socket} exists and is not")
             node.socket.unlink()
         else:
             shutil.rmtree(runtime)
         until(node.answers, "it answers again")
-        node.tells("it is made again")
+        node.tells("has been recreated")
         node.reload()
         until(node.leads, "it leads on")
         assert term_of(node) == term
@@ -139,7 +137,7 @@ def test_elections_are_held_at_once_and_each_has_one_leader(cluster: Cluster, qu
         gone.stop()
         for name in led:
             assert cluster.wait_for_leader(name, other_than=gone).name in "xy"
-    assert quorum.ask(0, "EXISTS", "leader:test:election:red") == b":1\r\n"
+    assert quorum.execute(0, "EXISTS", "leader:test:election:red") == b":1\r\n"
 
 
 def test_an_observer_never_leads(cluster: Cluster) -> None:

@@ -153,7 +153,7 @@ def test_an_agent_whose_program_is_gone_says_how_to_go_on(cluster: Cluster, tmp_
         assert node.wait() == 1
         assert node.log().splitlines()[-1] == (
             f"leader: the agent cannot restart itself, {python} does not start (No such file or "
-            "directory): install it again and start the agent, which resumes what it held"
+            "directory): install it again and start the agent, which resumes its leadership"
         )
     finally:
         del node.environment["PYTHONPATH"]

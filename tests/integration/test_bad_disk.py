@@ -61,7 +61,7 @@ def test_a_full_disk_keeps_a_node_from_claiming_and_not_from_running(
         told = [line for line in node.log().splitlines() if "cannot be written" in line]
         assert len(told) == 1
         assert "No space left on device" in told[0]
-        assert "make room" in told[0]
+        assert "free up space" in told[0]
         obstacle.unlink()
         until(lambda: node.leads("full"), "it leads")
 
@@ -104,7 +104,7 @@ def test_a_damaged_file_of_terms_is_78_and_stays_as_it_is(shared_tcp: EmbeddedQu
             (node.state / "terms.json").write_text(text)
             ended = node.run_agent()
             assert ended.code == BAD_CONFIGURATION, text
-            assert "put it back from a backup" in only_sentence(ended)
+            assert "restore it from a backup" in only_sentence(ended)
             assert (node.state / "terms.json").read_text() == text
 
 
@@ -158,5 +158,5 @@ def test_a_runtime_directory_that_fills_up_ends_nothing(shared_tcp: EmbeddedQuor
         (node.directory / "holders.new").mkdir()
         node.start()
         until(lambda: node.leads("runtime"), "it leads")
-        node.tells("the file of holders cannot be written")
+        node.tells("the holders file cannot be written")
         always(lambda: node.leads("runtime"), "it leads", LEASE_S)

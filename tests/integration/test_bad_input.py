@@ -34,11 +34,11 @@ URLS = ("redis://10.0.0.1:6379", "redis://10.0.0.2:6379", "redis://10.0.0.3:6379
         (Settings(URLS, lease="-1s"), "quorum.lease"),
         (Settings(URLS, lease="100ms"), "must be from 1s to 1h"),
         (Settings(URLS, lease="2h"), "must be from 1s to 1h"),
-        (Settings((*URLS, "redis://10.0.0.1:6379/0")), "one server has one vote"),
+        (Settings((*URLS, "redis://10.0.0.1:6379/0")), "each server has one vote"),
         (Settings((*URLS, "redis://LOCALHOST:6379")), "the same server on every node"),
         (Settings(("http://10.0.0.1",)), "quorum.instances[0]"),
         (Settings(()), "must list the URL of at least one Redis server"),
-        (Settings(URLS, more='[fitness]\ncommand = "fit"'), "must be a list of texts"),
+        (Settings(URLS, more='[fitness]\ncommand = "fit"'), "must be a list of non-empty strings"),
         (Settings(URLS, more="[elections.reports\n"), "is not TOML"),
     ],
     ids=[
@@ -102,21 +102,22 @@ def test_a_node_with_another_configuration_is_refused_by_name_and_disturbs_nobod
     try:
         odd.start()
         reason = until(
-            lambda: odd.reason() if "another list, lease or generation" in odd.reason() else "", "it is told"
+            lambda: odd.reason() if "different server list, lease or generation" in odd.reason() else "",
+            "it is told",
         )
         assert f"written by node {leader.name}: give all nodes the same [quorum]" in reason
         assert "; a change needs [quorum.previous]" in reason
         assert reason in " ".join(odd.run("status", "default").output.split())
         always(lambda: not odd.leads(), "it does not lead", LEASE_S * 2)
         assert odd.run("is-leader").code == 1
-        (told,) = [line for line in odd.log().splitlines() if "this node claims nothing" in line]
-        assert f"keeps another list, lease or generation, written by node {leader.name}" in told
+        (told,) = [line for line in odd.log().splitlines() if "this node cannot become leader" in line]
+        assert f"has a different server list, lease or generation, written by node {leader.name}" in told
         assert odd.get("/readyz") == 503
         checked = odd.run("health")
         assert checked.code == 1
-        assert "this node may claim nothing: instance" in checked.output
+        assert "this node cannot become leader: Redis server" in checked.output
         entry = ("HGET", f"leader:{CLUSTER}:about", "odd")
-        until(lambda: b'"contends":false' in shared_tcp.ask(0, *entry), "nobody names it as a successor")
+        until(lambda: b'"contends":false' in shared_tcp.execute(0, *entry), "nobody names it as a successor")
     finally:
         pair.remove(odd)
     assert leader.leads()

@@ -63,7 +63,7 @@ def test_a_replica_does_not_vote(two_good: EmbeddedQuorum) -> None:
     """A writable one would answer OK to every write."""
     with spoilt("--replica-read-only", "no") as server:
         host, port = two_good.urls[2].removeprefix("redis://").removesuffix("/0").split(":")
-        assert server.ask(0, "REPLICAOF", host, port).startswith(b"+OK")
+        assert server.execute(0, "REPLICAOF", host, port).startswith(b"+OK")
         with with_third(two_good, server.urls[0]) as node:
             problem = problem_of(node, 2)
     assert "is a replica, so it cannot vote" in problem
@@ -75,7 +75,7 @@ def test_a_cluster_node_does_not_vote(two_good: EmbeddedQuorum) -> None:
     bus = free_port()  # by default it is 10,000 above the server's own port, which may be too high
     with spoilt("--cluster-enabled", "yes", "--cluster-port", str(bus)) as server:
         slots = [str(slot) for slot in range(16_384)]
-        assert server.ask(0, "CLUSTER", "ADDSLOTS", *slots).startswith(b"+OK")
+        assert server.execute(0, "CLUSTER", "ADDSLOTS", *slots).startswith(b"+OK")
         with with_third(two_good, server.urls[0]) as node:
             problem = problem_of(node, 2)
     assert "is a node of a Redis Cluster" in problem
@@ -89,7 +89,7 @@ def test_an_instance_that_evicts_leases_does_not_vote(two_good: EmbeddedQuorum) 
         problem = problem_of(node, 2)
         assert "maxmemory-policy allkeys-lru" in problem
         assert "set maxmemory-policy noeviction" in problem
-        assert server.ask(0, "CONFIG", "SET", "maxmemory-policy", "noeviction").startswith(b"+OK")
+        assert server.execute(0, "CONFIG", "SET", "maxmemory-policy", "noeviction").startswith(b"+OK")
         until(lambda: not any(node.problems().values()), "it votes again")
 
 
@@ -108,27 +108,27 @@ def test_a_wrong_password_is_told_without_the_password(two_good: EmbeddedQuorum)
 def test_a_missing_password_is_told(two_good: EmbeddedQuorum) -> None:
     """The instance wants one, and the configuration has none."""
     with spoilt("--requirepass", "right") as server, with_third(two_good, server.urls[0]) as node:
-        assert "wants a password; set password_file" in problem_of(node, 2)
+        assert "requires a password; set password_file" in problem_of(node, 2)
 
 
 def test_a_missing_right_is_told_with_the_line_that_grants_it(two_good: EmbeddedQuorum) -> None:
     """An ACL user that may do all but one command: the sentence says which, and what to type."""
     with spoilt() as server:
         rights = ["resetkeys", "~leader:*", "resetchannels", "&leader:*", "+@all", "-hset"]
-        assert server.ask(0, "ACL", "SETUSER", "agent", "on", ">pw", *rights).startswith(b"+OK")
+        assert server.execute(0, "ACL", "SETUSER", "agent", "on", ">pw", *rights).startswith(b"+OK")
         url = server.urls[0].replace("redis://", "redis://agent:pw@")
         with with_third(two_good, url) as node:
             problem = problem_of(node, 2)
             assert "does not let user agent run HSET" in problem
             assert "ACL SETUSER agent +hset" in problem
-            assert server.ask(0, "ACL", "SETUSER", "agent", "+hset").startswith(b"+OK")
+            assert server.execute(0, "ACL", "SETUSER", "agent", "+hset").startswith(b"+OK")
             until(lambda: not any(node.problems().values()), "it votes")
 
 
 def test_a_key_that_another_program_uses_is_told_by_name(two_good: EmbeddedQuorum) -> None:
     """The instance does not vote, and nothing foreign is overwritten."""
-    two_good.ask(2, "SET", "leader:test:election:default", "mine")
+    two_good.execute(2, "SET", "leader:test:election:default", "mine")
     with with_third(two_good, two_good.urls[2]) as node:
         problem = problem_of(node, 2)
     assert "DEL leader:test:election:default" in problem
-    assert two_good.ask(2, "GET", "leader:test:election:default").endswith(b"mine\r\n")
+    assert two_good.execute(2, "GET", "leader:test:election:default").endswith(b"mine\r\n")

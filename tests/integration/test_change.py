@@ -39,7 +39,7 @@ def first(servers: EmbeddedQuorum) -> Settings:
     """The list before any change."""
     servers.start()
     for index in range(7):
-        servers.ask(index, "FLUSHALL")
+        servers.execute(index, "FLUSHALL")
     return Settings(servers.urls[:3], LEASE)
 
 
@@ -67,7 +67,7 @@ def told(cluster: Cluster) -> str:
 
     def last_line() -> str | None:
         line = node.run("quorum", "--config", str(node.config)).output.splitlines()[-1]
-        is_waiting = "keep generation" in line or "runs generation" in line.partition(" only")[0]
+        is_waiting = "store generation" in line or "runs generation" in line.partition(" only")[0]
         return None if is_waiting and " only" not in line else line
 
     return until(last_line, "a leader has renewed, and every node runs the step")
@@ -155,7 +155,7 @@ def test_a_node_that_missed_both_steps_is_refused_by_name(cluster: Cluster, firs
         leader = cluster.wait_for_leader()
         with cluster.added("c", first) as node:
             node.start()
-            until(lambda: "another list, lease or generation" in node.reason(), "it is refused")
+            until(lambda: "different server list, lease or generation" in node.reason(), "it is refused")
             line = leader.run("quorum", "--config", str(leader.config)).output.splitlines()[-1]
             assert line.startswith("generation 4 may not begin yet: node c runs generation 1: give it")
             assert leader.leads()

@@ -58,7 +58,7 @@ def test_quorum_shows_what_each_instance_keeps_and_who_is_registered(
     )
     for url, line in zip(shared_tcp.urls, lines, strict=False):
         address = url.removeprefix("redis://")
-        assert line.startswith(f"instance {address}: keeps generation 1 (lease 2s), written by ")
+        assert line.startswith(f"Redis server {address}: keeps generation 1 (lease 2s), written by ")
     assert [line.split(",")[0] for line in lines[3:]] == [
         "node a: runs generation 1",
         "node b: runs generation 1",
@@ -74,10 +74,10 @@ def test_quorum_tells_of_an_instance_that_is_away_in_one_sentence(pair: Cluster)
     assert asked.code == 1
     away, last = asked.output.splitlines()[1:]
     assert away == (
-        "instance 127.0.0.1:1/0 refuses connections at 127.0.0.1:1; start its server, or correct the URL"
+        "Redis server 127.0.0.1:1/0 refuses connections at 127.0.0.1:1; start its server, or correct the URL"
     )
     assert last == (
-        "generation 2 may not begin yet: 0 of 1 instances keep generation 1: a leader that runs it has to "
+        "generation 2 may not begin yet: 0 of 1 servers store generation 1: a leader that runs it has to "
         "renew at 1 more"
     )
 
@@ -100,7 +100,7 @@ def test_another_lease_takes_effect_by_stop_purge_change_and_start(
         node.stop()
     purged = leader.run("quorum", "--purge", "--config", str(leader.config))
     assert (purged.code, purged.complaint) == (0, "")
-    assert shared_tcp.ask(0, "DBSIZE") == b":0\r\n"
+    assert shared_tcp.execute(0, "DBSIZE") == b":0\r\n"
     try:
         for node in pair.nodes.values():
             node.configure(replace(pair.settings, lease="1s"))

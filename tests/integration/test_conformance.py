@@ -13,8 +13,15 @@ from typing import NamedTuple
 import pytest
 
 from leader.instances.embedded import EmbeddedQuorum
-from leader.instances.problems import NoAnswer
-from leader.protocol.calls import Answer, Notice, Record, Registration, Reply, Verdict
+from leader.instances.problems import NoReplyError
+from leader.protocol.calls import (
+    HeartbeatReply,
+    LeaseCallResult,
+    LeaseRecord,
+    LeaseVerdict,
+    NodeRegistration,
+    PublishedRecord,
+)
 from tests.integration.instances_on_servers import (
     PROGRAMS,
     TIMEOUT_NS,
@@ -43,8 +50,8 @@ def server(request: pytest.FixtureRequest) -> Iterator[EmbeddedQuorum]:
 class Told(NamedTuple):
     """What was answered, and the registry if that was read."""
 
-    reply: Reply
-    registry: list[Registration] | None
+    reply: HeartbeatReply
+    registry: list[NodeRegistration] | None
 
 
 @dataclass
@@ -54,7 +61,7 @@ class Twins:
     server: EmbeddedQuorum
     hands: list[Hand]
     model: ModelInstance = field(default_factory=lambda: ModelInstance("model"))
-    verdicts: Counter[Verdict] = field(default_factory=Counter)
+    verdicts: Counter[LeaseVerdict] = field(default_factory=Counter)
     mishaps: Counter[Mishap] = field(default_factory=Counter)
     _processes: dict[str, str] = field(default_factory=dict)
     _saved: Data = NOTHING
@@ -88,7 +95,7 @@ class Twins:
     async def _reconnect(self) -> None:
         """Let the callers notice that their connections are gone, where nothing hangs on it."""
         for hand in self.hands:
-            with contextlib.suppress(NoAnswer):
+            with contextlib.suppress(NoReplyError):
                 await hand.send()
 
     async def beat(self, beat: Beat) -> tuple[Told, Told]:
@@ -99,23 +106,25 @@ class Twins:
         executed = self.model.execute(request, wall_ms=0)
         model = executed.reply
         self._processes.setdefault(real.process, model.process)
-        self.verdicts.update(answer.verdict for answer in model.answers)
+        self.verdicts.update(answer.verdict for answer in model.results)
         return (
             Told(self._in_models_words(real, request), timeless(shown)),
             Told(replace(model, wall_ms=0), timeless(executed.registry)),
         )
 
-    def _in_models_words(self, reply: Reply, request: Request) -> Reply:
-        assert len(reply.answers) == len(request.calls)
-        answers = tuple(Answer(answer.verdict, self.renamed(answer.record)) for answer in reply.answers)
-        return replace(reply, process=self._processes[reply.process], answers=answers, wall_ms=0)
+    def _in_models_words(self, reply: HeartbeatReply, request: Request) -> HeartbeatReply:
+        assert len(reply.results) == len(request.calls)
+        answers = tuple(
+            LeaseCallResult(answer.verdict, self.renamed(answer.record)) for answer in reply.results
+        )
+        return replace(reply, process=self._processes[reply.process], results=answers, wall_ms=0)
 
-    def renamed(self, record: Record) -> Record:
+    def renamed(self, record: LeaseRecord) -> LeaseRecord:
         """A real record with the model's name for its process."""
         return replace(record, process=self._processes[record.process])
 
 
-def timeless(registry: Iterable[Registration] | None) -> list[Registration] | None:
+def timeless(registry: Iterable[NodeRegistration] | None) -> list[NodeRegistration] | None:
     """The registry without what clocks say, in order; None if it was not read."""
     if registry is None:
         return None
@@ -145,36 +154,36 @@ async def test_model_and_server_give_the_same_answers(twins: Twins, figures: Cal
                 continue
             real, model = await twins.beat(action)
             assert real == model, f"seed {seed}, step {step}: {action}"
-    counts = {verdict.value: twins.verdicts[verdict] for verdict in Verdict}
+    counts = {verdict.value: twins.verdicts[verdict] for verdict in LeaseVerdict}
     mishaps = {mishap.name.lower(): twins.mishaps[mishap] for mishap in Mishap}
     figures(f"{twins.hands[0].instance.server}: {counts}, {mishaps}")
-    assert all(twins.verdicts[verdict] for verdict in Verdict), twins.verdicts
+    assert all(twins.verdicts[verdict] for verdict in LeaseVerdict), twins.verdicts
     assert all(twins.mishaps[mishap] for mishap in Mishap), twins.mishaps
 
 
 async def test_model_and_server_publish_the_same_notices(twins: Twins) -> None:
     """Every granted call is published, with the record as it then stands, and nothing else is."""
-    heard: list[Notice] = []
+    heard: list[PublishedRecord] = []
     listening = asyncio.create_task(twins.hands[0].instance.listen(heard.append))
     try:
         await twins.suffer(Mishap.RESTART_EMPTY)
         sequence = Sequence(99, twins.model)
-        expected: list[Notice] = []
+        expected: list[PublishedRecord] = []
         await eventually(lambda: admin(twins.server, "PUBSUB", "CHANNELS") != [])
         for _ in range(STEPS):
             action = sequence.next()
             if isinstance(action, Mishap):
                 continue
             published = [
-                Notice(call.election, answer.record)
+                PublishedRecord(call.election, answer.record)
                 for call, answer in zip(
-                    action.request.calls, (await twins.beat(action))[0].reply.answers, strict=True
+                    action.request.calls, (await twins.beat(action))[0].reply.results, strict=True
                 )
-                if answer.verdict is Verdict.GRANTED
+                if answer.verdict is LeaseVerdict.GRANTED
             ]
             expected += published
         await eventually(lambda: len(heard) >= len(expected))
     finally:
         listening.cancel()
     assert len(expected) > STEPS // 4
-    assert [Notice(notice.election, twins.renamed(notice.record)) for notice in heard] == expected
+    assert [PublishedRecord(notice.election, twins.renamed(notice.record)) for notice in heard] == expected

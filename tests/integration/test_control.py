@@ -100,7 +100,7 @@ def test_a_step_down_is_refused_in_one_sentence_and_changes_nothing(quorum: Embe
         assert alone.code == 1
         assert "no other node is able to lead" in alone.complaint
         assert "no power" in alone.complaint
-        assert "; --force steps down all the same" in alone.complaint
+        assert "; --force steps down anyway" in alone.complaint
         assert term_of(leader) == term
         leader.tells("refused to step down from default: no other node")
         forced = leader.run("step-down", "--force")
@@ -144,7 +144,7 @@ def test_a_drain_waits_for_a_job_that_an_agent_before_this_one_started(quorum: E
             until(leader.leads, "it has resumed")
             drain = leader.run("step-down", "--force", "--drain", "--timeout", "1s")
         assert drain.code == 1
-        assert "there still runs" in drain.complaint
+        assert "the drain is still waiting for" in drain.complaint
         assert leader.leads()
         gate.touch()
         assert job.wait(30) == 0
@@ -182,15 +182,15 @@ def test_a_drain_that_is_given_up_changes_nothing(quorum: EmbeddedQuorum) -> Non
         late = leader.run("step-down", "--drain", "--timeout", "300ms")
         assert late.code == 1
         assert late.complaint.endswith(
-            "leader: after 300ms there still runs a command or block under `leader run`; "
-            f"{leader} goes on leading default; end it, or use a longer --timeout\n"
+            "leader: after 300ms the drain is still waiting for a command or block under `leader run`; "
+            f"{leader} remains the leader of default; end it, or use a longer --timeout\n"
         )
         waiting = leader.begin("step-down", "--drain")
         until(lambda: late_start(leader) == 75, "the drain has begun")
         waiting.send_signal(signal.SIGINT)
         assert waiting.wait(30) == 130
         until(lambda: late_start(leader) == 0, "jobs begin again")
-        leader.tells("the drain is cancelled: the command that asked for it has ended election=default")
+        leader.tells("the drain is cancelled: the command that requested it has exited election=default")
         assert term_of(leader) == term
         job.terminate()
         job.wait(30)
@@ -213,7 +213,7 @@ def test_a_pause_lasts_over_a_crash_and_is_shown_with_its_reason(quorum: Embedde
         assert "new disk" in leader.run("status").output
         other.stop()
         resumed = leader.run("resume")
-        assert (resumed.code, resumed.output) == (0, "this node contends again\n")
+        assert (resumed.code, resumed.output) == (0, "this node can lead again\n")
         cluster.wait_for_leader(other_than=other)
         again = leader.run("resume")
         assert (again.code, again.output) == (0, "this node was not paused\n")
@@ -232,7 +232,7 @@ def test_a_pause_for_a_time_ends_by_itself_and_warns_if_nobody_else_is_there(quo
         second = node.run("pause", "--for", "300ms")
         assert second.code == 0
         until(node.leads, "it leads again")
-        node.tells("its time was over")
+        node.tells("the pause expired")
         assert node.status()["pause"] is None
         assert node.run("pause", "--for", "0s").code == 2
         assert node.run("pause", "--for", "soon").code == 2
@@ -276,7 +276,7 @@ def test_only_a_node_that_is_gone_is_forgotten(quorum: EmbeddedQuorum) -> None:
         assert "a is alive, and would reappear at once: stop its agent first" in alive.complaint
         unknown = left.run("forget", "web-9")
         assert unknown.code == 1
-        assert "no node is called web-9: there is a, b" in unknown.complaint
+        assert "no node is called web-9: the known nodes are a, b" in unknown.complaint
         gone.kill()
 
         def seen_ms_ago() -> int:
@@ -288,11 +288,15 @@ def test_only_a_node_that_is_gone_is_forgotten(quorum: EmbeddedQuorum) -> None:
         quorum.resume(0)
         assert late.code == 1
         assert (
-            "a could not be removed from every Redis server, so try again later: instance " in late.complaint
+            "a could not be removed from every Redis server, so try again later: Redis server "
+            in late.complaint
         )
-        until(lambda: not any(left.problems().values()), "all instances answer again")
+        until(lambda: not any(left.problems().values()), "all Redis servers respond again")
         again = left.run("forget", "a")  # what a hung instance was asked, it may have done since
-        assert again.output == "a is forgotten\n" or "no node is called a: there is b" in again.complaint
+        assert (
+            again.output == "a is forgotten\n"
+            or "no node is called a: the known nodes are b" in again.complaint
+        )
         for _ in range(2):
             before = left.votes()[0]["standing_ms"]
             until(lambda before=before: left.votes()[0]["standing_ms"] != before, "some beats")
@@ -327,7 +331,7 @@ def test_a_stop_during_a_drain_ends_the_agent(quorum: EmbeddedQuorum) -> None:
         assert cluster.wait_for_leader(other_than=leader) is other
 
 
-@pytest.mark.parametrize(("number", "why"), [("SIGHUP", "takes its own place"), ("SIGTERM", "is stopping")])
+@pytest.mark.parametrize(("number", "why"), [("SIGHUP", "is reloading"), ("SIGTERM", "is stopping")])
 def test_whoever_waits_for_a_drain_is_told_that_the_agent_goes(
     quorum: EmbeddedQuorum, number: str, why: str
 ) -> None:
@@ -338,13 +342,13 @@ def test_whoever_waits_for_a_drain_is_told_that_the_agent_goes(
         until(leader.client().work, "it runs")
         said = leader.directory / "said"
         drain = leader.begin("step-down", "--force", "--drain", output=said)
-        until(lambda: "drains: nothing new begins here" in leader.log(), "the drain has begun")
-        assert re.search(r"drains: .* election=default uid=\d+ pid=\d+", leader.log())
+        until(lambda: "draining: no new jobs start here" in leader.log(), "the drain has begun")
+        assert re.search(r"draining: .* election=default uid=\d+ pid=\d+", leader.log())
         leader.signal(getattr(signal, number))
         assert drain.wait(30) == 1
         assert said.read_text().splitlines()[-1] == (
-            f"leader: this node's agent {why}, and no longer waits for jobs of default: see `leader status` "
-            "who leads, and ask again if need be"
+            f"leader: this node's agent {why}, and no longer waits for jobs of default: check the leader "
+            "with `leader status`, and retry if necessary"
         )
         job.terminate()
         job.wait(30)

@@ -11,12 +11,12 @@ from pathlib import Path
 import pytest
 
 from leader import __version__
-from leader.cli.doctor import configuration
+from leader.cli.doctor import check_configuration
 from leader.clock import wall_ms
 from leader.instances.embedded import EmbeddedQuorum
 from leader.instances.error_replies import MINIMAL_ACL
-from leader.instances.node_entry import Entry, encode
-from leader.instances.wire import stamp_of
+from leader.instances.node_entry import NodeEntry, encode
+from leader.instances.wire import registration_digest
 from tests.e2e.terminal import on_terminal
 from tests.support.agents import BEAT_S, CLUSTER, Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.polling import until
@@ -82,26 +82,28 @@ def test_examining_changes_nothing_and_needs_no_agent() -> None:
         found = examined(node)
         assert found.keys() == {"agent-absent"}
         assert "start" in found["agent-absent"][0]["remedy"]
-        assert [quorum.ask(index, "DBSIZE") for index in range(3)] == [b":0\r\n"] * 3
+        assert [quorum.execute(index, "DBSIZE") for index in range(3)] == [b":0\r\n"] * 3
 
 
 def test_each_fault_of_an_instance_is_told_with_a_remedy_that_mends_it() -> None:
     """Nine instances, with nearly as many faults at once; mended as the text says, they are gone."""
     with quorum_of(8, transport="tcp") as quorum:
-        quorum.ask(0, "CONFIG", "SET", "bind", "127.0.0.1 127.0.0.2")
+        quorum.execute(0, "CONFIG", "SET", "bind", "127.0.0.1 127.0.0.2")
         urls = [*quorum.urls, quorum.urls[0].replace("127.0.0.1", "127.0.0.2")]
         urls[1] = urls[1].replace("redis://", "redis://agent:pw@")
         master = urls[3].removeprefix("redis://").removesuffix("/0").split(":")
         rights = ("~other:*", "resetchannels", "+@all", "-evalsha", "-publish")
-        quorum.ask(1, "ACL", "SETUSER", "agent", "on", ">pw", *rights)
-        quorum.ask(3, "CONFIG", "SET", "repl-diskless-sync-delay", "0")
-        quorum.ask(2, "REPLICAOF", *master)
-        quorum.ask(3, "SET", f"leader:{CLUSTER}:jobs", "foreign")
-        quorum.ask(4, "CONFIG", "SET", "maxmemory", "100mb", "maxmemory-policy", "allkeys-lru")
-        quorum.ask(5, "CONFIG", "SET", "maxmemory", "1")
-        quorum.ask(6, "CONFIG", "SET", "min-replicas-to-write", "1")
+        quorum.execute(1, "ACL", "SETUSER", "agent", "on", ">pw", *rights)
+        quorum.execute(3, "CONFIG", "SET", "repl-diskless-sync-delay", "0")
+        quorum.execute(2, "REPLICAOF", *master)
+        quorum.execute(3, "SET", f"leader:{CLUSTER}:jobs", "foreign")
+        quorum.execute(4, "CONFIG", "SET", "maxmemory", "100mb", "maxmemory-policy", "allkeys-lru")
+        quorum.execute(5, "CONFIG", "SET", "maxmemory", "1")
+        quorum.execute(6, "CONFIG", "SET", "min-replicas-to-write", "1")
         quorum.kill(7)
-        until(lambda: b"connected_slaves:1" in quorum.ask(3, "INFO", "replication"), "the replica is there")
+        until(
+            lambda: b"connected_slaves:1" in quorum.execute(3, "INFO", "replication"), "the replica is there"
+        )
         with lone_node(Settings(urls, "1s")) as node:
             found = examined(node)
             assert found.keys() - {"agent-absent"} == {
@@ -134,8 +136,8 @@ def test_an_instance_that_lets_nobody_in_is_told_by_what_it_says(rules: tuple[st
     with quorum_of(3) as quorum:
         urls = [url.replace("unix://", "unix://agent:pw@") for url in quorum.urls]
         for index in range(3):
-            quorum.ask(index, "ACL", "SETUSER", "agent", "on", ">pw", "allkeys", "allchannels", "+@all")
-        quorum.ask(1, "ACL", "SETUSER", "agent", *rules)
+            quorum.execute(index, "ACL", "SETUSER", "agent", "on", ">pw", "allkeys", "allchannels", "+@all")
+        quorum.execute(1, "ACL", "SETUSER", "agent", *rules)
         with lone_node(Settings(urls, "1s")) as node:
             found = examined(node)
         assert found.keys() == {"agent-absent", "instance-wrong-password"}
@@ -147,30 +149,30 @@ def mend(quorum: EmbeddedQuorum, found: Findings) -> None:
     (rights,) = found["instance-rights"]
     command = rights["remedy"].partition("there: ")[2].partition(" (")[0]
     assert command == f"ACL SETUSER agent ~leader:{CLUSTER}:* &leader:{CLUSTER}:* +evalsha +publish"
-    quorum.ask(1, *command.split())
+    quorum.execute(1, *command.split())
     assert found["instance-key"][0]["remedy"].endswith(f"DEL leader:{CLUSTER}:jobs")
-    quorum.ask(3, "DEL", f"leader:{CLUSTER}:jobs")
-    until(lambda: quorum.ask(2, "DBSIZE") == b":0\r\n", "the replica has followed")
+    quorum.execute(3, "DEL", f"leader:{CLUSTER}:jobs")
+    until(lambda: quorum.execute(2, "DBSIZE") == b":0\r\n", "the replica has followed")
     assert "REPLICAOF NO ONE" in found["instance-replica"][0]["remedy"]
     assert "REPLICAOF NO ONE" in found["instance-replicas"][0]["remedy"]
-    quorum.ask(2, "REPLICAOF", "NO", "ONE")
+    quorum.execute(2, "REPLICAOF", "NO", "ONE")
     assert "maxmemory-policy noeviction" in found["instance-evicts"][0]["remedy"]
-    quorum.ask(4, "CONFIG", "SET", "maxmemory-policy", "noeviction")
+    quorum.execute(4, "CONFIG", "SET", "maxmemory-policy", "noeviction")
     assert "raise maxmemory" in found["instance-out-of-memory"][0]["remedy"]
-    quorum.ask(5, "CONFIG", "SET", "maxmemory", "100mb")
+    quorum.execute(5, "CONFIG", "SET", "maxmemory", "100mb")
     assert "min-replicas-to-write 0" in found["instance-too-few-replicas"][0]["remedy"]
-    quorum.ask(6, "CONFIG", "SET", "min-replicas-to-write", "0")
+    quorum.execute(6, "CONFIG", "SET", "min-replicas-to-write", "0")
     assert "start its server" in found["instance-refused"][0]["remedy"]
     quorum.restart(7, keep_data=False)
     assert "list an independent server" in found["instance-duplicate"][0]["remedy"]
-    until(lambda: b"connected_slaves:0" in quorum.ask(3, "INFO", "replication"), "the replica is gone")
+    until(lambda: b"connected_slaves:0" in quorum.execute(3, "INFO", "replication"), "the replica is gone")
 
 
 def test_what_other_nodes_registered_is_compared() -> None:
     """Another list, another server under one address, another version, no majority, a name used twice."""
     with quorum_of(transport="tcp") as quorum, lone_node(Settings(quorum.urls, "1s")) as node:
         known = "{}:{}/0".format(*quorum.urls[0].removeprefix("redis://").removesuffix("/0").split(":"))
-        sound = Entry(
+        sound = NodeEntry(
             "x", __version__, 1, 0, "1", contends=True, sees_majority=True, priorities={"default": 1}
         )
         register(quorum, "stranger", replace(sound, priorities={"other": 1}, processes={"h:1/0": "p"}))
@@ -218,27 +220,29 @@ def test_nothing_is_said_of_other_clusters_where_the_user_may_not_ask() -> None:
     with quorum_of() as quorum, short_directory() as directory:
         rights = MINIMAL_ACL.format(cluster="typo").split()
         for index in range(3):
-            quorum.ask(index, "ACL", "SETUSER", "agent", "on", ">pw", *rights)
+            quorum.execute(index, "ACL", "SETUSER", "agent", "on", ">pw", *rights)
         urls = [url.replace("unix://", "unix://agent:pw@") for url in quorum.urls]
         with Cluster(directory, Settings(quorum.urls, "1s"), "a", quorum) as cluster:
             stray = cluster.add("c", Settings(urls, "1s"))
             stray.config.write_text(stray.config.read_text().replace(f'"{CLUSTER}"', '"typo"'))
             stray.start()
             refused = b"pubsub"
-            until(lambda: refused in quorum.ask(0, "ACL", "LOG").lower(), "it has asked")
+            until(lambda: refused in quorum.execute(0, "ACL", "LOG").lower(), "it has asked")
             assert stray.status()["other_clusters"] == []
             assert "alone" not in stray.log()
             assert examined(stray) == {}
 
 
-def register(quorum: EmbeddedQuorum, node: str, entry: Entry, ago_ms: int = -AHEAD_MS) -> None:
+def register(quorum: EmbeddedQuorum, node: str, entry: NodeEntry, ago_ms: int = -AHEAD_MS) -> None:
     """Let one server keep this entry, as if that node had written it; without a word, while it is first read.
 
     One from the future, which a clock that was set back leaves behind, counts from when it is read.
     """
     text = encode(entry)
-    quorum.ask(1, "HSET", f"leader:{CLUSTER}:about", node, text)
-    quorum.ask(1, "HSET", f"leader:{CLUSTER}:nodes", node, f"{wall_ms() - ago_ms}:{stamp_of(text)}")
+    quorum.execute(1, "HSET", f"leader:{CLUSTER}:about", node, text)
+    quorum.execute(
+        1, "HSET", f"leader:{CLUSTER}:nodes", node, f"{wall_ms() - ago_ms}:{registration_digest(text)}"
+    )
 
 
 def test_two_agents_of_one_name_and_a_file_that_the_agent_does_not_go_by_are_told() -> None:
@@ -269,7 +273,7 @@ def put_out_of_step(quorum: EmbeddedQuorum, clone: Node) -> None:
     began_ms = wall_ms()
 
     def between() -> bool:
-        reply = quorum.ask(0, "HGETALL", f"leader:{CLUSTER}:nodes").decode()
+        reply = quorum.execute(0, "HGETALL", f"leader:{CLUSTER}:nodes").decode()
         written_ms = max(int(stamp) for stamp in re.findall(r"(\d+):\w", reply))
         return wall_ms() - began_ms > BEAT_S * 1500 and 200 < wall_ms() - written_ms < 400
 
@@ -296,13 +300,13 @@ def test_who_may_not_read_a_file_is_sent_to_who_may(tmp_path: Path) -> None:
     file.chmod(0o600)
     os.seteuid(NOBODY)
     try:
-        _, (finding,) = configuration(str(file))
+        _, (finding,) = check_configuration(str(file))
     finally:
         os.seteuid(0)
     assert finding.what.endswith("(Permission denied): it must be a file that user nobody can read")
     assert "no agent of user nobody starts with it" in finding.why
     assert "only root or the agent's user may read" in finding.remedy
-    assert configuration(str(file))[0] is not None
+    assert check_configuration(str(file))[0] is not None
 
 
 def test_more_files_without_the_option_are_refused() -> None:

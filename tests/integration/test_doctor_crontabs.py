@@ -9,12 +9,19 @@ from pathlib import Path
 
 import pytest
 
-from leader.cli.crontabs import this_host
+from leader.cli.crontabs import doctor_host
 from leader.cron.dialects import BUSYBOX as BUSYBOXS
-from leader.cron.dialects import DEBIAN, LSB_DEBIAN, Cron, Unreadable, read_schedule, takes_lsb_names
-from leader.cron.host import own_crontabs
+from leader.cron.dialects import (
+    DEBIAN,
+    LSB_DEBIAN,
+    CronDialect,
+    CronSyntaxError,
+    parse_schedule,
+    uses_lsb_names,
+)
+from leader.cron.host import find_crontabs
 from leader.cron.parser import CronHost
-from leader.doctor.crontab import examine, examine_file
+from leader.doctor.crontab import check_file, check_text
 from tests.support.agents import Cluster, Settings, quorum_of, short_directory
 from tests.support.cron import minutes_of_busybox, refused_by_debian
 from tests.support.node import Node
@@ -95,7 +102,7 @@ def test_the_doctor_calls_lost_what_debians_cron_ignores_and_nothing_else() -> N
     """Some nine hundred files in one start of the real cron: schedules, settings, users, commands, ends."""
     files = crontabs()
     refused = refused_by_debian({name: text.encode() for name, text in files.items()}, {})
-    host = this_host()
+    host = doctor_host()
     assert host.cron is DEBIAN
     wrong = {
         name: (text[:80], name in refused)
@@ -108,7 +115,7 @@ def test_the_doctor_calls_lost_what_debians_cron_ignores_and_nothing_else() -> N
 
 def is_lost(name: str, text: str, host: CronHost) -> bool:
     """Whether the doctor says that cron ignores this file."""
-    found = examine(name, text, (), host)
+    found = check_text(name, text, (), host)
     return any("ignores the whole file" in finding.why for finding in found)
 
 
@@ -123,7 +130,7 @@ def test_the_doctor_knows_which_modes_debians_cron_refuses(tmp_path: Path) -> No
         file = folder / name
         file.write_text(SOUND)
         file.chmod(mode)
-        found = {finding.code for finding in examine_file(str(file), (), this_host())}
+        found = {finding.code for finding in check_file(str(file), (), doctor_host())}
         assert ("crontab-permissions" in found) == (name in refused), name
 
 
@@ -135,7 +142,7 @@ NAMES_OF_FILES = (
 
 @pytest.mark.needs("root", "cron", "unshare", "mount")
 @pytest.mark.parametrize(("option", "cron"), [("", DEBIAN), ("-l", LSB_DEBIAN)])
-def test_the_doctor_knows_which_files_debians_cron_reads(option: str, cron: Cron) -> None:
+def test_the_doctor_knows_which_files_debians_cron_reads(option: str, cron: CronDialect) -> None:
     """It complains of what stands in them; with -l it takes other names."""
     read = refused_by_debian(dict.fromkeys(NAMES_OF_FILES, b"no crontab\n"), {}, option)
     assert read == {name for name in NAMES_OF_FILES if cron.files.fullmatch(name)}
@@ -155,8 +162,8 @@ def test_the_option_for_other_names_is_found(tmp_path: Path, line: str, *, takes
     """Where the service takes its options from."""
     file = tmp_path / "cron"
     file.write_text(f'READ_ENV="yes"\n{line}\n')
-    assert takes_lsb_names(file) is takes
-    assert not takes_lsb_names(tmp_path / "missing")
+    assert uses_lsb_names(file) is takes
+    assert not uses_lsb_names(tmp_path / "missing")
 
 
 @pytest.mark.slow
@@ -166,8 +173,8 @@ def test_busyboxs_crond_ticks_when_the_doctor_thinks_so() -> None:
     lines = [line for line in lines if not re.match(r"\* \* \* 0", line)]  # a month before the first: never
     for line, fields in zip(lines, minutes_of_busybox([f"{line} true" for line in lines]), strict=True):
         try:
-            schedule = read_schedule(line, BUSYBOXS)
-        except Unreadable:
+            schedule = parse_schedule(line, BUSYBOXS)
+        except CronSyntaxError:
             assert fields is None, line
             continue
         assert schedule is not None
@@ -176,8 +183,8 @@ def test_busyboxs_crond_ticks_when_the_doctor_thinks_so() -> None:
         assert schedule.minutes == tuple(
             sorted(hour * 60 + minute for hour in hours for minute in minutes)
         ), line
-        assert (schedule.months, schedule.of_week) == ({month + 1 for month in months}, of_week), line
-        assert schedule.of_month == of_month - {0}, line
+        assert (schedule.months, schedule.days_of_week) == ({month + 1 for month in months}, of_week), line
+        assert schedule.days_of_month == of_month - {0}, line
 
 
 LINES = {
@@ -225,7 +232,7 @@ def test_the_doctor_finds_what_runs_on_nodes_that_do_not_lead() -> None:
                 line = form.replace("{}", f"job-{at}")
                 with started(leader, line), started(follower, line) as there:
                     assert "".join(there.communicate()[0].split()) == expected, line
-                found = examine("stdin", f"* * * * * {line}\n", (), this_host())
+                found = check_text("stdin", f"* * * * * {line}\n", (), doctor_host())
                 loose = [finding for finding in found if finding.code.startswith("crontab-guard-")]
                 assert len(loose) == bool(expected), line
 
@@ -265,5 +272,5 @@ def test_the_crontabs_of_this_machine_are_looked_at_if_they_name_leader(tmp_path
         file = tmp_path / name
         file.parent.mkdir(parents=True, exist_ok=True)
         file.write_text(text)
-    found = [Path(file).relative_to(tmp_path).as_posix() for file in own_crontabs(tmp_path)]
+    found = [Path(file).relative_to(tmp_path).as_posix() for file in find_crontabs(tmp_path)]
     assert found == ["etc/cron.d/jobs", "var/spool/cron/crontabs/root"]

@@ -14,7 +14,7 @@ import pytest
 from leader import clock
 from leader.errors import InstanceError
 from leader.instances import dev
-from leader.instances.dev import DevQuorum, join_dev_quorum, locked
+from leader.instances.dev import DevQuorumHandle, join_dev_quorum, locked
 from tests.integration.instances_on_servers import short_directory
 from tests.support.processes import running
 
@@ -114,7 +114,7 @@ def test_it_can_be_joined_again_while_it_ends(directory: Path) -> None:
 
 def test_agents_that_start_at_once_share_one(directory: Path) -> None:
     """The lock lets one of them start it."""
-    joined: list[DevQuorum] = []
+    joined: list[DevQuorumHandle] = []
     threads = [threading.Thread(target=lambda: joined.append(join_dev_quorum(directory))) for _ in range(8)]
     for thread in threads:
         thread.start()

@@ -57,8 +57,8 @@ def test_a_leader_that_turns_unfit_hands_over_and_may_lead_again_when_it_is_fit(
         until(shown, "the other node shows it")
         assert leader.status()["nodes"][0]["vitals"]["memory_percent"] > 0
         illness.unlink()
-        until(lambda: says("is fit to lead again", leader), "it is fit again")
-        assert leader.log().count("is unfit to lead") == 1
+        until(lambda: says("is healthy again", leader), "it is fit again")
+        assert leader.log().count("is unhealthy") == 1
         assert not leader.status()["unfit"]
         other.stop()
         cluster.wait_for_leader(other_than=other)
@@ -83,7 +83,7 @@ def test_a_leader_keeps_what_it_leads_over_a_reload(quorum: EmbeddedQuorum) -> N
         ('command = ["/no/such/command"]', "/no/such/command cannot be started (No such file or directory)"),
         ('command = ["/etc/passwd"]', "/etc/passwd cannot be started (Permission denied)"),
         ('command = ["/bin/false"]', "/bin/false exited with 1"),
-        ('command = ["/bin/sleep", "60"]\n', "/bin/sleep took longer than timeout"),
+        ('command = ["/bin/sleep", "60"]\n', "/bin/sleep timed out"),
         ('min_free_disk = { "/" = "100%" }', "less than min_free_disk 100%"),
         ('required_mounts = ["/no/such/mount"]', "nothing is mounted at /no/such/mount"),
     ],
@@ -125,7 +125,7 @@ def test_when_all_nodes_are_unfit_nobody_leads_and_status_says_why_for_each(quor
         for name in cluster.nodes:
             row = next(line for line in shown.splitlines() if line.startswith(f"{name} "))
             assert " unfit " in row
-            assert row.endswith(f"  the fitness command /bin/sh exited with 3: the array of {name} is gone")
+            assert row.endswith(f"  the health check /bin/sh exited with 3: the array of {name} is gone")
 
 
 def test_a_process_that_is_required_is_found_by_its_name(quorum: EmbeddedQuorum, tmp_path: Path) -> None:

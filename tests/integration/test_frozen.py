@@ -89,7 +89,7 @@ def test_a_wall_clock_that_jumps_unseats_the_leader_which_wins_again(
         term = term_of(node)
         clock.jump(seconds)
         assert leads_anew(node, term, "clock-jumped") == (
-            f"the wall clock jumped {words}, and its lease may be over by the clocks of others"
+            f"the wall clock jumped {words}, and its lease may have expired on the other nodes' clocks"
         )
         node.tells(f"the wall clock jumped {words}")
         node.tells("cause=clock-jumped")
@@ -127,7 +127,7 @@ def test_a_leader_that_was_stopped_for_most_of_its_lease_or_longer_leads_under_a
     term = stopped(patient, share)
     reason = leads_anew(patient, term, "frozen")
     assert reason.startswith(who)
-    assert "stood still for" in reason
+    assert "stalled for" in reason
     assert "INCIDENT" in patient.run("history").output
 
 

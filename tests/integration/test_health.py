@@ -28,7 +28,7 @@ def test_a_leader_and_a_standby_are_well(cluster: Cluster) -> None:
         line = only_line(ended)
         assert ended.code == OK, line
         assert line.startswith(
-            f"LEADER OK - default: {who} leads; 3 of 3 instances answer; 1 more may fail | "
+            f"LEADER OK - default: {who} leads; 3 of 3 Redis servers respond; 1 more may fail | "
         )
         assert " leaderless=0;;0;0;1 " in line
         assert node.run("health", "default").code == OK
@@ -42,7 +42,7 @@ def test_no_majority_is_critical() -> None:
         until(lambda: all(node.problems().values()), "it is noticed")
         ended = node.run("health")
     assert ended.code == CRITICAL
-    assert only_line(ended).startswith("LEADER CRITICAL - no majority: 0 of 3 instances answer")
+    assert only_line(ended).startswith("LEADER CRITICAL - no majority: 0 of 3 Redis servers respond")
     assert "; who leads default is unknown: this node sees no majority; " in ended.output
 
 
@@ -59,7 +59,7 @@ def test_a_missed_tick_is_a_warning(cluster: Cluster) -> None:
 
     until(lambda: tells("job report missed "), "it is told")
     assert leader.run("once", "report", "--gap", "0s", "--", "true").code == OK
-    until(lambda: tells("a tick of job report missed in the last hour"), "it is still told")
+    until(lambda: tells("a scheduled run of job report missed in the last hour"), "it is still told")
 
 
 @pytest.mark.parametrize(
@@ -100,4 +100,4 @@ def test_an_instance_down_is_a_warning_with_its_name_and_remedy(cluster: Cluster
     cluster.quorum.kill(0)
     until(lambda: any(leader.problems().values()), "it is noticed")
     ended = leader.run("health")
-    assert (ended.code, only_line(ended).startswith("LEADER WARNING - instance ")) == (WARNING, True)
+    assert (ended.code, only_line(ended).startswith("LEADER WARNING - Redis server ")) == (WARNING, True)

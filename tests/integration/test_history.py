@@ -112,9 +112,9 @@ def test_a_frozen_leader_says_for_how_long_and_all_learn_it(quorum: EmbeddedQuor
             assert agree_there
         agree(cluster, term, "frozen")
         incident = until(lambda: leader.client().history()["incidents"], "the incident is kept")
-        assert "stood still for" in incident[0]["sentence"]
-        assert re.search(r"stood still for \d+\.\d s", leaderships(other, term)[1]["reason"])
-        leader.tells("this agent stood still for")
+        assert "stalled for" in incident[0]["sentence"]
+        assert re.search(r"stalled for \d+\.\d s", leaderships(other, term)[1]["reason"])
+        leader.tells("this agent stalled for")
         assert "INCIDENT" in leader.run("history").output
 
 

@@ -207,7 +207,7 @@ def test_a_reload_that_waits_for_a_hook_holds_up_no_tick(quorum: EmbeddedQuorum,
         ended = node.run("once", "report", "--election", ELECTION, "--wait", "2s", "--", "echo", "done")
         goes_on.touch()
         assert (ended.code, ended.output) == (0, "done\n"), ended.complaint
-        assert "agent re-executes" not in node.log().partition("a tick is claimed")[0]
+        assert "agent re-executes" not in node.log().partition("a scheduled run was claimed")[0]
 
 
 def test_a_second_signal_ends_an_agent_whose_reload_waits_for_a_hook(

@@ -7,18 +7,18 @@ from dataclasses import replace
 import pytest
 
 from leader.instances.embedded import EmbeddedQuorum
-from leader.instances.instance import Instance
-from leader.protocol.calls import Holder, Observe, Release, Take
+from leader.instances.instance import RedisInstance
+from leader.protocol.calls import LeaseHolder, ObserveLease, ReleaseLease, TakeLease
 from leader.protocol.runs import (
-    LONGEST_LEDGER,
-    MOST_JOBS,
+    MAX_JOBS,
+    MAX_STORED_RUNS,
     ClaimTick,
-    Look,
-    Report,
-    Run,
+    ReadRuns,
+    ReportRun,
+    RunRecord,
     RunState,
-    TickAnswer,
     TickCall,
+    TickCallResult,
     TickOperation,
     TickVerdict,
 )
@@ -56,32 +56,35 @@ async def hand(server: EmbeddedQuorum) -> AsyncIterator[Hand]:
         yield found
 
 
-async def hold(hand: Hand, who: Holder) -> None:
+async def hold(hand: Hand, who: LeaseHolder) -> None:
     """Let the record name that holder."""
-    seen = await hand.ask(Observe())
-    await hand.ask(Take(seen.record.version, who, 10_000))
+    seen = await hand.ask(ObserveLease())
+    await hand.ask(TakeLease(seen.record.version, who, 10_000))
 
 
-def run(nonce: str, state: RunState = RunState.RUNNING, *, job: str = "report", **more: int) -> Run:
+def run(nonce: str, state: RunState = RunState.RUNNING, *, job: str = "report", **more: int) -> RunRecord:
     """A run in few words."""
-    return Run(job, nonce, state, "n1", "default", 4610, 1_790_000_000_000, **more)
+    return RunRecord(job, nonce, state, "n1", "default", 4610, 1_790_000_000_000, **more)
 
 
-def claim(nonce: str, *judged: str, who: Holder = HOLDER) -> ClaimTick:
+def claim(nonce: str, *judged: str, who: LeaseHolder = HOLDER) -> ClaimTick:
     """A claim in few words, which names these starts."""
     return ClaimTick(who, run(nonce), GAP_MS, judged)
 
 
-async def ask(instance: Instance, operation: TickOperation, job: str = "report") -> TickAnswer:
+async def ask(instance: RedisInstance, operation: TickOperation, job: str = "report") -> TickCallResult:
     """The answer to one operation."""
     reply = await instance.call_jobs([TickCall(job, operation)], timeout_ns=TIMEOUT_NS)
-    return reply.answers[0]
+    return reply.results[0]
 
 
 async def test_the_holder_claims_a_tick_and_nobody_claims_beside_a_start_that_it_does_not_name(
     hand: Hand,
 ) -> None:
     """The same nonce is answered as before; another one is shown the start, however old that is."""
+    # Runs are dated by an estimate of the server's clock, which is ahead by the time that the last beat took
+    # to reach the server: at most its round trip, plus rounding to milliseconds.
+    max_error_ms = hand.instance.round_trip_ns // 1_000_000 + 2
     old = claim("a")
     old = replace(old, run=replace(old.run, age_ms=10 * GAP_MS))
     assert (await ask(hand.instance, old)).verdict is TickVerdict.GRANTED
@@ -89,28 +92,28 @@ async def test_the_holder_claims_a_tick_and_nobody_claims_beside_a_start_that_it
     refused = await ask(hand.instance, claim("b"))
     assert refused.verdict is TickVerdict.STARTED
     assert [seen.nonce for seen in refused.runs] == ["a"]
-    assert 10 * GAP_MS <= refused.runs[0].age_ms < 11 * GAP_MS
+    assert 10 * GAP_MS - max_error_ms <= refused.runs[0].age_ms < 11 * GAP_MS
     assert (await ask(hand.instance, claim("b", "a"))).verdict is TickVerdict.GRANTED
     assert (await ask(hand.instance, claim("c", "a"))).verdict is TickVerdict.STARTED
 
 
 async def test_a_job_of_that_name_in_another_election_is_another_job(hand: Hand) -> None:
     """Its starts need no judgement, and push out no others."""
-    for number in range(LONGEST_LEDGER + 2):
+    for number in range(MAX_STORED_RUNS + 2):
         theirs = replace(run(f"r{number}", RunState.DONE), election="reports")
-        await ask(hand.instance, Report(theirs))
+        await ask(hand.instance, ReportRun(theirs))
     assert (await ask(hand.instance, claim("a"))).verdict is TickVerdict.GRANTED
-    seen = (await ask(hand.instance, Look())).runs
-    assert sorted(found.election for found in seen) == ["default", *["reports"] * LONGEST_LEDGER]
+    seen = (await ask(hand.instance, ReadRuns())).runs
+    assert sorted(found.election for found in seen) == ["default", *["reports"] * MAX_STORED_RUNS]
 
 
 async def test_only_whom_the_record_names_may_claim(hand: Hand) -> None:
     """Another holder, another term, and nobody at all once it is released."""
     for who in (holder(4610, "n2"), holder(4609), holder(4610, "n1", "i2")):
         assert (await ask(hand.instance, claim("a", who=who))).verdict is TickVerdict.NOT_HOLDER
-    await hand.ask(Release(HOLDER))
+    await hand.ask(ReleaseLease(HOLDER))
     assert (await ask(hand.instance, claim("a"))).verdict is TickVerdict.NOT_HOLDER
-    assert (await ask(hand.instance, Look())).runs == ()
+    assert (await ask(hand.instance, ReadRuns())).runs == ()
 
 
 async def test_the_holder_may_claim_at_a_server_that_was_just_backed_up(
@@ -136,49 +139,49 @@ async def test_a_clock_that_was_not_seen_for_a_lease_is_not_known(server: Embedd
     server.flush(0)
     async with hand_on(server.urls[0], configuration=replace(CONFIGURATION, lease_ms=2000)) as hand:
         assert hand.instance.wall_ms() == 0
-        await hand.ask(Observe())
+        await hand.ask(ObserveLease())
         assert hand.instance.wall_ms() > 0
         await eventually(lambda: hand.instance.wall_ms() == 0)
-        await hand.ask(Observe())
+        await hand.ask(ObserveLease())
         assert hand.instance.wall_ms() > 0
 
 
 async def test_later_news_of_a_run_replace_earlier_ones_and_not_the_other_way_round(hand: Hand) -> None:
     """An end that was told stays, whatever is supposed afterwards."""
     await ask(hand.instance, claim("a"))
-    await ask(hand.instance, Report(run("a", RunState.INTERRUPTED)))
-    await ask(hand.instance, Report(run("a", RunState.FAILED, duration_ms=1200, code=3)))
+    await ask(hand.instance, ReportRun(run("a", RunState.INTERRUPTED)))
+    await ask(hand.instance, ReportRun(run("a", RunState.FAILED, duration_ms=1200, code=3)))
     for late in (RunState.RUNNING, RunState.INTERRUPTED):
-        await ask(hand.instance, Report(run("a", late)))
-    (seen,) = (await ask(hand.instance, Look())).runs
+        await ask(hand.instance, ReportRun(run("a", late)))
+    (seen,) = (await ask(hand.instance, ReadRuns())).runs
     assert (seen.state, seen.duration_ms, seen.code) == (RunState.FAILED, 1200, 3)
 
 
 async def test_a_missed_tick_is_written_only_where_nothing_was_started(hand: Hand) -> None:
     """A claim that comes after all removes it."""
-    await ask(hand.instance, Report(run("m", RunState.MISSED), GAP_MS))
-    await ask(hand.instance, Report(run("m2", RunState.MISSED), GAP_MS))
-    assert [seen.nonce for seen in (await ask(hand.instance, Look())).runs] == ["m"]
+    await ask(hand.instance, ReportRun(run("m", RunState.MISSED), GAP_MS))
+    await ask(hand.instance, ReportRun(run("m2", RunState.MISSED), GAP_MS))
+    assert [seen.nonce for seen in (await ask(hand.instance, ReadRuns())).runs] == ["m"]
     assert (await ask(hand.instance, claim("a"))).verdict is TickVerdict.GRANTED
-    await ask(hand.instance, Report(run("m3", RunState.MISSED), GAP_MS))
-    assert [seen.nonce for seen in (await ask(hand.instance, Look())).runs] == ["a"]
+    await ask(hand.instance, ReportRun(run("m3", RunState.MISSED), GAP_MS))
+    assert [seen.nonce for seen in (await ask(hand.instance, ReadRuns())).runs] == ["a"]
 
 
 async def test_the_ledger_is_bounded_by_runs_and_by_jobs(hand: Hand) -> None:
     """The run, and the job, that is farthest from now makes room, be it in the future of a clock set back."""
-    runs: tuple[Run, ...] = ()
-    for number in range(LONGEST_LEDGER + 3):
+    runs: tuple[RunRecord, ...] = ()
+    for number in range(MAX_STORED_RUNS + 3):
         old = run(f"n{number:02}", RunState.DONE, age_ms=(50 - number) * GAP_MS)
-        runs = (await ask(hand.instance, Report(old))).runs
-    assert [seen.nonce for seen in runs] == [f"n{n:02}" for n in reversed(range(3, LONGEST_LEDGER + 3))]
+        runs = (await ask(hand.instance, ReportRun(old))).runs
+    assert [seen.nonce for seen in runs] == [f"n{n:02}" for n in reversed(range(3, MAX_STORED_RUNS + 3))]
     calls = [
-        TickCall(f"j{n}", Report(run("x", RunState.DONE, job=f"j{n}", age_ms=n * (-1) ** n)))
-        for n in range(MOST_JOBS + 5)
+        TickCall(f"j{n}", ReportRun(run("x", RunState.DONE, job=f"j{n}", age_ms=n * (-1) ** n)))
+        for n in range(MAX_JOBS + 5)
     ]
     for first in range(0, len(calls), 100):
         await hand.instance.call_jobs(calls[first : first + 100], timeout_ns=TIMEOUT_NS)
-    kept = {seen.job for seen in (await ask(hand.instance, Look(), "")).runs}
-    assert len(kept) == MOST_JOBS
+    kept = {seen.job for seen in (await ask(hand.instance, ReadRuns(), "")).runs}
+    assert len(kept) == MAX_JOBS
     assert "report" not in kept
 
 
@@ -186,18 +189,18 @@ async def test_a_look_at_all_jobs_shows_what_looks_at_each_do(hand: Hand) -> Non
     """Every field comes back as it was written."""
     one = run("a", RunState.FAILED, duration_ms=7, code=255)
     other = replace(run("b", RunState.MISSED, job="mail"), election="reports", node="n2")
-    await ask(hand.instance, Report(one))
-    await ask(hand.instance, Report(other), "mail")
-    seen = {found.job: replace(found, age_ms=0) for found in (await ask(hand.instance, Look(), "")).runs}
+    await ask(hand.instance, ReportRun(one))
+    await ask(hand.instance, ReportRun(other), "mail")
+    seen = {found.job: replace(found, age_ms=0) for found in (await ask(hand.instance, ReadRuns(), "")).runs}
     assert seen == {"report": one, "mail": other}
 
 
 async def test_whoever_listens_hears_of_a_claim(hand: Hand, server: EmbeddedQuorum) -> None:
     """So a node that waits leaves at once."""
-    heard: list[Run] = []
+    heard: list[RunRecord] = []
     async with hand_on(server.urls[0], name="listening") as other:
         task = asyncio.create_task(other.instance.listen(lambda _notice: None, heard.append))
-        await eventually(lambda: b":1\r\n" in server.ask(0, "PUBSUB", "NUMSUB", "leader:test:0:jobs"))
+        await eventually(lambda: b":1\r\n" in server.execute(0, "PUBSUB", "NUMSUB", "leader:test:0:jobs"))
         await ask(hand.instance, claim("a"))
         await eventually(lambda: bool(heard))
         task.cancel()

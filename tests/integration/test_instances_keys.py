@@ -6,8 +6,8 @@ import pytest
 
 from leader import clock
 from leader.instances.embedded import EmbeddedQuorum
-from leader.instances.problems import Ineligible
-from leader.protocol.calls import Observe, Registration, State, Take, Verdict
+from leader.instances.problems import IneligibleServerError
+from leader.protocol.calls import LeaseState, LeaseVerdict, NodeRegistration, ObserveLease, TakeLease
 from tests.integration.instances_on_servers import (
     CONFIGURATION,
     PROGRAMS,
@@ -37,10 +37,10 @@ async def hand(server: EmbeddedQuorum) -> AsyncIterator[Hand]:
         yield one
 
 
-async def take(hand: Hand, term: int, *, sitting: bool = False, released: bool = False) -> Verdict:
+async def take(hand: Hand, term: int, *, sitting: bool = False, released: bool = False) -> LeaseVerdict:
     """Observe, then take what stands there."""
-    seen = await hand.ask(Observe())
-    operation = Take(seen.record.version, holder(term), LEASE_MS, sitting=sitting, released=released)
+    seen = await hand.ask(ObserveLease())
+    operation = TakeLease(seen.record.version, holder(term), LEASE_MS, incumbent=sitting, released=released)
     return (await hand.ask(operation)).verdict
 
 
@@ -69,7 +69,7 @@ async def test_a_text_that_is_known_is_not_read_again(hand: Hand, server: Embedd
     await hand.send(registration="a" * 9000)
     assert await said(hand) == {"n1": "a" * 9000}
     async with hand_on(server.urls[0]) as another:
-        another.instance.registered = hand.instance.registered
+        another.instance.registration_cache = hand.instance.registration_cache
         admin(server, "CONFIG", "RESETSTAT")
         assert await said(hand) == await said(another) == {"n1": "a" * 9000}
     assert "cmdstat_hmget" not in str(admin(server, "INFO", "commandstats"))
@@ -102,7 +102,7 @@ async def test_a_vanished_node_ages_out_of_the_registry(hand: Hand, server: Embe
         admin(server, "HSET", "leader:test:about", node, "x")
     registry = await hand.registry()
     assert [entry.node for entry in registry] == ["future", "recent"]
-    assert registry[0] == Registration("future", 0, "x")
+    assert registry[0] == NodeRegistration("future", 0, "x")
     assert 1000 <= registry[1].age_ms < 60_000
     assert admin(server, "HKEYS", "leader:test:about") == ["recent", "future"]
     written = str(admin(server, "HGET", "leader:test:nodes", "future"))
@@ -116,9 +116,9 @@ async def test_a_foreign_key_is_named_and_nothing_is_written(
     """Something that is no hash where a record belongs."""
     admin(server, "SET", f"leader:test:{key}", "mine")
     with pytest.raises(
-        Ineligible, match=f"has another program's data under the key leader:test:{key}; .*DEL"
+        IneligibleServerError, match=f"has another program's data under the key leader:test:{key}; .*DEL"
     ):
-        await hand.send(hand.call(Observe()), registration="me")
+        await hand.send(hand.call(ObserveLease()), registration="me")
     assert admin(server, "KEYS", "*") == [f"leader:test:{key}"]
 
 
@@ -134,10 +134,10 @@ async def test_an_unreadable_record_is_named(
     hand: Hand, server: EmbeddedQuorum, field: str, value: str, words: str
 ) -> None:
     """Also one that a later version wrote."""
-    await hand.ask(Observe())
+    await hand.ask(ObserveLease())
     admin(server, "HSET", "leader:test:election:default", field, value)
-    with pytest.raises(Ineligible, match=words) as refused:
-        await hand.ask(Observe())
+    with pytest.raises(IneligibleServerError, match=words) as refused:
+        await hand.ask(ObserveLease())
     assert "leader:test:election:default" in str(refused.value)
 
 
@@ -170,4 +170,4 @@ async def test_a_purge_leaves_nothing_of_the_cluster_and_touches_nothing_else(
     await hand.send(registration="me")
     assert await hand.instance.purge(["default", "never-held"], TIMEOUT_NS) == 4
     assert admin(server, "KEYS", "*") == ["leader:other:election:default"]
-    assert (await hand.ask(Observe())).record.state is State.FRESH
+    assert (await hand.ask(ObserveLease())).record.state is LeaseState.FRESH

@@ -9,11 +9,11 @@ from random import Random
 import pytest
 import redis
 
-from leader.instances.endpoint import Credentials
-from leader.instances.error_replies import MINIMAL_ACL, Kind
-from leader.instances.problems import Ineligible, NoAnswer, Problem
-from leader.protocol.calls import Observe, Take, Verdict
-from leader.protocol.runs import ClaimTick, Look, Report, Run, RunState, TickCall
+from leader.instances.endpoint import RedisCredentials
+from leader.instances.error_replies import MINIMAL_ACL, RedisProblemKind
+from leader.instances.problems import IneligibleServerError, NoReplyError, RedisProblem
+from leader.protocol.calls import LeaseVerdict, ObserveLease, TakeLease
+from leader.protocol.runs import ClaimTick, ReadRuns, ReportRun, RunRecord, RunState, TickCall
 from tests.integration.instances_on_servers import (
     CONFIGURATION,
     PROGRAMS,
@@ -31,16 +31,16 @@ pytestmark = pytest.mark.parametrize("program", PROGRAMS)
 
 ACL = MINIMAL_ACL.format(cluster="test")
 PASSWORD = "s3cret"
-AGENT = Credentials("agent", PASSWORD)
+AGENT = RedisCredentials("agent", PASSWORD)
 
 
-async def refusal(hand: Hand) -> Problem:
+async def refusal(hand: Hand) -> RedisProblem:
     """The problem of an instance that answers that it cannot vote."""
-    with pytest.raises(Ineligible) as refused:
-        await hand.send(hand.call(Observe()), registration="me")
+    with pytest.raises(IneligibleServerError) as refused:
+        await hand.send(hand.call(ObserveLease()), registration="me")
     problem = hand.instance.problem
     assert problem is not None
-    assert str(refused.value) == problem.sentence
+    assert str(refused.value) == problem.message
     return problem
 
 
@@ -50,7 +50,7 @@ async def test_a_replica_does_not_vote_although_a_writable_one_would(program: st
         admin(quorum, "REPLICAOF", "127.0.0.1", "1")
         admin(quorum, "CONFIG", "SET", "replica-read-only", "no")
         async with hand_on(quorum.urls[0]) as hand:
-            assert (await refusal(hand)).kind is Kind.REPLICA
+            assert (await refusal(hand)).kind is RedisProblemKind.REPLICA
         assert admin(quorum, "DBSIZE") == 0
 
 
@@ -60,7 +60,7 @@ async def test_a_replica_that_serves_nothing_stale_is_told_as_one(program: str) 
         admin(quorum, "CONFIG", "SET", "replica-serve-stale-data", "no")
         admin(quorum, "REPLICAOF", "127.0.0.1", "1")
         async with hand_on(quorum.urls[0]) as hand:
-            assert (await refusal(hand)).kind is Kind.REPLICA
+            assert (await refusal(hand)).kind is RedisProblemKind.REPLICA
 
 
 async def test_a_cluster_node_does_not_vote(program: str) -> None:
@@ -68,7 +68,7 @@ async def test_a_cluster_node_does_not_vote(program: str) -> None:
     port = free_port_below(50_000)
     with servers(program, options=("--port", str(port), "--cluster-enabled", "yes")) as quorum:
         async with hand_on(quorum.urls[0]) as hand:
-            assert (await refusal(hand)).kind is Kind.CLUSTER
+            assert (await refusal(hand)).kind is RedisProblemKind.CLUSTER
 
 
 @pytest.mark.parametrize(
@@ -82,9 +82,9 @@ async def test_an_instance_that_may_evict_leases_does_not_vote(
     with servers(program, options=("--maxmemory", maxmemory, "--maxmemory-policy", policy)) as quorum:
         async with hand_on(quorum.urls[0]) as hand:
             if votes:
-                assert (await hand.ask(Observe())).verdict is Verdict.OBSERVED
+                assert (await hand.ask(ObserveLease())).verdict is LeaseVerdict.OBSERVED
             else:
-                assert policy in (await refusal(hand)).sentence
+                assert policy in (await refusal(hand)).message
                 assert admin(quorum, "DBSIZE") == 0
 
 
@@ -92,7 +92,7 @@ async def test_a_full_instance_is_told(program: str) -> None:
     """At maxmemory without eviction writes fail, and the first of the script does before any other."""
     with servers(program, options=("--maxmemory", "1")) as quorum:
         async with hand_on(quorum.urls[0]) as hand:
-            assert (await refusal(hand)).kind is Kind.OUT_OF_MEMORY
+            assert (await refusal(hand)).kind is RedisProblemKind.OUT_OF_MEMORY
         assert admin(quorum, "DBSIZE") == 0
 
 
@@ -104,16 +104,21 @@ async def test_an_instance_that_cannot_save_is_told(program: str) -> None:
         admin(quorum, "SET", "dirty", "1")
         with contextlib.suppress(redis.ResponseError):
             admin(quorum, "BGSAVE")
-        await eventually(lambda: "bgsave_status:err" in str(quorum.ask(0, "INFO", "persistence")))
+        await eventually(lambda: "bgsave_status:err" in str(quorum.execute(0, "INFO", "persistence")))
         async with hand_on(quorum.urls[0]) as hand:
-            assert (await refusal(hand)).kind is Kind.CANNOT_SAVE
+            assert (await refusal(hand)).kind is RedisProblemKind.CANNOT_SAVE
 
 
 async def test_an_instance_that_waits_for_replicas_is_told(program: str) -> None:
     """It refuses writes until they are there."""
     with servers(program, options=("--min-replicas-to-write", "1")) as quorum:
         async with hand_on(quorum.urls[0]) as hand:
-            assert (await refusal(hand)).kind is Kind.TOO_FEW_REPLICAS
+            if "redis_version:6.2.6" in str(admin(quorum, "EVAL", "return redis.call('INFO')", "0")).split():
+                # This version does not apply the setting to scripts, so it still votes.
+                await hand.send(hand.call(ObserveLease()), registration="me")
+                assert hand.instance.problem is None
+            else:
+                assert (await refusal(hand)).kind is RedisProblemKind.TOO_FEW_REPLICAS
 
 
 async def test_an_instance_that_runs_somebodys_endless_script_is_told(program: str) -> None:
@@ -121,13 +126,13 @@ async def test_an_instance_that_runs_somebodys_endless_script_is_told(program: s
     with servers(program, options=("--lua-time-limit", "10")) as quorum:
         endless = asyncio.create_task(asyncio.to_thread(run_endless_script, quorum.urls[0]))
         async with hand_on(quorum.urls[0]) as hand:
-            await eventually(lambda: quorum.ask(0, "PING").startswith(b"-BUSY"))
+            await eventually(lambda: quorum.execute(0, "PING").startswith(b"-BUSY"))
             problem = await refusal(hand)
-            assert problem.kind is Kind.BUSY
-            assert problem.sentence.endswith("with SCRIPT KILL or SHUTDOWN NOSAVE")
-            quorum.ask(0, "SCRIPT", "KILL")
+            assert problem.kind is RedisProblemKind.BUSY
+            assert problem.message.endswith("with SCRIPT KILL or SHUTDOWN NOSAVE")
+            quorum.execute(0, "SCRIPT", "KILL")
             await endless
-            assert (await hand.ask(Observe())).verdict is Verdict.OBSERVED
+            assert (await hand.ask(ObserveLease())).verdict is LeaseVerdict.OBSERVED
             assert hand.instance.problem is None
 
 
@@ -137,31 +142,31 @@ async def test_an_instance_without_room_for_a_connection_is_told(program: str) -
         async with hand_on(quorum.urls[0], name="first") as first, hand_on(quorum.urls[0]) as hand:
             await first.send()
             admin(quorum, "CONFIG", "SET", "maxclients", "1")
-            assert (await refusal(hand)).kind is Kind.TOO_MANY_CLIENTS
+            assert (await refusal(hand)).kind is RedisProblemKind.TOO_MANY_CLIENTS
 
 
 async def test_a_database_that_is_not_there_is_told(program: str) -> None:
     """The number stands in the URL."""
     with servers(program) as quorum:
         async with hand_on(f"{quorum.urls[0]}?db=99") as hand:
-            assert (await refusal(hand)).kind is Kind.DATABASE
+            assert (await refusal(hand)).kind is RedisProblemKind.DATABASE
 
 
 async def test_passwords_are_checked(program: str) -> None:
     """None, a wrong one, one too many, the right one: in the URL or for the whole quorum."""
     with servers(program) as quorum:
         url = quorum.urls[0]
-        async with hand_on(url, credentials=Credentials(password=PASSWORD)) as hand:
-            assert (await refusal(hand)).kind is Kind.NO_PASSWORD_SET
+        async with hand_on(url, credentials=RedisCredentials(password=PASSWORD)) as hand:
+            assert (await refusal(hand)).kind is RedisProblemKind.NO_PASSWORD_SET
         admin(quorum, "CONFIG", "SET", "requirepass", PASSWORD)
         async with hand_on(url) as hand:
-            assert (await refusal(hand)).kind is Kind.NOT_AUTHENTICATED
-        async with hand_on(url, credentials=Credentials(password="wrong")) as hand:
+            assert (await refusal(hand)).kind is RedisProblemKind.NOT_AUTHENTICATED
+        async with hand_on(url, credentials=RedisCredentials(password="wrong")) as hand:
             problem = await refusal(hand)
-            assert problem.kind is Kind.WRONG_PASSWORD
-            assert "wrong" not in problem.sentence
+            assert problem.kind is RedisProblemKind.WRONG_PASSWORD
+            assert "wrong" not in problem.message
         async with hand_on(url.replace("unix://", f"unix://:{PASSWORD}@")) as hand:
-            assert (await hand.ask(Observe())).verdict is Verdict.OBSERVED
+            assert (await hand.ask(ObserveLease())).verdict is LeaseVerdict.OBSERVED
 
 
 async def test_the_minimal_acl_is_enough_for_all_that_an_agent_does(program: str) -> None:
@@ -171,14 +176,14 @@ async def test_the_minimal_acl_is_enough_for_all_that_an_agent_does(program: str
         heard: list[object] = []
         async with hand_on(f"{quorum.urls[0]}?db=1", credentials=AGENT) as hand:
             listening = asyncio.create_task(hand.instance.listen(heard.append))
-            await eventually(lambda: b"leader:test:1" in quorum.ask(0, "PUBSUB", "CHANNELS"))
+            await eventually(lambda: b"leader:test:1" in quorum.execute(0, "PUBSUB", "CHANNELS"))
             await hand.send(registration="me")
-            seen = await hand.ask(Observe())
-            await hand.ask(Take(seen.record.version, holder(5), CONFIGURATION.lease_ms))
-            run = Run("report", "nonce", RunState.RUNNING, "n1", "default", 5, 0)
-            for operation in (ClaimTick(holder(5), run, 45_000), Report(run), Look()):
+            seen = await hand.ask(ObserveLease())
+            await hand.ask(TakeLease(seen.record.version, holder(5), CONFIGURATION.lease_ms))
+            run = RunRecord("report", "nonce", RunState.RUNNING, "n1", "default", 5, 0)
+            for operation in (ClaimTick(holder(5), run, 45_000), ReportRun(run), ReadRuns()):
                 await hand.instance.call_jobs([TickCall("report", operation)], timeout_ns=TIMEOUT_NS)
-            await hand.instance.call_jobs([TickCall("", Look())], timeout_ns=TIMEOUT_NS)
+            await hand.instance.call_jobs([TickCall("", ReadRuns())], timeout_ns=TIMEOUT_NS)
             assert not await hand.instance.forget("nobody", TIMEOUT_NS)
             assert [entry.node for entry in await hand.registry()] == ["n1"]
             await hand.send(registration="-")
@@ -194,10 +199,10 @@ async def test_each_missing_right_is_named_with_the_rule_that_grants_it(program:
     with servers(program) as quorum:
         admin(quorum, "ACL", "SETUSER", "agent", "on", f">{PASSWORD}", *rights)
         async with hand_on(quorum.urls[0], credentials=AGENT) as hand:
-            sentence = (await refusal(hand)).sentence
+            sentence = (await refusal(hand)).message
             assert sentence.endswith(f"ACL SETUSER agent {right}")
             admin(quorum, *sentence.partition("there: ")[2].split())
-            await hand.send(hand.call(Observe()), registration="me")
+            await hand.send(hand.call(ObserveLease()), registration="me")
 
 
 async def test_whoever_may_not_read_the_registry_votes_all_the_same(program: str) -> None:
@@ -206,7 +211,7 @@ async def test_whoever_may_not_read_the_registry_votes_all_the_same(program: str
     with servers(program) as quorum:
         admin(quorum, "ACL", "SETUSER", "agent", "on", f">{PASSWORD}", *rights)
         async with hand_on(quorum.urls[0], credentials=AGENT) as hand:
-            with pytest.raises(Ineligible, match="does not let user agent run HGETALL") as refused:
+            with pytest.raises(IneligibleServerError, match="does not let user agent run HGETALL") as refused:
                 await hand.registry()
             await hand.send(registration="me")
             assert hand.instance.problem is None
@@ -219,7 +224,7 @@ async def test_a_missing_right_to_the_keys_is_named(program: str) -> None:
     with servers(program) as quorum:
         admin(quorum, "ACL", "SETUSER", "agent", "on", f">{PASSWORD}", *ACL.split(), "resetkeys")
         async with hand_on(quorum.urls[0], credentials=AGENT) as hand:
-            assert (await refusal(hand)).sentence.endswith("ACL SETUSER agent ~leader:test:*")
+            assert (await refusal(hand)).message.endswith("ACL SETUSER agent ~leader:test:*")
 
 
 @pytest.mark.parametrize(("without", "rule"), [("resetchannels", "&leader:test:*"), ("-publish", "+publish")])
@@ -228,13 +233,13 @@ async def test_whoever_may_not_publish_votes_all_the_same(program: str, without:
     with servers(program) as quorum:
         admin(quorum, "ACL", "SETUSER", "agent", "on", f">{PASSWORD}", *ACL.split(), without)
         async with hand_on(quorum.urls[0], credentials=AGENT) as hand:
-            seen = await hand.ask(Observe())
-            answer = await hand.ask(Take(seen.record.version, holder(5), CONFIGURATION.lease_ms))
-            assert answer.verdict is Verdict.GRANTED
+            seen = await hand.ask(ObserveLease())
+            answer = await hand.ask(TakeLease(seen.record.version, holder(5), CONFIGURATION.lease_ms))
+            assert answer.verdict is LeaseVerdict.GRANTED
             problem = hand.instance.problem
             assert problem is not None
             assert problem.votes
-            assert problem.sentence.endswith(f"ACL SETUSER agent {rule}")
+            assert problem.message.endswith(f"ACL SETUSER agent {rule}")
 
 
 @pytest.mark.parametrize(
@@ -250,8 +255,8 @@ async def test_whoever_may_not_listen_votes_all_the_same(program: str, without: 
             problem = hand.instance.problem
             assert problem is not None
             assert problem.votes
-            assert problem.sentence.endswith(f"ACL SETUSER agent {rule}")
-            assert (await hand.ask(Observe())).verdict is Verdict.OBSERVED
+            assert problem.message.endswith(f"ACL SETUSER agent {rule}")
+            assert (await hand.ask(ObserveLease())).verdict is LeaseVerdict.OBSERVED
             admin(quorum, "ACL", "SETUSER", "agent", rule)
             await eventually(lambda: hand.instance.problem is None)
             await end(listening)
@@ -263,12 +268,12 @@ async def test_a_server_that_starts_is_no_stranger_afterwards(program: str) -> N
         async with hand_on(quorum.urls[0]) as hand:
             await hand.send()
             quorum.kill(0)
-            with pytest.raises(NoAnswer):
+            with pytest.raises(NoReplyError):
                 await hand.send()
-            with pytest.raises(NoAnswer, match="nothing is listening on the socket"):
+            with pytest.raises(NoReplyError, match="nothing is listening on the socket"):
                 await hand.send()
             quorum.restart(0, keep_data=False)
-            assert (await hand.ask(Observe())).verdict is Verdict.OBSERVED
+            assert (await hand.ask(ObserveLease())).verdict is LeaseVerdict.OBSERVED
 
 
 def run_endless_script(url: str) -> None:

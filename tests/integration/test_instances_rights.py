@@ -2,13 +2,14 @@
 
 import pytest
 
-from leader.instances.connection import Link, Resolver
-from leader.instances.endpoint import Credentials, Endpoint
-from leader.instances.error_replies import MINIMAL_ACL, Kind
-from leader.instances.probe import Examiner, Missing, missing_rights
-from leader.instances.problems import Ineligible
-from leader.instances.wire import Caller
-from leader.protocol.calls import Observe, Verdict
+from leader.instances.connection import RedisConnection
+from leader.instances.endpoint import RedisCredentials, RedisEndpoint
+from leader.instances.error_replies import MINIMAL_ACL, RedisProblemKind
+from leader.instances.probe import MissingPermissions, RedisProbe, find_missing_permissions
+from leader.instances.problems import IneligibleServerError
+from leader.instances.resolver import CachingDnsResolver
+from leader.instances.wire import RedisClientIdentity
+from leader.protocol.calls import LeaseVerdict, ObserveLease
 from tests.integration.instances_on_servers import (
     CONFIGURATION,
     PROGRAMS,
@@ -22,12 +23,16 @@ PASSWORD = "pw"
 TAKEN = ("-hset", "-time", "-publish", "resetkeys", "resetchannels")
 
 
-async def missing(url: str) -> Missing:
+async def missing(url: str) -> MissingPermissions:
     """What the user `agent` lacks at that instance."""
-    link = Link(Endpoint.of(url, Credentials("agent", PASSWORD)), Resolver("", 0), 1.0)
+    link = RedisConnection(
+        RedisEndpoint.from_url(url, RedisCredentials("agent", PASSWORD)), CachingDnsResolver("", 0), 1.0
+    )
     await link.open()
     try:
-        return await missing_rights(link, Caller("prod", "a", 0, CONFIGURATION), ["default"])
+        return await find_missing_permissions(
+            link, RedisClientIdentity("prod", "a", 0, CONFIGURATION), ["default"]
+        )
     finally:
         link.abort()
 
@@ -36,16 +41,16 @@ async def missing(url: str) -> Missing:
 async def test_the_rules_that_are_told_are_just_what_is_missing(program: str) -> None:
     """Given to the user, nothing is missing any more; and no key was written by asking."""
     with servers(program) as quorum:
-        quorum.ask(
+        quorum.execute(
             0, "ACL", "SETUSER", "agent", "on", f">{PASSWORD}", *MINIMAL_ACL.format(cluster="prod").split()
         )
         assert not await missing(quorum.urls[0])
-        quorum.ask(0, "ACL", "SETUSER", "agent", *TAKEN)
+        quorum.execute(0, "ACL", "SETUSER", "agent", *TAKEN)
         found = await missing(quorum.urls[0])
         assert found.rules == "~leader:prod:* &leader:prod:* +time +hset +publish"
-        quorum.ask(0, "ACL", "SETUSER", "agent", *found.rules.split())
+        quorum.execute(0, "ACL", "SETUSER", "agent", *found.rules.split())
         assert not await missing(quorum.urls[0])
-        assert quorum.ask(0, "DBSIZE") == b":0\r\n"
+        assert quorum.execute(0, "DBSIZE") == b":0\r\n"
 
 
 @pytest.mark.parametrize("program", [one for one in PROGRAMS if one.values == ("redis-6.2",)])
@@ -53,16 +58,16 @@ async def test_scripts_that_may_not_write_after_the_clock_are_told(program: str)
     """A setting that only Redis up to 6.2 has; by the agent's first beat that writes, and by the doctor."""
     with servers(program, options=("--lua-replicate-commands", "no")) as quorum:
         async with hand_on(quorum.urls[0]) as hand:
-            with pytest.raises(Ineligible) as refused:
-                await hand.send(hand.call(Observe()), registration="me")
-            assert refused.value.problem.kind is Kind.SCRIPT_WRITES
-            examiner = Examiner(
+            with pytest.raises(IneligibleServerError) as refused:
+                await hand.send(hand.call(ObserveLease()), registration="me")
+            assert refused.value.problem.kind is RedisProblemKind.SCRIPT_WRITES
+            examiner = RedisProbe(
                 "a",
                 quorum.urls[0],
-                caller=Caller("test", "me", 0, CONFIGURATION),
-                credentials=Credentials(),
+                caller=RedisClientIdentity("test", "me", 0, CONFIGURATION),
+                credentials=RedisCredentials(),
                 elections=["default"],
             )
             assert (await examiner.examine(TIMEOUT_NS)).problem == refused.value.problem
             admin(quorum, "CONFIG", "SET", "lua-replicate-commands", "yes")
-            assert (await hand.ask(Observe())).verdict is Verdict.OBSERVED
+            assert (await hand.ask(ObserveLease())).verdict is LeaseVerdict.OBSERVED

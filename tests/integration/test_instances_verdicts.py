@@ -6,18 +6,18 @@ from collections.abc import AsyncIterator, Iterator
 import pytest
 
 from leader.instances.embedded import EmbeddedQuorum
-from leader.instances.problems import Ineligible, NoAnswer
+from leader.instances.problems import IneligibleServerError, NoReplyError
 from leader.protocol.calls import (
-    LARGEST_TERM,
-    Configuration,
-    Observe,
-    Release,
-    Renew,
-    Resume,
-    State,
-    Take,
-    Verdict,
-    Version,
+    MAX_TERM,
+    LeaseState,
+    LeaseVerdict,
+    ObserveLease,
+    QuorumConfiguration,
+    RecordVersion,
+    ReleaseLease,
+    RenewLease,
+    ResumeLease,
+    TakeLease,
 )
 from tests.integration.instances_on_servers import (
     CONFIGURATION,
@@ -33,7 +33,7 @@ from tests.integration.instances_on_servers import (
 from tests.support.polling import eventually, until
 
 LEASE_MS = CONFIGURATION.lease_ms
-OTHER = Configuration(2, "e" * 16, LEASE_MS)
+OTHER = QuorumConfiguration(2, "e" * 16, LEASE_MS)
 
 
 @pytest.fixture(params=PROGRAMS)
@@ -50,97 +50,103 @@ async def hand(server: EmbeddedQuorum) -> AsyncIterator[Hand]:
         yield one
 
 
-async def take(hand: Hand, term: int, *, sitting: bool = False, released: bool = False) -> Verdict:
+async def take(hand: Hand, term: int, *, sitting: bool = False, released: bool = False) -> LeaseVerdict:
     """Observe, then take what stands there."""
-    seen = await hand.ask(Observe())
-    operation = Take(seen.record.version, holder(term), LEASE_MS, sitting=sitting, released=released)
+    seen = await hand.ask(ObserveLease())
+    operation = TakeLease(seen.record.version, holder(term), LEASE_MS, incumbent=sitting, released=released)
     return (await hand.ask(operation)).verdict
 
 
 async def test_a_missing_record_becomes_fresh(hand: Hand) -> None:
     """With the call's nonce, this process, no holder; the next observation finds it unchanged."""
-    reply = await hand.send(hand.call(Observe()))
-    record = reply.answers[0].record
-    assert reply.answers[0].verdict is Verdict.OBSERVED
-    assert (record.state, record.holder, record.term, record.lease_ms) == (State.FRESH, None, 0, 0)
-    assert record.version == Version(1, "a-1")
+    reply = await hand.send(hand.call(ObserveLease()))
+    record = reply.results[0].record
+    assert reply.results[0].verdict is LeaseVerdict.OBSERVED
+    assert (record.state, record.holder, record.term, record.lease_ms) == (LeaseState.FRESH, None, 0, 0)
+    assert record.version == RecordVersion(1, "a-1")
     assert record.process == reply.process
-    assert (await hand.ask(Observe())).record == record
+    assert (await hand.ask(ObserveLease())).record == record
 
 
 async def test_a_record_is_taken_at_the_version_that_was_seen(hand: Hand) -> None:
     """It is held then, with a new version, this term and this lease."""
-    assert await take(hand, 5) is Verdict.GRANTED
-    record = (await hand.ask(Observe())).record
-    assert (record.state, record.holder, record.term) == (State.HELD, holder(5), 5)
-    assert (record.version, record.lease_ms, record.successor) == (Version(2, "a-2"), LEASE_MS, None)
+    assert await take(hand, 5) is LeaseVerdict.GRANTED
+    record = (await hand.ask(ObserveLease())).record
+    assert (record.state, record.holder, record.term) == (LeaseState.HELD, holder(5), 5)
+    assert (record.version, record.lease_ms, record.successor) == (RecordVersion(2, "a-2"), LEASE_MS, None)
 
 
 async def test_a_record_that_changed_is_not_taken(hand: Hand) -> None:
     """Another sequence number or another nonce: both count."""
     await take(hand, 5)
-    record = (await hand.ask(Observe())).record
-    for stale in (Version(1, "a-1"), Version(2, "other")):
-        answer = await hand.ask(Take(stale, holder(9), LEASE_MS))
-        assert (answer.verdict, answer.record) == (Verdict.CHANGED, record)
+    record = (await hand.ask(ObserveLease())).record
+    for stale in (RecordVersion(1, "a-1"), RecordVersion(2, "other")):
+        answer = await hand.ask(TakeLease(stale, holder(9), LEASE_MS))
+        assert (answer.verdict, answer.record) == (LeaseVerdict.CHANGED, record)
 
 
 async def test_a_record_is_taken_as_released_only_while_it_is(hand: Hand) -> None:
     """Released, renewed by nobody, taken at once."""
-    assert await take(hand, 5, released=True) is Verdict.NOT_RELEASED
-    assert await take(hand, 5) is Verdict.GRANTED
-    assert await take(hand, 6, released=True) is Verdict.NOT_RELEASED
-    released = await hand.ask(Release(holder(5), "n2"))
-    assert released.verdict is Verdict.GRANTED
-    assert (released.record.state, released.record.successor) == (State.RELEASED, "n2")
+    assert await take(hand, 5, released=True) is LeaseVerdict.NOT_RELEASED
+    assert await take(hand, 5) is LeaseVerdict.GRANTED
+    assert await take(hand, 6, released=True) is LeaseVerdict.NOT_RELEASED
+    released = await hand.ask(ReleaseLease(holder(5), "n2"))
+    assert released.verdict is LeaseVerdict.GRANTED
+    assert (released.record.state, released.record.successor) == (LeaseState.RELEASED, "n2")
     assert released.record.holder == holder(5)
-    assert await take(hand, 6, released=True) is Verdict.GRANTED
-    assert (await hand.ask(Observe())).record.successor is None
+    assert await take(hand, 6, released=True) is LeaseVerdict.GRANTED
+    assert (await hand.ask(ObserveLease())).record.successor is None
 
 
 async def test_a_candidates_term_must_be_greater_and_a_sitting_leaders_need_not(hand: Hand) -> None:
     """The stored term stays when a sitting leader brings a lower one."""
-    assert await take(hand, 7) is Verdict.GRANTED
-    assert await take(hand, 7) is Verdict.TERM_TOO_LOW
-    assert await take(hand, 6, sitting=True) is Verdict.GRANTED
-    record = (await hand.ask(Observe())).record
+    assert await take(hand, 7) is LeaseVerdict.GRANTED
+    assert await take(hand, 7) is LeaseVerdict.TERM_TOO_LOW
+    assert await take(hand, 6, sitting=True) is LeaseVerdict.GRANTED
+    record = (await hand.ask(ObserveLease())).record
     assert (record.term, record.holder) == (7, holder(6))
 
 
 async def test_only_this_very_holder_renews_resumes_or_releases(hand: Hand) -> None:
     """Node, incarnation and term: one that differs is refused, and nothing changes."""
     await take(hand, 7)
-    record = (await hand.ask(Observe())).record
+    record = (await hand.ask(ObserveLease())).record
     for other in (holder(8), holder(7, incarnation="i2"), holder(7, node="n2")):
-        for operation in (Renew(other, LEASE_MS), Resume(other, "i3", LEASE_MS), Release(other)):
+        for operation in (
+            RenewLease(other, LEASE_MS),
+            ResumeLease(other, "i3", LEASE_MS),
+            ReleaseLease(other),
+        ):
             answer = await hand.ask(operation)
-            assert (answer.verdict, answer.record) == (Verdict.NOT_HOLDER, record)
+            assert (answer.verdict, answer.record) == (LeaseVerdict.NOT_HOLDER, record)
 
 
 async def test_the_holder_renews_resumes_and_releases(hand: Hand) -> None:
     """Each time with a new version; a resume changes the incarnation and keeps the term."""
     await take(hand, 7)
-    renewed = await hand.ask(Renew(holder(7), 4_000))
-    assert (renewed.verdict, renewed.record.version.sequence) == (Verdict.GRANTED, 3)
+    renewed = await hand.ask(RenewLease(holder(7), 4_000))
+    assert (renewed.verdict, renewed.record.version.sequence) == (LeaseVerdict.GRANTED, 3)
     assert renewed.record.lease_ms == 4_000
-    resumed = await hand.ask(Resume(holder(7), "i2", LEASE_MS))
-    assert (resumed.verdict, resumed.record.holder) == (Verdict.GRANTED, holder(7, incarnation="i2"))
-    assert (await hand.ask(Renew(holder(7), LEASE_MS))).verdict is Verdict.NOT_HOLDER
-    assert (await hand.ask(Release(holder(7, incarnation="i2")))).verdict is Verdict.GRANTED
-    assert (await hand.ask(Renew(holder(7, incarnation="i2"), LEASE_MS))).verdict is Verdict.NOT_HOLDER
+    resumed = await hand.ask(ResumeLease(holder(7), "i2", LEASE_MS))
+    assert (resumed.verdict, resumed.record.holder) == (LeaseVerdict.GRANTED, holder(7, incarnation="i2"))
+    assert (await hand.ask(RenewLease(holder(7), LEASE_MS))).verdict is LeaseVerdict.NOT_HOLDER
+    assert (await hand.ask(ReleaseLease(holder(7, incarnation="i2")))).verdict is LeaseVerdict.GRANTED
+    assert (
+        await hand.ask(RenewLease(holder(7, incarnation="i2"), LEASE_MS))
+    ).verdict is LeaseVerdict.NOT_HOLDER
 
 
 async def test_another_configuration_is_refused_but_may_release(hand: Hand, server: EmbeddedQuorum) -> None:
     """Rule R10: what the last leader wrote there counts; it is told with the node that wrote it."""
     await take(hand, 7)
     async with hand_on(server.urls[0], name="b", node="n2", configuration=OTHER) as other:
-        seen = await other.send(other.call(Observe()))
+        seen = await other.send(other.call(ObserveLease()))
         assert (seen.configuration, seen.configured_by) == (CONFIGURATION, "n1")
-        assert await take(other, 9) is Verdict.OTHER_CONFIGURATION
-        assert await take(other, 9, sitting=True) is Verdict.OTHER_CONFIGURATION
-        for operation in (Renew(holder(7), LEASE_MS), Resume(holder(7), "i2", LEASE_MS)):
-            assert (await other.ask(operation)).verdict is Verdict.OTHER_CONFIGURATION
-        assert (await other.ask(Release(holder(7)))).verdict is Verdict.GRANTED
+        assert await take(other, 9) is LeaseVerdict.OTHER_CONFIGURATION
+        assert await take(other, 9, sitting=True) is LeaseVerdict.OTHER_CONFIGURATION
+        for operation in (RenewLease(holder(7), LEASE_MS), ResumeLease(holder(7), "i2", LEASE_MS)):
+            assert (await other.ask(operation)).verdict is LeaseVerdict.OTHER_CONFIGURATION
+        assert (await other.ask(ReleaseLease(holder(7)))).verdict is LeaseVerdict.GRANTED
         assert (await other.send()).configuration == CONFIGURATION
 
 
@@ -150,62 +156,64 @@ async def test_a_sitting_leader_overwrites_another_configuration_where_the_recor
     """So an instance that forgot blocks nobody for ever."""
     await take(hand, 7)
     async with hand_on(server.urls[0], name="b", node="n2", configuration=OTHER) as other:
-        fresh = (await other.ask(Observe(), "another")).record
-        operation = Take(fresh.version, holder(3, "n2"), LEASE_MS, sitting=True)
-        assert (await other.ask(operation, "another")).verdict is Verdict.GRANTED
+        fresh = (await other.ask(ObserveLease(), "another")).record
+        operation = TakeLease(fresh.version, holder(3, "n2"), LEASE_MS, incumbent=True)
+        assert (await other.ask(operation, "another")).verdict is LeaseVerdict.GRANTED
         reply = await other.send()
         assert (reply.configuration, reply.configured_by) == (OTHER, "n2")
-    assert (await hand.ask(Renew(holder(7), LEASE_MS))).verdict is Verdict.OTHER_CONFIGURATION
+    assert (await hand.ask(RenewLease(holder(7), LEASE_MS))).verdict is LeaseVerdict.OTHER_CONFIGURATION
 
 
-@pytest.mark.parametrize("operation", [Observe(), Renew(holder(1), LEASE_MS), Release(holder(1))])
+@pytest.mark.parametrize(
+    "operation", [ObserveLease(), RenewLease(holder(1), LEASE_MS), ReleaseLease(holder(1))]
+)
 async def test_every_call_raises_the_stored_term_and_leaves_the_version(
-    hand: Hand, operation: Observe | Renew | Release
+    hand: Hand, operation: ObserveLease | RenewLease | ReleaseLease
 ) -> None:
     """The record that comes back shows it."""
-    before = (await hand.ask(Observe())).record
+    before = (await hand.ask(ObserveLease())).record
     hand.known_term = 41
     answer = await hand.ask(operation)
     assert (answer.record.term, answer.record.version) == (41, before.version)
     hand.known_term = 0
-    assert (await hand.ask(Observe())).record.term == 41
+    assert (await hand.ask(ObserveLease())).record.term == 41
 
 
 async def test_a_take_is_measured_by_the_term_before_its_own_raises_it(hand: Hand) -> None:
     """A claim knows the term that it claims: that alone does not refuse it."""
     hand.known_term = 9
-    seen = hand.call(Observe())
-    fresh = (await hand.send(seen)).answers[0].record
+    seen = hand.call(ObserveLease())
+    fresh = (await hand.send(seen)).results[0].record
     assert fresh.term == 9
     hand.known_term = 10
-    answer = await hand.ask(Take(fresh.version, holder(10), LEASE_MS))
-    assert (answer.verdict, answer.record.term) == (Verdict.GRANTED, 10)
+    answer = await hand.ask(TakeLease(fresh.version, holder(10), LEASE_MS))
+    assert (answer.verdict, answer.record.term) == (LeaseVerdict.GRANTED, 10)
 
 
 async def test_terms_near_the_largest_are_exact(hand: Hand) -> None:
     """Lua's numbers are doubles, and none is ever printed as one."""
-    assert await take(hand, LARGEST_TERM - 1) is Verdict.GRANTED
-    assert (await hand.ask(Observe())).record.holder == holder(LARGEST_TERM - 1)
-    assert await take(hand, LARGEST_TERM - 1) is Verdict.TERM_TOO_LOW
-    assert await take(hand, LARGEST_TERM) is Verdict.GRANTED
-    hand.known_term = LARGEST_TERM
-    assert (await hand.ask(Observe())).record.term == LARGEST_TERM
+    assert await take(hand, MAX_TERM - 1) is LeaseVerdict.GRANTED
+    assert (await hand.ask(ObserveLease())).record.holder == holder(MAX_TERM - 1)
+    assert await take(hand, MAX_TERM - 1) is LeaseVerdict.TERM_TOO_LOW
+    assert await take(hand, MAX_TERM) is LeaseVerdict.GRANTED
+    hand.known_term = MAX_TERM
+    assert (await hand.ask(ObserveLease())).record.term == MAX_TERM
 
 
 async def test_one_beat_carries_all_elections_in_order(hand: Hand) -> None:
     """Also two calls on one record: the second sees what the first did."""
-    fresh = (await hand.ask(Observe(), "x")).record
+    fresh = (await hand.ask(ObserveLease(), "x")).record
     reply = await hand.send(
-        hand.call(Take(fresh.version, holder(3), LEASE_MS), "x"),
-        hand.call(Renew(holder(3), LEASE_MS), "x"),
-        hand.call(Observe(), "y"),
+        hand.call(TakeLease(fresh.version, holder(3), LEASE_MS), "x"),
+        hand.call(RenewLease(holder(3), LEASE_MS), "x"),
+        hand.call(ObserveLease(), "y"),
     )
-    assert [answer.verdict for answer in reply.answers] == [
-        Verdict.GRANTED,
-        Verdict.GRANTED,
-        Verdict.OBSERVED,
+    assert [answer.verdict for answer in reply.results] == [
+        LeaseVerdict.GRANTED,
+        LeaseVerdict.GRANTED,
+        LeaseVerdict.OBSERVED,
     ]
-    assert [answer.record.version.sequence for answer in reply.answers] == [2, 3, 1]
+    assert [answer.record.version.sequence for answer in reply.results] == [2, 3, 1]
 
 
 async def test_emptied_it_forgets_and_says_fresh(hand: Hand, server: EmbeddedQuorum) -> None:
@@ -213,8 +221,8 @@ async def test_emptied_it_forgets_and_says_fresh(hand: Hand, server: EmbeddedQuo
     await take(hand, 7)
     before = (await hand.send()).process
     server.flush(0)
-    answer = await hand.ask(Renew(holder(7), LEASE_MS))
-    assert (answer.verdict, answer.record.state) == (Verdict.NOT_HOLDER, State.FRESH)
+    answer = await hand.ask(RenewLease(holder(7), LEASE_MS))
+    assert (answer.verdict, answer.record.state) == (LeaseVerdict.NOT_HOLDER, LeaseState.FRESH)
     assert (await hand.send()).process == before
 
 
@@ -222,13 +230,13 @@ async def test_restarted_with_older_data_it_says_fresh(hand: Hand, server: Embed
     """What the snapshot held is not believed; its term is kept, its sequence goes on, its holder does not."""
     await take(hand, 7)
     server.save_now(0)
-    await hand.ask(Renew(holder(7), LEASE_MS))
+    await hand.ask(RenewLease(holder(7), LEASE_MS))
     before = (await hand.send()).process
     server.restart(0, keep_data=True)
-    with contextlib.suppress(NoAnswer):  # the old connection's end, if that was not noticed before
+    with contextlib.suppress(NoReplyError):  # the old connection's end, if that was not noticed before
         await hand.send()
-    answer = await hand.ask(Renew(holder(7), LEASE_MS))
-    assert (answer.verdict, answer.record.state) == (Verdict.NOT_HOLDER, State.FRESH)
+    answer = await hand.ask(RenewLease(holder(7), LEASE_MS))
+    assert (answer.verdict, answer.record.state) == (LeaseVerdict.NOT_HOLDER, LeaseState.FRESH)
     assert (answer.record.term, answer.record.version.sequence, answer.record.holder) == (7, 3, None)
     assert answer.record.process != before
 
@@ -241,12 +249,12 @@ async def test_a_server_that_changes_its_replication_id_still_knows_its_holder(
     before = await hand.send()
     admin(server, "CONFIG", "SET", "repl-backlog-ttl", "1")
     back_up(server)
-    renewed = await hand.ask(Renew(holder(7), LEASE_MS))
+    renewed = await hand.ask(RenewLease(holder(7), LEASE_MS))
     backed_up = await hand.send()
-    assert (renewed.verdict, renewed.record.process) == (Verdict.GRANTED, backed_up.process)
+    assert (renewed.verdict, renewed.record.process) == (LeaseVerdict.GRANTED, backed_up.process)
     assert backed_up.process != before.process
     await eventually(lambda: replication_id(server) not in backed_up.process)
-    assert (await hand.ask(Renew(holder(7), LEASE_MS))).verdict is Verdict.GRANTED
+    assert (await hand.ask(RenewLease(holder(7), LEASE_MS))).verdict is LeaseVerdict.GRANTED
 
 
 @pytest.mark.parametrize("program", PROGRAMS)
@@ -260,15 +268,15 @@ async def test_older_data_in_a_running_server_are_noticed_when_its_backlog_is_go
             await take(hand, 7)
             follow(pair, 1, 0)
             admin(pair, "REPLICAOF", "NO", "ONE", index=1)
-            released = await hand.ask(Release(holder(7), "n2"))
+            released = await hand.ask(ReleaseLease(holder(7), "n2"))
             admin(pair, "CONFIG", "SET", "repl-backlog-ttl", "1")
             follow(pair, 0, 1)
             admin(pair, "REPLICAOF", "NO", "ONE")
             promoted = replication_id(pair)
             await eventually(lambda: replication_id(pair) != promoted)
-            record = (await hand.ask(Observe())).record
-    assert released.verdict is Verdict.GRANTED
-    assert record.state is (State.HELD if program == "redis-6.2" else State.FRESH)
+            record = (await hand.ask(ObserveLease())).record
+    assert released.verdict is LeaseVerdict.GRANTED
+    assert record.state is (LeaseState.HELD if program == "redis-6.2" else LeaseState.FRESH)
 
 
 def follow(servers: EmbeddedQuorum, replica: int, master: int) -> None:
@@ -288,11 +296,11 @@ async def test_a_replica_that_becomes_master_again_is_another_process(
     await take(hand, 7)
     before = (await hand.send()).process
     admin(server, "REPLICAOF", "127.0.0.1", "1")
-    with pytest.raises(Ineligible, match="is a replica, so it cannot vote"):
-        await hand.send(hand.call(Observe()))
+    with pytest.raises(IneligibleServerError, match="is a replica, so it cannot vote"):
+        await hand.send(hand.call(ObserveLease()))
     admin(server, "REPLICAOF", "NO", "ONE")
-    answer = await hand.ask(Renew(holder(7), LEASE_MS))
-    assert (answer.verdict, answer.record.state) == (Verdict.NOT_HOLDER, State.FRESH)
+    answer = await hand.ask(RenewLease(holder(7), LEASE_MS))
+    assert (answer.verdict, answer.record.state) == (LeaseVerdict.NOT_HOLDER, LeaseState.FRESH)
     after = (await hand.send()).process
     assert after != before
     assert after.split(":")[0] == before.split(":")[0]

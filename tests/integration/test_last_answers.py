@@ -6,26 +6,26 @@ from pathlib import Path
 import pytest
 
 from leader import clock
-from leader.agent.agent import Agent, Directories
-from leader.agent.shutdown import Leaving
+from leader.agent.agent import Agent, AgentDirectories
+from leader.agent.shutdown import ShutdownPlan
 from leader.config.load import from_document
 from leader.instances.embedded import EmbeddedQuorum
 from leader.instances.factory import make_instances
-from leader.protocol.events import StepDownAsked
-from leader.server.peers import Peer
-from leader.server.source import StepDown
+from leader.protocol.events import StepDownRequested
+from leader.server.peers import PeerCredentials
+from leader.server.source import StepDownRequest
 from tests.support.polling import eventually
 
 pytestmark = pytest.mark.xdist_group("last-answers")
 
-KEEPS = Leaving("it takes its own place", frozenset({"default"}), is_followed=True)
+KEEPS = ShutdownPlan("it takes its own place", frozenset({"default"}), is_reload=True)
 
 
 def made(quorum: EmbeddedQuorum, directory: Path, lease: str) -> Agent:
     """An agent that does not run yet; in its cluster nobody leads before the lease is over."""
     document = {"cluster": directory.name, "quorum": {"instances": list(quorum.urls), "lease": lease}}
     config = from_document(document, "leader.toml", node="a")
-    return Agent(config, Directories(directory, directory), directory / "socket", make_instances(config))
+    return Agent(config, AgentDirectories(directory, directory), directory / "socket", make_instances(config))
 
 
 async def test_a_hand_over_that_begins_while_clients_are_seen_off_is_brought_to_its_end(
@@ -33,16 +33,16 @@ async def test_a_hand_over_that_begins_while_clients_are_seen_off_is_brought_to_
 ) -> None:
     """One of them may ask for it last: every instance has answered to the release when the agent goes."""
     agent = made(quorum, tmp_path, "2s")
-    elector = agent.conductor.electors["default"]
+    elector = agent.driver.electors["default"]
 
     async def see_off() -> None:
-        agent.conductor.feed("default", StepDownAsked("somebody asked for it"))
+        agent.driver.feed("default", StepDownRequested("somebody asked for it"))
 
     running = asyncio.create_task(agent.run(see_off))
     await eventually(lambda: elector.leads(clock.now_ns()))
-    agent.departure.begin(KEEPS)
+    agent.shutdown_signal.trigger(KEEPS)
     await running
-    assert not any(witness.awaits_release() for witness in elector.electorate.witnesses.values())
+    assert not any(witness.awaits_release() for witness in elector.quorum_tracker.trackers.values())
 
 
 async def test_while_clients_are_seen_off_the_agent_goes_on_and_claims_nothing(
@@ -52,11 +52,11 @@ async def test_while_clients_are_seen_off_the_agent_goes_on_and_claims_nothing(
     agent, allowed = made(quorum, tmp_path, "5s"), []
 
     async def see_off() -> None:
-        answered = {lane: lane.answered_at or 0 for lane in agent.lanes.values()}
-        await eventually(lambda: all((lane.answered_at or 0) > at for lane, at in answered.items()))
-        allowed.append(agent.conductor.electors["default"].allowed)
+        answered = {lane: lane.replied_at or 0 for lane in agent.workers.values()}
+        await eventually(lambda: all((lane.replied_at or 0) > at for lane, at in answered.items()))
+        allowed.append(agent.driver.electors["default"].allowed)
 
-    asyncio.get_running_loop().call_soon(agent.departure.begin, KEEPS)
+    asyncio.get_running_loop().call_soon(agent.shutdown_signal.trigger, KEEPS)
     await agent.run(see_off)
     assert allowed == [False]
 
@@ -65,8 +65,8 @@ async def led_before(quorum: EmbeddedQuorum, directory: Path) -> Agent:
     """An agent that has not begun yet to resume what the process before it held."""
     before = made(quorum, directory, "3s")
     running = asyncio.create_task(before.run())
-    await eventually(lambda: before.conductor.electors["default"].leads(clock.now_ns()))
-    before.departure.begin(KEEPS)
+    await eventually(lambda: before.driver.electors["default"].leads(clock.now_ns()))
+    before.shutdown_signal.trigger(KEEPS)
     await running
     return made(quorum, directory, "3s")
 
@@ -76,9 +76,9 @@ async def test_an_agent_that_is_stopped_before_it_has_resumed_hands_over(
 ) -> None:
     """As by a stop right after a reload: what the process before held is released, and does not run out."""
     agent, told = await led_before(quorum, tmp_path), []
-    agent.changes.subscribe(lambda change: told.append(change["event"]))
-    asyncio.get_running_loop().call_soon(agent.departure.begin, Leaving("it is stopped"))
-    await agent.run(goes_on=True)
+    agent.event_bus.subscribe(lambda change: told.append(change["event"]))
+    asyncio.get_running_loop().call_soon(agent.shutdown_signal.trigger, ShutdownPlan("it is stopped"))
+    await agent.run(is_reloaded=True)
     assert "lost" in told
 
 
@@ -87,10 +87,12 @@ async def test_a_step_down_that_is_asked_for_before_the_agent_has_resumed_is_car
 ) -> None:
     """Who asks during a reload is the first that the next process hears; it knows no other node yet."""
     agent = await led_before(quorum, tmp_path)
-    running = asyncio.create_task(agent.run(goes_on=True))
-    order = StepDown("default", to=None, drains=False, is_forced=True, timeout_ms=0)
-    done = await agent.answers.control().step_down(order, Peer(pid=1, uid=0, gid=0, groups=frozenset()))
+    running = asyncio.create_task(agent.run(is_reloaded=True))
+    order = StepDownRequest("default", to=None, drains=False, is_forced=True, timeout_ms=0)
+    done = await agent.api_backend.control().step_down(
+        order, PeerCredentials(pid=1, uid=0, gid=0, groups=frozenset())
+    )
     assert done.node == "a"
     assert agent.registry.nodes().keys() == {"a"}
-    agent.departure.begin(Leaving("the test is over"))
+    agent.shutdown_signal.trigger(ShutdownPlan("the test is over"))
     await running

@@ -204,7 +204,7 @@ def check_unremovable(cluster: Cluster, leader: Node, script: Script) -> None:
     assert now_ns() // 10_000_000 > ends
     assert not says_yes(script, leader)
     order.join()
-    leader.tells("cannot be removed (Read-only file system): what this node held runs out")
+    leader.tells("cannot be removed (Read-only file system): this node's lease expires")
     assert leader.run("resume").code == 0
 
 

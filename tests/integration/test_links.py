@@ -8,12 +8,12 @@ from pathlib import Path
 import pytest
 
 from leader.agent.history_file import HistoryFile
-from leader.agent.pause import Pause, PauseStore
+from leader.agent.pause import NodePause, PauseStore
 from leader.agent.store import TermStore, make_directory
 from leader.errors import ConfigurationError, LeaderError, Refused
-from leader.files import Lock, check_place, open_own, replace
+from leader.files import FileLock, check_directory_owner, open_regular_file, replace
 from leader.instances.dev import locked
-from leader.jobs.fence import TermFile
+from leader.jobs.fence import FenceFile
 from leader.server.binding import bind_socket
 from tests.support.lone import lone
 from tests.support.node import Settings
@@ -47,7 +47,7 @@ def is_untouched(precious: Path) -> bool:
 
 WRITERS: dict[str, Callable[[Path], object]] = {
     "terms.new": lambda place: TermStore(place, "c").save("e", 7),
-    "pause.new": lambda place: PauseStore(place).save(Pause("r", "me", 0, None)),
+    "pause.new": lambda place: PauseStore(place).save(NodePause("r", "me", 0, None)),
     "holders.new": lambda place: replace(place / "holders.json", "{}", durably=False),
     "history.new": lambda place: replace(place / "history.jsonl", "", durably=True),
     ".new": lambda place: bind_socket(place / "s").close(),
@@ -76,7 +76,7 @@ def test_a_lock_is_no_link_and_no_pipe(place: Path, precious: Path, kind: str) -
     else:
         planted.symlink_to(precious) if kind == "link" else planted.hardlink_to(precious)
     with pytest.raises(Refused, match=r"the lock .*/lock cannot be opened"):
-        Lock(place)
+        FileLock(place)
     assert is_untouched(precious)
 
 
@@ -95,11 +95,11 @@ def test_a_fence_does_not_follow_a_link_of_another_user(place: Path, precious: P
     planted = place / "term"
     planted.symlink_to(place / "elsewhere")
     os.lchown(planted, NOBODY, NOBODY)
-    with pytest.raises(Refused, match="is a link that another user has made"):
-        TermFile(str(planted))
+    with pytest.raises(Refused, match="is a symlink owned by another user"):
+        FenceFile(str(planted))
     assert not (place / "elsewhere").exists()
     os.lchown(planted, 0, 0)
-    TermFile(str(planted)).admit(7)
+    FenceFile(str(planted)).admit(7)
     assert (place / "elsewhere").read_text() == "7\n"
     assert is_untouched(precious)
 
@@ -107,7 +107,7 @@ def test_a_fence_does_not_follow_a_link_of_another_user(place: Path, precious: P
 def test_a_file_of_ones_own_is_opened_again(place: Path) -> None:
     """Only links are refused."""
     for _ in range(2):
-        os.close(open_own(place / "file", os.O_RDWR | os.O_CREAT))
+        os.close(open_regular_file(place / "file", os.O_RDWR | os.O_CREAT))
 
 
 @AS_ROOT
@@ -139,7 +139,7 @@ def test_a_directory_that_is_another_users_link_is_refused(place: Path) -> None:
     planted = place / "dev"
     planted.symlink_to(place)
     os.lchown(planted, NOBODY, NOBODY)
-    for use in (check_place, lambda path: make_directory(path, 0o755), _use_dev):
+    for use in (check_directory_owner, lambda path: make_directory(path, 0o755), _use_dev):
         with pytest.raises(LeaderError, match="another user"):
             use(planted)
 

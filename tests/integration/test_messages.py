@@ -56,7 +56,7 @@ def once(nodes: Sequence[Node], job: str, *command: str) -> set[int]:
 def test_one_message_in_the_whole_cluster_for_each_kind_of_receiver(
     quorum: EmbeddedQuorum, chat: Receiver, tmp_path: Path
 ) -> None:
-    """When a job fails, and when it runs well again: by HTTP, by mail, and to a command."""
+    """When a job fails, and when it has recovered: by HTTP, by mail, and to a command."""
     file = tmp_path / "told"
     with ExitStack() as stack:
         box = stack.enter_context(mail_server())
@@ -77,7 +77,7 @@ def test_one_message_in_the_whole_cluster_for_each_kind_of_receiver(
 
         assert leader.run("once", "report", "--gap", "1s", "--", "true").code == 0
         until(lambda: len(chat.heard) == 2, "they are told that it is well")
-        assert chat.heard[1].startswith(f"report runs well again on {leader.name}, called at 20")
+        assert chat.heard[1].startswith(f"report has recovered on {leader.name}, called at 20")
         always(lambda: len(chat.heard) == 2, "nothing more is told", 3)
         assert len(box.letters()) == len(file.read_text().splitlines()) == 2
         assert nodes[0].run("health").code == 0
@@ -107,7 +107,7 @@ def test_a_node_that_dies_while_it_runs_a_job_is_told_by_the_next_leader(
         assert chat.heard == []
         successor = cluster.wait_for_leader(other_than=leader)
         until(lambda: chat.heard, "it is told")
-        assert chat.heard == ["jobs went wrong: long, report"]
+        assert chat.heard == ["jobs failing: long, report"]
         assert successor.run("jobs", "long").output.count("interrupted") == 1
 
 
@@ -131,7 +131,7 @@ def test_many_jobs_that_fail_within_a_minute_are_one_message(quorum: EmbeddedQuo
         assert not told.exists(), "they all failed within a minute"
         until(told.exists, "it is told")
         always(lambda: len(told.read_text().splitlines()) == 1, "it is told once", 3)
-    assert told.read_text() == "jobs went wrong: job-000, job-001, job-002 and 97 more\n"
+    assert told.read_text() == "jobs failing: job-000, job-001, job-002 and 97 more\n"
     assert [line.split()[0] for line in text.read_text().splitlines()] == jobs
 
 
@@ -148,14 +148,14 @@ def test_a_receiver_that_hangs_or_refuses_delays_nobody_and_loses_nothing(
         until(lambda: chat.refused, "both are tried")
         leader.tells("exited with 22: curl: (22) The requested URL returned error: 500")
         term = leader.leadership()
-        assert "messages about jobs in trouble do not get out" in leader.run("health").output
-        leader.tells("was ended: it ran longer than 2s")
+        assert "alerts about failing jobs cannot be delivered" in leader.run("health").output
+        leader.tells("was killed: it ran longer than 2s")
         assert once([leader], "second", "false") == {1}
         hangs.unlink()
         chat.status = 200
         until(lambda: chat.heard and told.exists(), "both are told")
-        assert chat.heard == ["jobs went wrong: first, second"]
-        assert told.read_text() == "jobs went wrong: first, second\n"
+        assert chat.heard == ["jobs failing: first, second"]
+        assert told.read_text() == "jobs failing: first, second\n"
         assert "do not get out" not in leader.run("health").output
         now = leader.leadership()
         assert term is not None

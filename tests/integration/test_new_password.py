@@ -12,13 +12,15 @@ def change(quorum: EmbeddedQuorum, file: Path, password: str) -> None:
     """Let the servers take this one alone, from whoever connects now, and write it down."""
     file.write_text(f"{password}\n")
     for index in range(3):
-        quorum.ask(index, "ACL", "SETUSER", "agent", "on", "resetpass", f">{password}", "~*", "&*", "+@all")
-        quorum.ask(index, "CLIENT", "KILL", "USER", "agent")
+        quorum.execute(
+            index, "ACL", "SETUSER", "agent", "on", "resetpass", f">{password}", "~*", "&*", "+@all"
+        )
+        quorum.execute(index, "CLIENT", "KILL", "USER", "agent")
 
 
 def is_in(quorum: EmbeddedQuorum, index: int) -> bool:
     """Whether somebody is connected there as the agent's user."""
-    return b" user=agent " in quorum.ask(index, "CLIENT", "LIST")
+    return b" user=agent " in quorum.execute(index, "CLIENT", "LIST")
 
 
 def test_an_agent_logs_in_with_what_its_file_says_now() -> None:

@@ -11,14 +11,14 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from leader.config.load import from_document
 from leader.errors import ConfigurationError
-from leader.protocol.snapshot import Leadership
-from leader.sanitize import is_name
-from leader.server.http import Request, headers_of
+from leader.protocol.snapshot import LeadershipStatus
+from leader.sanitize import is_valid_name
+from leader.server.http import HttpRequest, headers_of
 from leader.server.metrics import render
-from leader.server.peers import Peer
-from leader.server.probes import Plain, write
+from leader.server.peers import PeerCredentials
+from leader.server.probes import ProbeRequest, encode_probe_response
 from leader.server.routes import respond
-from leader.server.source import Figures
+from leader.server.source import AgentCounters
 from tests.support.agents import Node, Settings
 from tests.support.lone import lone
 from tests.unit.api.fakes import HandmadeSource
@@ -41,7 +41,7 @@ ODD = [
     "%s%n",
 ]
 CODES = {1, 2, 3, 75}
-ROOT = Peer(1, 0, 0, frozenset({0}))
+ROOT = PeerCredentials(1, 0, 0, frozenset({0}))
 
 pytestmark = pytest.mark.xdist_group("odd-names")
 
@@ -49,7 +49,7 @@ pytestmark = pytest.mark.xdist_group("odd-names")
 @pytest.mark.parametrize("odd", [*ODD, "", "a\x00"])
 def test_none_of_these_can_be_a_name(odd: str) -> None:
     """So none becomes a key, a channel, a label or a file."""
-    assert not is_name(odd)
+    assert not is_valid_name(odd)
 
 
 @pytest.mark.parametrize("odd", ODD)
@@ -98,10 +98,10 @@ async def test_a_path_or_a_body_that_says_one_is_refused(
     source = HandmadeSource()
     said = {key: odd if value == "ODD" else value for key, value in body.items()}
     response = respond(
-        source, Request(method, path.format(quote(odd, safe="")), json.dumps(said).encode(), ROOT)
+        source, HttpRequest(method, path.format(quote(odd, safe="")), json.dumps(said).encode(), ROOT)
     )
-    if response.later is not None:
-        response = await response.later()
+    if response.produce is not None:
+        response = await response.produce()
     assert 400 <= response.status < 500, response
     assert "error" in json.loads(response.body)
     assert all(value.isascii() and value.isprintable() for _, value in headers_of(response))
@@ -115,10 +115,12 @@ def test_no_header_is_added_by_what_another_node_is_called(odd: str) -> None:
     """Should one ever come so far."""
 
     class Odd(HandmadeSource):
-        def leadership(self, election: str) -> Leadership:
-            return Leadership(election, odd, leader=False, term=4, holder=odd, remaining_ms=0)
+        def leadership(self, election: str) -> LeadershipStatus:
+            return LeadershipStatus(election, odd, leader=False, term=4, holder=odd, remaining_ms=0)
 
-    answer = write(Plain("GET", "/leader", closes=True), respond(Odd(), Request("GET", "/leader")))
+    answer = encode_probe_response(
+        ProbeRequest("GET", "/leader", closes=True), respond(Odd(), HttpRequest("GET", "/leader"))
+    )
     head, _, body = answer.partition(b"\r\n\r\n")
     assert len(re.findall(rb"\r\nLeader-Term: ", head)) == 1
     assert head.isascii()
@@ -128,7 +130,7 @@ def test_no_header_is_added_by_what_another_node_is_called(odd: str) -> None:
 @pytest.mark.parametrize("odd", ODD)
 def test_no_label_is_added_by_what_a_job_is_called(odd: str) -> None:
     """Prometheus reads the name as it is, and no sample beside it."""
-    source = HandmadeSource(counted=Figures(runs={(odd, "done"): 3}))
+    source = HandmadeSource(counted=AgentCounters(runs={(odd, "done"): 3}))
     families = text_string_to_metric_families(render(source).body.decode())
     (runs,) = [family for family in families if family.name == "leader_job_runs"]
     assert [sample.labels["leader_job"] for sample in runs.samples] == [odd]

@@ -22,8 +22,8 @@ import redis
 from leader.cli.main import main
 from leader.clock import now_ns
 from leader.instances.embedded import EmbeddedQuorum
-from leader.instances.endpoint import Credentials
-from leader.instances.problems import Ineligible
+from leader.instances.endpoint import RedisCredentials
+from leader.instances.problems import IneligibleServerError
 from tests.integration.instances_on_servers import hand_on
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.polling import NS_PER_S, until
@@ -63,7 +63,7 @@ ROUTES = (
 
 def guard(quorum: EmbeddedQuorum, index: int) -> None:
     """Let a server ask for a password, and take any of ours."""
-    assert quorum.ask(index, "ACL", "SETUSER", "root", "on", "nopass", "+@all") == b"+OK\r\n"
+    assert quorum.execute(index, "ACL", "SETUSER", "root", "on", "nopass", "+@all") == b"+OK\r\n"
     let_in(quorum, index, *PASSWORDS)
 
 
@@ -233,10 +233,10 @@ async def test_nothing_that_python_prints_of_a_connection_has_the_password() -> 
         guard(quorum, 0)
         url = f"{quorum.urls[0]}?db=1"
         good = url.replace("unix://", f"unix://:{disguised(IN_URL)}@")
-        async with hand_on(good) as hand, hand_on(url, credentials=Credentials("u", IN_FILE)) as refused:
+        async with hand_on(good) as hand, hand_on(url, credentials=RedisCredentials("u", IN_FILE)) as refused:
             await hand.send()
             listening = asyncio.create_task(hand.instance.listen(lambda _notice: None))
-            with pytest.raises(Ineligible) as error:
+            with pytest.raises(IneligibleServerError) as error:
                 await refused.send()
             printed = traceback.format_exception(error.value)
             printed += [repr(task) for task in asyncio.all_tasks()]
@@ -247,5 +247,7 @@ async def test_nothing_that_python_prints_of_a_connection_has_the_password() -> 
             listening.cancel()
             with contextlib.suppress(asyncio.CancelledError):
                 await listening
-    assert {"Link", "Instance", "Endpoint", "Credentials"} <= {type(each).__name__ for each in ours}
+    assert {"RedisConnection", "RedisInstance", "RedisEndpoint", "RedisCredentials"} <= {
+        type(each).__name__ for each in ours
+    }
     assert not [text for text in printed if WORD in text or DISGUISED in text.lower()]

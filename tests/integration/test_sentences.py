@@ -30,7 +30,7 @@ def leader(directory: Path, *words: str) -> tuple[int, str]:
     ("words", "code", "said"),
     [
         ("agent leader.toml", USAGE, "leader: agent takes no 'leader.toml': see `leader agent --help`"),
-        ("agent --log xml", USAGE, "leader: --log xml is not a style of the log: use text or json"),
+        ("agent --log xml", USAGE, "leader: --log xml is not a log format: use text or json"),
         (
             "demo --story --seconds 5",
             USAGE,
@@ -39,12 +39,12 @@ def leader(directory: Path, *words: str) -> tuple[int, str]:
         (
             "doctor /etc/crontab",
             USAGE,
-            "leader: /etc/crontab is not expected: say --crontab in front of crontabs",
+            "leader: /etc/crontab is not expected: put --crontab before crontab files",
         ),
         (
             "doctor --crontab /",
             USAGE,
-            "leader: the crontab / cannot be read (Is a directory): name a file that you may read",
+            "leader: the crontab / cannot be read (Is a directory): specify a readable file",
         ),
         (
             "demo --seconds 5s",
@@ -131,7 +131,7 @@ def test_what_is_missing_in_a_configuration_is_told_line_by_line(tmp_path: Path)
     assert leader(tmp_path, "config", "check", "--config", str(file)) == (
         BAD_CONFIGURATION,
         (
-            f'leader: {file}: cluster: is missing; name what the nodes share, as in cluster = "prod", or set '
+            f'leader: {file}: cluster: is missing; name the cluster, as in cluster = "prod", or set '
             "LEADER_CLUSTER\n"
             f"leader: {file}: quorum.instances: is missing; list the URLs of the Redis servers, or set "
             "LEADER_QUORUM\n"
@@ -167,16 +167,16 @@ BUSY = b'HTTP/1.1 500 Internal Server Error\r\nContent-Length: 16\r\n\r\n{"error
             "is-leader",
             GREETING,
             (
-                "leader is-leader: unknown: what answers at {path} is not a leader agent: check --socket and "
+                "leader is-leader: unknown: the process at {path} is not a leader agent: check --socket and "
                 "LEADER_SOCKET"
             ),
         ),
         (
             "is-leader",
             BUSY,
-            "leader is-leader: unknown: the agent gave no answer but status 500: see its log",
+            "leader is-leader: unknown: the agent responded with unexpected status 500: see its log",
         ),
-        ("status", GREETING, "leader: what answers at {path} is not a leader agent: check --socket"),
+        ("status", GREETING, "leader: the process at {path} is not a leader agent: check --socket"),
         ("status", BUSY, "leader: the agent at {path} gave no answer: why"),
     ],
 )
@@ -194,7 +194,7 @@ def test_what_an_agent_does_not_know_is_told(tmp_path: Path) -> None:
     with fakes.process(tmp_path / "leader.sock"):
         assert leader(tmp_path, "jobs", "nope") == (
             REFUSED,
-            "leader: no tick of job 'nope' is known: `leader jobs` lists the known ones\n",
+            "leader: no run of job 'nope' is known: `leader jobs` lists the known ones\n",
         )
     body = b"{}"
     with answering(
@@ -202,5 +202,5 @@ def test_what_an_agent_does_not_know_is_told(tmp_path: Path) -> None:
     ):
         code, said = leader(tmp_path, "status", "--socket", str(tmp_path / "old.sock"))
     assert code == UNREACHABLE
-    assert said.startswith(f"leader: the agent at {tmp_path}/old.sock is of another version (")
-    assert said.endswith("): restart it, or ask it with the command that belongs to it\n")
+    assert said.startswith(f"leader: the agent at {tmp_path}/old.sock runs a different version (")
+    assert said.endswith("): restart it, or use the leader command of the same version\n")

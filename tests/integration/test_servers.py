@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 import pytest
 
-from leader.protocol.calls import Observe, Verdict
+from leader.protocol.calls import LeaseVerdict, ObserveLease
 from tests.integration.instances_on_servers import PROGRAMS, hand_on, servers
 from tests.support import servers as table
 
@@ -16,7 +16,7 @@ async def test_each_server_is_of_the_version_that_its_name_says(
     """So no version is left out because another one was found in its place."""
     with servers(program) as quorum:
         async with hand_on(quorum.urls[0]) as hand:
-            assert (await hand.ask(Observe())).verdict is Verdict.OBSERVED
+            assert (await hand.ask(ObserveLease())).verdict is LeaseVerdict.OBSERVED
             figures(f"{program}: {hand.instance.server}")
             if program in table.TABLE:
                 assert hand.instance.server.startswith(table.TABLE[program].version_prefix)

@@ -111,12 +111,12 @@ def test_nothing_can_be_changed_over_tcp_not_even_by_root(node: Node) -> None:
 def test_a_socket_that_somebody_removed_is_told_at_a_reload(node: Node, mode: str) -> None:
     """The agent goes on; whoever asks finds it again after a restart."""
     before, starts = node.settings, node.log().count("agent starts")
-    told = node.log().count(f"the rights of {node.socket} stay as they were")
+    told = node.log().count(f"the permissions of {node.socket} cannot be changed")
     node.socket.unlink()
     node.configure(replace(before, more=f'{before.more}\nsocket_mode = "{mode}"'))
     node.signal(signal.SIGHUP)
     until(lambda: node.log().count("agent starts") > starts, "it goes on")
-    assert node.log().count(f"the rights of {node.socket} stay as they were") > told
+    assert node.log().count(f"the permissions of {node.socket} cannot be changed") > told
     node.stop()
     node.configure(before)
     node.start()

@@ -18,7 +18,7 @@ from tests.support.ports import free_port
 pytestmark = pytest.mark.needs("redis-server", "openssl")  # the embedded server has no TLS
 
 SAID = {
-    "stranger": ("instance-certificate", "of an authority that this node does not trust"),
+    "stranger": ("instance-certificate", "from an authority that this node does not trust"),
     "elsewhere": ("instance-certificate", "was made for another host"),
     "late": ("instance-certificate", "has expired; renew it there"),
     "strict": ("instance-connection-lost", "set cert_file and key_file under [quorum] tls"),
@@ -126,7 +126,7 @@ def test_agents_with_client_certificates_lead_and_hand_over() -> None:
             channel = f"leader:{CLUSTER}:0"
             for server in strict:
                 until(
-                    lambda server=server: b":2\r\n" in server.quorum.ask(0, "PUBSUB", "NUMSUB", channel),
+                    lambda server=server: b":2\r\n" in server.quorum.execute(0, "PUBSUB", "NUMSUB", channel),
                     "both listen",
                 )
             until(lambda: leader.run("step-down").code == 0, "the other one is able to follow")

@@ -85,7 +85,7 @@ def test_a_leader_keeps_the_device_alive_and_stops_it_when_it_hands_over(servers
         answer = node.leadership()
         assert answer is not None
         assert answer.remaining_ms <= TIMEOUT_S * 1000 - LEASE_S * 100
-        node.tells(f"the watchdog {device.path} (Stand-in) guards what this node leads")
+        node.tells(f"the watchdog {device.path} (Stand-in) is armed")
         node.run("pause")
         until(lambda: device.is_stopped, "it is stopped")
         assert device.reset_at is None
@@ -170,7 +170,7 @@ def test_a_device_that_cannot_be_stopped_is_kept_alive_while_the_agent_runs(serv
         until(lambda: len(device.written) > count + 2, "it is kept alive")
         assert max(device.gaps_ns) < TIMEOUT_S * NS_PER_S
         assert node.stop() == 0
-        node.tells(f"runs on, and resets this machine within {TIMEOUT_S} s")
+        node.tells(f"keeps running, and resets this machine within {TIMEOUT_S} s")
         until(lambda: device.reset_at, "it resets the machine")
         assert b"V" not in device.written
 
@@ -202,7 +202,7 @@ def test_a_node_without_the_device_that_it_needs_does_not_contend_and_says_why(
         why = f"the watchdog {absent} cannot be opened: it is not there"
         until(lambda: node.reason() == f"unfit: {why}", "it says why it does not lead")
         assert why in node.run("status").output
-        assert "this node is unfit: the watchdog" in node.run("health").output
+        assert "this node fails its health check: the watchdog" in node.run("health").output
         assert node.run("doctor", "--config", str(node.config)).output.count(why) >= 1
         machine.device.path.with_name("absent").symlink_to(machine.device.path)
         leading(machine)
@@ -211,7 +211,7 @@ def test_a_node_without_the_device_that_it_needs_does_not_contend_and_says_why(
         absent.unlink()
         machine.guard(servers, "automatic", device=str(absent))
         leading(machine)
-        node.tells(f"{why}; this node leads without")
+        node.tells(f"{why}; this node leads without a watchdog")
 
 
 def test_a_device_that_fails_is_found_out_before_anything_is_claimed(

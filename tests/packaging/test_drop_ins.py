@@ -25,7 +25,7 @@ def add(node: Machine, name: str) -> None:
 
 
 def test_watchdog_device_can_be_opened(node: Machine) -> None:
-    """Here it is no watchdog, as the agent finds when it has opened it; without the drop-in it finds none."""
+    """Here it is not a watchdog device, as the agent finds when it has opened it; without the drop-in it finds none."""
     node.do("mknod --mode=600 /dev/watchdog c 1 3")
     guarded = '[watchdog]\nmode = "automatic"\n'
     lead(node, guarded)
@@ -33,7 +33,7 @@ def test_watchdog_device_can_be_opened(node: Machine) -> None:
     node.do("systemctl stop leader; : > /var/log/leader.log")
     add(node, "watchdog.conf")
     lead(node, guarded)
-    assert "/dev/watchdog is no watchdog" in node.log("leader")
+    assert "/dev/watchdog is not a watchdog device" in node.log("leader")
 
 
 def test_hook_can_give_the_leader_an_address(node: Machine) -> None:

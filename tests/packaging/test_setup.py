@@ -159,9 +159,9 @@ def test_tokens_of_other_clusters_and_a_second_beginning_change_nothing(pair: li
     anew(first)
     refused(f"echo {old} | leader setup --join", "no server of this token's cluster can be reached")
     first.do(f"leader setup {own}")
-    refused(f"echo {old} | leader setup --join", "this token is old, or another cluster's")
+    refused(f"echo {old} | leader setup --join", "this join token is outdated or from another cluster")
     second.do(f"leader setup {other}")
-    refused(f"echo {token_of(first)} | leader setup --join", "of another cluster: if it is to leave")
+    refused(f"echo {token_of(first)} | leader setup --join", "of another cluster: to leave")
     second.do("systemctl stop leader; systemctl mask --runtime leader")
     assert "failed: see `journalctl -u" in second.run("leader setup").complaint
     second.do("systemctl unmask --runtime leader")

@@ -10,74 +10,84 @@ from random import Random
 from typing import TypeVar
 
 from leader.protocol.calls import (
-    Answer,
-    Call,
-    Configuration,
-    Holder,
-    Observe,
-    Operation,
-    Record,
-    Release,
-    Renew,
-    Resume,
-    State,
-    Take,
-    Verdict,
-    Version,
+    LeaseCall,
+    LeaseCallResult,
+    LeaseHolder,
+    LeaseOperation,
+    LeaseRecord,
+    LeaseState,
+    LeaseVerdict,
+    ObserveLease,
+    QuorumConfiguration,
+    RecordVersion,
+    ReleaseLease,
+    RenewLease,
+    ResumeLease,
+    TakeLease,
 )
-from leader.protocol.elector import Elector, Identity
+from leader.protocol.elector import Elector, ElectorSettings
 from leader.protocol.events import (
     NS_PER_MS,
     CallUnanswered,
-    Effect,
+    ElectorEffect,
+    ElectorEvent,
     EndJobs,
-    Event,
     HolderNotSaved,
     HolderSaved,
     JobsEnded,
-    Noticed,
-    Replied,
+    RecordPublished,
+    ReplyReceived,
     SaveHolder,
     SaveTerm,
-    Send,
+    SendCall,
     TermNotSaved,
     TermSaved,
-    Ticked,
+    TimerFired,
 )
-from leader.protocol.quorum import Voters
+from leader.protocol.quorum import JointQuorum
 
 LEASE_MS = 12_000
 NAMES = ("x", "y", "z")
 WALL_MS = 1_790_000_000_000
-CONFIGURATION = Configuration(1, "the list", LEASE_MS)
-IDENTITY = Identity("default", "a", "a-1", Voters((NAMES,)), CONFIGURATION)
-OTHER = Holder("b", "b-1", 7)
+CONFIGURATION = QuorumConfiguration(1, "the list", LEASE_MS)
+IDENTITY = ElectorSettings("default", "a", "a-1", JointQuorum((NAMES,)), CONFIGURATION)
+OTHER = LeaseHolder("b", "b-1", 7)
 """The holder that records name where a test needs another node's."""
 
-Op = TypeVar("Op", Observe, Take, Renew, Resume, Release)
-Kept = TypeVar("Kept", bound=Effect)
+Op = TypeVar("Op", ObserveLease, TakeLease, RenewLease, ResumeLease, ReleaseLease)
+Kept = TypeVar("Kept", bound=ElectorEffect)
 
 
-def fresh(sequence: int = 1, *, process: str = "", term: int = 0) -> Record:
+def fresh(sequence: int = 1, *, process: str = "", term: int = 0) -> LeaseRecord:
     """A record that its instance wrote anew."""
-    return Record(process, Version(sequence, f"n{sequence}"), State.FRESH, term)
+    return LeaseRecord(process, RecordVersion(sequence, f"n{sequence}"), LeaseState.FRESH, term)
 
 
 def held(
-    sequence: int = 1, holder: Holder = OTHER, *, process: str = "", term: int = 0, lease_ms: int = LEASE_MS
-) -> Record:
+    sequence: int = 1,
+    holder: LeaseHolder = OTHER,
+    *,
+    process: str = "",
+    term: int = 0,
+    lease_ms: int = LEASE_MS,
+) -> LeaseRecord:
     """A record that names a holder; its stored term is the holder's, or the one given."""
-    return Record(
-        process, Version(sequence, f"n{sequence}"), State.HELD, max(term, holder.term), holder, lease_ms
+    return LeaseRecord(
+        process,
+        RecordVersion(sequence, f"n{sequence}"),
+        LeaseState.HELD,
+        max(term, holder.term),
+        holder,
+        lease_ms,
     )
 
 
 def released(
-    sequence: int = 1, holder: Holder = OTHER, *, process: str = "", successor: str | None = None
-) -> Record:
+    sequence: int = 1, holder: LeaseHolder = OTHER, *, process: str = "", successor: str | None = None
+) -> LeaseRecord:
     """A record whose holder has released it."""
-    version = Version(sequence, f"n{sequence}")
-    return Record(process, version, State.RELEASED, holder.term, holder, LEASE_MS, successor)
+    version = RecordVersion(sequence, f"n{sequence}")
+    return LeaseRecord(process, version, LeaseState.RELEASED, holder.term, holder, LEASE_MS, successor)
 
 
 class Disk(Enum):
@@ -93,7 +103,7 @@ class Asked:
     """A call that the elector sent, and when."""
 
     instance: str
-    call: Call
+    call: LeaseCall
     sent_ms: float
 
 
@@ -102,10 +112,10 @@ class Driver:
 
     def __init__(
         self,
-        identity: Identity = IDENTITY,
+        identity: ElectorSettings = IDENTITY,
         *,
         highest_term: int = 0,
-        resumable: tuple[Holder, ...] = (),
+        resumable: tuple[LeaseHolder, ...] = (),
         own_wall_ms: int = WALL_MS,
         holder_disk: Disk = Disk.WORKS,
     ) -> None:
@@ -116,7 +126,7 @@ class Driver:
         self.jobs_end_at_once = True
         self.prompt: set[str] = set()
         """The instances that grant every renewal in the moment it is sent."""
-        self.effects: list[Effect] = []
+        self.effects: list[ElectorEffect] = []
         self.asked: list[Asked] = []
         self._now_ns = 0
         self._carry_out(self.elector.start(0))
@@ -134,7 +144,7 @@ class Driver:
         while self.elector.wake_at <= end:
             assert self.elector.wake_at > self._now_ns, "the elector spins"
             self._now_ns = self.elector.wake_at
-            self.handle(Ticked())
+            self.handle(TimerFired())
         self._now_ns = end
 
     def pause(self, duration_ms: float) -> None:
@@ -147,19 +157,19 @@ class Driver:
 
     # What happens to it.
 
-    def handle(self, event: Event) -> list[Effect]:
+    def handle(self, event: ElectorEvent) -> list[ElectorEffect]:
         """Hand over one event; return its effects, after they were carried out."""
         effects = self.elector.handle(event, self._now_ns)
         self._carry_out(effects)
         return effects
 
-    def _carry_out(self, effects: list[Effect]) -> None:
+    def _carry_out(self, effects: list[ElectorEffect]) -> None:
         for effect in effects:
             self.effects.append(effect)
             match effect:
-                case Send():
+                case SendCall():
                     self.asked.append(Asked(effect.instance, effect.call, self.now_ms))
-                    if effect.instance in self.prompt and isinstance(effect.call.operation, Renew):
+                    if effect.instance in self.prompt and isinstance(effect.call.operation, RenewLease):
                         self.grant(self.asked[-1])
                 case SaveTerm():
                     self._write(self.term_disk, TermSaved(effect.term), TermNotSaved(effect.term))
@@ -170,24 +180,24 @@ class Driver:
                 case _:
                     pass
 
-    def _write(self, disk: Disk, done: Event, failed: Event) -> None:
+    def _write(self, disk: Disk, done: ElectorEvent, failed: ElectorEvent) -> None:
         if disk is not Disk.HANGS:
             self.handle(done if disk is Disk.WORKS else failed)
 
     def answer(
         self,
         asked: Asked | str,
-        record: Record,
-        verdict: Verdict = Verdict.OBSERVED,
+        record: LeaseRecord,
+        verdict: LeaseVerdict = LeaseVerdict.OBSERVED,
         *,
         wall_ms: int = WALL_MS,
-        configuration: Configuration | None = CONFIGURATION,
+        configuration: QuorumConfiguration | None = CONFIGURATION,
     ) -> None:
         """Let an instance answer a call: the one given, or the newest that it was sent."""
         asked = self.newest(asked) if isinstance(asked, str) else asked
         record = replace(record, process=record.process or f"process-{asked.instance}")
         self.handle(
-            Replied(
+            ReplyReceived(
                 asked.instance,
                 asked.call.nonce,
                 record.process,
@@ -195,13 +205,13 @@ class Driver:
                 self.own_wall_ms,
                 configuration,
                 "a" if configuration else "",
-                Answer(verdict, record),
+                LeaseCallResult(verdict, record),
             )
         )
 
-    def answer_all(self, record: Record, *names: str) -> None:
+    def answer_all(self, record: LeaseRecord, *names: str) -> None:
         """Let these instances (all, if none is named) show this record."""
-        for name in names or self.elector.identity.voters.instances:
+        for name in names or self.elector.settings.quorum.instances:
             self.answer(name, record)
 
     def grant(self, asked: Asked | str, *, process: str = "") -> None:
@@ -212,18 +222,20 @@ class Driver:
             )
         holder = holder_of(asked.call.operation)
         assert holder is not None
-        known = self.elector.electorate.witnesses[asked.instance].record
+        known = self.elector.quorum_tracker.trackers[asked.instance].record
         sequence = known.version.sequence + 1 if known else 1
-        self.answer(asked, held(sequence, holder, process=process), Verdict.GRANTED)
+        self.answer(asked, held(sequence, holder, process=process), LeaseVerdict.GRANTED)
 
     def miss(self, asked: Asked | str) -> None:
         """Let a call go without an answer."""
         asked = self.newest(asked) if isinstance(asked, str) else asked
         self.handle(CallUnanswered(asked.instance, asked.call.nonce))
 
-    def notice(self, instance: str, record: Record) -> None:
+    def notice(self, instance: str, record: LeaseRecord) -> None:
         """Let an instance publish a record."""
-        self.handle(Noticed(instance, replace(record, process=record.process or f"process-{instance}")))
+        self.handle(
+            RecordPublished(instance, replace(record, process=record.process or f"process-{instance}"))
+        )
 
     # What it did.
 
@@ -257,7 +269,7 @@ class Driver:
 
     def settled(self) -> bool:
         """Whether nothing is held any more and every release was answered."""
-        return self.elector.settled
+        return self.elector.is_released
 
     @property
     def remaining_ms(self) -> float:
@@ -266,12 +278,12 @@ class Driver:
 
     # Shorter ways to where a test begins.
 
-    def claim(self) -> Holder:
+    def claim(self) -> LeaseHolder:
         """Show a released record at x and y, which opens the election; return the holder that claims."""
         self.answer_all(released(), "x", "y")
-        return self.operations(Take)[-1].holder
+        return self.operations(TakeLease)[-1].holder
 
-    def lead(self) -> Holder:
+    def lead(self) -> LeaseHolder:
         """Win an open election with the grants of x and y; return the holder that leads."""
         holder = self.claim()
         self.grant("x")
@@ -282,15 +294,15 @@ class Driver:
     def renew(self, *names: str) -> None:
         """Let these instances grant the newest renewal that they were sent."""
         for name in names:
-            self.grant(self.calls(Renew, name)[-1])
+            self.grant(self.calls(RenewLease, name)[-1])
 
 
-def holder_of(operation: Operation) -> Holder | None:
+def holder_of(operation: LeaseOperation) -> LeaseHolder | None:
     """The holder that the record names once this operation is granted; None if it names none."""
     match operation:
-        case Take() | Renew():
+        case TakeLease() | RenewLease():
             return operation.holder
-        case Resume():
+        case ResumeLease():
             return replace(operation.holder, incarnation=operation.incarnation)
         case _:
             return None

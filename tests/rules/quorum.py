@@ -1,6 +1,6 @@
 """Three model instances that answer hand-driven electors at once, for what takes two nodes to show."""
 
-from leader.protocol.events import Noticed, Replied
+from leader.protocol.events import RecordPublished, ReplyReceived
 from tests.rules.driver import LEASE_MS, NAMES, WALL_MS, Driver
 from tests.simulation.instance import ModelInstance, Request
 
@@ -55,12 +55,12 @@ class Quorum:
         if node in self.cut or asked.instance in self.dead:
             node.miss(asked)
             return True
-        identity = node.elector.identity
+        identity = node.elector.settings
         request = Request(identity.configuration, identity.node, (asked.call,))
         executed = self.instances[asked.instance].execute(request, WALL_MS + round(self._passed_ms))
         reply = executed.reply
         node.handle(
-            Replied(
+            ReplyReceived(
                 asked.instance,
                 asked.call.nonce,
                 reply.process,
@@ -68,11 +68,11 @@ class Quorum:
                 node.own_wall_ms,
                 reply.configuration,
                 reply.configured_by,
-                reply.answers[0],
+                reply.results[0],
             )
         )
         for notice in executed.notices:
             for other in self.nodes:
                 if other not in self.cut:
-                    other.handle(Noticed(asked.instance, notice.record))
+                    other.handle(RecordPublished(asked.instance, notice.record))
         return True

@@ -5,14 +5,14 @@ integration tests, under the same names.
 """
 
 from leader.agent import view
-from leader.protocol.calls import Release, Renew, Take, Verdict
+from leader.protocol.calls import LeaseVerdict, ReleaseLease, RenewLease, TakeLease
 from leader.protocol.events import (
     NS_PER_MS,
-    ContentionChanged,
-    Gained,
+    EligibilityChanged,
     JobsEnded,
-    Lost,
-    Ticked,
+    LeadershipEnded,
+    LeadershipGained,
+    TimerFired,
 )
 from tests.rules.driver import LEASE_MS, OTHER, Disk, Driver, fresh, held, released
 
@@ -45,7 +45,7 @@ def test_what_goes_wrong_while_acquiring_is_no_leadership() -> None:
     refused = Driver()
     refused.claim()
     for name in ("x", "y"):
-        refused.answer(name, held(9), Verdict.CHANGED)
+        refused.answer(name, held(9), LeaseVerdict.CHANGED)
     unanswered = Driver()
     unanswered.claim()
     for name in ("x", "y"):
@@ -56,8 +56,8 @@ def test_what_goes_wrong_while_acquiring_is_no_leadership() -> None:
     for node in (refused, unanswered, unsaved):
         node.wait(LEASE_MS / 4)
         assert not node.leads()
-        assert not node.did(Gained)
-    assert not unsaved.calls(Take)
+        assert not node.did(LeadershipGained)
+    assert not unsaved.calls(TakeLease)
 
 
 def test_a_standby_does_not_report_the_old_leader_for_ever() -> None:
@@ -66,7 +66,7 @@ def test_a_standby_does_not_report_the_old_leader_for_ever() -> None:
     Source: kubernetes contrib#2930.
     """
     node = Driver()
-    node.handle(ContentionChanged(allowed=False, reason="paused"))
+    node.handle(EligibilityChanged(allowed=False, reason="paused"))
     node.answer_all(held())
     assert view.leadership(node.elector, now_ns(node)).holder == OTHER.node
     node.wait(LEASE_MS + 1)
@@ -81,9 +81,9 @@ def test_an_instance_that_forgot_does_not_vote_at_once() -> None:
     node = Driver()
     node.answer_all(fresh())
     node.wait(LEASE_MS - 1)
-    assert not node.calls(Take)
+    assert not node.calls(TakeLease)
     node.wait(1)
-    assert node.calls(Take)
+    assert node.calls(TakeLease)
 
 
 def test_the_lease_counts_from_the_request() -> None:
@@ -106,14 +106,14 @@ def test_a_late_release_names_its_own_term() -> None:
     """
     node = Driver()
     first = node.lead()
-    node.handle(ContentionChanged(allowed=False, reason="paused"))
-    node.handle(ContentionChanged(allowed=True, reason=""))
+    node.handle(EligibilityChanged(allowed=False, reason="paused"))
+    node.handle(EligibilityChanged(allowed=True, reason=""))
     for name in ("x", "y"):
-        node.answer(node.calls(Release, name)[0], released(8, first), Verdict.GRANTED)
+        node.answer(node.calls(ReleaseLease, name)[0], released(8, first), LeaseVerdict.GRANTED)
     node.wait(LEASE_MS / 10)
-    second = node.operations(Take)[-1].holder
+    second = node.operations(TakeLease)[-1].holder
     assert second.term > first.term
-    assert {release.holder for release in node.operations(Release)} == {first}
+    assert {release.holder for release in node.operations(ReleaseLease)} == {first}
 
 
 def test_a_renewal_does_not_outlive_the_release() -> None:
@@ -124,9 +124,9 @@ def test_a_renewal_does_not_outlive_the_release() -> None:
     node = Driver()
     holder = node.lead()
     node.wait(BEAT_MS + 1)
-    late = [node.calls(Renew, name)[-1] for name in ("x", "y")]
+    late = [node.calls(RenewLease, name)[-1] for name in ("x", "y")]
     node.jobs_end_at_once = False
-    node.handle(ContentionChanged(allowed=False, reason="paused"))
+    node.handle(EligibilityChanged(allowed=False, reason="paused"))
     node.grant(late[0])
     assert node.elector.tenure is not None
     assert node.elector.tenure.deadline is None, "a vote of what is being given up counts for nothing"
@@ -134,7 +134,7 @@ def test_a_renewal_does_not_outlive_the_release() -> None:
     node.grant(late[1])
     assert not node.leads()
     node.wait(LEASE_MS)
-    assert [asked for asked in node.calls(Renew) if asked not in late] == []
+    assert [asked for asked in node.calls(RenewLease) if asked not in late] == []
 
 
 def test_a_stall_makes_no_stale_leader() -> None:
@@ -144,9 +144,9 @@ def test_a_stall_makes_no_stale_leader() -> None:
     """
     node = Driver()
     holder = node.lead()
-    renewals = len(node.calls(Renew))
+    renewals = len(node.calls(RenewLease))
     node.pause(LEASE_MS)
-    node.handle(Ticked())
-    assert [lost.holder for lost in node.did(Lost)] == [holder]
-    assert len(node.calls(Renew)) == renewals
-    assert {release.holder for release in node.operations(Release)} == {holder}
+    node.handle(TimerFired())
+    assert [lost.holder for lost in node.did(LeadershipEnded)] == [holder]
+    assert len(node.calls(RenewLease)) == renewals
+    assert {release.holder for release in node.operations(ReleaseLease)} == {holder}

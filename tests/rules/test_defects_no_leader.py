@@ -9,14 +9,14 @@ from random import Random
 
 from leader.agent import view
 from leader.config.quorum import DEFAULT_LEASE_MS
-from leader.protocol.calls import Observe, Release, Renew, Take, Verdict
+from leader.protocol.calls import LeaseVerdict, ObserveLease, ReleaseLease, RenewLease, TakeLease
 from leader.protocol.events import (
     NS_PER_MS,
-    Candidate,
+    CandidateNode,
     ClaimFailed,
-    Gained,
-    Lost,
-    RegistrySeen,
+    LeadershipEnded,
+    LeadershipGained,
+    NodeRegistryRead,
 )
 from tests.rules.driver import IDENTITY, LEASE_MS, OTHER, Driver, fresh, held, released
 
@@ -41,7 +41,7 @@ def test_failed_renewals_do_not_give_up_a_lease_that_is_valid() -> None:
         for name in ("x", "y"):
             node.miss(node.newest(name))
         assert node.leads()
-    assert len(node.calls(Renew, "x")) >= 5
+    assert len(node.calls(RenewLease, "x")) >= 5
     node.renew("x", "y")
     node.wait_until(SURE_MS + 1)
     assert node.leads()
@@ -57,12 +57,12 @@ def test_a_restarted_instance_is_voted_in_again() -> None:
     node.prompt = {"x", "y"}
     node.answer("z", fresh(process="restarted"))
     node.wait(LEASE_MS)
-    assert node.calls(Take, "z"), "it is taken once it was watched"
+    assert node.calls(TakeLease, "z"), "it is taken once it was watched"
     node.grant("z", process="restarted")
     node.prompt = {"y", "z"}
     node.wait(2 * LEASE_MS)
     assert node.leads()
-    assert node.calls(Take, "z")[-1].call.operation.holder == holder
+    assert node.calls(TakeLease, "z")[-1].call.operation.holder == holder
 
 
 def test_after_a_failure_it_contends_again() -> None:
@@ -73,15 +73,15 @@ def test_after_a_failure_it_contends_again() -> None:
     node = Driver()
     failed = node.claim()
     for name in ("x", "y"):
-        node.answer(node.calls(Take, name)[-1], released(2), Verdict.CHANGED)
+        node.answer(node.calls(TakeLease, name)[-1], released(2), LeaseVerdict.CHANGED)
     assert node.did(ClaimFailed)
     for name in ("x", "y"):
-        node.answer(node.calls(Release, name)[-1], released(2), Verdict.NOT_HOLDER)
+        node.answer(node.calls(ReleaseLease, name)[-1], released(2), LeaseVerdict.NOT_HOLDER)
     node.wait(LEASE_MS)
     node.grant("x")
     node.grant("y")
     assert node.leads()
-    assert node.did(Gained)[-1].holder.term > failed.term
+    assert node.did(LeadershipGained)[-1].holder.term > failed.term
 
 
 def test_a_dead_instance_delays_no_round() -> None:
@@ -95,7 +95,7 @@ def test_a_dead_instance_delays_no_round() -> None:
     for _ in range(12):
         node.wait(BEAT_MS)
         node.miss("z")
-    sent = [asked.sent_ms for asked in node.calls(Renew, "x")]
+    sent = [asked.sent_ms for asked in node.calls(RenewLease, "x")]
     assert sent == [BEAT_MS * (beat + 1) for beat in range(12)]
 
 
@@ -109,21 +109,21 @@ def test_a_new_process_does_not_wait_when_nothing_is_held() -> None:
     node = Driver()
     node.answer_all(released())
     assert node.now_ms == 0
-    assert len(node.calls(Take)) >= 2
+    assert len(node.calls(TakeLease)) >= 2
 
 
 def first_claim_ms(name: str, names: str) -> float:
     """When this one of so many nodes claims an election that opens now."""
     node = Driver(replace(IDENTITY, node=name, incarnation=f"{name}-1"))
     rivals = [
-        Candidate(other, 100, contends=True, sees_majority=True, seen_at=0)
+        CandidateNode(other, 100, contends=True, sees_majority=True, seen_at=0)
         for other in names
         if other != name
     ]
-    node.handle(RegistrySeen(tuple(rivals)))
+    node.handle(NodeRegistryRead(tuple(rivals)))
     node.answer_all(released())
     node.wait(LEASE_MS / 5)
-    return node.calls(Take)[0].sent_ms
+    return node.calls(TakeLease)[0].sent_ms
 
 
 def test_contenders_do_not_all_claim_at_once() -> None:
@@ -142,11 +142,11 @@ def second_claim_ms(seed: int) -> float:
     node.elector._random = Random(seed)
     node.claim()
     for name in ("x", "y"):
-        node.answer(node.calls(Take, name)[-1], released(2), Verdict.CHANGED)
+        node.answer(node.calls(TakeLease, name)[-1], released(2), LeaseVerdict.CHANGED)
     for name in ("x", "y"):
-        node.answer(node.calls(Release, name)[-1], released(2), Verdict.NOT_HOLDER)
+        node.answer(node.calls(ReleaseLease, name)[-1], released(2), LeaseVerdict.NOT_HOLDER)
     node.wait(LEASE_MS / 2)
-    return node.calls(Take, "x")[1].sent_ms
+    return node.calls(TakeLease, "x")[1].sent_ms
 
 
 def test_a_split_vote_does_not_repeat_itself() -> None:
@@ -169,14 +169,14 @@ def test_the_defaults_bear_a_slow_store() -> None:
     node = Driver()
     node.lead()
     for _ in range(30):
-        before = len(node.calls(Renew, "x"))
-        while len(node.calls(Renew, "x")) == before:
+        before = len(node.calls(RenewLease, "x"))
+        while len(node.calls(RenewLease, "x")) == before:
             node.wait(LEASE_MS / 100)
         node.wait(slowness_ms)
         node.renew("x", "y")
         assert node.leads()
-    assert not node.did(Lost)
-    assert len(node.calls(Renew, "x")) <= 31, "no renewal was sent twice"
+    assert not node.did(LeadershipEnded)
+    assert len(node.calls(RenewLease, "x")) <= 31, "no renewal was sent twice"
 
 
 def test_an_observer_is_asked_and_knows() -> None:
@@ -188,5 +188,5 @@ def test_an_observer_is_asked_and_knows() -> None:
     node.answer_all(held())
     assert view.leadership(node.elector, now_ns(node)).holder == OTHER.node
     node.wait(2 * LEASE_MS)
-    assert not node.calls(Take)
-    assert node.calls(Observe)
+    assert not node.calls(TakeLease)
+    assert node.calls(ObserveLease)

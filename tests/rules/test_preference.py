@@ -2,14 +2,22 @@
 
 from dataclasses import replace
 
-from leader.protocol.calls import Holder, Release, Take
-from leader.protocol.events import NS_PER_MS, Candidate, Cause, Gained, Lost, RegistrySeen, StepDownAsked
+from leader.protocol.calls import LeaseHolder, ReleaseLease, TakeLease
+from leader.protocol.events import (
+    NS_PER_MS,
+    CandidateNode,
+    LeadershipEndCause,
+    LeadershipEnded,
+    LeadershipGained,
+    NodeRegistryRead,
+    StepDownRequested,
+)
 from tests.rules.driver import IDENTITY, LEASE_MS, Driver, held, released
 
 DELAY_MS = 3 * LEASE_MS
 BEAT_MS = LEASE_MS // 3
 PREEMPTS = replace(IDENTITY, preempt=True, preempt_delay_ms=DELAY_MS)
-BETTER = Candidate("b", 200, contends=True, sees_majority=True, seen_at=0, incarnation="b-1")
+BETTER = CandidateNode("b", 200, contends=True, sees_majority=True, seen_at=0, incarnation="b-1")
 
 
 def leading() -> Driver:
@@ -20,24 +28,24 @@ def leading() -> Driver:
     return node
 
 
-def live(node: Driver, duration_ms: float, *others: Candidate) -> None:
+def live(node: Driver, duration_ms: float, *others: CandidateNode) -> None:
     """Let time pass, while the registry shows these others once a beat."""
     end = node.now_ms + duration_ms
     while node.now_ms < end:
         now = round(node.now_ms * NS_PER_MS)
-        node.handle(RegistrySeen(tuple(replace(other, seen_at=now) for other in others)))
+        node.handle(NodeRegistryRead(tuple(replace(other, seen_at=now) for other in others)))
         node.wait(min(BEAT_MS, end - node.now_ms))
     now = round(node.now_ms * NS_PER_MS)
-    node.handle(RegistrySeen(tuple(replace(other, seen_at=now) for other in others)))
+    node.handle(NodeRegistryRead(tuple(replace(other, seen_at=now) for other in others)))
 
 
 def take_back(node: Driver) -> None:
     """Let the records stay released until this node claims them again, and grant that."""
-    claims = len(node.calls(Take))
+    claims = len(node.calls(TakeLease))
     sequence = len(node.asked) + 10
     for name in ("x", "y"):
-        node.notice(name, released(sequence, node.did(Lost)[-1].holder, successor="b"))
-    while len(node.calls(Take)) == claims:
+        node.notice(name, released(sequence, node.did(LeadershipEnded)[-1].holder, successor="b"))
+    while len(node.calls(TakeLease)) == claims:
         node.wait(100)
     node.grant("x")
     node.grant("y")
@@ -46,8 +54,8 @@ def take_back(node: Driver) -> None:
 
 def time_to_make_room(node: Driver) -> float:
     """How long this leader goes on leading while a better node is there, in milliseconds."""
-    began, preempted = node.now_ms, len(node.did(Lost))
-    while len(node.did(Lost)) == preempted:
+    began, preempted = node.now_ms, len(node.did(LeadershipEnded))
+    while len(node.did(LeadershipEnded)) == preempted:
         live(node, BEAT_MS, BETTER)
         assert node.now_ms < began + 20 * DELAY_MS, "it never makes room"
     return node.now_ms - began
@@ -59,8 +67,8 @@ def test_a_leader_makes_room_for_a_better_node_that_was_stable() -> None:
     live(node, DELAY_MS - 1, BETTER)
     assert node.leads()
     live(node, 1, BETTER)
-    assert [lost.cause for lost in node.did(Lost)] == [Cause.PREEMPTED]
-    assert {release.successor for release in node.operations(Release)} == {"b"}
+    assert [lost.cause for lost in node.did(LeadershipEnded)] == [LeadershipEndCause.PREEMPTED]
+    assert {release.successor for release in node.operations(ReleaseLease)} == {"b"}
 
 
 def test_only_a_node_of_a_strictly_higher_priority_that_can_lead_is_made_room_for() -> None:
@@ -142,7 +150,7 @@ def test_a_successor_that_stays_ends_the_doubling_and_one_that_goes_does_not() -
         time_to_make_room(node)
         take_back(node)
         time_to_make_room(node)
-        theirs = Holder("b", "b-1", node.did(Lost)[-1].holder.term + 1)
+        theirs = LeaseHolder("b", "b-1", node.did(LeadershipEnded)[-1].holder.term + 1)
         leads_for = 2 * DELAY_MS + LEASE_MS if stays else LEASE_MS
         for number in range(leads_for // BEAT_MS):
             for name in ("x", "y"):
@@ -152,8 +160,8 @@ def test_a_successor_that_stays_ends_the_doubling_and_one_that_goes_does_not() -
             node.notice("x", released(20_000, theirs))
             node.notice("y", released(20_000, theirs))
         while not node.leads():
-            claims = len(node.calls(Take))
-            while len(node.calls(Take)) == claims:
+            claims = len(node.calls(TakeLease))
+            while len(node.calls(TakeLease)) == claims:
                 node.wait(100)
             node.grant("x")
             node.grant("y")
@@ -167,7 +175,7 @@ def test_who_made_room_may_lead_again_as_soon_as_the_others_and_who_was_asked_to
     lost_at = node.now_ms
     take_back(node)
     assert node.now_ms - lost_at <= LEASE_MS / 10 + 500
-    node.handle(StepDownAsked("asked", "b"))
+    node.handle(StepDownRequested("asked", "b"))
     lost_at = node.now_ms
     take_back(node)
     assert node.now_ms - lost_at >= LEASE_MS
@@ -176,18 +184,18 @@ def test_who_made_room_may_lead_again_as_soon_as_the_others_and_who_was_asked_to
 def test_a_successor_does_not_rest() -> None:
     """It has stepped down a moment ago, and is named by the one who leads now."""
     node = leading()
-    node.handle(StepDownAsked("asked", "b"))
-    theirs = Holder("b", "b-1", node.did(Lost)[-1].holder.term + 1)
-    gained = len(node.did(Gained))
+    node.handle(StepDownRequested("asked", "b"))
+    theirs = LeaseHolder("b", "b-1", node.did(LeadershipEnded)[-1].holder.term + 1)
+    gained = len(node.did(LeadershipGained))
     for name in ("x", "y"):
         node.notice(name, released(20_000, theirs, successor="a"))
     node.grant("x")
     node.grant("y")
-    assert len(node.did(Gained)) == gained + 1
+    assert len(node.did(LeadershipGained)) == gained + 1
 
 
 def test_a_node_that_does_not_lead_does_not_rest_after_a_step_down() -> None:
     """There is nothing that it would give up."""
     node = Driver()
-    node.handle(StepDownAsked("asked"))
+    node.handle(StepDownRequested("asked"))
     node.lead()

@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from leader.protocol.events import NS_PER_MS, Candidate, RegistrySeen, StepDownAsked
+from leader.protocol.events import NS_PER_MS, CandidateNode, NodeRegistryRead, StepDownRequested
 from tests.rules.driver import IDENTITY, LEASE_MS, Driver
 from tests.rules.quorum import STEP_MS, Quorum
 from tests.simulation.instance import NOTHING
@@ -57,7 +57,7 @@ def test_promise_2_terms_grow_over_hand_overs_and_lost_data() -> None:
     """Each leadership has a term above all before it, also when instances forget."""
     quorum, _, _ = two_nodes()
     for name in (*quorum.instances, *quorum.instances):
-        quorum.leaders[-1].handle(StepDownAsked("asked"))
+        quorum.leaders[-1].handle(StepDownRequested("asked"))
         quorum.run(1.5 * LEASE_MS)
         quorum.instances[name].restart(NOTHING)
         quorum.run(1.5 * LEASE_MS)
@@ -68,7 +68,7 @@ def test_promise_2_terms_grow_over_hand_overs_and_lost_data() -> None:
 def test_promise_3_after_a_clean_release_the_next_leads_at_once() -> None:
     """No time passes: the notices of the releases are all that the successor waits for."""
     quorum, leader, other = two_nodes()
-    leader.handle(StepDownAsked("asked", successor="b" if other.elector.identity.node == "b" else "a"))
+    leader.handle(StepDownRequested("asked", successor="b" if other.elector.settings.node == "b" else "a"))
     quorum.settle()
     assert quorum.leaders == [leader, other]
 
@@ -101,15 +101,17 @@ def run_with_restarts(quorum: Quorum, leases: int) -> None:
             instance.restart(instance.snapshot())
             quorum.run(1000)
         for node in quorum.nodes:
-            others = [one for one in registered if one.node != node.elector.identity.node]
-            node.handle(RegistrySeen(tuple(others)))
+            others = [one for one in registered if one.node != node.elector.settings.node]
+            node.handle(NodeRegistryRead(tuple(others)))
 
 
-def as_candidate(node: Driver) -> Candidate:
+def as_candidate(node: Driver) -> CandidateNode:
     """What a node registers now."""
-    identity, now = node.elector.identity, round(node.now_ms * NS_PER_MS)
-    processes = tuple((name, seen.process) for name, seen in node.elector.electorate.witnesses.items())
-    return Candidate(identity.node, identity.priority, node.elector.may_contend(now), True, now, processes)
+    identity, now = node.elector.settings, round(node.now_ms * NS_PER_MS)
+    processes = tuple((name, seen.process) for name, seen in node.elector.quorum_tracker.trackers.items())
+    return CandidateNode(
+        identity.node, identity.priority, node.elector.may_contend(now), True, now, processes
+    )
 
 
 def test_promise_3_an_instance_that_restarts_again_and_again_changes_nothing() -> None:

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from leader.protocol.calls import Configuration, Renew, Take, Verdict
+from leader.protocol.calls import LeaseVerdict, QuorumConfiguration, RenewLease, TakeLease
 from leader.protocol.events import ClaimFailed
 from tests.rules.driver import CONFIGURATION, LEASE_MS, Driver, fresh, released
 
@@ -17,33 +17,33 @@ OTHERS = [
 OTHER_LIST = OTHERS[1]
 
 
-def show(node: Driver, *configurations: Configuration | None) -> None:
+def show(node: Driver, *configurations: QuorumConfiguration | None) -> None:
     """Let x, y and z, in this order, show a released record and what configuration they keep."""
     for name, configuration in zip(("x", "y", "z"), configurations, strict=True):
         node.answer(name, released(), configuration=configuration)
 
 
 @pytest.mark.parametrize("other", OTHERS, ids=["generation", "list", "lease", "previous"])
-def test_an_agent_that_one_instance_refuses_does_not_claim(other: Configuration) -> None:
+def test_an_agent_that_one_instance_refuses_does_not_claim(other: QuorumConfiguration) -> None:
     """Generation, list, lease and the list before must all be the same."""
     node = Driver()
     show(node, other, None, None)
     node.wait(2 * LEASE_MS)
-    assert not node.calls(Take)
+    assert not node.calls(TakeLease)
 
 
 def test_instances_that_keep_no_configuration_refuse_nobody() -> None:
     """A new quorum has had no leader yet."""
     node = Driver()
     show(node, None, None, None)
-    assert node.calls(Take)
+    assert node.calls(TakeLease)
 
 
 def test_a_majority_of_its_own_configuration_outweighs_a_refusal() -> None:
     """A misconfigured node cannot block the others through one instance that forgot."""
     node = Driver()
     show(node, OTHER_LIST, CONFIGURATION, CONFIGURATION)
-    assert node.calls(Take)
+    assert node.calls(TakeLease)
 
 
 def test_less_than_a_majority_of_its_own_does_not() -> None:
@@ -51,7 +51,7 @@ def test_less_than_a_majority_of_its_own_does_not() -> None:
     node = Driver()
     show(node, OTHER_LIST, CONFIGURATION, None)
     node.wait(2 * LEASE_MS)
-    assert not node.calls(Take)
+    assert not node.calls(TakeLease)
 
 
 def test_an_instance_that_refuses_is_remembered_while_it_is_silent() -> None:
@@ -60,7 +60,7 @@ def test_an_instance_that_refuses_is_remembered_while_it_is_silent() -> None:
     show(node, OTHER_LIST, None, None)
     node.miss("x")
     node.wait(2 * LEASE_MS)
-    assert not node.calls(Take)
+    assert not node.calls(TakeLease)
 
 
 def test_a_late_answer_does_not_undo_a_refusal() -> None:
@@ -71,18 +71,20 @@ def test_a_late_answer_does_not_undo_a_refusal() -> None:
     show(node, OTHER_LIST, None, None)
     node.answer(early, released(), configuration=None)
     node.wait(2 * LEASE_MS)
-    assert not node.calls(Take)
+    assert not node.calls(TakeLease)
 
 
 def test_a_refused_take_is_no_vote_and_ends_a_hopeless_claim() -> None:
     """An instance that learnt of another configuration in between refuses by name."""
     node = Driver()
     node.claim()
-    node.answer(node.calls(Take, "x")[0], released(), Verdict.OTHER_CONFIGURATION, configuration=OTHER_LIST)
+    node.answer(
+        node.calls(TakeLease, "x")[0], released(), LeaseVerdict.OTHER_CONFIGURATION, configuration=OTHER_LIST
+    )
     assert node.did(ClaimFailed)[0].refused == 1
-    node.answer(node.calls(Take, "y")[0], released(), Verdict.CHANGED, configuration=None)
+    node.answer(node.calls(TakeLease, "y")[0], released(), LeaseVerdict.CHANGED, configuration=None)
     node.wait(2 * LEASE_MS)
-    assert len(node.calls(Take)) == 2
+    assert len(node.calls(TakeLease)) == 2
 
 
 def test_a_sitting_leader_overwrites_another_configuration_at_a_fresh_record() -> None:
@@ -92,8 +94,8 @@ def test_a_sitting_leader_overwrites_another_configuration_at_a_fresh_record() -
     node.prompt = {"x", "y"}
     node.answer("z", fresh(), configuration=OTHER_LIST)
     node.wait(LEASE_MS)
-    [take] = node.operations(Take, "z")
-    assert take.sitting
+    [take] = node.operations(TakeLease, "z")
+    assert take.incumbent
     assert node.leads()
 
 
@@ -105,7 +107,7 @@ def test_a_sitting_leader_goes_on_where_it_is_refused() -> None:
     began = node.now_ms
     while node.now_ms < began + LEASE_MS // 2:
         node.wait(LEASE_MS // 30)
-        if isinstance(node.newest("x").call.operation, Renew):
-            node.answer("x", released(9), Verdict.OTHER_CONFIGURATION, configuration=OTHER_LIST)
+        if isinstance(node.newest("x").call.operation, RenewLease):
+            node.answer("x", released(9), LeaseVerdict.OTHER_CONFIGURATION, configuration=OTHER_LIST)
     assert node.leads()
-    assert len(node.calls(Renew, "x")) <= 6
+    assert len(node.calls(RenewLease, "x")) <= 6

@@ -4,19 +4,19 @@ from dataclasses import replace
 
 import pytest
 
-from leader.protocol.calls import Record, Take, Verdict, Version
+from leader.protocol.calls import LeaseRecord, LeaseVerdict, RecordVersion, TakeLease
 from tests.rules.driver import LEASE_MS, Driver, fresh, held, released
 
 
 @pytest.mark.parametrize("record", [fresh(), held()], ids=["fresh", "held"])
-def test_a_record_must_stand_for_a_whole_lease_before_it_is_taken(record: Record) -> None:
+def test_a_record_must_stand_for_a_whole_lease_before_it_is_taken(record: LeaseRecord) -> None:
     """Neither a record without a holder nor one of a silent holder is taken a moment too early."""
     node = Driver()
     node.answer_all(record)
     node.wait(LEASE_MS - 1)
-    assert not node.calls(Take)
+    assert not node.calls(TakeLease)
     node.wait(1)
-    assert {asked.instance for asked in node.calls(Take)} == {"x", "y", "z"}
+    assert {asked.instance for asked in node.calls(TakeLease)} == {"x", "y", "z"}
 
 
 def test_the_watch_counts_from_the_receipt_of_the_reply() -> None:
@@ -25,9 +25,9 @@ def test_the_watch_counts_from_the_receipt_of_the_reply() -> None:
     node.pause(3000)
     node.answer_all(fresh())
     node.wait_until(3000 + LEASE_MS - 1)
-    assert not node.calls(Take)
+    assert not node.calls(TakeLease)
     node.wait(1)
-    assert node.calls(Take)
+    assert node.calls(TakeLease)
 
 
 def test_the_watch_counts_from_the_first_reply_that_showed_the_version() -> None:
@@ -37,7 +37,7 @@ def test_the_watch_counts_from_the_first_reply_that_showed_the_version() -> None
     node.wait(LEASE_MS - 100)
     node.answer_all(held())
     node.wait(100)
-    assert node.calls(Take)
+    assert node.calls(TakeLease)
 
 
 def test_a_renewal_begins_the_watch_anew() -> None:
@@ -47,7 +47,7 @@ def test_a_renewal_begins_the_watch_anew() -> None:
     node.wait(LEASE_MS - 1)
     node.answer_all(held(2))
     node.wait(LEASE_MS - 1)
-    assert not node.calls(Take)
+    assert not node.calls(TakeLease)
 
 
 def test_a_renewal_that_was_published_begins_the_watch_anew() -> None:
@@ -58,7 +58,7 @@ def test_a_renewal_that_was_published_begins_the_watch_anew() -> None:
     for name in ("x", "y"):
         node.notice(name, held(2))
     node.wait(LEASE_MS - 1)
-    assert not node.calls(Take)
+    assert not node.calls(TakeLease)
 
 
 def test_another_nonce_begins_the_watch_anew() -> None:
@@ -66,9 +66,9 @@ def test_another_nonce_begins_the_watch_anew() -> None:
     node = Driver()
     node.answer_all(held(1))
     node.wait(LEASE_MS - 1)
-    node.answer_all(replace(held(1), version=Version(1, "another call")))
+    node.answer_all(replace(held(1), version=RecordVersion(1, "another call")))
     node.wait(LEASE_MS - 1)
-    assert not node.calls(Take)
+    assert not node.calls(TakeLease)
 
 
 def test_a_restarted_instance_gives_no_vote_for_one_lease() -> None:
@@ -79,7 +79,7 @@ def test_a_restarted_instance_gives_no_vote_for_one_lease() -> None:
     for name in ("x", "y"):
         node.answer(name, held(1, process=f"restarted {name}"))
     node.wait(LEASE_MS - 1)
-    assert not node.calls(Take)
+    assert not node.calls(TakeLease)
 
 
 def test_the_longer_of_both_leases_is_waited_for() -> None:
@@ -87,9 +87,9 @@ def test_the_longer_of_both_leases_is_waited_for() -> None:
     node = Driver()
     node.answer_all(held(lease_ms=3 * LEASE_MS))
     node.wait(3 * LEASE_MS - 1)
-    assert not node.calls(Take)
+    assert not node.calls(TakeLease)
     node.wait(1)
-    assert node.calls(Take)
+    assert node.calls(TakeLease)
 
 
 def test_the_takers_lease_counts_where_the_records_is_shorter() -> None:
@@ -97,14 +97,14 @@ def test_the_takers_lease_counts_where_the_records_is_shorter() -> None:
     node = Driver()
     node.answer_all(held(lease_ms=LEASE_MS // 10))
     node.wait(LEASE_MS - 1)
-    assert not node.calls(Take)
+    assert not node.calls(TakeLease)
 
 
 def test_a_released_record_is_taken_at_once() -> None:
     """After a clean release nobody waits, and the take says that it relies on the release."""
     node = Driver()
     node.answer_all(released(), "x", "y")
-    takes = node.operations(Take)
+    takes = node.operations(TakeLease)
     assert len(takes) == 2
     assert all(take.released for take in takes)
 
@@ -114,7 +114,7 @@ def test_a_take_names_the_version_that_was_watched() -> None:
     node = Driver()
     node.answer_all(held(5))
     node.wait(LEASE_MS)
-    assert {take.expected for take in node.operations(Take)} == {held(5).version}
+    assert {take.expected for take in node.operations(TakeLease)} == {held(5).version}
 
 
 def test_an_old_notice_does_not_hide_a_newer_record() -> None:
@@ -124,7 +124,7 @@ def test_an_old_notice_does_not_hide_a_newer_record() -> None:
     for name in ("x", "y"):
         node.notice(name, released(5))
         node.notice(name, released(4))
-    assert not node.calls(Take)
+    assert not node.calls(TakeLease)
 
 
 def test_a_notice_of_another_process_is_left_to_the_next_reply() -> None:
@@ -133,7 +133,7 @@ def test_a_notice_of_another_process_is_left_to_the_next_reply() -> None:
     node.answer_all(held(5))
     for name in ("x", "y"):
         node.notice(name, released(9, process="another"))
-    assert not node.calls(Take)
+    assert not node.calls(TakeLease)
 
 
 def test_a_late_reply_does_not_bring_an_older_record_back() -> None:
@@ -143,8 +143,8 @@ def test_a_late_reply_does_not_bring_an_older_record_back() -> None:
     node.wait(LEASE_MS // 3 + 100)
     node.answer_all(held(2), "x", "y")
     for asked in early:
-        node.answer(asked, released(1), Verdict.OBSERVED)
-    assert not node.calls(Take)
+        node.answer(asked, released(1), LeaseVerdict.OBSERVED)
+    assert not node.calls(TakeLease)
 
 
 def test_a_reply_that_a_notice_overtook_does_not_bring_an_older_record_back() -> None:
@@ -155,4 +155,4 @@ def test_a_reply_that_a_notice_overtook_does_not_bring_an_older_record_back() ->
     for name in ("x", "y"):
         node.notice(name, held(3))
         node.answer(name, released(2))
-    assert not node.calls(Take)
+    assert not node.calls(TakeLease)

@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from leader.protocol.calls import Release, Take, Verdict
-from leader.protocol.events import ClaimFailed, Gained
-from leader.protocol.quorum import Voters
+from leader.protocol.calls import LeaseVerdict, ReleaseLease, TakeLease
+from leader.protocol.events import ClaimFailed, LeadershipGained
+from leader.protocol.quorum import JointQuorum
 from tests.rules.driver import IDENTITY, LEASE_MS, OTHER, WALL_MS, Driver, fresh, held, released
 
 TEN_YEARS_MS = 10 * 366 * 24 * 3600 * 1000
@@ -18,7 +18,7 @@ def test_fewer_takeable_records_than_a_majority_are_not_claimed() -> None:
     node.answer("x", released())
     node.answer_all(held(), "y", "z")
     node.wait(LEASE_MS // 2)
-    assert not node.calls(Take)
+    assert not node.calls(TakeLease)
 
 
 def test_an_instance_that_does_not_answer_is_not_counted_on() -> None:
@@ -28,13 +28,13 @@ def test_an_instance_that_does_not_answer_is_not_counted_on() -> None:
     node.wait(LEASE_MS // 2)
     node.miss("y")
     node.wait(LEASE_MS)
-    assert not node.calls(Take)
+    assert not node.calls(TakeLease)
 
 
 def test_half_of_the_grants_are_no_majority() -> None:
     """Two grants of four do not make a leader, three do."""
     names = ("x", "y", "z", "w")
-    node = Driver(replace(IDENTITY, voters=Voters((names,))))
+    node = Driver(replace(IDENTITY, quorum=JointQuorum((names,))))
     node.answer_all(released(), "x", "y", "z")
     node.grant("x")
     node.grant("y")
@@ -54,11 +54,11 @@ def test_the_term_is_above_every_term_that_was_seen() -> None:
 def test_the_term_is_the_lower_median_of_the_instances_clocks() -> None:
     """Of four clocks the second lowest is taken: half of them running fast do not carry the term away."""
     names = ("x", "y", "z", "w")
-    node = Driver(replace(IDENTITY, voters=Voters((names,))))
+    node = Driver(replace(IDENTITY, quorum=JointQuorum((names,))))
     for name, wall_ms in zip(names, (WALL_MS + 9000, WALL_MS, WALL_MS + 5000, WALL_MS + 1000), strict=True):
         node.answer(name, fresh(), wall_ms=wall_ms)
     node.wait(LEASE_MS)
-    assert node.operations(Take)[0].holder.term == WALL_MS + 1000
+    assert node.operations(TakeLease)[0].holder.term == WALL_MS + 1000
 
 
 def test_it_leads_as_soon_as_a_majority_granted() -> None:
@@ -70,18 +70,18 @@ def test_it_leads_as_soon_as_a_majority_granted() -> None:
     assert not node.leads()
     node.grant("x")
     assert node.leads()
-    assert len(node.did(Gained)) == 1
+    assert len(node.did(LeadershipGained)) == 1
 
 
 def test_grants_of_two_claims_do_not_add_up() -> None:
     """A late grant of an earlier claim is no vote for the present one: the term is another."""
     node = Driver()
     node.claim()
-    early = node.calls(Take, "x")[0]
+    early = node.calls(TakeLease, "x")[0]
     node.miss("x")
     node.answer_all(released(9), "x", "y")
     node.wait(LEASE_MS)
-    assert len(node.calls(Take, "y")) > 1, "it claimed again"
+    assert len(node.calls(TakeLease, "y")) > 1, "it claimed again"
     node.grant("y")
     node.grant(early)
     assert not node.leads()
@@ -94,7 +94,7 @@ def test_a_claim_that_does_not_win_in_time_is_released_everywhere() -> None:
     node.wait(LEASE_MS)
     node.grant("x")
     node.wait(LEASE_MS // 4)
-    assert [asked.instance for asked in node.calls(Release)] == ["x", "y", "z"]
+    assert [asked.instance for asked in node.calls(ReleaseLease)] == ["x", "y", "z"]
     assert node.did(ClaimFailed)[0].granted == 1
 
 
@@ -106,16 +106,16 @@ def test_a_majority_that_comes_too_late_does_not_win() -> None:
     node.pause(LEASE_MS // 4)
     node.grant("y")
     assert not node.leads()
-    assert node.calls(Release, "y")
+    assert node.calls(ReleaseLease, "y")
 
 
 def test_a_claim_that_can_no_longer_win_is_given_up_at_once() -> None:
     """Refusals of so many that a majority is out of reach end the claim, so that another may win."""
     node = Driver()
     node.claim()
-    node.answer(node.calls(Take, "x")[0], held(9), Verdict.CHANGED)
+    node.answer(node.calls(TakeLease, "x")[0], held(9), LeaseVerdict.CHANGED)
     assert node.did(ClaimFailed)
-    assert [asked.instance for asked in node.calls(Release)] == ["x", "y"]
+    assert [asked.instance for asked in node.calls(ReleaseLease)] == ["x", "y"]
 
 
 def test_an_instance_that_releases_while_a_claim_is_on_its_way_is_asked_too() -> None:
@@ -124,11 +124,11 @@ def test_an_instance_that_releases_while_a_claim_is_on_its_way_is_asked_too() ->
     node.answer_all(held(1))
     for name in ("x", "y", "z"):
         node.notice(name, released(2, successor="a"))
-    takes = node.calls(Take)
+    takes = node.calls(TakeLease)
     assert [asked.instance for asked in takes] == ["x", "y", "z"]
-    assert len({take.holder for take in node.operations(Take)}) == 1
+    assert len({take.holder for take in node.operations(TakeLease)}) == 1
     node.notice("z", released(3, successor="a"))
-    assert len(node.calls(Take)) == 3
+    assert len(node.calls(TakeLease)) == 3
     node.grant(takes[0])
     node.grant(takes[2])
     assert node.leads()
@@ -140,9 +140,9 @@ def test_an_instance_that_releases_a_higher_term_is_not_asked_for_a_vote() -> No
     node.answer_all(held(1))
     node.notice("x", released(2, successor="a"))
     node.notice("y", released(2, successor="a"))
-    (term,) = {take.holder.term for take in node.operations(Take)}
+    (term,) = {take.holder.term for take in node.operations(TakeLease)}
     node.notice("z", released(2, replace(OTHER, term=term), successor="a"))
-    assert not node.calls(Take, "z")
+    assert not node.calls(TakeLease, "z")
 
 
 def test_an_instance_that_is_silent_is_not_asked_for_a_vote_when_it_is_heard_to_release() -> None:
@@ -153,7 +153,7 @@ def test_an_instance_that_is_silent_is_not_asked_for_a_vote_when_it_is_heard_to_
     node.miss("z")
     for name in ("x", "y", "z"):
         node.notice(name, released(2, successor="a"))
-    assert [asked.instance for asked in node.calls(Take)] == ["x", "y"]
+    assert [asked.instance for asked in node.calls(TakeLease)] == ["x", "y"]
 
 
 def test_it_backs_off_before_it_claims_again() -> None:
@@ -161,10 +161,10 @@ def test_it_backs_off_before_it_claims_again() -> None:
     node = Driver()
     node.claim()
     for name in ("x", "y"):
-        node.answer(node.calls(Take, name)[0], released(9), Verdict.CHANGED)
-    assert len(node.calls(Take)) == 2
+        node.answer(node.calls(TakeLease, name)[0], released(9), LeaseVerdict.CHANGED)
+    assert len(node.calls(TakeLease)) == 2
     node.wait(LEASE_MS // 2)
-    assert len(node.calls(Take)) > 2
+    assert len(node.calls(TakeLease)) > 2
 
 
 @pytest.mark.parametrize("first", [True, False], ids=["answers first", "answers last"])
@@ -179,7 +179,7 @@ def test_a_term_more_than_ten_years_ahead_is_not_believed(*, first: bool) -> Non
     if first:
         node.answer_all(fresh(), *honest)
     node.wait(LEASE_MS)
-    takes = node.calls(Take)
+    takes = node.calls(TakeLease)
     assert {asked.instance for asked in takes} == {"x", "y"}, "the liar does not vote"
-    assert all(take.holder.term < WALL_MS + TEN_YEARS_MS for take in node.operations(Take))
+    assert all(take.holder.term < WALL_MS + TEN_YEARS_MS for take in node.operations(TakeLease))
     assert all(asked.call.known_term < far for asked in node.asked)

@@ -1,7 +1,7 @@
 """Rule R3, deadline: the Q-th newest sending of a granted request + 0.9 lease, each instance on its own."""
 
-from leader.protocol.calls import Observe, Renew, Take, Verdict
-from leader.protocol.events import Lost
+from leader.protocol.calls import LeaseVerdict, ObserveLease, RenewLease, TakeLease
+from leader.protocol.events import LeadershipEnded
 from tests.rules.driver import LEASE_MS, Driver, fresh
 
 SURE_MS = LEASE_MS * 9 // 10
@@ -25,7 +25,7 @@ def test_the_deadline_is_set_by_the_q_th_newest_sending() -> None:
     node.renew("x")
     assert node.remaining_ms == SURE_MS - node.now_ms
     node.renew("y")
-    assert node.remaining_ms == SURE_MS - (node.now_ms - node.calls(Renew, "y")[-1].sent_ms)
+    assert node.remaining_ms == SURE_MS - (node.now_ms - node.calls(RenewLease, "y")[-1].sent_ms)
 
 
 def test_a_late_grant_counts_by_the_sending_of_its_own_request() -> None:
@@ -33,8 +33,8 @@ def test_a_late_grant_counts_by_the_sending_of_its_own_request() -> None:
     node = Driver()
     node.lead()
     node.wait(LEASE_MS // 3 + LEASE_MS // 5)
-    first = [node.calls(Renew, name)[0] for name in ("x", "y")]
-    assert node.calls(Renew, "x")[-1].sent_ms > first[0].sent_ms
+    first = [node.calls(RenewLease, name)[0] for name in ("x", "y")]
+    assert node.calls(RenewLease, "x")[-1].sent_ms > first[0].sent_ms
     for asked in first:
         node.grant(asked)
     assert node.remaining_ms == SURE_MS - (node.now_ms - first[0].sent_ms)
@@ -46,10 +46,10 @@ def test_an_older_grant_does_not_shorten_a_newer_one() -> None:
     node.lead()
     node.wait(LEASE_MS // 3 + LEASE_MS // 5)
     for name in ("x", "y"):
-        first, *_, last = node.calls(Renew, name)
+        first, *_, last = node.calls(RenewLease, name)
         node.grant(last)
         node.grant(first)
-    sent = node.calls(Renew, "x")[-1].sent_ms
+    sent = node.calls(RenewLease, "x")[-1].sent_ms
     assert node.remaining_ms == SURE_MS - (node.now_ms - sent)
 
 
@@ -68,7 +68,7 @@ def test_the_deadline_is_noticed_without_any_answer() -> None:
     node = Driver()
     node.lead()
     node.wait(SURE_MS)
-    assert len(node.did(Lost)) == 1
+    assert len(node.did(LeadershipEnded)) == 1
 
 
 def test_each_instance_is_renewed_three_times_a_lease() -> None:
@@ -78,7 +78,7 @@ def test_each_instance_is_renewed_three_times_a_lease() -> None:
     for _ in range(6):
         node.wait(LEASE_MS / 3)
         node.renew("x", "y")
-    assert len(node.calls(Renew, "x")) == 6
+    assert len(node.calls(RenewLease, "x")) == 6
 
 
 def test_a_renewal_without_an_answer_is_tried_again_after_a_tenth_of_the_lease() -> None:
@@ -86,9 +86,9 @@ def test_a_renewal_without_an_answer_is_tried_again_after_a_tenth_of_the_lease()
     node = Driver()
     node.lead()
     node.wait(LEASE_MS // 3 + 1)
-    [first] = node.calls(Renew, "x")
+    [first] = node.calls(RenewLease, "x")
     node.wait(LEASE_MS // 10)
-    assert [asked.sent_ms - first.sent_ms for asked in node.calls(Renew, "x")] == [0, LEASE_MS // 10]
+    assert [asked.sent_ms - first.sent_ms for asked in node.calls(RenewLease, "x")] == [0, LEASE_MS // 10]
 
 
 def test_a_hung_instance_delays_nothing() -> None:
@@ -102,7 +102,7 @@ def test_a_hung_instance_delays_nothing() -> None:
         node.wait(LEASE_MS / 3)
         node.renew("x", "y")
         assert node.leads(), f"beat {beat}"
-        assert node.now_ms - node.calls(Renew, "x")[-1].sent_ms < LEASE_MS / 10
+        assert node.now_ms - node.calls(RenewLease, "x")[-1].sent_ms < LEASE_MS / 10
 
 
 def test_an_instance_that_forgot_the_holder_is_watched_and_taken_again() -> None:
@@ -112,10 +112,10 @@ def test_an_instance_that_forgot_the_holder_is_watched_and_taken_again() -> None
     node.prompt = {"x", "y"}
     node.answer("z", fresh(process="restarted"))
     node.wait(LEASE_MS - 1)
-    assert not node.calls(Take, "z")
+    assert not node.calls(TakeLease, "z")
     node.wait(1)
-    [take] = node.operations(Take, "z")
-    assert take.sitting
+    [take] = node.operations(TakeLease, "z")
+    assert take.incumbent
     assert take.holder == holder
 
 
@@ -124,8 +124,8 @@ def test_a_refused_renewal_leaves_the_older_grant_to_run_out() -> None:
     node = Driver()
     node.lead()
     node.wait(LEASE_MS // 3 + 1)
-    node.answer(node.calls(Renew, "x")[0], fresh(9), Verdict.NOT_HOLDER)
+    node.answer(node.calls(RenewLease, "x")[0], fresh(9), LeaseVerdict.NOT_HOLDER)
     assert node.leads()
     assert node.remaining_ms == SURE_MS - node.now_ms
     node.wait(LEASE_MS // 10)
-    assert isinstance(node.newest("x").call.operation, Observe), "it is not renewed any more"
+    assert isinstance(node.newest("x").call.operation, ObserveLease), "it is not renewed any more"

@@ -1,18 +1,18 @@
 """Rule R4, stop first: lost in its own eyes, struck from the file, grants forgotten; only then released."""
 
-from leader.protocol.calls import Release, Renew, Take, Verdict
+from leader.protocol.calls import LeaseVerdict, ReleaseLease, RenewLease, TakeLease
 from leader.protocol.events import (
     NS_PER_MS,
-    Candidate,
-    ContentionChanged,
+    CandidateNode,
+    EligibilityChanged,
     EndJobs,
-    Gained,
     JobsEnded,
-    Lost,
-    RegistrySeen,
+    LeadershipEnded,
+    LeadershipGained,
+    NodeRegistryRead,
     SaveHolder,
-    Send,
-    StepDownAsked,
+    SendCall,
+    StepDownRequested,
 )
 from tests.rules.driver import LEASE_MS, Disk, Driver, fresh, held, released
 
@@ -20,20 +20,26 @@ SURE_MS = LEASE_MS * 9 // 10
 
 
 def order_of_the_end(node: Driver) -> list[str]:
-    """The effects from `Lost` on, by name; calls are named after their operation."""
+    """The effects from `LeadershipEnded` on, by name; calls are named after their operation."""
     names = [
-        type(effect.call.operation).__name__ if isinstance(effect, Send) else type(effect).__name__
+        type(effect.call.operation).__name__ if isinstance(effect, SendCall) else type(effect).__name__
         for effect in node.effects
     ]
-    return names[names.index("Lost") :]
+    return names[names.index("LeadershipEnded") :]
 
 
 def test_a_hand_over_stops_ends_the_jobs_strikes_and_then_releases() -> None:
     """The order of effects is the rule: nothing is released before all else is done."""
     node = Driver()
     node.lead()
-    node.handle(StepDownAsked("asked"))
-    assert order_of_the_end(node)[:5] == ["Lost", "EndJobs", "SaveHolder", "Release", "Release"]
+    node.handle(StepDownRequested("asked"))
+    assert order_of_the_end(node)[:5] == [
+        "LeadershipEnded",
+        "EndJobs",
+        "SaveHolder",
+        "ReleaseLease",
+        "ReleaseLease",
+    ]
     assert node.did(SaveHolder)[-1].holders == ()
 
 
@@ -43,10 +49,10 @@ def test_a_hand_over_names_the_best_ranked_candidate_or_the_one_asked_for() -> N
         node = Driver()
         node.lead()
         seen_at = round(node.now_ms * 1_000_000)
-        rivals = [Candidate(name, p, True, True, seen_at) for name, p in (("weak", 50), ("strong", 100))]
-        node.handle(RegistrySeen(tuple(rivals)))
-        node.handle(StepDownAsked("asked", asked_for))
-        assert {release.successor for release in node.operations(Release)} == {expected}
+        rivals = [CandidateNode(name, p, True, True, seen_at) for name, p in (("weak", 50), ("strong", 100))]
+        node.handle(NodeRegistryRead(tuple(rivals)))
+        node.handle(StepDownRequested("asked", asked_for))
+        assert {release.successor for release in node.operations(ReleaseLease)} == {expected}
 
 
 def test_an_expired_leadership_stops_strikes_and_then_releases() -> None:
@@ -54,7 +60,7 @@ def test_an_expired_leadership_stops_strikes_and_then_releases() -> None:
     node = Driver()
     node.lead()
     node.wait(SURE_MS)
-    assert order_of_the_end(node)[:4] == ["Lost", "SaveHolder", "Release", "Release"]
+    assert order_of_the_end(node)[:4] == ["LeadershipEnded", "SaveHolder", "ReleaseLease", "ReleaseLease"]
 
 
 def test_a_failed_claim_is_released_whatever_the_file_does() -> None:
@@ -64,7 +70,7 @@ def test_a_failed_claim_is_released_whatever_the_file_does() -> None:
     holder = node.claim()
     node.wait(LEASE_MS // 4)
     assert not node.did(SaveHolder)
-    assert {release.holder for release in node.operations(Release)} == {holder}
+    assert {release.holder for release in node.operations(ReleaseLease)} == {holder}
 
 
 def test_a_holder_that_the_file_never_took_is_released_all_the_same() -> None:
@@ -72,14 +78,14 @@ def test_a_holder_that_the_file_never_took_is_released_all_the_same() -> None:
     node = Driver()
     node.holder_disk = Disk.FAILS
     holder = node.lead()
-    node.handle(StepDownAsked("asked"))
-    assert {release.holder for release in node.operations(Release)} == {holder}
+    node.handle(StepDownRequested("asked"))
+    assert {release.holder for release in node.operations(ReleaseLease)} == {holder}
 
 
 def told_until_ms(node: Driver) -> float | None:
     """Until when, from now on, whoever cannot ask again may be told that this node leads."""
     tenure, now = node.elector.tenure, round(node.now_ms * NS_PER_MS)
-    until = tenure.told_until(now) if tenure is not None else None
+    until = tenure.publishable_deadline(now) if tenure is not None else None
     return None if until is None else (until - now) / NS_PER_MS
 
 
@@ -92,7 +98,7 @@ def test_what_is_told_for_good_is_the_deadline_while_it_leads_and_nothing_else()
     assert told_until_ms(node) == node.remaining_ms == SURE_MS
     node.pause(SURE_MS)
     assert told_until_ms(node) is None
-    for end in (StepDownAsked("asked"), ContentionChanged(allowed=False, reason="paused")):
+    for end in (StepDownRequested("asked"), EligibilityChanged(allowed=False, reason="paused")):
         node = Driver()
         node.jobs_end_at_once = False
         node.lead()
@@ -114,10 +120,10 @@ def test_nothing_is_released_before_the_file_is_rewritten() -> None:
     node = Driver()
     node.lead()
     node.holder_disk = Disk.HANGS
-    node.handle(StepDownAsked("asked"))
+    node.handle(StepDownRequested("asked"))
     node.wait(3 * LEASE_MS)
     assert not node.leads()
-    assert not node.calls(Release)
+    assert not node.calls(ReleaseLease)
 
 
 def test_nothing_is_released_if_the_file_cannot_be_rewritten() -> None:
@@ -125,10 +131,10 @@ def test_nothing_is_released_if_the_file_cannot_be_rewritten() -> None:
     node = Driver()
     holder = node.lead()
     node.holder_disk = Disk.FAILS
-    node.handle(StepDownAsked("asked"))
+    node.handle(StepDownRequested("asked"))
     node.wait(LEASE_MS // 3 + 1)
     node.answer_all(held(2, holder))
-    assert not node.calls(Release)
+    assert not node.calls(ReleaseLease)
 
 
 def test_a_holder_that_could_not_be_struck_stays_unreleased_while_others_come_and_go() -> None:
@@ -136,15 +142,15 @@ def test_a_holder_that_could_not_be_struck_stays_unreleased_while_others_come_an
     node = Driver()
     first = node.lead()
     node.holder_disk = Disk.FAILS
-    node.handle(StepDownAsked("asked"))
+    node.handle(StepDownRequested("asked"))
     node.answer("z", held(3, first))
     node.wait(2 * LEASE_MS)
-    assert {take.holder for take in node.operations(Take)} != {first}, "it claimed again"
+    assert {take.holder for take in node.operations(TakeLease)} != {first}, "it claimed again"
     node.wait(LEASE_MS // 2)
     node.wait(LEASE_MS // 3)
     node.answer("z", held(3, first))
-    assert first not in [release.holder for release in node.operations(Release)]
-    assert node.calls(Release), "the failed claim was released"
+    assert first not in [release.holder for release in node.operations(ReleaseLease)]
+    assert node.calls(ReleaseLease), "the failed claim was released"
 
 
 def test_what_could_not_be_struck_is_released_once_it_is() -> None:
@@ -152,7 +158,7 @@ def test_what_could_not_be_struck_is_released_once_it_is() -> None:
     node = Driver()
     first = node.lead()
     node.holder_disk = Disk.FAILS
-    node.handle(StepDownAsked("asked"))
+    node.handle(StepDownRequested("asked"))
     node.holder_disk = Disk.WORKS
     node.answer_all(released(9), "x", "y")
     node.wait(LEASE_MS)
@@ -161,7 +167,7 @@ def test_what_could_not_be_struck_is_released_once_it_is() -> None:
         node.grant(name)
     assert node.leads()
     node.answer("z", held(3, first))
-    assert first in [release.holder for release in node.operations(Release, "z")]
+    assert first in [release.holder for release in node.operations(ReleaseLease, "z")]
 
 
 def test_it_stops_being_leader_in_the_moment_it_hands_over() -> None:
@@ -169,10 +175,10 @@ def test_it_stops_being_leader_in_the_moment_it_hands_over() -> None:
     node = Driver()
     node.jobs_end_at_once = False
     node.lead()
-    node.handle(StepDownAsked("asked"))
+    node.handle(StepDownRequested("asked"))
     assert not node.leads()
     assert node.remaining_ms == 0
-    assert len(node.did(Lost)) == 1
+    assert len(node.did(LeadershipEnded)) == 1
 
 
 def test_nothing_is_released_before_the_jobs_have_ended() -> None:
@@ -180,12 +186,12 @@ def test_nothing_is_released_before_the_jobs_have_ended() -> None:
     node = Driver()
     node.jobs_end_at_once = False
     holder = node.lead()
-    node.handle(StepDownAsked("asked"))
+    node.handle(StepDownRequested("asked"))
     node.wait(LEASE_MS // 2)
-    assert not node.calls(Release)
-    assert not node.calls(Renew)
+    assert not node.calls(ReleaseLease)
+    assert not node.calls(RenewLease)
     node.handle(JobsEnded(holder.term))
-    assert {release.holder for release in node.operations(Release)} == {holder}
+    assert {release.holder for release in node.operations(ReleaseLease)} == {holder}
 
 
 def test_jobs_that_do_not_end_are_waited_for_until_the_deadline() -> None:
@@ -193,11 +199,11 @@ def test_jobs_that_do_not_end_are_waited_for_until_the_deadline() -> None:
     node = Driver()
     node.jobs_end_at_once = False
     node.lead()
-    node.handle(StepDownAsked("asked"))
+    node.handle(StepDownRequested("asked"))
     node.wait(SURE_MS - 1)
-    assert not node.calls(Release)
+    assert not node.calls(ReleaseLease)
     node.wait(1)
-    assert len(node.calls(Release)) == 2
+    assert len(node.calls(ReleaseLease)) == 2
 
 
 def test_the_end_of_another_terms_jobs_releases_nothing() -> None:
@@ -205,9 +211,9 @@ def test_the_end_of_another_terms_jobs_releases_nothing() -> None:
     node = Driver()
     node.jobs_end_at_once = False
     holder = node.lead()
-    node.handle(StepDownAsked("asked"))
+    node.handle(StepDownRequested("asked"))
     node.handle(JobsEnded(holder.term - 1))
-    assert not node.calls(Release)
+    assert not node.calls(ReleaseLease)
 
 
 def test_a_late_grant_does_not_revive_a_released_holder() -> None:
@@ -215,12 +221,12 @@ def test_a_late_grant_does_not_revive_a_released_holder() -> None:
     node = Driver()
     node.lead()
     node.wait(LEASE_MS // 3 + 1)
-    late = [node.calls(Renew, name)[0] for name in ("x", "y")]
-    node.handle(StepDownAsked("asked"))
+    late = [node.calls(RenewLease, name)[0] for name in ("x", "y")]
+    node.handle(StepDownRequested("asked"))
     for asked in late:
         node.grant(asked)
     assert not node.leads()
-    assert len(node.did(Gained)) == 1
+    assert len(node.did(LeadershipGained)) == 1
 
 
 def test_a_late_grant_does_not_revive_a_holder_whose_deadline_passed() -> None:
@@ -228,12 +234,12 @@ def test_a_late_grant_does_not_revive_a_holder_whose_deadline_passed() -> None:
     node = Driver()
     node.lead()
     node.wait(SURE_MS - 1)
-    late = [node.calls(Renew, name)[-1] for name in ("x", "y")]
+    late = [node.calls(RenewLease, name)[-1] for name in ("x", "y")]
     node.pause(1)
     for asked in late:
         node.grant(asked)
         assert not node.leads()
-    assert len(node.did(Lost)) == 1
+    assert len(node.did(LeadershipEnded)) == 1
 
 
 def test_a_holder_is_never_claimed_again() -> None:
@@ -243,9 +249,9 @@ def test_a_holder_is_never_claimed_again() -> None:
     node.wait(SURE_MS)
     node.answer_all(released(9), "x", "y")
     node.wait(LEASE_MS)
-    holders = [take.holder for take in node.operations(Take)]
+    holders = [take.holder for take in node.operations(TakeLease)]
     assert len(set(holders)) >= 2
-    for release in node.operations(Release):
+    for release in node.operations(ReleaseLease):
         assert release.holder in holders
 
 
@@ -253,15 +259,15 @@ def test_a_release_that_was_lost_is_sent_again_when_the_record_shows_it() -> Non
     """A record that still names a struck holder of this incarnation is released on sight, once per answer."""
     node = Driver()
     holder = node.lead()
-    node.handle(StepDownAsked("asked"))
-    for asked in node.calls(Release):
+    node.handle(StepDownRequested("asked"))
+    for asked in node.calls(ReleaseLease):
         node.miss(asked)
     assert node.settled()
     node.wait(LEASE_MS // 3 + 1)
     node.answer("x", held(2, holder))
-    assert [release.holder for release in node.operations(Release, "x")] == [holder, holder]
+    assert [release.holder for release in node.operations(ReleaseLease, "x")] == [holder, holder]
     assert not node.settled()
-    node.answer("x", released(3, holder), Verdict.GRANTED)
+    node.answer("x", released(3, holder), LeaseVerdict.GRANTED)
     assert node.settled()
 
 
@@ -270,30 +276,30 @@ def test_another_incarnations_record_is_not_released() -> None:
     node = Driver()
     holder = node.claim()
     for name in ("x", "y"):
-        node.answer(node.calls(Take, name)[0], released(5), Verdict.CHANGED)
-    releases = len(node.calls(Release))
+        node.answer(node.calls(TakeLease, name)[0], released(5), LeaseVerdict.CHANGED)
+    releases = len(node.calls(ReleaseLease))
     stranger = type(holder)(holder.node, "an earlier start", holder.term)
     node.answer("z", held(9, stranger))
-    assert len(node.calls(Release)) == releases
+    assert len(node.calls(ReleaseLease)) == releases
 
 
 def test_a_node_that_may_not_contend_any_more_hands_over() -> None:
     """Paused, unfit or stopping: the leader gives up in the same order, and claims no more."""
     node = Driver()
     node.lead()
-    node.handle(ContentionChanged(allowed=False, reason="paused"))
-    assert order_of_the_end(node)[:4] == ["Lost", "EndJobs", "SaveHolder", "Release"]
+    node.handle(EligibilityChanged(allowed=False, reason="paused"))
+    assert order_of_the_end(node)[:4] == ["LeadershipEnded", "EndJobs", "SaveHolder", "ReleaseLease"]
     node.answer_all(released(9))
     node.wait(2 * LEASE_MS)
-    assert len(node.calls(Take)) == 2
+    assert len(node.calls(TakeLease)) == 2
 
 
 def test_a_claim_under_way_is_given_up_by_a_node_that_may_not_contend_any_more() -> None:
     """What was asked for is released, and late grants do not make a leader."""
     node = Driver()
     node.claim()
-    node.handle(ContentionChanged(allowed=False, reason="paused"))
-    assert len(node.calls(Release)) == 2
+    node.handle(EligibilityChanged(allowed=False, reason="paused"))
+    assert len(node.calls(ReleaseLease)) == 2
     node.grant("x")
     node.grant("y")
     assert not node.leads()
@@ -303,7 +309,7 @@ def test_jobs_are_told_to_end_with_their_term() -> None:
     """Only the jobs of this leadership are meant."""
     node = Driver()
     holder = node.lead()
-    node.handle(StepDownAsked("asked"))
+    node.handle(StepDownRequested("asked"))
     assert node.did(EndJobs) == [EndJobs(holder.term)]
 
 
@@ -314,8 +320,8 @@ def test_the_release_goes_to_every_instance_that_was_ever_asked() -> None:
     node.prompt = {"x", "y"}
     node.answer("z", fresh())
     node.wait(LEASE_MS)
-    assert node.calls(Take, "z")
-    node.handle(StepDownAsked("asked"))
-    assert [(r.instance, r.call.operation) for r in node.calls(Release)] == [
-        (name, Release(holder)) for name in ("x", "y", "z")
+    assert node.calls(TakeLease, "z")
+    node.handle(StepDownRequested("asked"))
+    assert [(r.instance, r.call.operation) for r in node.calls(ReleaseLease)] == [
+        (name, ReleaseLease(holder)) for name in ("x", "y", "z")
     ]

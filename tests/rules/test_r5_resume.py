@@ -4,23 +4,31 @@ from dataclasses import asdict, replace
 
 import pytest
 
-from leader.protocol.calls import Holder, Observe, Release, Renew, Resume, Take, Verdict
-from leader.protocol.events import (
-    Cause,
-    ClaimFailed,
-    ContentionChanged,
-    Gained,
-    Lost,
-    SaveHolder,
-    Send,
-    StepDownAsked,
+from leader.protocol.calls import (
+    LeaseHolder,
+    LeaseVerdict,
+    ObserveLease,
+    ReleaseLease,
+    RenewLease,
+    ResumeLease,
+    TakeLease,
 )
-from leader.protocol.resume import Place, resumable, write
+from leader.protocol.events import (
+    ClaimFailed,
+    EligibilityChanged,
+    LeadershipEndCause,
+    LeadershipEnded,
+    LeadershipGained,
+    SaveHolder,
+    SendCall,
+    StepDownRequested,
+)
+from leader.protocol.resume import HolderFileScope, encode_holder_file, resumable_holders
 from tests.rules.driver import CONFIGURATION, IDENTITY, LEASE_MS, OTHER, Disk, Driver, fresh, held
 
-OLD = Holder("a", "a-0", 42)
-NEW = Holder("a", "a-1", 42)
-HERE = Place("this boot", "this machine", "8:1234", "prod", "a", CONFIGURATION)
+OLD = LeaseHolder("a", "a-0", 42)
+NEW = LeaseHolder("a", "a-1", 42)
+HERE = HolderFileScope("this boot", "this machine", "8:1234", "prod", "a", CONFIGURATION)
 
 
 def restarted(*, holder_disk: Disk = Disk.WORKS) -> Driver:
@@ -30,7 +38,7 @@ def restarted(*, holder_disk: Disk = Disk.WORKS) -> Driver:
 
 def test_the_file_of_this_place_is_resumed() -> None:
     """What was written here is read here."""
-    assert resumable(write(HERE, {"default": (OLD,)}), HERE) == {"default": (OLD,)}
+    assert resumable_holders(encode_holder_file(HERE, {"default": (OLD,)}), HERE) == {"default": (OLD,)}
 
 
 @pytest.mark.parametrize(
@@ -48,9 +56,9 @@ def test_the_file_of_this_place_is_resumed() -> None:
     ],
     ids=lambda there: next(name for name, value in asdict(HERE).items() if asdict(there)[name] != value),
 )
-def test_a_file_of_another_place_is_not_resumed(there: Place) -> None:
+def test_a_file_of_another_place_is_not_resumed(there: HolderFileScope) -> None:
     """Another boot, machine, directory, cluster, node or configuration: nothing of it is used."""
-    assert resumable(write(there, {"default": (OLD,)}), HERE) == {}
+    assert resumable_holders(encode_holder_file(there, {"default": (OLD,)}), HERE) == {}
 
 
 def test_both_incarnations_are_on_disk_before_the_first_resume_is_sent() -> None:
@@ -59,20 +67,20 @@ def test_both_incarnations_are_on_disk_before_the_first_resume_is_sent() -> None
     assert node.did(SaveHolder) == [SaveHolder((OLD, NEW))]
     node.answer_all(held(5, OLD))
     node.wait(LEASE_MS)
-    assert not node.calls(Resume)
-    assert not node.calls(Take)
+    assert not node.calls(ResumeLease)
+    assert not node.calls(TakeLease)
 
 
 def test_q_grants_continue_the_leadership_with_the_same_term() -> None:
     """Where a majority still names the old holder, nobody else can have led since."""
     node = restarted()
     node.answer_all(held(5, OLD))
-    assert node.operations(Resume)[0] == Resume(OLD, "a-1", LEASE_MS)
+    assert node.operations(ResumeLease)[0] == ResumeLease(OLD, "a-1", LEASE_MS)
     node.grant("x")
     assert not node.leads()
     node.grant("y")
     assert node.leads()
-    assert node.did(Gained) == [Gained(NEW, resumed=True)]
+    assert node.did(LeadershipGained) == [LeadershipGained(NEW, resumed=True)]
     assert node.did(SaveHolder)[-1].holders == (NEW,)
 
 
@@ -112,8 +120,8 @@ def test_a_fresh_record_is_no_vote_for_a_resume() -> None:
     node = restarted()
     node.answer("x", held(5, OLD))
     node.answer_all(fresh(), "y", "z")
-    assert not node.calls(Resume, "y")
-    assert not node.calls(Take)
+    assert not node.calls(ResumeLease, "y")
+    assert not node.calls(TakeLease)
 
 
 def test_a_resume_whose_answer_was_lost_still_counts_once_the_record_shows_it() -> None:
@@ -122,8 +130,8 @@ def test_a_resume_whose_answer_was_lost_still_counts_once_the_record_shows_it() 
     node.answer_all(held(5, OLD))
     node.wait(LEASE_MS // 10)
     for name in ("x", "y"):
-        assert len(node.calls(Resume, name)) == 2
-        node.answer(node.calls(Resume, name)[-1], held(6, NEW), Verdict.NOT_HOLDER)
+        assert len(node.calls(ResumeLease, name)) == 2
+        node.answer(node.calls(ResumeLease, name)[-1], held(6, NEW), LeaseVerdict.NOT_HOLDER)
     assert not node.did(ClaimFailed)
     node.renew("x", "y")
     assert node.leads()
@@ -131,12 +139,12 @@ def test_a_resume_whose_answer_was_lost_still_counts_once_the_record_shows_it() 
 
 def test_a_second_restart_resumes_what_the_first_had_begun() -> None:
     """A record may name either earlier incarnation; both go on to the newest."""
-    first, second = Holder("a", "a-0", 42), Holder("a", "a-1", 42)
+    first, second = LeaseHolder("a", "a-0", 42), LeaseHolder("a", "a-1", 42)
     node = Driver(replace(IDENTITY, incarnation="a-2"), resumable=(first, second))
-    assert node.did(SaveHolder)[0].holders == (first, second, Holder("a", "a-2", 42))
+    assert node.did(SaveHolder)[0].holders == (first, second, LeaseHolder("a", "a-2", 42))
     node.answer("x", held(5, first))
     node.answer("y", held(6, second))
-    assert [resume.holder for resume in node.operations(Resume)] == [first, second]
+    assert [resume.holder for resume in node.operations(ResumeLease)] == [first, second]
     node.grant("x")
     node.grant("y")
     assert node.leads()
@@ -149,7 +157,7 @@ def test_a_resumed_leader_renews_under_its_new_name() -> None:
     node.grant("x")
     node.grant("y")
     node.wait(LEASE_MS // 3)
-    assert {renew.holder for renew in node.operations(Renew, "x")} == {NEW}
+    assert {renew.holder for renew in node.operations(RenewLease, "x")} == {NEW}
 
 
 def test_nothing_is_resumed_if_the_file_cannot_be_rewritten() -> None:
@@ -157,8 +165,8 @@ def test_nothing_is_resumed_if_the_file_cannot_be_rewritten() -> None:
     node = restarted(holder_disk=Disk.FAILS)
     node.answer_all(held(5, OLD))
     node.wait(LEASE_MS - 1)
-    assert not node.calls(Resume)
-    assert {type(asked.call.operation) for asked in node.asked} == {Observe}
+    assert not node.calls(ResumeLease)
+    assert {type(asked.call.operation) for asked in node.asked} == {ObserveLease}
 
 
 def test_a_resumed_holder_is_struck_before_its_release_though_the_file_was_not_rewritten_since() -> None:
@@ -169,9 +177,9 @@ def test_a_resumed_holder_is_struck_before_its_release_though_the_file_was_not_r
     node.grant("x")
     node.grant("y")
     assert node.leads()
-    node.handle(StepDownAsked("asked"))
+    node.handle(StepDownRequested("asked"))
     assert node.did(SaveHolder)[-1] == SaveHolder(())
-    assert not node.calls(Release)
+    assert not node.calls(ReleaseLease)
 
 
 def test_an_observer_resumes_only_to_hand_over() -> None:
@@ -179,9 +187,9 @@ def test_an_observer_resumes_only_to_hand_over() -> None:
     node = Driver(replace(IDENTITY, priority=0), resumable=(OLD,))
     node.answer_all(held(5, OLD))
     for name in ("x", "y"):
-        node.grant(node.calls(Resume, name)[0])
+        node.grant(node.calls(ResumeLease, name)[0])
         assert not node.leads()
-    assert {release.holder for release in node.operations(Release)} == {NEW}
+    assert {release.holder for release in node.operations(ReleaseLease)} == {NEW}
     assert node.did(SaveHolder)[-1].holders == ()
 
 
@@ -193,23 +201,23 @@ def test_a_resume_that_fails_releases_nothing_while_the_old_deadline_may_stand()
     node.answer_all(fresh(), "y", "z")
     assert node.did(ClaimFailed)
     node.wait(0.9 * LEASE_MS - 1)
-    assert not node.calls(Release)
-    assert not node.calls(Take)
+    assert not node.calls(ReleaseLease)
+    assert not node.calls(TakeLease)
     node.wait(0.1 * LEASE_MS + 1)
-    assert {release.holder for release in node.operations(Release)} == {NEW}
+    assert {release.holder for release in node.operations(ReleaseLease)} == {NEW}
 
 
 def test_a_node_that_is_paused_while_it_resumes_hands_over_what_it_resumed() -> None:
     """Before, nobody knows whose the leadership is: given up then, it would run out instead."""
     node = restarted()
     node.answer_all(held(5, OLD))
-    node.handle(ContentionChanged(allowed=False, reason="disk full", cause=Cause.UNFIT))
+    node.handle(EligibilityChanged(allowed=False, reason="disk full", cause=LeadershipEndCause.UNFIT))
     assert not node.did(ClaimFailed)
     node.grant("x")
     node.grant("y")
-    [lost] = node.did(Lost)
-    assert (lost.reason, lost.cause) == ("disk full", Cause.UNFIT)
-    assert {release.holder for release in node.operations(Release)} == {NEW}
+    [lost] = node.did(LeadershipEnded)
+    assert (lost.reason, lost.cause) == ("disk full", LeadershipEndCause.UNFIT)
+    assert {release.holder for release in node.operations(ReleaseLease)} == {NEW}
 
 
 def test_a_resume_that_failed_ends_with_the_file_struck_before_the_releases() -> None:
@@ -222,7 +230,7 @@ def test_a_resume_that_failed_ends_with_the_file_struck_before_the_releases() ->
     releases = [
         position
         for position, effect in enumerate(node.effects)
-        if isinstance(effect, Send) and isinstance(effect.call.operation, Release)
+        if isinstance(effect, SendCall) and isinstance(effect.call.operation, ReleaseLease)
     ]
     assert releases
     assert strike < min(releases)

@@ -1,8 +1,8 @@
 """Rule R6, answer: leadership is computed from the deadline at the moment of asking, never stored."""
 
-from leader.protocol.calls import Renew
-from leader.protocol.events import Lost, Ticked
-from leader.protocol.snapshot import Role
+from leader.protocol.calls import RenewLease
+from leader.protocol.events import LeadershipEnded, TimerFired
+from leader.protocol.snapshot import ElectionRole
 from tests.rules.driver import LEASE_MS, Driver
 
 SURE_MS = LEASE_MS * 9 // 10
@@ -15,8 +15,8 @@ def test_an_answer_after_a_pause_is_no() -> None:
     node.pause(2 * LEASE_MS)
     assert not node.leads()
     assert node.remaining_ms == 0
-    assert node.elector.role(round(node.now_ms * 1_000_000)) is Role.CANDIDATE
-    assert not node.did(Lost), "nothing has told it yet"
+    assert node.elector.role(round(node.now_ms * 1_000_000)) is ElectionRole.CANDIDATE
+    assert not node.did(LeadershipEnded), "nothing has told it yet"
 
 
 def test_the_first_event_after_a_pause_ends_the_leadership() -> None:
@@ -24,8 +24,8 @@ def test_the_first_event_after_a_pause_ends_the_leadership() -> None:
     node = Driver()
     node.lead()
     node.pause(2 * LEASE_MS)
-    effects = node.handle(Ticked())
-    assert isinstance(effects[0], Lost)
+    effects = node.handle(TimerFired())
+    assert isinstance(effects[0], LeadershipEnded)
 
 
 def test_a_pause_that_ends_before_the_deadline_costs_nothing() -> None:
@@ -33,11 +33,11 @@ def test_a_pause_that_ends_before_the_deadline_costs_nothing() -> None:
     node = Driver()
     node.lead()
     node.pause(SURE_MS - 1)
-    node.handle(Ticked())
+    node.handle(TimerFired())
     node.renew("x", "y")
     assert node.leads()
     assert node.remaining_ms == SURE_MS
-    assert not node.did(Lost)
+    assert not node.did(LeadershipEnded)
 
 
 def test_the_answer_says_how_long_the_lease_is_still_sure() -> None:
@@ -53,6 +53,6 @@ def test_the_role_follows_the_deadline() -> None:
     node = Driver()
     node.lead()
     deadline_ns = round(SURE_MS * 1_000_000)
-    assert node.elector.role(deadline_ns - 1) is Role.HOLDER
-    assert node.elector.role(deadline_ns) is Role.CANDIDATE
-    assert not node.calls(Renew)
+    assert node.elector.role(deadline_ns - 1) is ElectionRole.HOLDER
+    assert node.elector.role(deadline_ns) is ElectionRole.CANDIDATE
+    assert not node.calls(RenewLease)

@@ -1,7 +1,15 @@
 """Rule R7, one server, one vote: grants count by process, and a name that is two servers stops claims."""
 
-from leader.protocol.calls import Take
-from leader.protocol.events import Bar, Barred, Candidate, RegistrySeen, SaveTerm, TermSaved, Unbarred
+from leader.protocol.calls import TakeLease
+from leader.protocol.events import (
+    CandidateNode,
+    ClaimBlockReason,
+    ClaimsBlocked,
+    ClaimsUnblocked,
+    NodeRegistryRead,
+    SaveTerm,
+    TermSaved,
+)
 from tests.rules.driver import LEASE_MS, Disk, Driver, fresh, held, released
 
 SURE_MS = LEASE_MS * 9 // 10
@@ -24,7 +32,7 @@ def test_two_records_of_one_process_open_nothing() -> None:
     for name in ("x", "y"):
         node.answer(name, released(process="the one server"))
     node.wait(2 * LEASE_MS)
-    assert not node.calls(Take)
+    assert not node.calls(TakeLease)
 
 
 def test_two_names_that_become_one_server_while_the_term_is_saved_end_the_claim() -> None:
@@ -35,7 +43,7 @@ def test_two_names_that_become_one_server_while_the_term_is_saved_end_the_claim(
     node.wait(LEASE_MS // 3)
     node.answer("y", released(process="process-x"))
     node.handle(TermSaved(node.did(SaveTerm)[-1].term))
-    assert not node.calls(Take)
+    assert not node.calls(TakeLease)
 
 
 def test_a_name_that_comes_to_lead_to_another_server_does_not_count_twice() -> None:
@@ -48,10 +56,10 @@ def test_a_name_that_comes_to_lead_to_another_server_does_not_count_twice() -> N
     assert node.remaining_ms <= SURE_MS - LEASE_MS // 3
 
 
-def neighbour(node: Driver, process: str, *, name: str = "z", contends: bool = True) -> RegistrySeen:
+def neighbour(node: Driver, process: str, *, name: str = "z", contends: bool = True) -> NodeRegistryRead:
     """The registry, in which another agent says which process it sees at a name."""
     seen_at = round(node.now_ms * 1_000_000)
-    return RegistrySeen((Candidate("b", 100, contends, True, seen_at, ((name, process),)),))
+    return NodeRegistryRead((CandidateNode("b", 100, contends, True, seen_at, ((name, process),)),))
 
 
 def test_a_name_that_is_two_live_servers_for_two_agents_stops_the_claim() -> None:
@@ -61,8 +69,8 @@ def test_a_name_that_is_two_live_servers_for_two_agents_stops_the_claim() -> Non
     for _ in range(4):
         node.handle(neighbour(node, "another server"))
         node.wait(LEASE_MS // 3)
-    assert not node.calls(Take)
-    assert node.did(Barred) == [Barred(Bar.TWO_SERVERS, "z")], "it is told, once"
+    assert not node.calls(TakeLease)
+    assert node.did(ClaimsBlocked) == [ClaimsBlocked(ClaimBlockReason.TWO_SERVERS, "z")], "it is told, once"
 
 
 def test_the_claim_goes_on_once_both_agents_see_the_same_server() -> None:
@@ -73,9 +81,9 @@ def test_the_claim_goes_on_once_both_agents_see_the_same_server() -> None:
         node.handle(neighbour(node, "another server"))
         node.wait(LEASE_MS // 3)
     node.handle(neighbour(node, "process-z", contends=False))
-    assert len(node.did(Unbarred)) == 1
+    assert len(node.did(ClaimsUnblocked)) == 1
     node.wait(LEASE_MS // 3)
-    assert node.calls(Take)
+    assert node.calls(TakeLease)
 
 
 def test_a_restart_that_one_agent_saw_first_is_no_conflict() -> None:
@@ -85,7 +93,7 @@ def test_a_restart_that_one_agent_saw_first_is_no_conflict() -> None:
     node.wait(LEASE_MS - 10)
     node.handle(neighbour(node, "restarted", contends=False))
     node.wait(20)
-    assert node.calls(Take)
+    assert node.calls(TakeLease)
 
 
 def test_an_old_sight_of_an_instance_that_is_silent_now_is_no_conflict() -> None:
@@ -97,7 +105,7 @@ def test_an_old_sight_of_an_instance_that_is_silent_now_is_no_conflict() -> None
     for _ in range(3):
         node.handle(neighbour(node, "restarted", contends=False))
         node.wait(LEASE_MS // 3)
-    assert node.calls(Take)
+    assert node.calls(TakeLease)
 
 
 def see_a_new_server_each_beat(node: Driver, beats: int) -> None:
@@ -113,8 +121,8 @@ def test_a_server_that_restarts_again_and_again_is_not_two_servers() -> None:
     node = Driver()
     node.answer_all(fresh(), "x", "y")
     see_a_new_server_each_beat(node, 6)
-    assert {asked.instance for asked in node.calls(Take)} == {"x", "y"}
-    assert not node.did(Barred)
+    assert {asked.instance for asked in node.calls(TakeLease)} == {"x", "y"}
+    assert not node.did(ClaimsBlocked)
 
 
 def test_a_name_that_is_two_servers_stops_claims_from_the_moment_it_may_vote() -> None:
@@ -124,9 +132,9 @@ def test_a_name_that_is_two_servers_stops_claims_from_the_moment_it_may_vote() -
     see_a_new_server_each_beat(node, 3)
     node.handle(neighbour(node, "another server"))
     node.wait(LEASE_MS * 2 // 3 - 10)
-    assert not node.did(Barred)
+    assert not node.did(ClaimsBlocked)
     node.wait(20)
-    assert node.did(Barred) == [Barred(Bar.TWO_SERVERS, "z")]
+    assert node.did(ClaimsBlocked) == [ClaimsBlocked(ClaimBlockReason.TWO_SERVERS, "z")]
 
 
 def test_a_contested_name_that_is_released_during_a_claim_is_not_asked() -> None:
@@ -136,4 +144,4 @@ def test_a_contested_name_that_is_released_during_a_claim_is_not_asked() -> None
     see_a_new_server_each_beat(node, 4)
     node.claim()
     node.notice("z", released(2, process="start 7"))
-    assert {asked.instance for asked in node.calls(Take)} == {"x", "y"}
+    assert {asked.instance for asked in node.calls(TakeLease)} == {"x", "y"}

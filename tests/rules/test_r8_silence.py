@@ -1,6 +1,6 @@
 """Rule R8, silence is unknown: a call without an answer may have been carried out, or may yet be."""
 
-from leader.protocol.calls import Observe, Release, Renew, Take, Verdict
+from leader.protocol.calls import LeaseVerdict, ObserveLease, ReleaseLease, RenewLease, TakeLease
 from leader.protocol.events import ClaimFailed
 from tests.rules.driver import LEASE_MS, Driver, fresh, held, released
 
@@ -10,7 +10,7 @@ def test_an_unknown_vote_is_not_a_grant() -> None:
     node = Driver()
     node.claim()
     node.grant("x")
-    node.miss(node.calls(Take, "y")[0])
+    node.miss(node.calls(TakeLease, "y")[0])
     assert not node.leads()
 
 
@@ -18,9 +18,9 @@ def test_an_unknown_vote_is_not_a_refusal() -> None:
     """The instance that did not answer a failed claim is released all the same."""
     node = Driver()
     node.claim()
-    node.miss(node.calls(Take, "x")[0])
+    node.miss(node.calls(TakeLease, "x")[0])
     assert node.did(ClaimFailed)[0].unknown == 1
-    assert node.calls(Release, "x")
+    assert node.calls(ReleaseLease, "x")
 
 
 def test_a_late_grant_of_a_claim_under_way_counts() -> None:
@@ -28,7 +28,7 @@ def test_a_late_grant_of_a_claim_under_way_counts() -> None:
     node = Driver()
     node.answer_all(fresh())
     node.wait(LEASE_MS)
-    takes = {name: node.calls(Take, name)[0] for name in ("x", "y", "z")}
+    takes = {name: node.calls(TakeLease, name)[0] for name in ("x", "y", "z")}
     node.miss(takes["x"])
     node.wait(LEASE_MS // 10)
     node.grant(takes["x"])
@@ -41,7 +41,7 @@ def test_a_late_grant_of_a_renewal_counts_by_its_sending() -> None:
     node = Driver()
     node.lead()
     node.wait(LEASE_MS // 3)
-    late = [node.calls(Renew, name)[0] for name in ("x", "y")]
+    late = [node.calls(RenewLease, name)[0] for name in ("x", "y")]
     for asked in late:
         node.miss(asked)
     node.wait(LEASE_MS // 3)
@@ -64,7 +64,7 @@ def test_an_answer_that_arrives_twice_counts_once() -> None:
     """The second one answers no call that is still open."""
     node = Driver()
     node.claim()
-    take = node.calls(Take, "x")[0]
+    take = node.calls(TakeLease, "x")[0]
     node.grant(take)
     node.grant(take)
     assert not node.leads()
@@ -77,8 +77,8 @@ def test_a_claimed_record_whose_grant_was_lost_is_renewed_not_asked_for_in_a_loo
     holder = node.claim()
     node.grant("y")
     node.wait(100)
-    node.answer(node.calls(Observe, "x")[-1], held(2, holder))
-    [renewal] = node.calls(Renew, "x")
+    node.answer(node.calls(ObserveLease, "x")[-1], held(2, holder))
+    [renewal] = node.calls(RenewLease, "x")
     node.grant(renewal)
     assert node.leads()
 
@@ -87,10 +87,10 @@ def test_every_write_names_what_it_expects() -> None:
     """What is executed late changes nothing but what it names: a version, or a holder."""
     node = Driver()
     holder = node.lead()
-    assert all(take.expected == released().version for take in node.operations(Take))
+    assert all(take.expected == released().version for take in node.operations(TakeLease))
     node.wait(0.9 * LEASE_MS)
-    assert {renew.holder for renew in node.operations(Renew)} == {holder}
-    assert {release.holder for release in node.operations(Release)} == {holder}
+    assert {renew.holder for renew in node.operations(RenewLease)} == {holder}
+    assert {release.holder for release in node.operations(ReleaseLease)} == {holder}
 
 
 def test_a_refused_call_shows_the_record() -> None:
@@ -99,7 +99,7 @@ def test_a_refused_call_shows_the_record() -> None:
     node.answer_all(held(1))
     node.wait(LEASE_MS)
     for name in ("x", "y"):
-        node.answer(node.calls(Take, name)[0], held(2), Verdict.CHANGED)
-    takes = len(node.calls(Take))
+        node.answer(node.calls(TakeLease, name)[0], held(2), LeaseVerdict.CHANGED)
+    takes = len(node.calls(TakeLease))
     node.wait(LEASE_MS - 1)
-    assert len(node.calls(Take)) == takes
+    assert len(node.calls(TakeLease)) == takes

@@ -8,7 +8,7 @@ recorded; a test compares them, and writes them anew when asked. The idea is tha
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from leader.protocol.events import NS_PER_MS, Effect
+from leader.protocol.events import NS_PER_MS, ElectorEffect
 from tests.scenarios.crontab import Crontab, Diverged
 from tests.simulation import changes
 from tests.simulation.agent import Agent
@@ -203,7 +203,7 @@ class Story(Crontab):
         else:
             self.world.nodes[name].crash()
 
-    def _strike(self, place: str, effect: Effect) -> None:
+    def _strike(self, place: str, effect: ElectorEffect) -> None:
         if self.traps.pop((place, type(effect).__name__), ""):
             self.world.nodes[place].crash()
 

@@ -12,38 +12,45 @@ from random import Random
 from types import coroutine
 from typing import Any, assert_never
 
-from leader.agent.shutdown import Leaving, leave
+from leader.agent.shutdown import ShutdownPlan, shut_down
 from leader.protocol import resume
-from leader.protocol.calls import Call, Holder, Notice
-from leader.protocol.elector import Elector, Identity
+from leader.protocol.calls import LeaseCall, LeaseHolder, PublishedRecord
+from leader.protocol.elector import Elector, ElectorSettings
 from leader.protocol.events import (
     NS_PER_MS,
-    Barred,
     CallUnanswered,
     ClaimFailed,
-    ContentionChanged,
+    ClaimsBlocked,
+    ClaimsUnblocked,
+    ElectorEvent,
+    EligibilityChanged,
     EndJobs,
-    Event,
-    Gained,
     HolderNotSaved,
     HolderSaved,
     Instant,
     JobsEnded,
-    Lost,
-    Noticed,
-    RegistrySeen,
-    Replied,
+    LeadershipEnded,
+    LeadershipGained,
+    NodeRegistryRead,
+    RecordPublished,
+    ReplyReceived,
     SaveHolder,
     SaveTerm,
-    Send,
-    StepDownAsked,
+    SendCall,
+    StepDownRequested,
     TermNotSaved,
     TermSaved,
-    Ticked,
-    Unbarred,
+    TimerFired,
 )
-from leader.protocol.member import HooksEnded, Member, MemberEffect, MemberEvent, RunHooks, Withdrawn
-from leader.protocol.runs import Run
+from leader.protocol.member import (
+    ClusterMember,
+    ElectionWithdrawn,
+    HooksEnded,
+    MemberEffect,
+    MemberEvent,
+    RunHooks,
+)
+from leader.protocol.runs import RunRecord
 from tests.simulation import registry
 from tests.simulation.instance import Executed, Request
 from tests.simulation.machine import Disk, Setup, outcome, words
@@ -63,7 +70,7 @@ class Heard:
 
     election: str
     event: MemberEvent
-    asked: tuple[Call, Instant] | None = None
+    asked: tuple[LeaseCall, Instant] | None = None
 
 
 @coroutine
@@ -88,16 +95,16 @@ class Agent:
         self.allowed = True
         self.fit = True
         self.electors: dict[str, Elector] = {}
-        self.member: Member
-        self.leaving: Leaving | None = None
+        self.member: ClusterMember
+        self.leaving: ShutdownPlan | None = None
         self.disk = disk
         self._network = network
         self._time = network.time
         self._promises = promises
-        self._holders: dict[str, tuple[Holder, ...]] = {}
+        self._holders: dict[str, tuple[LeaseHolder, ...]] = {}
         self._set_up: dict[str, int] = {}
         self._events: deque[Heard] = deque()
-        self._outbox: dict[str, list[tuple[Call, Instant]]] = {}
+        self._outbox: dict[str, list[tuple[LeaseCall, Instant]]] = {}
         self._missed: list[Callable[[], None]] = []
         self._draining = False
         self._steps: Coroutine[Any, Any, None] | None = None
@@ -128,13 +135,13 @@ class Agent:
     def start(self) -> None:
         """Make the electors, and do what they ask first."""
         setup = self.setup
-        self._holders = resume.resumable(self.disk.runtime, setup.resume_place)
-        self._set_up = resume.set_up(self.disk.runtime, setup.resume_place, setup.hooked)
+        self._holders = resume.resumable_holders(self.disk.runtime, setup.resume_place)
+        self._set_up = resume.read_hook_terms(self.disk.runtime, setup.resume_place, setup.hooked)
         if not self._holders:
             self._write_runtime()
         for election in setup.elections:
             self.electors[election] = Elector(
-                Identity(
+                ElectorSettings(
                     election,
                     setup.node,
                     setup.incarnation,
@@ -149,7 +156,7 @@ class Agent:
                 highest_term=self.disk.terms.get(election, 0),
                 resumable=self._holders.get(election, ()),
             )
-        self.member = Member(self.electors, self._set_up)
+        self.member = ClusterMember(self.electors, self._set_up)
         for election in self.electors:
             self._carry_out(election, self.member.start(election, self.now))
         self._drain()
@@ -193,7 +200,7 @@ class Agent:
 
     # Its end, if it is a clean one.
 
-    def leave(self, leaving: Leaving, gone: Callable[[], None]) -> None:
+    def leave(self, leaving: ShutdownPlan, gone: Callable[[], None]) -> None:
         """Go by the steps that the agent has; after the last of them, `gone` is called."""
 
         def begin() -> None:
@@ -204,8 +211,8 @@ class Agent:
 
         self._whenever_awake(begin)
 
-    async def _leave(self, leaving: Leaving, gone: Callable[[], None]) -> None:
-        await leave(leaving, self, self._calls_answered, self._see_off)
+    async def _leave(self, leaving: ShutdownPlan, gone: Callable[[], None]) -> None:
+        await shut_down(leaving, self, self._calls_answered, self._see_off)
         gone()
 
     def _go_on(self) -> None:
@@ -219,9 +226,9 @@ class Agent:
         """Give these elections events of this process's own."""
         self._feed([Heard(election, event) for election, event in events])
 
-    async def until(self, holds: Callable[[], bool]) -> None:
+    async def wait_until(self, condition: Callable[[], bool]) -> None:
         """Return when this holds; that is looked at whenever something has happened."""
-        while not holds():
+        while not condition():
             await _pause()
 
     async def _calls_answered(self) -> None:
@@ -236,11 +243,11 @@ class Agent:
     async def _pass(self, longest_ns: int, holds: Callable[[], bool]) -> None:
         end = self._time.now + longest_ns
         self._time.at(end, self._go_on)
-        await self.until(lambda: holds() or self._time.now >= end)
+        await self.wait_until(lambda: holds() or self._time.now >= end)
 
     # What arrives.
 
-    def tell(self, event: Event) -> None:
+    def tell(self, event: ElectorEvent) -> None:
         """Give every elector an event that comes from outside: an operator's wish."""
         self._whenever_awake(lambda: self._feed([Heard(election, event) for election in self.electors]))
 
@@ -255,10 +262,10 @@ class Agent:
 
     def hand_over(self, election: str, to: str | None) -> bool:
         """Hand this election over; False if this agent does not lead, or sees nobody who could follow."""
-        heir = self.electors[election].heir(to, self.now)
+        heir = self.electors[election].choose_successor(to, self.now)
         self._time.count(f"step-down: {'accepted' if heir.node else 'refused'}")
         if heir.node:
-            self._feed([Heard(election, StepDownAsked("asked", heir.node))])
+            self._feed([Heard(election, StepDownRequested("asked", heir.node))])
         return bool(heir.node)
 
     def receive(self, sent: Sent, executed: Executed) -> None:
@@ -279,10 +286,10 @@ class Agent:
         self._answered[sent.name] = (self._time.now, reply.process)
         own_wall_ms = self.setup.wall_ms + self._time.now // NS_PER_MS
         heard = []
-        for asked, answer in zip(sent.calls, reply.answers, strict=True):
+        for asked, answer in zip(sent.calls, reply.results, strict=True):
             call = asked[0]
             self._time.counts[outcome(type(call.operation), answer.verdict)] += 1
-            event = Replied(
+            event = ReplyReceived(
                 sent.name,
                 call.nonce,
                 reply.process,
@@ -295,7 +302,7 @@ class Agent:
             heard.append(Heard(call.election, event, asked))
         if executed.registry and self._time.now - self._registry_seen > BEAT_NS // 2:
             self._registry_seen = self._time.now
-            seen = RegistrySeen(registry.candidates(executed.registry, self.setup.node, self.now))
+            seen = NodeRegistryRead(registry.candidates(executed.registry, self.setup.node, self.now))
             heard += [Heard(election, seen) for election in self.electors]
         self._feed(heard)
 
@@ -310,12 +317,12 @@ class Agent:
         self._time.count("call unanswered")
         self._feed([Heard(call.election, CallUnanswered(sent.name, call.nonce)) for call, _ in sent.calls])
 
-    def notice(self, name: str, notices: tuple[Notice, ...] | tuple[Run, ...]) -> None:
+    def notice(self, name: str, notices: tuple[PublishedRecord, ...] | tuple[RunRecord, ...]) -> None:
         """Take in what an instance published; runs of jobs are nothing to an elector."""
         heard = [
-            Heard(n.election, Noticed(name, n.record))
+            Heard(n.election, RecordPublished(name, n.record))
             for n in notices
-            if isinstance(n, Notice) and n.election in self.electors
+            if isinstance(n, PublishedRecord) and n.election in self.electors
         ]
         self._whenever_awake(lambda: self._feed(heard))
 
@@ -331,11 +338,11 @@ class Agent:
         self._draining = True
         while self._events and not self.dead and not self.frozen:
             heard = self._events.popleft()
-            if heard.asked is not None and isinstance(heard.event, Replied):
+            if heard.asked is not None and isinstance(heard.event, ReplyReceived):
                 self._promises.heard(self, heard.election, heard.asked, heard.event)
-            if isinstance(heard.event, RegistrySeen):
+            if isinstance(heard.event, NodeRegistryRead):
                 self._promises.shown(self, heard.election, heard.event.candidates)
-            if isinstance(heard.event, StepDownAsked | ContentionChanged | Withdrawn):
+            if isinstance(heard.event, StepDownRequested | EligibilityChanged | ElectionWithdrawn):
                 self._promises.told(self, heard.election, heard.event)
             effects = self.member.handle(heard.election, heard.event, self.now)
             if effects:
@@ -366,7 +373,7 @@ class Agent:
 
     def _tick(self) -> None:
         if not self.dead:
-            self._feed([Heard(election, Ticked()) for election in self.member.due(self.now)])
+            self._feed([Heard(election, TimerFired()) for election in self.member.due(self.now)])
 
     # Effects.
 
@@ -381,10 +388,10 @@ class Agent:
 
     def _do(self, election: str, effect: MemberEffect) -> None:
         match effect:
-            case Send():
+            case SendCall():
                 self._outbox.setdefault(effect.instance, []).append((effect.call, self.now))
             case SaveTerm():
-                if effect.claims:
+                if effect.urgent:
                     self._save_term(election, effect.term)
                 else:
                     self._time.after(SEEN_TERMS_WAIT_NS, self._save_seen_term, election, effect.term)
@@ -398,18 +405,18 @@ class Agent:
             case RunHooks():
                 self._time.count(f"hooks: {effect.event}")
                 self._time.tell(f"{self.place} {election}: on_{effect.event} of {effect.term} runs")
-                self._set_up[election] = effect.set_up
+                self._set_up[election] = effect.hook_term
                 if self.disk.runtime_writable:
                     self._write_runtime()
                 self._promises.hooks.begin(self, election, effect)
                 self._running.append((election, effect))
                 self._time.after(self.setup.habits.hooks_ns(), self._hooks_ended, election, effect)
-            case Gained() | Lost() | ClaimFailed():
+            case LeadershipGained() | LeadershipEnded() | ClaimFailed():
                 self._count(effect)
                 self._time.tell(f"{self.place} {election}: {words(effect)}")
                 self._count_role(effect)
                 self._promises.effect(self, election, effect)
-            case Barred() | Unbarred():
+            case ClaimsBlocked() | ClaimsUnblocked():
                 self._count(effect)
             case _:
                 assert_never(effect)
@@ -417,10 +424,10 @@ class Agent:
     def _count(self, effect: MemberEffect) -> None:
         self._time.counts[f"effect: {type(effect).__name__}"] += 1
 
-    def _count_role(self, effect: Gained | Lost | ClaimFailed) -> None:
-        if isinstance(effect, Gained):
+    def _count_role(self, effect: LeadershipGained | LeadershipEnded | ClaimFailed) -> None:
+        if isinstance(effect, LeadershipGained):
             self._time.count("role: resumes" if effect.resumed else "role: leads")
-        elif isinstance(effect, Lost):
+        elif isinstance(effect, LeadershipEnded):
             self._time.count("role: leads no more")
 
     def _jobs_ended(self, election: str, term: int) -> None:
@@ -443,7 +450,7 @@ class Agent:
         self._go_on()
         self._whenever_awake(self.work.finish)
 
-    def _save_holder(self, election: str, holders: tuple[Holder, ...]) -> Event:
+    def _save_holder(self, election: str, holders: tuple[LeaseHolder, ...]) -> ElectorEvent:
         if not self.disk.runtime_writable:
             self._time.count("effect: holder not saved")
             return HolderNotSaved()
@@ -453,7 +460,7 @@ class Agent:
         return HolderSaved(holders)
 
     def _write_runtime(self) -> None:
-        self.disk.runtime = resume.write(self.setup.resume_place, self._holders, self._set_up)
+        self.disk.runtime = resume.encode_holder_file(self.setup.resume_place, self._holders, self._set_up)
 
     def _save_seen_term(self, election: str, term: int) -> None:
         if not self.dead:
@@ -500,7 +507,7 @@ class Agent:
             expires_at = self._time.now + patience
             self._network.request(Sent(self, name, request, tuple(calls), expires_at, self._network.epoch))
 
-    def _request(self, name: str, calls: tuple[Call, ...]) -> Request:
+    def _request(self, name: str, calls: tuple[LeaseCall, ...]) -> Request:
         """The script call, with this node's registration about once a beat."""
         now, setup = self._time.now, self.setup
         if now - self._registered.get(name, -LEASE_NS) < BEAT_NS * 3 // 4:
@@ -511,7 +518,7 @@ class Agent:
 
     def _registration(self, now: int) -> str:
         lately = [(name, process) for name, (at, process) in self._answered.items() if now - at < LEASE_NS]
-        allowed = self.allowed and (self.leaving is None or bool(self.leaving.keeps))
+        allowed = self.allowed and (self.leaving is None or bool(self.leaving.kept_elections))
         said = allowed, self.fit, lately
         if said != self._said:
             self._said = said
@@ -521,7 +528,7 @@ class Agent:
                     priority=self.setup.priority,
                     contends=allowed and self.fit,
                     fit=self.fit,
-                    sees_majority=self.setup.voters.spare(name for name, _ in lately) >= 0,
+                    sees_majority=self.setup.voters.spare_votes(name for name, _ in lately) >= 0,
                     generation=self.setup.configuration.generation,
                     processes=tuple(lately),
                 )

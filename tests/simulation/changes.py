@@ -8,8 +8,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from random import Random
 
-from leader.protocol.calls import Configuration
-from leader.protocol.quorum import Voters
+from leader.protocol.calls import QuorumConfiguration
+from leader.protocol.quorum import JointQuorum
 from tests.simulation.node import Node
 from tests.simulation.timeline import LEASE_MS
 from tests.simulation.world import World, configuration
@@ -22,13 +22,13 @@ LEASES_MS = (LEASE_MS, LEASE_MS, LEASE_MS * 7 // 10, LEASE_MS // 2)
 class Step:
     """One generation: who votes, and the configuration that says so."""
 
-    voters: Voters
-    configuration: Configuration
+    voters: JointQuorum
+    configuration: QuorumConfiguration
 
 
 def settled(instances: tuple[str, ...], lease_ms: int, generation: int = 1) -> Step:
     """A step that stands alone."""
-    return Step(Voters((instances,)), configuration(instances, lease_ms, generation))
+    return Step(JointQuorum((instances,)), configuration(instances, lease_ms, generation))
 
 
 def begun(step: Step, instances: tuple[str, ...], lease_ms: int) -> Step:
@@ -36,7 +36,7 @@ def begun(step: Step, instances: tuple[str, ...], lease_ms: int) -> Step:
     kept = step.configuration
     following = configuration(instances, lease_ms, kept.generation + 1)
     joint = replace(following, previous=kept.fingerprint, previous_lease_ms=kept.lease_ms)
-    return Step(Voters((instances, *step.voters.lists)), joint)
+    return Step(JointQuorum((instances, *step.voters.lists)), joint)
 
 
 def ended(step: Step) -> Step:
@@ -89,7 +89,7 @@ class Changes:
         """Whether a leader has renewed under the newest step, at a majority of each list."""
         servers = self.world.servers
         ours = [n for n in SERVERS if servers[n].model.configuration == self.newest.configuration]
-        return self.newest.voters.spare(ours) >= 0
+        return self.newest.voters.spare_votes(ours) >= 0
 
     def _is_remembered(self) -> bool:
         """Whether what was claimed under the old list alone needs no memory any more."""

@@ -7,16 +7,16 @@ from collections import Counter
 from collections.abc import Callable
 from typing import Protocol
 
-from leader.agent.shutdown import Leaving
-from leader.protocol.member import Member
+from leader.agent.shutdown import ShutdownPlan
+from leader.protocol.member import ClusterMember
 
 
 class Agent(Protocol):
     """What the checker sees of an agent."""
 
     place: str
-    member: Member
-    leaving: Leaving | None
+    member: ClusterMember
+    leaving: ShutdownPlan | None
 
 
 class Drains:
@@ -46,7 +46,7 @@ class Drains:
         self._asked[agent, election] -= 1
         if forgotten and agent.leaving is None:
             self._broken("drain", f"{agent.place} waits no longer for jobs of {election}, and leads on")
-        if agent.member.drains(election) and not self._asked[agent, election]:
+        if agent.member.is_draining(election) and not self._asked[agent, election]:
             self._broken("drain", f"{agent.place} lets no job of {election} begin, and nobody drains it")
 
     def idle(self, agent: Agent, election: str) -> None:

@@ -161,7 +161,7 @@ class Storm:
         changes, servers = self.faults.changes, self.world.servers
         name = self.random.choice(self.climate.servers)
         others = [other for other in servers if other != name and not servers[other].lies]
-        return (name,) if all(step.voters.spare(others) >= 0 for step in changes.steps) else ()
+        return (name,) if all(step.voters.spare_votes(others) >= 0 for step in changes.steps) else ()
 
     def _calm_server(self, server: Server, *, spared: bool) -> None:
         server.model.eligibility = "ok"
@@ -205,7 +205,7 @@ class Storm:
     def _is_barred_by_the_dead(self, node: Node) -> bool:
         """Whether its status says so."""
         electors = node.agent.electors.values() if node.agent else ()
-        bars = [elector.electorate.bar(node.agent.now) for elector in electors if node.agent]
+        bars = [elector.quorum_tracker.claim_block(node.agent.now) for elector in electors if node.agent]
         return any(bar is not None and not self.world.servers[bar.instance].up for bar in bars)
 
     def rest(self) -> None:
@@ -318,7 +318,7 @@ class Storm:
         known = [step.configuration for step in changes.steps]
         up = {name: server for name, server in servers.items() if server.up}
         in_step = [name for name, server in up.items() if server.model.configuration in known]
-        if all(step.voters.may_agree(in_step) for step in changes.steps):
+        if all(step.voters.has_any_majority(in_step) for step in changes.steps):
             return
         for server in up.values():
             if server.model.configuration not in (None, *known):

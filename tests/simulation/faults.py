@@ -2,8 +2,16 @@
 
 from collections.abc import Callable, Sequence
 
-from leader.protocol.calls import Observe, Renew
-from leader.protocol.events import Cause, Effect, Gained, Lost, SaveHolder, SaveTerm, Send
+from leader.protocol.calls import ObserveLease, RenewLease
+from leader.protocol.events import (
+    ElectorEffect,
+    LeadershipEndCause,
+    LeadershipEnded,
+    LeadershipGained,
+    SaveHolder,
+    SaveTerm,
+    SendCall,
+)
 from tests.simulation.changes import Changes
 from tests.simulation.instance import NOTHING
 from tests.simulation.instance_faults import Mischief
@@ -19,7 +27,7 @@ from tests.simulation.world import World
 HOUR_MS = 3_600_000
 
 
-OFTEN = {"Gained": 5, "Lost": 5}
+OFTEN = {"LeadershipGained": 5, "LeadershipEnded": 5}
 """How much more often a fault strikes before what happens seldom."""
 
 
@@ -294,11 +302,11 @@ class Faults(Mischief):
 
     # In the middle of something.
 
-    def strike(self, place: str, effect: Effect) -> None:
+    def strike(self, place: str, effect: ElectorEffect) -> None:
         """Let a fault strike just before an effect is carried out."""
         if not self.raging:
             return
-        if isinstance(effect, Lost) and effect.cause is Cause.PREEMPTED:
+        if isinstance(effect, LeadershipEnded) and effect.cause is LeadershipEndCause.PREEMPTED:
             self._spoil(effect)
         if _is_delicate(effect):
             self.strike_before(place, type(effect).__name__)
@@ -322,7 +330,7 @@ class Faults(Mischief):
             case _:
                 self._hang(self._server())
 
-    def _spoil(self, lost: Lost) -> None:
+    def _spoil(self, lost: LeadershipEnded) -> None:
         """Cut off the node that a leader makes room for; the reason begins with its name."""
         node = self.world.nodes.get(lost.reason.split()[0])
         if node is not None and self.time.chance(self.climate.spoils):
@@ -337,8 +345,8 @@ class Faults(Mischief):
             server.restart(server.older())
 
 
-def _is_delicate(effect: Effect) -> bool:
+def _is_delicate(effect: ElectorEffect) -> bool:
     """Whether a fault just before this effect is worth a try: all but the everyday calls."""
-    if isinstance(effect, Send):
-        return not isinstance(effect.call.operation, Observe | Renew)
-    return isinstance(effect, Gained | Lost | SaveHolder | SaveTerm)
+    if isinstance(effect, SendCall):
+        return not isinstance(effect.call.operation, ObserveLease | RenewLease)
+    return isinstance(effect, LeadershipGained | LeadershipEnded | SaveHolder | SaveTerm)

@@ -7,25 +7,25 @@ the same calls and compare the answers. It knows nothing of time but the wall cl
 from dataclasses import dataclass, field, replace
 
 from leader.protocol.calls import (
-    Answer,
-    Call,
-    Configuration,
-    Holder,
-    Notice,
-    Observe,
-    Operation,
-    Record,
-    Registration,
-    Release,
-    Renew,
-    Reply,
-    Resume,
-    State,
-    Take,
-    Verdict,
-    Version,
+    HeartbeatReply,
+    LeaseCall,
+    LeaseCallResult,
+    LeaseHolder,
+    LeaseOperation,
+    LeaseRecord,
+    LeaseState,
+    LeaseVerdict,
+    NodeRegistration,
+    ObserveLease,
+    PublishedRecord,
+    QuorumConfiguration,
+    RecordVersion,
+    ReleaseLease,
+    RenewLease,
+    ResumeLease,
+    TakeLease,
 )
-from leader.protocol.runs import Run, TickCall, TickReply
+from leader.protocol.runs import RunRecord, TickCall, TickReply
 from tests.simulation.jobs_instance import Kept, Ledger
 
 DAY_MS = 24 * 3600 * 1000
@@ -37,9 +37,9 @@ LEAVE = "-"
 class Request:
     """One script call: all that one agent asks of one instance in one beat."""
 
-    configuration: Configuration
+    configuration: QuorumConfiguration
     node: str
-    calls: tuple[Call, ...]
+    calls: tuple[LeaseCall, ...]
     registration: str = ""
     wants_registry: bool = False
     ticks: tuple[TickCall, ...] = ()
@@ -53,12 +53,12 @@ class Executed:
     """What came of a script call. An instance that is not `ok` reads and writes nothing."""
 
     eligibility: str
-    reply: Reply
-    notices: tuple[Notice, ...]
-    registry: tuple[Registration, ...] | None = None
+    reply: HeartbeatReply
+    notices: tuple[PublishedRecord, ...]
+    registry: tuple[NodeRegistration, ...] | None = None
     """None unless it was asked for."""
     ticks: TickReply | None = None
-    runs: tuple[Run, ...] = ()
+    runs: tuple[RunRecord, ...] = ()
     """What was published of runs."""
 
 
@@ -66,8 +66,8 @@ class Executed:
 class Data:
     """What an instance keeps on its disk, whole or as it once was."""
 
-    records: dict[str, Record]
-    configuration: Configuration | None
+    records: dict[str, LeaseRecord]
+    configuration: QuorumConfiguration | None
     configured_by: str
     registry: dict[str, tuple[int, str]]
     runs: dict[str, tuple[Kept, ...]] = field(default_factory=dict)
@@ -131,7 +131,7 @@ class ModelInstance:
         self._has_followed = True
         self.restore(data)
 
-    def standing(self, election: str) -> Record | None:
+    def standing(self, election: str) -> LeaseRecord | None:
         """The record as a script finds it: of today's process, if this server wrote it and kept it since."""
         record = self.records.get(election)
         if record is None or record.process == self.process:
@@ -152,8 +152,8 @@ class ModelInstance:
         for call in request.calls:
             answer = self._carry_out(call, request)
             answers.append(answer)
-            if answer.verdict is Verdict.GRANTED:
-                notices.append(Notice(call.election, answer.record))
+            if answer.verdict is LeaseVerdict.GRANTED:
+                notices.append(PublishedRecord(call.election, answer.record))
         registry = self._read_registry(wall_ms) if request.wants_registry else None
         return Executed("ok", self._reply(wall_ms, tuple(answers)), tuple(notices), registry)
 
@@ -165,15 +165,15 @@ class ModelInstance:
         ticks = TickReply(self.process, answers)
         return Executed("ok", self._reply(wall_ms, ()), (), None, ticks, runs)
 
-    def _reply(self, wall_ms: int, answers: tuple[Answer, ...]) -> Reply:
-        return Reply(self.process, wall_ms, self.configuration, self.configured_by, answers)
+    def _reply(self, wall_ms: int, answers: tuple[LeaseCallResult, ...]) -> HeartbeatReply:
+        return HeartbeatReply(self.process, wall_ms, self.configuration, self.configured_by, answers)
 
     def _register(self, request: Request, wall_ms: int) -> None:
         if request.registration:
             text = "" if request.registration == LEAVE else request.registration
             self.registry[request.node] = (wall_ms, text)
 
-    def _read_registry(self, wall_ms: int) -> tuple[Registration, ...]:
+    def _read_registry(self, wall_ms: int) -> tuple[NodeRegistration, ...]:
         """An entry is dropped after a day; one from the future (the clock was set back) counts from now."""
         if not all(0 <= wall_ms - at <= DAY_MS for at, _ in self.registry.values()):
             self.registry = {
@@ -182,82 +182,95 @@ class ModelInstance:
                 if wall_ms - at <= DAY_MS
             }
         return tuple(
-            [Registration(node, wall_ms - at, text) for node, (at, text) in sorted(self.registry.items())]
+            [NodeRegistration(node, wall_ms - at, text) for node, (at, text) in sorted(self.registry.items())]
         )
 
-    def _carry_out(self, call: Call, request: Request) -> Answer:
+    def _carry_out(self, call: LeaseCall, request: Request) -> LeaseCallResult:
         record = self._load(call)
         verdict = self._judge(call.operation, record, request.configuration)
-        if verdict is Verdict.GRANTED:
+        if verdict is LeaseVerdict.GRANTED:
             record = _written(record, call)
-            if not isinstance(call.operation, Release) and self.configuration != request.configuration:
+            if not isinstance(call.operation, ReleaseLease) and self.configuration != request.configuration:
                 self.configuration, self.configured_by = request.configuration, request.node
         if call.known_term > record.term:
             record = replace(record, term=call.known_term)
         self.records[call.election] = record
-        return Answer(verdict, record)
+        return LeaseCallResult(verdict, record)
 
-    def _load(self, call: Call) -> Record:
+    def _load(self, call: LeaseCall) -> LeaseRecord:
         """The record as it stands; one that is missing or of another process is `fresh`."""
         record = self.standing(call.election)
         if record is None:
-            return Record(self.process, Version(1, call.nonce), State.FRESH)
+            return LeaseRecord(self.process, RecordVersion(1, call.nonce), LeaseState.FRESH)
         if record.process != self.process:
-            return Record(
-                self.process, Version(record.version.sequence + 1, call.nonce), State.FRESH, record.term
+            return LeaseRecord(
+                self.process,
+                RecordVersion(record.version.sequence + 1, call.nonce),
+                LeaseState.FRESH,
+                record.term,
             )
         return record
 
-    def _judge(self, operation: Operation, record: Record, configuration: Configuration) -> Verdict:
+    def _judge(
+        self, operation: LeaseOperation, record: LeaseRecord, configuration: QuorumConfiguration
+    ) -> LeaseVerdict:
         match operation:
-            case Observe():
-                return Verdict.OBSERVED
-            case Take():
+            case ObserveLease():
+                return LeaseVerdict.OBSERVED
+            case TakeLease():
                 return self._judge_take(operation, record, configuration)
-            case Renew() | Resume() if self._refuses(configuration):
-                return Verdict.OTHER_CONFIGURATION
+            case RenewLease() | ResumeLease() if self._refuses(configuration):
+                return LeaseVerdict.OTHER_CONFIGURATION
             case _:
-                return Verdict.GRANTED if record.names(operation.holder) else Verdict.NOT_HOLDER
+                return (
+                    LeaseVerdict.GRANTED if record.is_held_by(operation.holder) else LeaseVerdict.NOT_HOLDER
+                )
 
-    def _refuses(self, configuration: Configuration) -> bool:
+    def _refuses(self, configuration: QuorumConfiguration) -> bool:
         kept = self.configuration
-        return kept is not None and kept != configuration and not kept.is_beside(configuration)
+        return kept is not None and kept != configuration and not kept.is_adjacent_to(configuration)
 
-    def _is_overwritten_by(self, take: Take, record: Record, configuration: Configuration) -> bool:
+    def _is_overwritten_by(
+        self, take: TakeLease, record: LeaseRecord, configuration: QuorumConfiguration
+    ) -> bool:
         """A sitting leader overwrites another one where the record is `fresh`; any updates an older one."""
         kept = self.configuration
         is_old = kept is not None and kept.generation < configuration.generation
-        return (take.updates and is_old) or (take.sitting and record.state is State.FRESH)
+        return (take.updates_configuration and is_old) or (
+            take.incumbent and record.state is LeaseState.FRESH
+        )
 
-    def _judge_take(self, take: Take, record: Record, configuration: Configuration) -> Verdict:
+    def _judge_take(
+        self, take: TakeLease, record: LeaseRecord, configuration: QuorumConfiguration
+    ) -> LeaseVerdict:
         if self._refuses(configuration) and not self._is_overwritten_by(take, record, configuration):
-            return Verdict.OTHER_CONFIGURATION
+            return LeaseVerdict.OTHER_CONFIGURATION
         if record.version != take.expected:
-            return Verdict.CHANGED
-        if take.released and record.state is not State.RELEASED:
-            return Verdict.NOT_RELEASED
-        if not take.sitting and take.holder.term <= record.term:
-            return Verdict.TERM_TOO_LOW
-        return Verdict.GRANTED
+            return LeaseVerdict.CHANGED
+        if take.released and record.state is not LeaseState.RELEASED:
+            return LeaseVerdict.NOT_RELEASED
+        if not take.incumbent and take.holder.term <= record.term:
+            return LeaseVerdict.TERM_TOO_LOW
+        return LeaseVerdict.GRANTED
 
 
-def _written(record: Record, call: Call) -> Record:
+def _written(record: LeaseRecord, call: LeaseCall) -> LeaseRecord:
     """The record after a call that was granted."""
-    version = Version(record.version.sequence + 1, call.nonce)
+    version = RecordVersion(record.version.sequence + 1, call.nonce)
     match call.operation:
-        case Take(holder=holder, lease_ms=lease_ms):
+        case TakeLease(holder=holder, lease_ms=lease_ms):
             term = max(record.term, holder.term)
-            return Record(record.process, version, State.HELD, term, holder, lease_ms)
-        case Renew(holder=holder, lease_ms=lease_ms):
-            return Record(
-                record.process, version, State.HELD, record.term, holder, lease_ms, record.successor
+            return LeaseRecord(record.process, version, LeaseState.HELD, term, holder, lease_ms)
+        case RenewLease(holder=holder, lease_ms=lease_ms):
+            return LeaseRecord(
+                record.process, version, LeaseState.HELD, record.term, holder, lease_ms, record.successor
             )
-        case Resume(holder=holder, incarnation=incarnation, lease_ms=lease_ms):
-            resumed = Holder(holder.node, incarnation, holder.term)
-            return Record(
-                record.process, version, State.HELD, record.term, resumed, lease_ms, record.successor
+        case ResumeLease(holder=holder, incarnation=incarnation, lease_ms=lease_ms):
+            resumed = LeaseHolder(holder.node, incarnation, holder.term)
+            return LeaseRecord(
+                record.process, version, LeaseState.HELD, record.term, resumed, lease_ms, record.successor
             )
-        case Release(successor=successor):
-            return replace(record, version=version, state=State.RELEASED, successor=successor)
-        case Observe():
+        case ReleaseLease(successor=successor):
+            return replace(record, version=version, state=LeaseState.RELEASED, successor=successor)
+        case ObserveLease():
             raise AssertionError

@@ -7,10 +7,25 @@ from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 
-from leader.protocol.calls import Holder, Notice, State, Version
+from leader.protocol.calls import LeaseHolder, LeaseState, PublishedRecord, RecordVersion
 from leader.protocol.events import NS_PER_MS
-from leader.protocol.runs import Look, Memory, Report, Run, RunState, TickAnswer, TickCall, TickVerdict
-from leader.protocol.tick_claim import Ask, Decision, Situation, Tick, Wish
+from leader.protocol.runs import (
+    ReadRuns,
+    ReportRun,
+    RunCache,
+    RunRecord,
+    RunState,
+    TickCall,
+    TickCallResult,
+    TickVerdict,
+)
+from leader.protocol.tick_claim import (
+    ClaimContext,
+    ClaimDecision,
+    ClaimRequest,
+    InstanceTickRequest,
+    TickClaimer,
+)
 from tests.simulation.agent import BEAT_NS, PATIENCE_NS, Agent
 from tests.simulation.instance import Executed, Request
 from tests.simulation.jobs_calls import WRITTEN_BEFORE, Answered, Opened, Telling, TickSent
@@ -41,12 +56,12 @@ class JobAgent(Agent):
         self.opened: dict[str, Opened] = {}
         self.tellings: dict[str, Telling] = {}
         self.began = self._time.now
-        self.memory = Memory()
+        self.memory = RunCache()
         self.stood_for: set[str] = set()
         """The nonces of all runs whose `once` was ever connected."""
         self.heard_of: set[str] = set()
         """The nonces of all runs that this agent was ever told of: for checkers."""
-        self._given_up: dict[str, Tick] = {}
+        self._given_up: dict[str, TickClaimer] = {}
         self._silent: set[str] = set()
         self._alive: dict[str, int] = {}
         self._walls: dict[str, tuple[int, int]] = {}
@@ -56,9 +71,9 @@ class JobAgent(Agent):
         self._look_at = self.now
         """When it looks at everything next; not before there is a job at all."""
         self._unlooked: set[str] = set()
-        self._shown: dict[str, tuple[Run, ...]] = {}
+        self._shown: dict[str, tuple[RunRecord, ...]] = {}
         """What each instance has answered to the last look: what one knows is news to another."""
-        self._cared_for: set[tuple[str, Version]] = set()
+        self._cared_for: set[tuple[str, RecordVersion]] = set()
         self._time.after(CARE_NS, self._care)
 
     @property
@@ -68,25 +83,27 @@ class JobAgent(Agent):
 
     # What processes on this machine ask for.
 
-    def ask(self, wish: Wish, answer: Callable[[Answered], None]) -> None:
+    def ask(self, wish: ClaimRequest, answer: Callable[[Answered], None]) -> None:
         """Decide about this call, and answer it; the same call may be asked again."""
         self._whenever_awake(partial(self._open, wish, answer))
 
-    def _open(self, wish: Wish, answer: Callable[[Answered], None]) -> None:
+    def _open(self, wish: ClaimRequest, answer: Callable[[Answered], None]) -> None:
         known = self.opened.get(wish.nonce)
         if known is not None:
             known.answer = answer
             return
-        tick = Tick(wish, self.setup.voters, self.setup.configuration.held_lease_ms, self.now, self.memory)
+        tick = TickClaimer(
+            wish, self.setup.voters, self.setup.configuration.held_lease_ms, self.now, self.memory
+        )
         self.opened[wish.nonce] = Opened(tick, answer)
         self._serve()
 
-    def tell_run(self, report: Report, done: Callable[[], None] = lambda: None) -> None:
+    def tell_run(self, report: ReportRun, done: Callable[[], None] = lambda: None) -> None:
         """Report to the instances, again and again until a majority took it."""
         since = self.now - report.run.age_ms * NS_PER_MS
 
         def begin() -> None:
-            self.memory.keep(report.run, since)
+            self.memory.add_own(report.run, since)
             known = self.tellings.get(report.run.nonce)
             if known is None or known.report.run.state.rank <= report.run.state.rank:
                 telling = self.tellings[report.run.nonce] = Telling(report, since, done, self.now)
@@ -103,7 +120,7 @@ class JobAgent(Agent):
         self._serving = True
         claiming: set[str] = set()
         for nonce, opened in list(self.opened.items()):
-            wish = opened.tick.wish
+            wish = opened.tick.request
             self._step(nonce, opened, may_claim=wish.job not in claiming)
             claiming.add(wish.job)
         self._serving = False
@@ -122,31 +139,33 @@ class JobAgent(Agent):
         tick = opened.tick
         if self.dead:
             return
-        if self.member.drains(tick.wish.election) and not tick.is_at_stake:
+        if self.member.is_draining(tick.request.election) and not tick.is_in_flight:
             may_claim = False
-        for ask in tick.step(self._surroundings(tick.wish.election, may_claim=may_claim), self.now):
-            self._send_ask(nonce, tick.wish.job, ask)
+        for ask in tick.step(self._surroundings(tick.request.election, may_claim=may_claim), self.now):
+            self._send_ask(nonce, tick.request.job, ask)
         if tick.decision is not None and self._lives():
             self._decide(nonce, opened, tick.decision)
 
-    def _decide(self, nonce: str, opened: Opened, decision: Decision) -> None:
+    def _decide(self, nonce: str, opened: Opened, decision: ClaimDecision) -> None:
         self._time.count(f"decision: {decision}")
         if not self._lives("a decision"):
             return
         del self.opened[nonce]
-        if decision is Decision.YOURS:
-            self.memory.keep(opened.tick.wish.run(RunState.RUNNING, opened.tick.term), opened.tick.called_at)
+        if decision is ClaimDecision.YOURS:
+            self.memory.add_own(
+                opened.tick.request.run(RunState.RUNNING, opened.tick.term), opened.tick.called_at
+            )
         else:
             self._given_up[nonce] = opened.tick
         report = opened.tick.report(self.now)
         if report is not None:
             self.tell_run(report)
         heard_of = frozenset(self.heard_of)
-        opened.answer(Answered(decision, opened.tick.in_the_way, opened.voters, opened.seen, heard_of))
+        opened.answer(Answered(decision, opened.tick.conflicting_run, opened.voters, opened.seen, heard_of))
         self._lives("an answer is heard")
 
-    def _surroundings(self, election: str, *, may_claim: bool) -> Situation:
-        holder: Holder | None = None
+    def _surroundings(self, election: str, *, may_claim: bool) -> ClaimContext:
+        holder: LeaseHolder | None = None
         elector = self.electors[election]
         if may_claim and elector.leads(self.now) and elector.tenure is not None:
             holder = elector.tenure.holder
@@ -155,7 +174,7 @@ class JobAgent(Agent):
             for silence_ns in (ALIVE_NS, SEEN_LATELY_NS)
         )
         answering = frozenset(name for name in self.names if name not in self._silent)
-        return Situation(holder, answering, alive | {self.setup.node}, seen_lately | {self.setup.node})
+        return ClaimContext(holder, answering, alive | {self.setup.node}, seen_lately | {self.setup.node})
 
     def _arm_ticks(self) -> None:
         wakes = [opened.tick.wake_at for opened in self.opened.values()]
@@ -183,18 +202,18 @@ class JobAgent(Agent):
 
     # Sending and hearing.
 
-    def _send_ask(self, nonce: str, job: str, ask: Ask) -> None:
-        is_look = isinstance(ask.operation, Look)
+    def _send_ask(self, nonce: str, job: str, ask: InstanceTickRequest) -> None:
+        is_look = isinstance(ask.operation, ReadRuns)
         if not self._lives("" if is_look else "a claim"):
             return
 
-        def hear(sent: TickSent, process: str, answer: TickAnswer) -> None:
+        def hear(sent: TickSent, process: str, answer: TickCallResult) -> None:
             self._time.count(f"{'look' if is_look else 'claim'}: {answer.verdict}")
             self._hear(nonce, sent, process, answer)
 
         def miss(sent: TickSent) -> None:
             if nonce in self.opened:
-                self.opened[nonce].tick.miss(sent.name, self.now)
+                self.opened[nonce].tick.on_timeout(sent.name, self.now)
 
         self._send_tick(ask.instance, TickCall(job, ask.operation), hear, miss)
 
@@ -202,7 +221,7 @@ class JobAgent(Agent):
         self,
         name: str,
         call: TickCall,
-        hear: Callable[[TickSent, str, TickAnswer], None],
+        hear: Callable[[TickSent, str, TickCallResult], None],
         miss: Callable[[TickSent], None],
     ) -> None:
         setup = self.setup
@@ -212,7 +231,7 @@ class JobAgent(Agent):
         losses = self._promises.servers[name].runs_lost
         sent = TickSent(self, name, request, (), expires_at, self._network.epoch)
         sent.hear, sent.miss, sent.losses = hear, miss, losses
-        if isinstance(call.operation, Look) or as_of_ms:
+        if isinstance(call.operation, ReadRuns) or as_of_ms:
             self._network.request(sent)
         else:  # it would be of the moment at which it is carried out, whenever that is
             self._time.count("call about runs held back: the instance's clock is not known")
@@ -241,10 +260,10 @@ class JobAgent(Agent):
             self._take_silence(sent)
             return
         self._silent.discard(sent.name)
-        runs = executed.ticks.answers[0].runs
+        runs = executed.ticks.results[0].runs
         self.heard_of |= {run.nonce for run in runs}
-        self.memory.show(sent.name, runs, self.now)
-        sent.hear(sent, executed.ticks.process, executed.ticks.answers[0])
+        self.memory.on_reply(sent.name, runs, self.now)
+        sent.hear(sent, executed.ticks.process, executed.ticks.results[0])
         self._serve()
 
     def _take_silence(self, sent: Sent) -> None:
@@ -266,7 +285,7 @@ class JobAgent(Agent):
             self._alive[entry.node] = self._time.now - entry.age_ms * NS_PER_MS
         super()._take_reply(sent, executed)
 
-    def _hear(self, nonce: str, sent: TickSent, process: str, answer: TickAnswer) -> None:
+    def _hear(self, nonce: str, sent: TickSent, process: str, answer: TickCallResult) -> None:
         opened = self.opened.get(nonce)
         if opened is None:
             self._hear_late(nonce, sent, process, answer)
@@ -278,33 +297,33 @@ class JobAgent(Agent):
             opened.voters[sent.name] = sent.losses
         elif answer.verdict in (TickVerdict.YOURS, TickVerdict.SEEN) and is_standing:
             opened.voters[sent.name] = WRITTEN_BEFORE
-        opened.tick.hear(sent.name, process, answer, self.now)
+        opened.tick.on_reply(sent.name, process, answer, self.now)
 
-    def _hear_late(self, nonce: str, sent: TickSent, process: str, answer: TickAnswer) -> None:
+    def _hear_late(self, nonce: str, sent: TickSent, process: str, answer: TickCallResult) -> None:
         """A claim that was written after its call was decided otherwise is interrupted, and told to be."""
         tick = self._given_up.get(nonce)
         if tick is not None:
-            tick.hear(sent.name, process, answer, self.now)
+            tick.on_reply(sent.name, process, answer, self.now)
             report = tick.report(self.now)
             if report is not None:
                 self.tell_run(report)
 
-    def notice(self, name: str, notices: tuple[Notice, ...] | tuple[Run, ...]) -> None:
+    def notice(self, name: str, notices: tuple[PublishedRecord, ...] | tuple[RunRecord, ...]) -> None:
         """Take in what an instance published."""
-        runs = [run for run in notices if isinstance(run, Run)]
+        runs = [run for run in notices if isinstance(run, RunRecord)]
         if not runs:
             super().notice(name, notices)
         else:
             self._whenever_awake(partial(self._notice_runs, runs))
 
-    def _notice_runs(self, runs: list[Run]) -> None:
+    def _notice_runs(self, runs: list[RunRecord]) -> None:
         for run in runs:
             self.heard_of.add(run.nonce)
-            self.memory.notice(run, self.now)
+            self.memory.on_published(run, self.now)
         for opened in self.opened.values():
             for run in runs:
-                if run.job == opened.tick.wish.job:
-                    opened.tick.notice(run, self.now)
+                if run.job == opened.tick.request.job:
+                    opened.tick.on_published(run, self.now)
         self._serve()
 
     # Starts that were lost.
@@ -317,9 +336,11 @@ class JobAgent(Agent):
         if self.frozen:
             return
         self._interrupt_forgotten()
-        witnesses = [w for elector in self.electors.values() for w in elector.electorate.witnesses.values()]
+        witnesses = [
+            w for elector in self.electors.values() for w in elector.quorum_tracker.trackers.values()
+        ]
         records = [(w.name, w.record) for w in witnesses if w.record is not None]
-        renewed = {(name, record.version) for name, record in records if record.state is State.FRESH}
+        renewed = {(name, record.version) for name, record in records if record.state is LeaseState.FRESH}
         self._cared_for &= renewed
         wanted = {name for name, _ in renewed - self._cared_for}
         if self.now > self._look_at and any(s.model.ledger.jobs for s in self._promises.servers.values()):
@@ -327,31 +348,33 @@ class JobAgent(Agent):
             self._shown.clear()
         for name in sorted(wanted | self._unlooked):
             hear = partial(self._write_again, {one for one in renewed if one[0] == name})
-            self._send_tick(name, TickCall("", Look()), hear, lambda _: None)
+            self._send_tick(name, TickCall("", ReadRuns()), hear, lambda _: None)
 
     def _interrupt_forgotten(self) -> None:
         """Tell of runs of this node that the agent before this one knew, and nobody stands for."""
         if self._time.now - self.began < RETURN_NS:
             return
         known = self.opened.keys() | self.stood_for
-        for lost in self.memory.forsaken(self.setup.node, known, self.now - RETURN_NS):
+        for lost in self.memory.orphaned_runs(self.setup.node, known, self.now - RETURN_NS):
             age_ms = (self.now - lost.since) // NS_PER_MS
-            self.tell_run(Report(replace(lost.run, state=RunState.INTERRUPTED, age_ms=age_ms)))
+            self.tell_run(ReportRun(replace(lost.run, state=RunState.INTERRUPTED, age_ms=age_ms)))
 
     def _write_again(
-        self, renewed: set[tuple[str, Version]], sent: TickSent, _process: str, answer: TickAnswer
+        self, renewed: set[tuple[str, RecordVersion]], sent: TickSent, _process: str, answer: TickCallResult
     ) -> None:
         """Write what this node knows of its runs where that was lost."""
         self._cared_for |= renewed
         self._unlooked.discard(sent.name)
         self._shown[sent.name] = answer.runs
         news = [
-            known for runs in self._shown.values() for known in self.memory.own_news(self.setup.node, runs)
+            known
+            for runs in self._shown.values()
+            for known in self.memory.runs_to_rewrite(self.setup.node, runs)
         ]
         for known in news:
             self._time.count("a lost start is written again")
             age_ms = (self.now - known.since) // NS_PER_MS
-            self.tell_run(Report(replace(known.run, age_ms=age_ms)))
+            self.tell_run(ReportRun(replace(known.run, age_ms=age_ms)))
 
     # Reports.
 
@@ -367,10 +390,10 @@ class JobAgent(Agent):
                 call = TickCall(run.job, report)
                 self._send_tick(name, call, partial(self._told, telling), partial(self._untold, telling))
 
-    def _told(self, telling: Telling, sent: TickSent, _: str, __: TickAnswer) -> None:
+    def _told(self, telling: Telling, sent: TickSent, _: str, __: TickCallResult) -> None:
         telling.asked.discard(sent.name)
         telling.taken.add(sent.name)
-        if self.voters.spare(telling.taken) >= 0 and not telling.is_written:
+        if self.voters.spare_votes(telling.taken) >= 0 and not telling.is_written:
             self._time.count(f"report: {telling.report.run.state}")
             telling.is_written = True
             telling.done()
@@ -394,7 +417,7 @@ class JobAgent(Agent):
     def _jobs_ended(self, election: str, term: int) -> None:
         """A hand-over waits a moment for claims that are at stake."""
         began = self._yielding_since.setdefault((election, term), self._time.now)
-        at_stake = any(opened.tick.is_at_stake for opened in self.opened.values())
+        at_stake = any(opened.tick.is_in_flight for opened in self.opened.values())
         if at_stake and not self.dead and self._time.now - began < LONGEST_STAKE_NS:
             self._time.count("a hand-over waits for a claim")
             self._time.after(LEASE_NS // 500, self._jobs_ended, election, term)

@@ -3,8 +3,8 @@
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from leader.protocol.runs import Report, Run, TickAnswer
-from leader.protocol.tick_claim import Decision, Tick
+from leader.protocol.runs import ReportRun, RunRecord, TickCallResult
+from leader.protocol.tick_claim import ClaimDecision, TickClaimer
 from tests.simulation.network import Sent
 
 WRITTEN_BEFORE = -1
@@ -15,7 +15,7 @@ WRITTEN_BEFORE = -1
 class TickSent(Sent):
     """A script call about runs: `hear` takes its answer, `miss` its silence."""
 
-    hear: Callable[["TickSent", str, TickAnswer], None] = lambda *_: None
+    hear: Callable[["TickSent", str, TickCallResult], None] = lambda *_: None
     miss: Callable[["TickSent"], None] = lambda *_: None
     losses: int = 0
     """What its instance had lost when this was sent."""
@@ -25,12 +25,12 @@ class TickSent(Sent):
 class Answered:
     """What the agent answers to one call of `once`, and what it knew then."""
 
-    decision: Decision
-    in_the_way: Run | None
+    decision: ClaimDecision
+    in_the_way: RunRecord | None
     voters: dict[str, int]
     """The instances that are known to keep the claim, and how often each had lost data when it was asked;
     `WRITTEN_BEFORE` where it stood already."""
-    seen: dict[str, tuple[Run, ...]]
+    seen: dict[str, tuple[RunRecord, ...]]
     """What each instance showed last."""
     heard_of: frozenset[str]
     """The nonces of all runs that the agent was ever told of, by instances and notices."""
@@ -40,17 +40,17 @@ class Answered:
 class Opened:
     """A call of `once` that waits for its answer."""
 
-    tick: Tick
+    tick: TickClaimer
     answer: Callable[[Answered], None]
     voters: dict[str, int] = field(default_factory=dict)
-    seen: dict[str, tuple[Run, ...]] = field(default_factory=dict)
+    seen: dict[str, tuple[RunRecord, ...]] = field(default_factory=dict)
 
 
 @dataclass(slots=True)
 class Telling:
     """A report on its way to the instances."""
 
-    report: Report
+    report: ReportRun
     since: int
     done: Callable[[], None]
     told_at: int

@@ -7,15 +7,15 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from leader.protocol.calls import Record
+from leader.protocol.calls import LeaseRecord
 from leader.protocol.runs import (
-    LONGEST_LEDGER,
+    MAX_STORED_RUNS,
     ClaimTick,
-    Report,
-    Run,
+    ReportRun,
+    RunRecord,
     RunState,
-    TickAnswer,
     TickCall,
+    TickCallResult,
     TickVerdict,
 )
 
@@ -26,14 +26,14 @@ MOST_JOBS = 500
 class Kept:
     """A run as it is kept: with a moment of the instance's wall clock in the place of its age."""
 
-    run: Run
+    run: RunRecord
     at_ms: int
 
     def is_near(self, other: "Kept", gap_ms: int) -> bool:
         """Whether it belongs to the same tick: in either direction, for clocks are set."""
         return self.run.election == other.run.election and abs(other.at_ms - self.at_ms) < gap_ms
 
-    def shown(self, wall_ms: int) -> Run:
+    def shown(self, wall_ms: int) -> RunRecord:
         """The run with its age."""
         return replace(self.run, age_ms=wall_ms - self.at_ms)
 
@@ -47,7 +47,7 @@ class Ledger:
         self.written: set[str] = set()
         """The nonces of all claims that were ever granted here: for checkers, no data."""
 
-    def shown(self, job: str, wall_ms: int) -> tuple[Run, ...]:
+    def shown(self, job: str, wall_ms: int) -> tuple[RunRecord, ...]:
         """The runs of a job, or of all where it has no name, with their ages."""
         jobs = [job] if job else list(self.jobs)
         return tuple(kept.shown(wall_ms) for name in jobs for kept in self.jobs.get(name, ()))
@@ -57,10 +57,10 @@ class Ledger:
         calls: Sequence[TickCall],
         process: str,
         wall_ms: int,
-        records: Mapping[str, Record],
+        records: Mapping[str, LeaseRecord],
         *,
         as_of_ms: int = 0,
-    ) -> tuple[tuple[TickAnswer, ...], tuple[Run, ...]]:
+    ) -> tuple[tuple[TickCallResult, ...], tuple[RunRecord, ...]]:
         """The answers to all calls of one script call, and what it publishes.
 
         `as_of_ms` is the wall clock's time from which the ages in the calls count; 0 is now.
@@ -71,32 +71,32 @@ class Ledger:
             written = None
             if isinstance(call.operation, ClaimTick):
                 verdict, written = self._claim(call.operation, process, wall_ms, records, as_of_ms)
-            elif isinstance(call.operation, Report):
+            elif isinstance(call.operation, ReportRun):
                 written = self._report(call.operation, wall_ms, as_of_ms)
             if written is not None:
                 published.append(written.shown(wall_ms))
-            answers.append(TickAnswer(verdict, self.shown(call.job, wall_ms)))
+            answers.append(TickCallResult(verdict, self.shown(call.job, wall_ms)))
         return tuple(answers), tuple(published)
 
     def _claim(
-        self, claim: ClaimTick, process: str, wall_ms: int, records: Mapping[str, Record], as_of_ms: int
+        self, claim: ClaimTick, process: str, wall_ms: int, records: Mapping[str, LeaseRecord], as_of_ms: int
     ) -> tuple[TickVerdict, Kept | None]:
         runs, new = self.jobs.get(claim.run.job, ()), _kept(claim.run, as_of_ms or wall_ms)
         if any(kept.run.nonce == new.run.nonce and kept.run.state.is_start for kept in runs):
             return TickVerdict.YOURS, None
         record = records.get(claim.run.election)
-        if record is None or record.process != process or not record.names(claim.holder):
+        if record is None or record.process != process or not record.is_held_by(claim.holder):
             return TickVerdict.NOT_HOLDER, None
         for kept in runs:
             is_other = kept.run.state.is_start and kept.run.election == new.run.election
-            if is_other and kept.run.nonce not in claim.judged:
+            if is_other and kept.run.nonce not in claim.cleared:
                 return TickVerdict.STARTED, None
         left = tuple(kept for kept in runs if not _gives_way(kept, new, claim.gap_ms))
         self._store(claim.run.job, (*left, new), wall_ms)
         self.written.add(new.run.nonce)
         return TickVerdict.GRANTED, new
 
-    def _report(self, report: Report, wall_ms: int, as_of_ms: int) -> Kept | None:
+    def _report(self, report: ReportRun, wall_ms: int, as_of_ms: int) -> Kept | None:
         job, new = report.run.job, _kept(report.run, as_of_ms or wall_ms)
         runs = self.jobs.get(job, ())
         old = next((kept for kept in runs if kept.run.nonce == new.run.nonce), None)
@@ -117,7 +117,7 @@ class Ledger:
         counts: Counter[str] = Counter()
         for kept in tuple(ordered):
             counts[kept.run.election] += 1
-            if counts[kept.run.election] > LONGEST_LEDGER:
+            if counts[kept.run.election] > MAX_STORED_RUNS:
                 ordered.remove(kept)
         self._make_room(job, wall_ms)
         self.jobs[job] = tuple(ordered)
@@ -135,5 +135,5 @@ def _gives_way(old: Kept, new: Kept, gap_ms: int) -> bool:
     return not old.run.state.is_start and is_same
 
 
-def _kept(run: Run, now_ms: int) -> Kept:
+def _kept(run: RunRecord, now_ms: int) -> Kept:
     return Kept(replace(run, age_ms=0), now_ms - run.age_ms)

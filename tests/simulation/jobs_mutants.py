@@ -18,7 +18,7 @@ JOB_MUTANTS = (
         "holder check",
         "tick-claim-of-a-deposed-leader",
         LEDGER,
-        "if record is None or record.process != process or not record.names(claim.holder):",
+        "if record is None or record.process != process or not record.is_held_by(claim.holder):",
         "if False:",
     ),
     TickMutant(
@@ -27,7 +27,7 @@ JOB_MUTANTS = (
         "tick-data-loss-one-remembers",
         TICKS,
         "        if start is not None and not self._may_be_rerun(start):\n",
-        "        start = None if self._claim.is_won(leads=True) else start\n"
+        "        start = None if self._tally.is_won(leads=True) else start\n"
         "        if start is not None and not self._may_be_rerun(start):\n",
         by_seeds=False,  # a majority must forget, and the one that does not be unheard until the very claim
     ),
@@ -36,9 +36,11 @@ JOB_MUTANTS = (
         "joint quorum",
         "tick-over-a-change",
         TICKS,
-        "return self.voters.agree(standing | self._granted) and (leads or self.voters.agree(standing))",
-        "new = Voters(self.voters.lists[:1])\n"
-        "        return new.agree(standing | self._granted) and (leads or new.agree(standing))",
+        "return self.quorum.has_majority(stored | self._granted) and (\n"
+        "            leads or self.quorum.has_majority(stored)\n"
+        "        )",
+        "new = JointQuorum(self.quorum.lists[:1])\n"
+        "        return new.has_majority(stored | self._granted) and (leads or new.has_majority(stored))",
         by_seeds=False,  # the first list must fall silent between its vote for the leader and the claim
     ),
     TickMutant(
@@ -62,16 +64,16 @@ JOB_MUTANTS = (
         "wait",
         "tick-patience",
         TICKS,
-        "self.ends_at = now + wish.wait_ms * NS_PER_MS",
-        "self.ends_at = now + wish.wait_ms * NS_PER_MS // 4",
+        "self.deadline = now + request.wait_ms * NS_PER_MS",
+        "self.deadline = now + request.wait_ms * NS_PER_MS // 4",
     ),
     TickMutant(
         "no try without patience",
         "wait",
         "tick-no-patience",
         TICKS,
-        "is_asking = untried or bool(self._asked.keys() & around.answering)",
-        "is_asking = bool(self._asked.keys() & around.answering)",
+        "is_pending = untried or bool(self._pending.keys() & context.responsive)",
+        "is_pending = bool(self._pending.keys() & context.responsive)",
     ),
     TickMutant(
         "a claim that stands is held to be another's",
@@ -86,23 +88,23 @@ JOB_MUTANTS = (
         "nonce",
         "tick-missed-and-asked-again",
         TICKS,
-        "            run.nonce == self.nonce and run.state is RunState.RUNNING for run in answer.runs\n",
-        "            run.nonce == self.nonce for run in answer.runs\n",
+        "            run.nonce == self.nonce and run.state is RunState.RUNNING for run in result.runs\n",
+        "            run.nonce == self.nonce for run in result.runs\n",
     ),
     TickMutant(
         "a claim that stands is never tried enough",
         "wait",
         "tick-asked-again-without-overlap",
         TICKS,
-        "untried = any(self._claim.lacks(instance) for instance in around.answering - self._tried)",
-        "untried = not self._tried >= around.answering",
+        "untried = any(self._tally.needs_grant(instance) for instance in context.responsive - self._tried)",
+        "untried = not self._tried >= context.responsive",
     ),
     TickMutant(
         "its own claim stands in the way",
         "nonce",
         "tick-answer-lost",
         TICKS,
-        "k.run.state.is_start and k.run.nonce != self.wish.nonce)",
+        "k.run.state.is_start and k.run.nonce != self.request.nonce)",
         "k.run.state.is_start)",
     ),
     TickMutant(
@@ -110,7 +112,7 @@ JOB_MUTANTS = (
         "dates",
         "tick-clocks-set",
         TICKS,
-        "since = min(by_callers, known.noticed_at)",
+        "since = min(by_callers, known.first_seen_at)",
         "since = known.since",
     ),
     TickMutant(
@@ -118,8 +120,8 @@ JOB_MUTANTS = (
         "dates",
         "tick-late-notice-of-what-is-lost",
         TICKS,
-        "since = min(by_callers, known.noticed_at)",
-        "since = min(by_callers, known.noticed_at) if known.is_shown else known.since",
+        "since = min(by_callers, known.first_seen_at)",
+        "since = min(by_callers, known.first_seen_at) if known.is_confirmed else known.since",
         by_seeds=False,  # a notice must come a minute late, when every instance has lost the start
     ),
     TickMutant(
@@ -144,7 +146,7 @@ JOB_MUTANTS = (
         "tick-data-loss-twice",
         AGENT,
         "renewed = {(name, record.version) for",
-        'renewed = {(name, Version(0, "")) for',
+        'renewed = {(name, RecordVersion(0, "")) for',
         by_seeds=False,  # a server must lose its data twice within a lease, just after a start
     ),
     TickMutant(
@@ -161,8 +163,8 @@ JOB_MUTANTS = (
         "claim",
         "tick-claim-not-won",
         MEMORY,
-        "sure = (known for known in own if known.is_own or known.run.state is not RunState.RUNNING)",
-        "sure = own",
+        "confirmed = (known for known in own if known.is_own or known.run.state is not RunState.RUNNING)",
+        "confirmed = own",
     ),
     TickMutant(
         "what no instance shows is held to run",
@@ -178,7 +180,7 @@ JOB_MUTANTS = (
         "claim",
         "tick-data-loss-one-remembers",
         LEDGER,
-        "if is_other and kept.run.nonce not in claim.judged:",
+        "if is_other and kept.run.nonce not in claim.cleared:",
         "if False:",
     ),
 )

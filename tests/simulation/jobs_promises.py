@@ -7,10 +7,10 @@ instances keep, but nothing of what a `Tick` keeps inside.
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from leader.protocol.calls import Holder
+from leader.protocol.calls import LeaseHolder
 from leader.protocol.events import NS_PER_MS
-from leader.protocol.runs import ClaimTick, Run, RunState, TickVerdict
-from leader.protocol.tick_claim import Decision
+from leader.protocol.runs import ClaimTick, RunRecord, RunState, TickVerdict
+from leader.protocol.tick_claim import ClaimDecision
 from tests.simulation.instance import Executed
 from tests.simulation.jobs_agent import JobAgent
 from tests.simulation.jobs_calls import WRITTEN_BEFORE
@@ -79,13 +79,13 @@ class TickPromises(Watch):
     def executed(self, server: Server, sent: Sent, executed: Executed) -> None:
         """Judge what an instance granted: only to the holder of its record, who has judged all starts."""
         assert executed.ticks is not None
-        for call, answer in zip(sent.request.ticks, executed.ticks.answers, strict=True):
+        for call, answer in zip(sent.request.ticks, executed.ticks.results, strict=True):
             if isinstance(call.operation, ClaimTick) and answer.verdict is TickVerdict.GRANTED:
                 holder = call.operation.holder
                 record = server.model.standing(call.operation.run.election)
-                if record is None or record.process != server.model.process or not record.names(holder):
+                if record is None or record.process != server.model.process or not record.is_held_by(holder):
                     self._break("only the leader", f"{server.name} granted a tick to {holder}")
-                known = {call.operation.run.nonce, *call.operation.judged}
+                known = {call.operation.run.nonce, *call.operation.cleared}
                 if any(run.state.is_start and run.nonce not in known for run in answer.runs):
                     self._break("once", f"{server.name} granted a tick beside a start that was not judged")
 
@@ -96,7 +96,7 @@ class TickPromises(Watch):
         seen = self.ticks[once.tick]
         assert once.decided_by is not None
         granted = [name for name, server in self.servers.items() if once.nonce in server.model.ledger.written]
-        if once.decided_by.voters.spare(granted) < 0:
+        if once.decided_by.voters.spare_votes(granted) < 0:
             self._break("only the leader", f"{once.nonce} started without the grants of a majority")
         self.time.count("tick: started")
         for other in seen.starts:
@@ -144,15 +144,15 @@ class TickPromises(Watch):
     def ended(self, once: Once) -> None:
         """Judge a call that ends without a start."""
         way = once.answered.in_the_way if once.answered else None
-        if once.said is Decision.MISSED and once.waited_ns < once.schedule.wait_ms * NS_PER_MS:
+        if once.said is ClaimDecision.MISSED and once.waited_ns < once.schedule.wait_ms * NS_PER_MS:
             self._break("patience", f"{once.nonce} was given up early")
-        if once.said is Decision.TAKEN:
+        if once.said is ClaimDecision.TAKEN:
             assert way is not None
             if way.nonce == once.nonce:
                 self._break("once", f"{once.nonce} is held to be taken by itself")
             if self.calls[way.nonce].tick != once.tick:
                 self._break("every tick", f"{once.nonce} is held to be taken by {way.nonce}, of another tick")
-        if once.said is Decision.OVERLAPS:
+        if once.said is ClaimDecision.OVERLAPS:
             assert way is not None
             if not self._overlaps(self.calls[way.nonce], once):
                 self._break("every tick", f"{once.nonce} is held to overlap with {way.nonce}, long ended")
@@ -190,7 +190,7 @@ class TickPromises(Watch):
     def _is_silent(self, node: Node) -> bool:
         """Whether its agent cannot be heard at a majority."""
         reached = [name for name in node.voters.instances if self._reaches(name, node.place)]
-        return node.agent is None or node.agent.frozen or node.voters.spare(reached) < 0
+        return node.agent is None or node.agent.frozen or node.voters.spare_votes(reached) < 0
 
     def _is_copied(self, node: Node) -> bool:
         others = (other for other in self.machines.values() if other is not node and other.name == node.name)
@@ -203,11 +203,11 @@ class TickPromises(Watch):
             return False
         election = node.elections[0]
         elector = agent.electors[election]
-        if elector.tenure is None or not elector.leads(agent.now) or agent.member.drains(election):
+        if elector.tenure is None or not elector.leads(agent.now) or agent.member.is_draining(election):
             return False
         holder = elector.tenure.holder
         reached = [name for name in node.voters.instances if self._obeys(name, node.place, election, holder)]
-        return node.voters.spare(reached) >= 0
+        return node.voters.spare_votes(reached) >= 0
 
     def _reaches(self, name: str, place: str) -> bool:
         """Whether an instance can be reached from there, and serves."""
@@ -215,11 +215,11 @@ class TickPromises(Watch):
         is_cut = any((place, name, way) in server.network.cuts for way in (REQUESTS, REPLIES))
         return server.up and not server.hung and not is_cut and server.model.eligibility == "ok"
 
-    def _obeys(self, name: str, place: str, election: str, holder: Holder) -> bool:
+    def _obeys(self, name: str, place: str, election: str, holder: LeaseHolder) -> bool:
         """Whether an instance can be reached from there, and its record names this holder."""
         model = self.servers[name].model
         record = model.standing(election) if self._reaches(name, place) else None
-        return record is not None and record.process == model.process and record.names(holder)
+        return record is not None and record.process == model.process and record.is_held_by(holder)
 
     def judge(self, tick: int) -> None:
         """Judge a tick when all its calls have ended."""
@@ -229,7 +229,7 @@ class TickPromises(Watch):
         if seen.starts:
             self.time.count("tick: done")
             return
-        if any(once.said is Decision.OVERLAPS for once in seen.calls):
+        if any(once.said is ClaimDecision.OVERLAPS for once in seen.calls):
             self.time.count("tick: overlaps")
             return
         self._judge_lost(tick, seen)
@@ -246,7 +246,7 @@ class TickPromises(Watch):
         is_cut = seen.able in seen.copied or self._others_claimed(seen, seen.able)
         if seen.able is not None and not (is_told and is_cut):
             self._break("every tick", f"tick {tick} was not started although {seen.able.node.place} led")
-        if any(once.said is Decision.MISSED or once.is_undecided for once in seen.calls):
+        if any(once.said is ClaimDecision.MISSED or once.is_undecided for once in seen.calls):
             self.time.count("tick: missed, and a call said so")
         elif is_told or seen.was_told:
             self.time.count("tick: told by the instances")
@@ -283,7 +283,7 @@ class TickPromises(Watch):
             for run in server.model.ledger.shown(JOB, server.wall_ms)
             if run.nonce == once.nonce and run.state in (RunState.INTERRUPTED, RunState.MISSED)
         ]
-        return once.node.voters.spare(kept) >= 0
+        return once.node.voters.spare_votes(kept) >= 0
 
     def _is_told(self, seen: TickSeen) -> bool:
         """Whether anybody who looks at the runs is shown that it was interrupted or missed, or soon will be.
@@ -303,9 +303,9 @@ class TickPromises(Watch):
         return any(once.nonce in agent.tellings for agent in agents for once in seen.calls)
 
 
-def merge(shown: list[tuple[Run, ...]]) -> dict[str, Run]:
+def merge(shown: list[tuple[RunRecord, ...]]) -> dict[str, RunRecord]:
     """What all instances know of each run: the latest news of it."""
-    merged: dict[str, Run] = {}
+    merged: dict[str, RunRecord] = {}
     for runs in shown:
         for run in runs:
             known = merged.get(run.nonce)

@@ -71,6 +71,6 @@ class LateNode:
         newest, spared = self._changes.newest.voters, list[str]()
         for name in step.voters.instances:
             rest = [other for other in newest.instances if other not in (*spared, name)]
-            if name in newest.instances and newest.spare(rest) >= 0:
+            if name in newest.instances and newest.spare_votes(rest) >= 0:
                 spared.append(name)
         return spared

@@ -15,10 +15,16 @@ from random import Random
 import pytest
 
 from leader import clock
-from leader.agent.election_driver import sure
-from leader.agent.lease_files import TICK_NS, Leases, SureUntil
-from leader.protocol.calls import Holder
-from leader.protocol.events import Effect, Event, Gained, HolderNotSaved, Lost
+from leader.agent.election_driver import lease_deadline
+from leader.agent.lease_files import UPTIME_RESOLUTION_NS, LeaseDeadline, LeaseFileWriter
+from leader.protocol.calls import LeaseHolder
+from leader.protocol.events import (
+    ElectorEffect,
+    ElectorEvent,
+    HolderNotSaved,
+    LeadershipEnded,
+    LeadershipGained,
+)
 from tests.simulation.agent import Agent
 from tests.simulation.fault_schedule import Storm
 from tests.simulation.promises import BrokenPromise
@@ -54,21 +60,21 @@ def simulated(script: str, processes: Path) -> str:
     return SHELL.format(script=script)
 
 
-class UnremovableLeases(Leases):
+class UnremovableLeases(LeaseFileWriter):
     """Lease files in a directory that is read-only from time to time, and then is so in every way."""
 
     writable = True
     removable = True
 
     def withdraw(self, election: str) -> None:
-        if not (self.writable and self.removable) and election in self._shown:
+        if not (self.writable and self.removable) and election in self._published:
             raise OSError(30, "Read-only file system")
         super().withdraw(election)
 
-    def _write(self, election: str, news: object) -> None:
+    def _write(self, election: str, deadline: object) -> None:
         if not self.writable:
             raise OSError(30, "Read-only file system")
-        super()._write(election, news)
+        super()._write(election, deadline)
 
 
 class Watch:
@@ -119,7 +125,7 @@ class Watch:
 
     def _judge(self, place: str, election: str) -> None:
         agent = self.agents[place]
-        seconds, ticks = divmod(agent.now // TICK_NS, 100)
+        seconds, ticks = divmod(agent.now // UPTIME_RESOLUTION_NS, 100)
         (self.processes / "uptime").write_text(f"{seconds}.{ticks:02d} 0.00\n")
         assert self._shell.stdin
         assert self._shell.stdout
@@ -153,7 +159,7 @@ class ShowingAgent(Agent):
     def start(self) -> None:
         self._at_its_clock()
         self.leases = UnremovableLeases(self.watch.place(self) / "s", self.place, self.lease_ns)
-        self.process = self.leases._sign = self.watch.began(self)
+        self.process = self.leases._marker = self.watch.began(self)
         super().start()
 
     def die(self) -> None:
@@ -167,19 +173,19 @@ class ShowingAgent(Agent):
         self._at_its_clock()
         self.leases.withdraw(election)
 
-    def _do(self, election: str, effect: Effect) -> None:
+    def _do(self, election: str, effect: ElectorEffect) -> None:
         self.leases.writable = self.disk.runtime_writable
-        if isinstance(effect, Lost):
+        if isinstance(effect, LeadershipEnded):
             self._stops_showing(election)
         super()._do(election, effect)
-        if isinstance(effect, Gained):
+        if isinstance(effect, LeadershipGained):
             self.watch.look()
 
     def _stops_showing(self, election: str) -> None:
         self._at_its_clock()
-        self.leases.show({election: None})
+        self.leases.publish({election: None})
 
-    def _save_holder(self, election: str, holders: tuple[Holder, ...]) -> Event:
+    def _save_holder(self, election: str, holders: tuple[LeaseHolder, ...]) -> ElectorEvent:
         try:
             self._withdraws_in_time(election)
         except OSError:
@@ -196,10 +202,10 @@ class ShowingAgent(Agent):
 
     def _show(self) -> None:
         self._at_its_clock()
-        self.leases.show(self._news())
+        self.leases.publish(self._news())
 
-    def _news(self) -> dict[str, SureUntil | None]:
-        return {name: sure(elector, self.now) for name, elector in self.electors.items()}
+    def _news(self) -> dict[str, LeaseDeadline | None]:
+        return {name: lease_deadline(elector, self.now) for name, elector in self.electors.items()}
 
 
 @contextmanager
@@ -234,7 +240,7 @@ def watched(
     storm.time.after(0, ask)
     with pytest.MonkeyPatch.context() as clocks:
         clocks.setattr(clock, "now_ns", lambda: watch.now)
-        clocks.setattr(clock, "uptime_ns", lambda: watch.now // TICK_NS * TICK_NS)
+        clocks.setattr(clock, "uptime_ns", lambda: watch.now // UPTIME_RESOLUTION_NS * UPTIME_RESOLUTION_NS)
         try:
             yield storm, watch
         finally:

@@ -4,10 +4,10 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import cache
 
-from leader.protocol.calls import Configuration, Operation, Verdict
-from leader.protocol.events import ClaimFailed, Effect, Gained, Lost
-from leader.protocol.quorum import Voters
-from leader.protocol.resume import Place
+from leader.protocol.calls import LeaseOperation, LeaseVerdict, QuorumConfiguration
+from leader.protocol.events import ClaimFailed, ElectorEffect, LeadershipEnded, LeadershipGained
+from leader.protocol.quorum import JointQuorum
+from leader.protocol.resume import HolderFileScope
 from tests.simulation.clock import BootClock
 
 SHORTEST_NS = 1000
@@ -40,7 +40,7 @@ class Habits:
     """Until a process that takes another one's place begins."""
     sends_at_death: Callable[[], bool] = lambda: True
     """Whether what was about to be sent is on its way when the agent dies."""
-    strike: Callable[[str, Effect], None] | None = None
+    strike: Callable[[str, ElectorEffect], None] | None = None
     """Called with the place before each effect is carried out."""
     strike_tick: Callable[[str, str], None] | None = None
     """Called with the place before a claim of a tick is sent, and before a decision is answered."""
@@ -52,13 +52,13 @@ class Setup:
 
     node: str
     incarnation: str
-    resume_place: Place
+    resume_place: HolderFileScope
     clock: BootClock
     wall_ms: int
     priority: int
     elections: tuple[str, ...]
-    voters: Voters
-    configuration: Configuration
+    voters: JointQuorum
+    configuration: QuorumConfiguration
     habits: Habits
     preempt: bool = False
     preempt_delay_ms: int = 0
@@ -67,17 +67,17 @@ class Setup:
 
 
 @cache
-def outcome(operation: type[Operation], verdict: Verdict) -> str:
+def outcome(operation: type[LeaseOperation], verdict: LeaseVerdict) -> str:
     """How the account calls it that an instance said this to such a call."""
-    return f"{operation.__name__.lower()}: {verdict}"
+    return f"{operation.__name__.removesuffix('Lease').removesuffix('Run').lower()}: {verdict}"
 
 
-def words(effect: Gained | Lost | ClaimFailed) -> str:
+def words(effect: LeadershipGained | LeadershipEnded | ClaimFailed) -> str:
     """How the transcript tells it."""
     match effect:
-        case Gained(holder, resumed):
+        case LeadershipGained(holder, resumed):
             return f"{'resumes' if resumed else 'leads'} with {holder}"
-        case Lost(holder, reason, _):
+        case LeadershipEnded(holder, reason, _):
             return f"leads no more with {holder}: {reason}"
         case ClaimFailed(term, granted, refused, unknown):
             return f"claim {term} failed: {granted} granted, {refused} refused, {unknown} unknown"

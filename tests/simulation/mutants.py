@@ -103,23 +103,23 @@ MUTANTS = (
         "R1",
         "watch",
         WITNESS,
-        "return self.standing_since + max(self.longest_lease_ms, lease_ms) * NS_PER_MS",
-        "return self.standing_since",
+        "return self.unchanged_since + max(self.max_lease_ms, lease_ms) * NS_PER_MS",
+        "return self.unchanged_since",
     ),
     Mutant(
         "watch too short",
         "R1",
         "watch",
         WITNESS,
-        "return self.standing_since + max(self.longest_lease_ms, lease_ms) * NS_PER_MS",
-        "return self.standing_since + max(self.longest_lease_ms, lease_ms) * NS_PER_MS * 9 // 10",
+        "return self.unchanged_since + max(self.max_lease_ms, lease_ms) * NS_PER_MS",
+        "return self.unchanged_since + max(self.max_lease_ms, lease_ms) * NS_PER_MS * 9 // 10",
     ),
     Mutant(
         "only its own lease is watched",
         "R1",
         "record-with-a-longer-lease",
         WITNESS,
-        "max(self.longest_lease_ms, lease_ms)",
+        "max(self.max_lease_ms, lease_ms)",
         "lease_ms",
         by_seeds=False,
     ),
@@ -128,8 +128,8 @@ MUTANTS = (
         "R1",
         "shorter-lease-after-forgetting",
         WITNESS,
-        "        self.longest_lease_ms = max(self.longest_lease_ms, record.lease_ms)",
-        "        self.longest_lease_ms = record.lease_ms",
+        "        self.max_lease_ms = max(self.max_lease_ms, record.lease_ms)",
+        "        self.max_lease_ms = record.lease_ms",
         by_seeds=False,
     ),
     Mutant(
@@ -145,8 +145,8 @@ MUTANTS = (
         "R1",
         "flush",
         WITNESS,
-        "if self.record.state is State.RELEASED:",
-        "if self.record.state is not State.HELD:",
+        "if self.record.state is LeaseState.RELEASED:",
+        "if self.record.state is not LeaseState.HELD:",
     ),
     Mutant(
         "release in a later process",
@@ -154,7 +154,7 @@ MUTANTS = (
         "release-in-a-later-process",
         INSTANCE,
         "        if record.process != self.process:",
-        "        if isinstance(call.operation, Release):\n"
+        "        if isinstance(call.operation, ReleaseLease):\n"
         "            record = replace(record, process=self.process)\n"
         "        if record.process != self.process:",
     ),
@@ -171,7 +171,7 @@ MUTANTS = (
         "R2",
         "lower-term",
         INSTANCE,
-        "if not take.sitting and take.holder.term <= record.term:",
+        "if not take.incumbent and take.holder.term <= record.term:",
         "if False:",
         by_seeds=False,
     ),
@@ -196,16 +196,16 @@ MUTANTS = (
         "R2",
         "liar",
         ELECTORATE,
-        "witness.believed = term <= self.known_term or term <= self._highest_plausible_term()",
-        "witness.believed = True",
+        "tracker.plausible = term <= self.known_term or term <= self._highest_plausible_term()",
+        "tracker.plausible = True",
     ),
     Mutant(
         "the lease counts from the reply",
         "R3",
         "slow-replies",
         ELECTOR,
-        "tenure.grant(witness.name, reply.process, pending.sent_at)",
-        "tenure.grant(witness.name, reply.process, now)",
+        "tenure.grant(tracker.name, reply.process, pending.sent_at)",
+        "tenure.grant(tracker.name, reply.process, now)",
     ),
     Mutant(
         "no margin for drift",
@@ -220,15 +220,16 @@ MUTANTS = (
         "R3",
         "half-a-renewal",
         QUORUM,
-        "return sent[needed - 1] + sure_ns(lease_ms)",
-        "return sent[0] + sure_ns(lease_ms)",
+        "return sent[needed - 1] + validity_ns(lease_ms)",
+        "return sent[0] + validity_ns(lease_ms)",
     ),
     Mutant(
         "hands over without stopping",
         "R4",
         "hand-over",
         ELECTOR,
-        "        tenure.yield_until = tenure.deadline or now\n        tenure.enter(Stage.YIELDING, now)",
+        "        tenure.yield_until = tenure.deadline or now\n        "
+        "tenure.enter(TenureStage.YIELDING, now)",
         "        tenure.yield_until = tenure.deadline or now",
     ),
     Mutant(
@@ -237,33 +238,33 @@ MUTANTS = (
         "hand-over",
         ELECTOR,
         "        self._effects.append(EndJobs(tenure.holder.term))",
-        "        self._effects.append(EndJobs(tenure.holder.term))\n        self._strike(tenure, now)",
+        "        self._effects.append(EndJobs(tenure.holder.term))\n        self._erase_holder(tenure, now)",
     ),
     Mutant(
         "releases before the file is struck",
         "R4, trace 2",
         "release-before-strike",
         ELECTOR,
-        "        tenure.enter(Stage.STRIKING, now)\n",
-        "        tenure.enter(Stage.STRIKING, now)\n"
-        "        for name in sorted(tenure.asked):\n"
-        "            self._send(self.electorate.witnesses[name], Release(tenure.holder), now)\n",
+        "        tenure.enter(TenureStage.ERASING, now)\n",
+        "        tenure.enter(TenureStage.ERASING, now)\n"
+        "        for name in sorted(tenure.requested):\n"
+        "            self._send(self.quorum_tracker.trackers[name], ReleaseLease(tenure.holder), now)\n",
     ),
     Mutant(
         "releases what the file still names",
         "R4",
         "strike-fails",
         ELECTOR,
-        "        self._withheld.add(tenure.holder)",
-        "        for name in sorted(tenure.asked):\n"
-        "            self._send(self.electorate.witnesses[name], Release(tenure.holder), now)",
+        "        self._unreleasable.add(tenure.holder)",
+        "        for name in sorted(tenure.requested):\n"
+        "            self._send(self.quorum_tracker.trackers[name], ReleaseLease(tenure.holder), now)",
     ),
     Mutant(
         "a late grant revives a leadership",
         "R4, trace 3",
         "late-grant",
         ELECTOR,
-        "if tenure is None or tenure.stage is not Stage.LEADING or tenure.leads(now):",
+        "if tenure is None or tenure.stage is not TenureStage.LEADING or tenure.leads(now):",
         "if True:",
     ),
     Mutant(
@@ -271,26 +272,32 @@ MUTANTS = (
         "R4, trace 5",
         "late-release",
         INSTANCE,
-        "return Verdict.GRANTED if record.names(operation.holder) else Verdict.NOT_HOLDER",
-        "held = record.state is State.HELD and record.holder is not None\n"
-        "                if isinstance(operation, Release) and held and record.holder.incarnation == "
+        "return (\n"
+        "                    LeaseVerdict.GRANTED if record.is_held_by(operation.holder) else "
+        "LeaseVerdict.NOT_HOLDER\n"
+        "                )",
+        "held = record.state is LeaseState.HELD and record.holder is not None\n"
+        "                if isinstance(operation, ReleaseLease) and held and record.holder.incarnation == "
         "operation.holder.incarnation:\n"
-        "                    return Verdict.GRANTED\n"
-        "                return Verdict.GRANTED if record.names(operation.holder) else "
-        "Verdict.NOT_HOLDER",
+        "                    return LeaseVerdict.GRANTED\n"
+        "                return LeaseVerdict.GRANTED if record.is_held_by(operation.holder) else "
+        "LeaseVerdict.NOT_HOLDER",
     ),
     Mutant(
         "renew ignores the term",
         "R4",
         "late-renewal",
         INSTANCE,
-        "return Verdict.GRANTED if record.names(operation.holder) else Verdict.NOT_HOLDER",
-        "held = record.state is State.HELD and record.holder is not None\n"
-        "                if isinstance(operation, Renew) and held and record.holder.incarnation == "
+        "return (\n"
+        "                    LeaseVerdict.GRANTED if record.is_held_by(operation.holder) else "
+        "LeaseVerdict.NOT_HOLDER\n"
+        "                )",
+        "held = record.state is LeaseState.HELD and record.holder is not None\n"
+        "                if isinstance(operation, RenewLease) and held and record.holder.incarnation == "
         "operation.holder.incarnation:\n"
-        "                    return Verdict.GRANTED\n"
-        "                return Verdict.GRANTED if record.names(operation.holder) else "
-        "Verdict.NOT_HOLDER",
+        "                    return LeaseVerdict.GRANTED\n"
+        "                return LeaseVerdict.GRANTED if record.is_held_by(operation.holder) else "
+        "LeaseVerdict.NOT_HOLDER",
     ),
     Mutant(
         "any grant counts",
@@ -305,35 +312,38 @@ MUTANTS = (
         "R5",
         "resume",
         INSTANCE,
-        "return Verdict.GRANTED if record.names(operation.holder) else Verdict.NOT_HOLDER",
-        "if isinstance(operation, Resume):\n"
-        "                    return Verdict.GRANTED\n"
-        "                return Verdict.GRANTED if record.names(operation.holder) else "
-        "Verdict.NOT_HOLDER",
+        "return (\n"
+        "                    LeaseVerdict.GRANTED if record.is_held_by(operation.holder) else "
+        "LeaseVerdict.NOT_HOLDER\n"
+        "                )",
+        "if isinstance(operation, ResumeLease):\n"
+        "                    return LeaseVerdict.GRANTED\n"
+        "                return LeaseVerdict.GRANTED if record.is_held_by(operation.holder) else "
+        "LeaseVerdict.NOT_HOLDER",
     ),
     Mutant(
         "resumes into another list",
         "R5, trace 6",
         "resume-into-another-list",
         RESUME,
-        'if saved["place"] != asdict(here):',
-        'if {**saved["place"], "configuration": None} != {**asdict(here), "configuration": None}:',
+        'if saved["place"] != asdict(scope):',
+        'if {**saved["place"], "configuration": None} != {**asdict(scope), "configuration": None}:',
     ),
     Mutant(
         "resumes from a copied directory",
         "R5, trace 8",
         "copied-runtime-directory",
         RESUME,
-        'if saved["place"] != asdict(here):',
-        'if {**saved["place"], "directory": None} != {**asdict(here), "directory": None}:',
+        'if saved["place"] != asdict(scope):',
+        'if {**saved["place"], "directory": None} != {**asdict(scope), "directory": None}:',
     ),
     Mutant(
         "stored instead of computed leadership",
         "R6",
         "frozen-leader",
         TENURE,
-        "return self.stage is Stage.LEADING and moment is not None and now < moment",
-        "return self.stage is Stage.LEADING",
+        "return self.stage is TenureStage.LEADING and moment is not None and now < moment",
+        "return self.stage is TenureStage.LEADING",
     ),
     Mutant(
         "one server votes under two names",
@@ -350,7 +360,7 @@ MUTANTS = (
         "silence",
         ELECTOR,
         "            self.tenure.unknown.add(event.instance)",
-        "            self.tenure.grant(event.instance, witness.process, pending.sent_at)",
+        "            self.tenure.grant(event.instance, tracker.process, pending.sent_at)",
     ),
     Mutant(
         "an unknown vote is a refused one",
@@ -362,14 +372,14 @@ MUTANTS = (
         "            return\n"
         "        self.tenure.grants.pop(event.instance, None)\n"
         "        self.tenure.deadline = None\n"
-        "        self.tenure.count()\n",
+        "        self.tenure.update_deadline()\n",
     ),
     Mutant(
         "a term is claimed twice",
         "R9, trace 4",
         "term-claimed-twice",
         ELECTOR,
-        "        self.electorate.known_term = term\n",
+        "        self.quorum_tracker.known_term = term\n",
         "",
     ),
     Mutant(
@@ -377,16 +387,17 @@ MUTANTS = (
         "R9",
         "terms-on-disk",
         ELECTOR,
-        "        elif not self._disk.was_asked(term):\n            self._save_term(term, claims=True)",
-        "        else:\n            self._disk.asked(term)\n            self._on_term_saved(term, now)",
+        "        elif not self._disk.was_requested(term):\n            self._save_term(term, urgent=True)",
+        "        else:\n            self._disk.on_requested(term)\n            "
+        "self._on_term_saved(term, now)",
     ),
     Mutant(
         "claims while the term that it foresaw is being saved",
         "R9",
         "term-foreseen",
         ELECTOR,
-        "        if self._disk.holds(term):",
-        "        if self._disk.was_asked(term):",
+        "        if self._disk.is_saved(term):",
+        "        if self._disk.was_requested(term):",
         by_seeds=False,
     ),
     Mutant(
@@ -394,7 +405,7 @@ MUTANTS = (
         "R2, R9",
         "seen-while-saved",
         ELECTOR,
-        "        is_outdated = term <= self.electorate.known_term",
+        "        is_outdated = term <= self.quorum_tracker.known_term",
         "        is_outdated = False",
         by_seeds=False,
     ),
@@ -411,7 +422,10 @@ MUTANTS = (
         "R10",
         "another-list",
         ELECTORATE,
-        "if not self._refusing or self.voters.spare(self._keeping(KeptConfiguration.OURS)) >= 0:",
+        "if (\n"
+        "            not self._refusing\n"
+        "            or self.quorum.spare_votes(self._instances_matching(ConfigurationMatch.OURS)) >= 0\n"
+        "        ):",
         "if True:",
     ),
     Mutant(
@@ -427,7 +441,7 @@ MUTANTS = (
         "R10",
         "another-list-unseen",
         INSTANCE,
-        "return kept is not None and kept != configuration and not kept.is_beside(configuration)",
+        "return kept is not None and kept != configuration and not kept.is_adjacent_to(configuration)",
         "return False",
         by_seeds=False,
     ),
@@ -490,8 +504,9 @@ MUTANTS = (
         "promise 3",
         "change-stayed-behind",
         ELECTORATE,
-        "came_further = "
-        "self.voters.may_agree(self._keeping(KeptConfiguration.OURS, KeptConfiguration.BESIDE))",
+        "came_further = self.quorum.has_any_majority(\n"
+        "            self._instances_matching(ConfigurationMatch.OURS, ConfigurationMatch.ADJACENT)\n"
+        "        )",
         "came_further = False",
         seeds=CHANGES,
     ),
@@ -500,8 +515,10 @@ MUTANTS = (
         "promise 3",
         "change-stayed-behind",
         INSTANCE,
-        "return (take.updates and is_old) or (take.sitting and record.state is State.FRESH)",
-        "return take.sitting and record.state is State.FRESH",
+        "return (take.updates_configuration and is_old) or (\n"
+        "            take.incumbent and record.state is LeaseState.FRESH\n"
+        "        )",
+        "return take.incumbent and record.state is LeaseState.FRESH",
         seeds=CHANGES,
     ),
     Mutant(
@@ -517,7 +534,9 @@ MUTANTS = (
         "promise 3",
         "forgetful-instances",
         TENURE,
-        "if self.stage is Stage.LEADING and witness.is_takeable(self.configuration.watched_lease_ms, now):",
+        "if self.stage is TenureStage.LEADING and tracker.is_takeable(\n"
+        "            self.configuration.watched_lease_ms, now\n"
+        "        ):",
         "if False:",
     ),
     Mutant(
@@ -525,7 +544,7 @@ MUTANTS = (
         "R3",
         "name-of-a-dead-instance",
         TENURE,
-        "sure_until = max(self.deadline, sure_until or self.deadline)",
+        "valid_until = max(self.deadline, valid_until or self.deadline)",
         "pass",
     ),
     Mutant(
@@ -533,7 +552,7 @@ MUTANTS = (
         "preference",
         "preempt",
         PREFERENCE,
-        "return now - self._streaks[node].since >= self.pause_ns",
+        "return now - self._streaks[node].since >= self.current_delay_ns",
         "return True",
         seeds=OPERATORS,
     ),
@@ -542,7 +561,7 @@ MUTANTS = (
         "preference",
         "preempt",
         PREFERENCE,
-        "if not self._streaks or now - led_since < self.pause_ns:",
+        "if not self._streaks or now - led_since < self.current_delay_ns:",
         "if not self._streaks:",
         seeds=OPERATORS,
     ),
@@ -578,7 +597,7 @@ MUTANTS = (
         "successor",
         "successor-dies",
         ELECTOR,
-        "                self._rests_until = now + self.lease_ns",
+        "                self._cooldown_until = now + self.lease_ns",
         "                pass",
         by_seeds=False,
     ),
@@ -587,8 +606,9 @@ MUTANTS = (
         "successor",
         "successor-rests",
         ELECTOR,
-        "rests_until = opens if identity.node in self.electorate.successors() else self._rests_until",
-        "rests_until = self._rests_until",
+        "cooldown_until = opens if settings.node in self.quorum_tracker.successors() else "
+        "self._cooldown_until",
+        "cooldown_until = self._cooldown_until",
         by_seeds=False,
     ),
     Mutant(
@@ -596,7 +616,7 @@ MUTANTS = (
         "hooks",
         "hooks-hand-over",
         MEMBER,
-        "            case JobsEnded() if election in self._hooks_run:",
+        "            case JobsEnded() if election in self._running_hooks:",
         "            case JobsEnded() if False:",
         seeds=OPERATORS,
     ),
@@ -605,7 +625,7 @@ MUTANTS = (
         "hooks",
         "hooks-reload",
         MEMBER,
-        "return not self._hooks_run and not any(",
+        "return not self._running_hooks and not any(",
         "return not any(",
         seeds=OPERATORS,
     ),
@@ -623,8 +643,8 @@ MUTANTS = (
         "hooks",
         "hooks-reload",
         MEMBER,
-        "if up is None or election in self._hooks_run or elector.resumes:",
-        "if up is None or election in self._hooks_run:",
+        "if hook_term is None or election in self._running_hooks or elector.is_resuming:",
+        "if hook_term is None or election in self._running_hooks:",
         seeds=OPERATORS,
     ),
     Mutant(
@@ -650,8 +670,8 @@ MUTANTS = (
         "contention",
         "stopped-and-fit-again",
         MEMBER,
-        "            case ContentionChanged() if election in self._withdrawn:",
-        "            case ContentionChanged() if False:",
+        "            case EligibilityChanged() if election in self._withdrawn:",
+        "            case EligibilityChanged() if False:",
         seeds=OPERATORS,
     ),
     Mutant(
@@ -677,8 +697,8 @@ MUTANTS = (
         "drains",
         "drain",
         LEAVING,
-        "await until(lambda: leaves() or not runs())",
-        "await until(leaves)",
+        "await wait_until(lambda: is_shutting_down() or not has_jobs())",
+        "await wait_until(is_shutting_down)",
         seeds=OPERATORS,
     ),
     Mutant(
@@ -686,7 +706,7 @@ MUTANTS = (
         "drains",
         "drain",
         LEAVING,
-        "return None if runs() else hand_over()",
+        "return None if has_jobs() else hand_over()",
         "return hand_over()",
         seeds=OPERATORS,
     ),

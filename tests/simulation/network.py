@@ -4,9 +4,9 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from leader.protocol.calls import Call, Notice
+from leader.protocol.calls import LeaseCall, PublishedRecord
 from leader.protocol.events import NS_PER_MS, Instant
-from leader.protocol.runs import Run
+from leader.protocol.runs import RunRecord
 from tests.simulation.instance import Executed, Request
 from tests.simulation.timeline import LEASE_NS, Timeline
 
@@ -27,7 +27,7 @@ class Recipient(Protocol):
     def give_up(self, sent: "Sent") -> None:
         """Stop waiting for a reply."""
 
-    def notice(self, name: str, notices: tuple[Notice, ...] | tuple[Run, ...]) -> None:
+    def notice(self, name: str, notices: tuple[PublishedRecord, ...] | tuple[RunRecord, ...]) -> None:
         """Take in what an instance published."""
 
 
@@ -61,7 +61,7 @@ class Sent:
     agent: Recipient
     name: str
     request: Request
-    calls: tuple[tuple[Call, Instant], ...]
+    calls: tuple[tuple[LeaseCall, Instant], ...]
     expires_at: int
     epoch: int
     answered: bool = False
@@ -126,7 +126,10 @@ class Network:
         if self.holds:
             operations = [call.operation for call, _ in sent.calls]
             asked = [call.operation for call in sent.request.ticks]
-            kinds = frozenset(type(operation).__name__.lower() for operation in (*operations, *asked))
+            kinds = frozenset(
+                type(operation).__name__.removesuffix("Lease").removesuffix("Run").lower()
+                for operation in (*operations, *asked)
+            )
             if self._keep(direction, sent.agent.place, sent.name, kinds, lambda: deliver(*arguments)):
                 self.expect_silence(sent)
                 return
@@ -177,7 +180,9 @@ class Network:
             sent.awaited = True
             self.time.at(sent.expires_at, sent.agent.give_up, sent)
 
-    def publish(self, server: Destination, notices: tuple[Notice, ...] | tuple[Run, ...]) -> None:
+    def publish(
+        self, server: Destination, notices: tuple[PublishedRecord, ...] | tuple[RunRecord, ...]
+    ) -> None:
         """Bring notices to every agent that listens to this server."""
         names = {name for name, destination in self.destinations.items() if destination is server}
         for recipient in self.recipients.values():
@@ -193,10 +198,13 @@ class Network:
             return self.misdirected.get((place, name), self.destinations[name])
         return self.destinations[name]
 
-    def _notify(self, recipient: Recipient, name: str, notices: tuple[Notice, ...] | tuple[Run, ...]) -> None:
+    def _notify(
+        self, recipient: Recipient, name: str, notices: tuple[PublishedRecord, ...] | tuple[RunRecord, ...]
+    ) -> None:
         if self.holds:
             kinds = frozenset(
-                str(notice.state if isinstance(notice, Run) else notice.record.state) for notice in notices
+                str(notice.state if isinstance(notice, RunRecord) else notice.record.state)
+                for notice in notices
             )
             if self._keep(NOTICES, recipient.place, name, kinds, lambda: recipient.notice(name, notices)):
                 return
@@ -216,7 +224,11 @@ class Network:
                 self.time.after(delay, self._notice, recipient, name, notices, self.epoch)
 
     def _notice(
-        self, recipient: Recipient, name: str, notices: tuple[Notice, ...] | tuple[Run, ...], epoch: int
+        self,
+        recipient: Recipient,
+        name: str,
+        notices: tuple[PublishedRecord, ...] | tuple[RunRecord, ...],
+        epoch: int,
     ) -> None:
         if epoch == self.epoch:
             recipient.notice(name, notices)

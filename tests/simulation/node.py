@@ -4,11 +4,16 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from leader.agent.shutdown import Leaving
-from leader.protocol.calls import Configuration
-from leader.protocol.events import Announced, Cause, ContentionChanged, StepDownAsked
-from leader.protocol.quorum import Voters
-from leader.protocol.resume import Place
+from leader.agent.shutdown import ShutdownPlan
+from leader.protocol.calls import QuorumConfiguration
+from leader.protocol.events import (
+    EligibilityChanged,
+    HandoverAnnounced,
+    LeadershipEndCause,
+    StepDownRequested,
+)
+from leader.protocol.quorum import JointQuorum
+from leader.protocol.resume import HolderFileScope
 from tests.simulation.agent import Agent
 from tests.simulation.clock import BootClock
 from tests.simulation.machine import Disk, Habits, Setup
@@ -32,8 +37,8 @@ class Node:
     network: Network
     promises: Promises
     elections: tuple[str, ...]
-    voters: Voters
-    configuration: Configuration
+    voters: JointQuorum
+    configuration: QuorumConfiguration
     clock: BootClock = field(default_factory=BootClock)
     priority: int = 100
     wall_ms: int = WALL_MS
@@ -62,9 +67,9 @@ class Node:
         self.machine = self.machine or self.place
 
     @property
-    def resume_place(self) -> Place:
+    def resume_place(self) -> HolderFileScope:
         """Where this node's file of holders stands."""
-        return Place(
+        return HolderFileScope(
             boot=f"{self.machine}-{self.boot}",
             machine=self.machine,
             directory=str(self.directory),
@@ -136,7 +141,7 @@ class Node:
 
         agent = self.agent
         if agent is not None:
-            agent.leave(Leaving("stopping"), gone)
+            agent.leave(ShutdownPlan("stopping"), gone)
 
     def reload(self, keeps: Iterable[str] | None = None, then: Callable[[], None] = lambda: None) -> None:
         """Let its agent take its own place, as by SIGHUP: the next one resumes these elections, or all.
@@ -159,19 +164,19 @@ class Node:
         agent = self.agent
         if agent is not None:
             kept = frozenset(self.elections if keeps is None else keeps)
-            agent.leave(Leaving("reloading", kept, is_followed=True), gone)
+            agent.leave(ShutdownPlan("reloading", kept, is_reload=True), gone)
 
     # What its operator does.
 
     def announce(self) -> None:
         """Tell the agent that the leader is about to hand over to it."""
         if self.agent is not None:
-            self.agent.tell(Announced())
+            self.agent.tell(HandoverAnnounced())
 
     def step_down(self, successor: str | None = None) -> None:
         """Tell the agent to hand over, whatever it knows of the others."""
         if self.agent is not None:
-            self.agent.tell(StepDownAsked("asked", successor))
+            self.agent.tell(StepDownRequested("asked", successor))
 
     def ask_to_step_down(self, to: str | None = None) -> None:
         """Ask the agent to hand over; it refuses where it sees nobody that could follow."""
@@ -201,9 +206,9 @@ class Node:
     def _tell_contention(self) -> None:
         if self.agent is not None:
             self.agent.allowed, self.agent.fit = self.allowed, self.fit
-            cause = Cause.UNFIT if self.allowed else Cause.PAUSED
+            cause = LeadershipEndCause.UNFIT if self.allowed else LeadershipEndCause.PAUSED
             contends = self.allowed and self.fit
-            self.agent.tell(ContentionChanged(contends, "" if contends else str(cause), cause))
+            self.agent.tell(EligibilityChanged(contends, "" if contends else str(cause), cause))
 
     def copied(self, place: str) -> "Node":
         """The same node once more, on the same machine, with a copy of its runtime directory."""

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 
-from leader.protocol.calls import State
+from leader.protocol.calls import LeaseState
 from tests.simulation.instance import NOTHING
 from tests.simulation.node import Node
 from tests.simulation.parameters import SPARE
@@ -108,7 +108,7 @@ class Plays:
         A record that is released meanwhile may be taken with any list, where nobody remembers the right one.
         """
         records = [self.world.servers[name].model.records.get(election) for election in self.world.elections]
-        holders = [record.holder for record in records if record and record.state is State.HELD]
+        holders = [record.holder for record in records if record and record.state is LeaseState.HELD]
         return len(holders) == len(records) and all(
             holder and holder.node == node.place for holder in holders
         )

@@ -6,7 +6,7 @@ Knows the events that went in and the leaderships that came out, but nothing of 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
-from leader.protocol.events import NS_PER_MS, Candidate, Instant
+from leader.protocol.events import NS_PER_MS, CandidateNode, Instant
 
 
 @dataclass(slots=True)
@@ -34,7 +34,7 @@ class Preferences:
         return self._rooms.setdefault((agent, election), Room())
 
     def shown(
-        self, agent: object, election: str, seen: Iterable[Candidate], own: tuple[int, int], now: Instant
+        self, agent: object, election: str, seen: Iterable[CandidateNode], own: tuple[int, int], now: Instant
     ) -> None:
         """Note what the registry shows an agent; `own` is its priority and its lease in nanoseconds."""
         room, (priority, lease_ns) = self._room(agent, election), own

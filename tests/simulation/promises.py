@@ -8,22 +8,30 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from leader.agent.shutdown import Leaving
-from leader.protocol.calls import Call, Holder, Release, Renew, Resume, Take, Verdict
+from leader.agent.shutdown import ShutdownPlan
+from leader.protocol.calls import (
+    LeaseCall,
+    LeaseHolder,
+    LeaseVerdict,
+    ReleaseLease,
+    RenewLease,
+    ResumeLease,
+    TakeLease,
+)
 from leader.protocol.elector import Elector
 from leader.protocol.events import (
-    Candidate,
-    Cause,
+    CandidateNode,
     ClaimFailed,
-    ContentionChanged,
-    Gained,
+    EligibilityChanged,
     Instant,
-    Lost,
-    Replied,
-    StepDownAsked,
+    LeadershipEndCause,
+    LeadershipEnded,
+    LeadershipGained,
+    ReplyReceived,
+    StepDownRequested,
 )
-from leader.protocol.member import Member, Withdrawn
-from leader.protocol.quorum import Voters
+from leader.protocol.member import ClusterMember, ElectionWithdrawn
+from leader.protocol.quorum import JointQuorum
 from tests.simulation.clock import BootClock
 from tests.simulation.drains import Drains
 from tests.simulation.hooks import Hooks
@@ -50,12 +58,12 @@ class Agent(Protocol):
     """What the checkers see of an agent."""
 
     place: str
-    voters: Voters
+    voters: JointQuorum
     clock: BootClock
     lease_ns: int
     electors: dict[str, Elector]
-    member: Member
-    leaving: Leaving | None
+    member: ClusterMember
+    leaving: ShutdownPlan | None
     frozen: bool
 
     @property
@@ -78,7 +86,7 @@ class Server(Protocol):
 class Seat:
     """One agent's part in one election, as it shows outside."""
 
-    holder: Holder | None = None
+    holder: LeaseHolder | None = None
     """The leadership that was gained last."""
     until: int = 0
     """The true moment at which it stops answering yes, as far as it said."""
@@ -90,8 +98,8 @@ class Seat:
     """Whether it was asked to go."""
     forbidden: set[type] = field(default_factory=set)
     """By which events it was told not to contend, and not otherwise since."""
-    votes: dict[Holder, dict[str, tuple[str, Instant, Verdict]]] = field(default_factory=dict)
-    allowed: dict[Holder, Instant] = field(default_factory=dict)
+    votes: dict[LeaseHolder, dict[str, tuple[str, Instant, LeaseVerdict]]] = field(default_factory=dict)
+    allowed: dict[LeaseHolder, Instant] = field(default_factory=dict)
     """Until when the votes for a holder allow it to lead, by rule R3."""
     clocks: dict[str, int] = field(default_factory=dict)
     chosen: dict[int, list[int]] = field(default_factory=dict)
@@ -103,7 +111,7 @@ class Seat:
 class Reign:
     """The leadership with the highest term so far, and what its voters had lost by then."""
 
-    holder: Holder
+    holder: LeaseHolder
     losses: dict[str, int]
 
 
@@ -168,42 +176,48 @@ class Promises:
             seat = self._seats[agent, election] = Seat()
         return seat
 
-    def told(self, agent: Agent, election: str, event: StepDownAsked | ContentionChanged | Withdrawn) -> None:
+    def told(
+        self, agent: Agent, election: str, event: StepDownRequested | EligibilityChanged | ElectionWithdrawn
+    ) -> None:
         """Note that this agent is about to hear that it must go, or may contend again."""
         seat = self._seat(agent, election)
-        if isinstance(event, ContentionChanged) and event.allowed:
-            seat.forbidden.discard(ContentionChanged)
+        if isinstance(event, EligibilityChanged) and event.allowed:
+            seat.forbidden.discard(EligibilityChanged)
             return
         seat.dismissed = True
-        if not isinstance(event, StepDownAsked):
+        if not isinstance(event, StepDownRequested):
             seat.forbidden.add(type(event))
 
-    def heard(self, agent: Agent, election: str, asked: tuple[Call, Instant], reply: Replied) -> None:
+    def heard(
+        self, agent: Agent, election: str, asked: tuple[LeaseCall, Instant], reply: ReplyReceived
+    ) -> None:
         """Note a vote that this agent is about to take in, and what it learns of clocks and terms."""
         seat = self._seat(agent, election)
         seat.clocks[reply.instance] = reply.wall_ms
-        if reply.answer.record.term < ABSURD_TERM:
-            seat.seen_term = max(seat.seen_term, reply.answer.record.term)
+        if reply.result.record.term < ABSURD_TERM:
+            seat.seen_term = max(seat.seen_term, reply.result.record.term)
         call, at = asked
-        if reply.answer.verdict is Verdict.GRANTED and isinstance(call.operation, Take | Renew | Resume):
+        if reply.result.verdict is LeaseVerdict.GRANTED and isinstance(
+            call.operation, TakeLease | RenewLease | ResumeLease
+        ):
             holder = call.operation.holder
-            if isinstance(call.operation, Resume):
-                holder = Holder(holder.node, call.operation.incarnation, holder.term)
+            if isinstance(call.operation, ResumeLease):
+                holder = LeaseHolder(holder.node, call.operation.incarnation, holder.term)
             votes = seat.votes.setdefault(holder, {})
             if reply.instance not in votes or votes[reply.instance][1] < at:
-                votes[reply.instance] = (reply.process.partition(":")[0], at, reply.answer.verdict)
+                votes[reply.instance] = (reply.process.partition(":")[0], at, reply.result.verdict)
                 self._count(agent, seat, holder)
 
-    def sent(self, agent: Agent, call: Call) -> None:
+    def sent(self, agent: Agent, call: LeaseCall) -> None:
         """Note a claim that leaves, or a release: from now on its holder must be over for ever."""
         match call.operation:
-            case Take(holder=holder, sitting=False):
+            case TakeLease(holder=holder, incumbent=False):
                 before = self._claims.get((agent.disk, call.election), Claim(0, 0, 0))
                 if before.moment != self.time.now:
                     seen = self._seat(agent, call.election).seen_term
                     seen = max(seen, before.term, before.highest_before)
                     self._claims[agent.disk, call.election] = Claim(self.time.now, holder.term, seen)
-            case Release(holder=holder):
+            case ReleaseLease(holder=holder):
                 self._released.add((call.election, agent.disk, holder.term))
                 seat = self._seat(agent, call.election)
                 if seat.dismissed:  # a yes may be older than a planned hand-over
@@ -229,28 +243,33 @@ class Promises:
         else:
             self._jobs.add((agent, election, term))
 
-    def effect(self, agent: Agent, election: str, effect: Gained | Lost | ClaimFailed) -> None:
+    def effect(
+        self, agent: Agent, election: str, effect: LeadershipGained | LeadershipEnded | ClaimFailed
+    ) -> None:
         """Judge a leadership that begins or ends."""
         seat = self._seat(agent, election)
-        if isinstance(effect, Gained):
+        if isinstance(effect, LeadershipGained):
             self._gained(agent, election, seat, effect)
-        elif isinstance(effect, Lost):
-            if effect.cause is Cause.PREEMPTED:
+        elif isinstance(effect, LeadershipEnded):
+            if effect.cause is LeadershipEndCause.PREEMPTED:
                 seat.dismissed = True
                 self._made_room(agent, election, effect)
-            if effect.cause is Cause.OBSERVES and agent.electors[election].identity.priority == 0:
+            if (
+                effect.cause is LeadershipEndCause.OBSERVES
+                and agent.electors[election].settings.priority == 0
+            ):
                 seat.dismissed = True
             self._lost(agent, seat)
 
-    def shown(self, agent: Agent, election: str, candidates: tuple[Candidate, ...]) -> None:
+    def shown(self, agent: Agent, election: str, candidates: tuple[CandidateNode, ...]) -> None:
         """Note what the registry shows an agent that makes room for others."""
-        identity = agent.electors[election].identity
+        identity = agent.electors[election].settings
         if identity.preempt:
             own = identity.priority, agent.lease_ns
             self.preferences.shown(agent, election, candidates, own, agent.now)
 
-    def _made_room(self, agent: Agent, election: str, lost: Lost) -> None:
-        successor, delay_ms = lost.reason.split()[0], agent.electors[election].identity.preempt_delay_ms
+    def _made_room(self, agent: Agent, election: str, lost: LeadershipEnded) -> None:
+        successor, delay_ms = lost.reason.split()[0], agent.electors[election].settings.preempt_delay_ms
         wrong = self.preferences.made_room(agent, election, successor, delay_ms, agent.now)
         self.time.count("a leader made room")
         if self.preferences.in_vain:
@@ -260,7 +279,7 @@ class Promises:
         if wrong:
             self._break("preference", f"{agent.place} made room for {successor}: {wrong}")
 
-    def _gained(self, agent: Agent, election: str, seat: Seat, gained: Gained) -> None:
+    def _gained(self, agent: Agent, election: str, seat: Seat, gained: LeadershipGained) -> None:
         holder, reign = gained.holder, self._reigns.get(election)
         self.gains[election] += 1
         self.preferences.gained(agent, election, agent.now)
@@ -280,7 +299,7 @@ class Promises:
         seat.dismissed = seat.dismissed and gained.resumed  # who is told to go while it resumes goes then
         seat.until = 0
 
-    def _judge_what_was_told(self, agent: Agent, election: str, holder: Holder) -> None:
+    def _judge_what_was_told(self, agent: Agent, election: str, holder: LeaseHolder) -> None:
         """See that nobody still relies on the yes of another leadership, be its agent dead or alive."""
         told = self._told.setdefault(election, {})
         for term, until in list(told.items()):
@@ -294,11 +313,11 @@ class Promises:
                 del told[term]
 
     @staticmethod
-    def _voters(seat: Seat, holder: Holder) -> set[str]:
+    def _voters(seat: Seat, holder: LeaseHolder) -> set[str]:
         """The servers that voted, by whatever name: a process begins with its server's name."""
         return {process[0] for process, _, _ in seat.votes.get(holder, {}).values()}
 
-    def _excuse(self, agent: Agent, election: str, seat: Seat, reign: Reign, holder: Holder) -> None:
+    def _excuse(self, agent: Agent, election: str, seat: Seat, reign: Reign, holder: LeaseHolder) -> None:
         """Let a repeated term pass only where the protocol says that it cannot promise more.
 
         Every voter that both leaderships share has lost its data meanwhile, this agent never saw the
@@ -400,14 +419,14 @@ class Promises:
         assert seat.holder is not None
         return seat.allowed.get(seat.holder, 0)
 
-    def _count(self, agent: Agent, seat: Seat, holder: Holder) -> None:
+    def _count(self, agent: Agent, seat: Seat, holder: LeaseHolder) -> None:
         votes = seat.votes[holder]
         until = min(self._sure_by(votes, names, agent.lease_ns) for names in agent.voters.lists)
         seat.allowed[holder] = max(until, seat.allowed.get(holder, 0))
 
     @staticmethod
     def _sure_by(
-        votes: dict[str, tuple[str, Instant, Verdict]], names: tuple[str, ...], lease_ns: int
+        votes: dict[str, tuple[str, Instant, LeaseVerdict]], names: tuple[str, ...], lease_ns: int
     ) -> Instant:
         newest: dict[str, Instant] = {}
         for name in names:

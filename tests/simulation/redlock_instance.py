@@ -8,14 +8,14 @@ Source: Redis documentation, "Distributed Locks with Redis".
 from dataclasses import dataclass
 from enum import Enum
 
-from leader.protocol.calls import Configuration, Reply
+from leader.protocol.calls import HeartbeatReply, QuorumConfiguration
 from tests.simulation.instance import Data, Executed, ModelInstance, Request
 from tests.simulation.network import Network
 from tests.simulation.server import Server
 from tests.simulation.timeline import LEASE_MS
 
-NO_CONFIGURATION = Configuration(0, "", 0)
-NO_REPLY = Reply("", 0, None, "", ())
+NO_CONFIGURATION = QuorumConfiguration(0, "", 0)
+NO_REPLY = HeartbeatReply("", 0, None, "", ())
 
 
 class Asked(Enum):

@@ -4,8 +4,8 @@ from collections.abc import Iterable
 from functools import lru_cache
 from typing import NamedTuple
 
-from leader.protocol.calls import Registration
-from leader.protocol.events import NS_PER_MS, Candidate, Instant
+from leader.protocol.calls import NodeRegistration
+from leader.protocol.events import NS_PER_MS, CandidateNode, Instant
 
 
 class Entry(NamedTuple):
@@ -38,14 +38,14 @@ def read(text: str) -> Entry:
     return Entry(incarnation, int(priority), *flags, int(generation), processes)
 
 
-def candidates(registry: Iterable[Registration], node: str, now: Instant) -> tuple[Candidate, ...]:
+def candidates(registry: Iterable[NodeRegistration], node: str, now: Instant) -> tuple[CandidateNode, ...]:
     """The other nodes as candidates."""
     found = []
     for registered in registry:
         if registered.node != node and registered.text:
             entry = read(registered.text)
             found.append(
-                Candidate(
+                CandidateNode(
                     node=registered.node,
                     priority=entry.priority,
                     contends=entry.contends,

@@ -4,14 +4,14 @@ from collections import deque
 from collections.abc import Callable
 from dataclasses import replace
 
-from leader.protocol.calls import LARGEST_TERM
+from leader.protocol.calls import MAX_TERM
 from leader.protocol.events import NS_PER_MS
 from tests.simulation.instance import NOTHING, Data, Executed, ModelInstance
 from tests.simulation.network import Network, Sent
 from tests.simulation.timeline import WALL_MS
 
 REMEMBERED_SNAPSHOTS = 6
-ABSURD_TERM = LARGEST_TERM - 1
+ABSURD_TERM = MAX_TERM - 1
 LITTLE_MS = 3000
 LONG_AGO_NS = 2**62
 

@@ -8,10 +8,20 @@ in the past alone are one. What only views or courtesy read is left out.
 from collections.abc import Hashable
 from typing import assert_never
 
-from leader.protocol.calls import Holder, Observe, Operation, Record, Release, Renew, Resume, Take, Version
+from leader.protocol.calls import (
+    LeaseHolder,
+    LeaseOperation,
+    LeaseRecord,
+    ObserveLease,
+    RecordVersion,
+    ReleaseLease,
+    RenewLease,
+    ResumeLease,
+    TakeLease,
+)
 from leader.protocol.events import NS_PER_MS
-from leader.protocol.instance_tracker import Witness
-from leader.protocol.tenure import Stage, Tenure
+from leader.protocol.instance_tracker import InstanceTracker
+from leader.protocol.tenure import LeaseTenure, TenureStage
 from tests.simulation.small_state import BEAT_NS, NAMES, WALL_MS, Agent, Message, World
 
 LEASE_BEATS = 3
@@ -35,10 +45,10 @@ def _ranks(world: World) -> dict[int, int]:
         seen.update(holder.term for holder in agent.holders)
         if (elector := agent.elector) is None:
             continue
-        seen.update((elector.electorate.known_term, elector._disk.highest_term))
+        seen.update((elector.quorum_tracker.known_term, elector._disk.highest_term))
         if elector.tenure is not None:
             seen.add(elector.tenure.holder.term)
-        for witness in elector.electorate.witnesses.values():
+        for witness in elector.quorum_tracker.trackers.values():
             _see_record(witness.record, seen)
     for instance in world.instances:
         _see_record(instance.records.get("default"), seen)
@@ -46,10 +56,10 @@ def _ranks(world: World) -> dict[int, int]:
         _see_record(data.records.get("default"), seen)
     for message in world.messages:
         seen.add(message.call.known_term)
-        if not isinstance(message.call.operation, Observe):
+        if not isinstance(message.call.operation, ObserveLease):
             seen.add(message.call.operation.holder.term)
         if message.reply is not None:
-            _see_record(message.reply.answers[0].record, seen)
+            _see_record(message.reply.results[0].record, seen)
     clock = WALL_MS + world.now // NS_PER_MS
     below = sorted(term for term in seen if term < clock)
     return {term: rank - len(below) for rank, term in enumerate(below)} | {
@@ -57,14 +67,14 @@ def _ranks(world: World) -> dict[int, int]:
     }
 
 
-def _see_record(record: Record | None, seen: set[int]) -> None:
+def _see_record(record: LeaseRecord | None, seen: set[int]) -> None:
     if record is not None:
         seen.add(record.term)
         if record.holder is not None:
             seen.add(record.holder.term)
 
 
-def _holder_key(holder: Holder | None, terms: dict[int, int]) -> Hashable:
+def _holder_key(holder: LeaseHolder | None, terms: dict[int, int]) -> Hashable:
     return None if holder is None else (holder.node, holder.incarnation, terms[holder.term])
 
 
@@ -73,26 +83,26 @@ def _agent_key(world: World, agent: Agent, terms: dict[int, int]) -> Hashable:
     elector = agent.elector
     if elector is None:
         return agent.starts, disks
-    learnt = elector.electorate.known_term, elector._disk.highest_term
+    learnt = elector.quorum_tracker.known_term, elector._disk.highest_term
     return (
         agent.starts,
         disks,
         tuple(terms[term] for term in learnt),
-        max(0, elector._hold_back_until - world.now),
+        max(0, elector._backoff_until - world.now),
         min(elector._failures, MOST_FAILURES),
         elector.allowed,
         None if elector.tenure is None else _tenure_key(world, elector.tenure, terms),
-        frozenset(_holder_key(holder, terms) for holder in elector._withheld),
+        frozenset(_holder_key(holder, terms) for holder in elector._unreleasable),
     )
 
 
-def _tenure_key(world: World, tenure: Tenure, terms: dict[int, int]) -> Hashable:
-    timed = tenure.stage in (Stage.CLAIMING, Stage.RESUMING)
+def _tenure_key(world: World, tenure: LeaseTenure, terms: dict[int, int]) -> Hashable:
+    timed = tenure.stage in (TenureStage.CLAIMING, TenureStage.RESUMING)
     return (
         _holder_key(tenure.holder, terms),
         tenure.stage,
         world.now - tenure.began if timed else 0,
-        tenure.yield_until - world.now if tenure.stage is Stage.YIELDING else 0,
+        tenure.yield_until - world.now if tenure.stage is TenureStage.YIELDING else 0,
         tuple(_holder_key(holder, terms) for holder in tenure.ancestors),
         tenure.successor,
     )
@@ -126,7 +136,7 @@ class _Place:
     def number(self, name: str) -> int:
         return self.names.setdefault(name, len(self.names))
 
-    def sequence(self, process: str, version: Version) -> int:
+    def sequence(self, process: str, version: RecordVersion) -> int:
         """Only the order counts, and that only among the versions of one process."""
         return version.sequence - self.bases.setdefault(process, version.sequence)
 
@@ -134,7 +144,7 @@ class _Place:
         """How many beats ago, none before a whole lease told apart."""
         return min((self.world.now - moment) // BEAT_NS, LEASE_BEATS)
 
-    def record_key(self, record: Record | None) -> Hashable:
+    def record_key(self, record: LeaseRecord | None) -> Hashable:
         if record is None:
             return None
         return (
@@ -148,7 +158,7 @@ class _Place:
             record.successor,
         )
 
-    def forgotten_key(self, record: Record | None) -> Hashable:
+    def forgotten_key(self, record: LeaseRecord | None) -> Hashable:
         """All that a new process keeps of an old record is its term."""
         return record and self.terms[record.term]
 
@@ -156,25 +166,25 @@ class _Place:
         elector = agent.elector
         if elector is None:
             return None
-        witness = elector.electorate.witnesses[self.name]
+        witness = elector.quorum_tracker.trackers[self.name]
         return self.witness_key(witness), elector.tenure and self.part_key(elector.tenure)
 
-    def witness_key(self, witness: Witness) -> Hashable:
+    def witness_key(self, witness: InstanceTracker) -> Hashable:
         return (
             self.record_key(witness.record),
-            self.beats_ago(witness.standing_since),
+            self.beats_ago(witness.unchanged_since),
             self.number(witness.process),
-            witness.kept,
-            witness.silent,
-            witness.believed,
+            witness.configuration_match,
+            witness.unresponsive,
+            witness.plausible,
             witness.round_trip_ns > 0,
             witness.due - self.world.now,
         )
 
-    def part_key(self, tenure: Tenure) -> Hashable:
+    def part_key(self, tenure: LeaseTenure) -> Hashable:
         grant = tenure.grants.get(self.name)
         return (
-            self.name in tenure.asked,
+            self.name in tenure.requested,
             grant and (self.number(grant.server), self.beats_ago(grant.sent_at)),
             self.name in tenure.refused,
             self.name in tenure.unknown,
@@ -196,7 +206,7 @@ class _Place:
 
     def message_key(self, message: Message) -> Hashable:
         elector = self.world.agents[message.agent].elector
-        witness = elector.electorate.witnesses[self.name] if elector else None
+        witness = elector.quorum_tracker.trackers[self.name] if elector else None
         return (
             message.agent,
             message.start,
@@ -204,30 +214,30 @@ class _Place:
             message.overdue,
             self.terms[message.call.known_term],
             self.operation_key(message.call.operation),
-            witness and (message.sent_at < witness.asked_at, message.sent_at < witness.standing_since),
+            witness and (message.sent_at < witness.requested_at, message.sent_at < witness.unchanged_since),
             message.reply and self.reply_key(message),
         )
 
     def reply_key(self, message: Message) -> Hashable:
         assert message.reply is not None
-        answer = message.reply.answers[0]
+        answer = message.reply.results[0]
         return answer.verdict, self.number(message.reply.process), self.record_key(answer.record)
 
-    def operation_key(self, operation: Operation) -> Hashable:
+    def operation_key(self, operation: LeaseOperation) -> Hashable:
         match operation:
-            case Observe():
+            case ObserveLease():
                 return "observe"
-            case Take():
+            case TakeLease():
                 return (
                     self.number(operation.expected.nonce),
                     _holder_key(operation.holder, self.terms),
                     operation.released,
-                    operation.sitting,
-                    operation.updates,
+                    operation.incumbent,
+                    operation.updates_configuration,
                 )
-            case Renew() | Release():
+            case RenewLease() | ReleaseLease():
                 return type(operation).__name__, _holder_key(operation.holder, self.terms)
-            case Resume():
+            case ResumeLease():
                 return "resume", _holder_key(operation.holder, self.terms), operation.incarnation
             case _:
                 assert_never(operation)

@@ -10,17 +10,17 @@ from operator import attrgetter
 from random import Random
 from typing import Any, NamedTuple
 
-from leader.protocol.calls import Call, Configuration, Holder, Reply
+from leader.protocol.calls import HeartbeatReply, LeaseCall, LeaseHolder, QuorumConfiguration
 from leader.protocol.elector import Elector
-from leader.protocol.electorate import Electorate
+from leader.protocol.electorate import QuorumTracker
 from leader.protocol.events import NS_PER_MS, Instant
-from leader.protocol.instance_tracker import Witness
-from leader.protocol.tenure import Tenure
+from leader.protocol.instance_tracker import InstanceTracker
+from leader.protocol.tenure import LeaseTenure
 from tests.simulation.instance import Data, ModelInstance
 
 LEASE_MS = 60
 BEAT_NS = LEASE_MS * NS_PER_MS // 3
-CONFIGURATION = Configuration(1, "the list", LEASE_MS)
+CONFIGURATION = QuorumConfiguration(1, "the list", LEASE_MS)
 NODES = ("a", "b")
 NAMES = ("x", "y", "z")
 WALL_MS = 1_790_000_000_000
@@ -58,7 +58,7 @@ class Agent(NamedTuple):
     starts: int
     elector: Elector | None
     highest_term: int = 0
-    holders: tuple[Holder, ...] = ()
+    holders: tuple[LeaseHolder, ...] = ()
 
 
 class Message(NamedTuple):
@@ -67,9 +67,9 @@ class Message(NamedTuple):
     agent: int
     start: int
     instance: int
-    call: Call
+    call: LeaseCall
     sent_at: Instant
-    reply: Reply | None = None
+    reply: HeartbeatReply | None = None
     overdue: bool = False
     """Its sender has been told that no answer came."""
 
@@ -134,10 +134,10 @@ def copy_instance(instance: ModelInstance) -> ModelInstance:
 def copy_elector(elector: Elector) -> Elector:
     """An elector that goes on from the same state without touching this one."""
     twin: Elector = _twin(elector)
-    electorate: Electorate = _twin(elector.electorate)
-    electorate.witnesses = {name: _copy_witness(witness) for name, witness in electorate.witnesses.items()}
-    twin.electorate = electorate
-    twin._withheld = set(elector._withheld)
+    electorate: QuorumTracker = _twin(elector.quorum_tracker)
+    electorate.trackers = {name: _copy_witness(witness) for name, witness in electorate.trackers.items()}
+    twin.quorum_tracker = electorate
+    twin._unreleasable = set(elector._unreleasable)
     twin._effects = []
     twin._disk = _twin(elector._disk)
     if elector.tenure is not None:
@@ -145,19 +145,19 @@ def copy_elector(elector: Elector) -> Elector:
     return twin
 
 
-def _copy_witness(witness: Witness) -> Witness:
-    twin = Witness(*_witness_fields(witness))
+def _copy_witness(witness: InstanceTracker) -> InstanceTracker:
+    twin = InstanceTracker(*_witness_fields(witness))
     twin.pending = dict(twin.pending)
     return twin
 
 
-def _copy_tenure(tenure: Tenure) -> Tenure:
-    twin = Tenure(*_tenure_fields(tenure))
-    twin.asked, twin.grants = set(twin.asked), dict(twin.grants)
+def _copy_tenure(tenure: LeaseTenure) -> LeaseTenure:
+    twin = LeaseTenure(*_tenure_fields(tenure))
+    twin.requested, twin.grants = set(twin.requested), dict(twin.grants)
     twin.refused, twin.unknown = set(twin.refused), set(twin.unknown)
     twin.deadline = tenure.deadline
     return twin
 
 
-_witness_fields = attrgetter(*Witness.__dataclass_fields__)
-_tenure_fields = attrgetter(*(each.name for each in fields(Tenure) if each.init))
+_witness_fields = attrgetter(*InstanceTracker.__dataclass_fields__)
+_tenure_fields = attrgetter(*(each.name for each in fields(LeaseTenure) if each.init))

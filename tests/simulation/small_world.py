@@ -7,26 +7,26 @@ happens to one is a fault and has to be paid from the budget.
 from collections.abc import Iterator
 from dataclasses import replace
 
-from leader.protocol.elector import Elector, Identity
+from leader.protocol.elector import Elector, ElectorSettings
 from leader.protocol.events import (
     NS_PER_MS,
     CallUnanswered,
-    Effect,
+    ElectorEffect,
+    ElectorEvent,
     EndJobs,
-    Event,
-    Gained,
     HolderSaved,
     JobsEnded,
-    Noticed,
-    Replied,
+    LeadershipGained,
+    RecordPublished,
+    ReplyReceived,
     SaveHolder,
     SaveTerm,
-    Send,
-    StepDownAsked,
+    SendCall,
+    StepDownRequested,
     TermSaved,
-    Ticked,
+    TimerFired,
 )
-from leader.protocol.quorum import Voters
+from leader.protocol.quorum import JointQuorum
 from tests.simulation.instance import NOTHING, ModelInstance, Request
 from tests.simulation.small_state import (
     BEAT_NS,
@@ -126,17 +126,17 @@ def _carry_out(world: World, message: Message) -> tuple[World, Message]:
 def _published(world: World, answered: Message) -> World:
     """Tell the other agent of a write, as a notice that arrives at once; one that is lost costs only time."""
     assert answered.reply is not None
-    answer = answered.reply.answers[0]
+    answer = answered.reply.results[0]
     other = 1 - answered.agent
     if answer.verdict != "granted" or world.agents[other].elector is None:
         return world
-    return _handle(world, other, Noticed(NAMES[answered.instance], answer.record))
+    return _handle(world, other, RecordPublished(NAMES[answered.instance], answer.record))
 
 
 def _arrive(world: World, answered: Message) -> World:
     reply = answered.reply
     assert reply is not None
-    event = Replied(
+    event = ReplyReceived(
         NAMES[answered.instance],
         answered.call.nonce,
         reply.process,
@@ -144,7 +144,7 @@ def _arrive(world: World, answered: Message) -> World:
         WALL_MS + world.now // NS_PER_MS,
         reply.configuration,
         reply.configured_by,
-        reply.answers[0],
+        reply.results[0],
     )
     return _handle(world, answered.agent, event)
 
@@ -163,7 +163,7 @@ def _agent_steps(world: World, index: int, agent: Agent) -> Iterator[tuple[str, 
         yield f"{agent.node} crashes", _crash(world, index)
     if world.budget.hand_overs and elector.leads(world.now):
         paid = world._replace(budget=replace(world.budget, hand_overs=world.budget.hand_overs - 1))
-        yield f"{agent.node} hands over", _handle(paid, index, StepDownAsked("asked"))
+        yield f"{agent.node} hands over", _handle(paid, index, StepDownRequested("asked"))
 
 
 def _beat(world: World, index: int) -> World:
@@ -174,13 +174,13 @@ def _beat(world: World, index: int) -> World:
             told = tuple(m._replace(overdue=True) if m is message else m for m in world.messages)
             world = world._replace(messages=told)
             world = _handle(world, index, CallUnanswered(NAMES[message.instance], message.call.nonce))
-    return _handle(world, index, Ticked())
+    return _handle(world, index, TimerFired())
 
 
 def _start(world: World, index: int) -> World:
     agent = world.agents[index]
-    identity = Identity(
-        "default", agent.node, f"{agent.node}-{agent.starts + 1}", Voters((NAMES,)), CONFIGURATION
+    identity = ElectorSettings(
+        "default", agent.node, f"{agent.node}-{agent.starts + 1}", JointQuorum((NAMES,)), CONFIGURATION
     )
     newest = max((holder.term for holder in agent.holders), default=0)
     elector = Elector(
@@ -202,7 +202,7 @@ def _crash(world: World, index: int) -> World:
     return crashed._replace(messages=left, budget=budget)
 
 
-def _handle(world: World, index: int, event: Event) -> World:
+def _handle(world: World, index: int, event: ElectorEvent) -> World:
     agent = world.agents[index]
     assert agent.elector is not None
     elector = copy_elector(agent.elector)
@@ -210,11 +210,11 @@ def _handle(world: World, index: int, event: Event) -> World:
     return _carry_out_effects(world, index, elector.handle(event, world.now))
 
 
-def _carry_out_effects(world: World, index: int, effects: list[Effect]) -> World:
+def _carry_out_effects(world: World, index: int, effects: list[ElectorEffect]) -> World:
     for effect in effects:
         agent = world.agents[index]
         match effect:
-            case Send():
+            case SendCall():
                 sent = Message(index, agent.starts, NAMES.index(effect.instance), effect.call, world.now)
                 world = world._replace(messages=(*world.messages, sent))
             case SaveTerm():
@@ -225,14 +225,14 @@ def _carry_out_effects(world: World, index: int, effects: list[Effect]) -> World
                 world = _handle(world, index, HolderSaved(effect.holders))
             case EndJobs():
                 world = _handle(world, index, JobsEnded(effect.term))
-            case Gained():
+            case LeadershipGained():
                 world = _gained(world, effect)
             case _:
                 pass
     return world
 
 
-def _gained(world: World, gained: Gained) -> World:
+def _gained(world: World, gained: LeadershipGained) -> World:
     term, before = gained.holder.term, world.highest_led
     if term < before or (term == before and not gained.resumed):
         raise BrokenPromiseError(f"{gained.holder} leads after term {before}")

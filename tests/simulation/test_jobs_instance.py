@@ -2,21 +2,30 @@
 
 from dataclasses import replace
 
-from leader.protocol.calls import Holder, Record, State, Version
-from leader.protocol.runs import LONGEST_LEDGER, ClaimTick, Look, Report, Run, RunState, TickCall, TickVerdict
+from leader.protocol.calls import LeaseHolder, LeaseRecord, LeaseState, RecordVersion
+from leader.protocol.runs import (
+    MAX_STORED_RUNS,
+    ClaimTick,
+    ReadRuns,
+    ReportRun,
+    RunRecord,
+    RunState,
+    TickCall,
+    TickVerdict,
+)
 from tests.simulation.jobs_instance import Ledger
 
 PROCESS, NOW_MS, GAP_MS = "one:1", 1_790_000_000_000, 45_000
-HOLDER = Holder("A", "a1", 7)
-RECORDS = {"default": Record(PROCESS, Version(3, "v"), State.HELD, 7, HOLDER, 10_000)}
+HOLDER = LeaseHolder("A", "a1", 7)
+RECORDS = {"default": LeaseRecord(PROCESS, RecordVersion(3, "v"), LeaseState.HELD, 7, HOLDER, 10_000)}
 
 
-def run(nonce: str, age_ms: int = 0, state: RunState = RunState.RUNNING, job: str = "report") -> Run:
+def run(nonce: str, age_ms: int = 0, state: RunState = RunState.RUNNING, job: str = "report") -> RunRecord:
     """A run that was called so long ago."""
-    return Run(job, nonce, state, "A", "default", 7, 0, age_ms)
+    return RunRecord(job, nonce, state, "A", "default", 7, 0, age_ms)
 
 
-def claim(ledger: Ledger, wanted: Run, wall_ms: int, *judged: str, as_of_ms: int = 0) -> TickVerdict:
+def claim(ledger: Ledger, wanted: RunRecord, wall_ms: int, *judged: str, as_of_ms: int = 0) -> TickVerdict:
     """The verdict on a claim of it at that time, which names these starts."""
     call = TickCall(wanted.job, ClaimTick(HOLDER, wanted, GAP_MS, judged))
     answers, _ = ledger.carry_out([call], PROCESS, wall_ms, RECORDS, as_of_ms=as_of_ms)
@@ -35,12 +44,12 @@ def test_a_claim_that_does_not_name_every_start_is_refused() -> None:
 def test_a_job_of_that_name_in_another_election_is_another_job() -> None:
     """Its starts need no judgement, and push out no others."""
     ledger = Ledger()
-    other = [replace(run(f"theirs {n}"), election="reports") for n in range(2 * LONGEST_LEDGER)]
+    other = [replace(run(f"theirs {n}"), election="reports") for n in range(2 * MAX_STORED_RUNS)]
     assert claim(ledger, run("ours"), NOW_MS - 1) is TickVerdict.GRANTED
     for theirs in other:
-        ledger.carry_out([TickCall("report", Report(theirs, GAP_MS))], PROCESS, NOW_MS, RECORDS)
+        ledger.carry_out([TickCall("report", ReportRun(theirs, GAP_MS))], PROCESS, NOW_MS, RECORDS)
     assert claim(ledger, run("next"), NOW_MS, "ours") is TickVerdict.GRANTED
-    assert len(ledger.shown("report", NOW_MS)) == LONGEST_LEDGER + 2
+    assert len(ledger.shown("report", NOW_MS)) == MAX_STORED_RUNS + 2
 
 
 def test_a_claim_is_of_the_moment_at_which_it_was_sent() -> None:
@@ -53,7 +62,7 @@ def test_a_claim_is_of_the_moment_at_which_it_was_sent() -> None:
 def test_a_clock_that_was_set_back_does_not_lose_what_is_new() -> None:
     """Runs from what is now the future must not push out a claim in the moment it is granted."""
     ledger = Ledger()
-    ticks = [f"tick {number}" for number in range(LONGEST_LEDGER)]
+    ticks = [f"tick {number}" for number in range(MAX_STORED_RUNS)]
     for number, tick in enumerate(ticks):
         assert claim(ledger, run(tick), NOW_MS + number * 60_000, *ticks) is TickVerdict.GRANTED
     hours_ago = NOW_MS - 2 * 3600 * 1000
@@ -75,7 +84,7 @@ def test_a_job_that_was_not_started_for_longest_makes_room() -> None:
     ledger = Ledger(most_jobs=2)
     for number, job in enumerate(("old", "new", "newest")):
         claim(ledger, run("n", job=job), NOW_MS + number)
-    answers, _ = ledger.carry_out([TickCall("", Look())], PROCESS, NOW_MS, RECORDS)
+    answers, _ = ledger.carry_out([TickCall("", ReadRuns())], PROCESS, NOW_MS, RECORDS)
     assert [run.job for run in answers[0].runs] == ["new", "newest"]
 
 
@@ -84,6 +93,6 @@ def test_an_end_outweighs_what_was_supposed() -> None:
     ledger = Ledger()
     claim(ledger, run("n"), NOW_MS)
     for state in (RunState.INTERRUPTED, RunState.DONE, RunState.INTERRUPTED, RunState.MISSED):
-        report = Report(run("n", state=state), GAP_MS)
+        report = ReportRun(run("n", state=state), GAP_MS)
         ledger.carry_out([TickCall("report", report)], PROCESS, NOW_MS, RECORDS)
     assert [kept.state for kept in ledger.shown("report", NOW_MS)] == [RunState.DONE]

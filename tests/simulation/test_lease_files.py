@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from leader.agent.lease_files import SureUntil
-from leader.protocol.calls import Holder
-from leader.protocol.events import Effect, Event, HolderSaved
+from leader.agent.lease_files import LeaseDeadline
+from leader.protocol.calls import LeaseHolder
+from leader.protocol.events import ElectorEffect, ElectorEvent, HolderSaved
 from tests.simulation.lease_files import SCRIPT, ShowingAgent, watched
 from tests.simulation.promises import BrokenPromise
 from tests.simulation.seeds import settle
@@ -63,14 +63,14 @@ class Late(ShowingAgent):
     def _withdraws_in_time(self, election: str) -> None:
         pass
 
-    def _news(self) -> dict[str, SureUntil | None]:
+    def _news(self) -> dict[str, LeaseDeadline | None]:
         return {name: news for name, news in super()._news().items() if news}
 
 
 class Stuck(ShowingAgent):
     """Can never remove a file, and does not release then."""
 
-    def _do(self, election: str, effect: Effect) -> None:
+    def _do(self, election: str, effect: ElectorEffect) -> None:
         self.leases.removable = False
         super()._do(election, effect)
 
@@ -78,7 +78,7 @@ class Stuck(ShowingAgent):
 class Careless(Stuck):
     """Can never remove a file, and releases all the same."""
 
-    def _save_holder(self, election: str, holders: tuple[Holder, ...]) -> Event:
+    def _save_holder(self, election: str, holders: tuple[LeaseHolder, ...]) -> ElectorEvent:
         super()._save_holder(election, holders)
         return HolderSaved(holders)
 
@@ -86,10 +86,10 @@ class Careless(Stuck):
 class Generous(ShowingAgent):
     """Tells a deadline that is later than the elector's."""
 
-    def _news(self) -> dict[str, SureUntil | None]:
+    def _news(self) -> dict[str, LeaseDeadline | None]:
         told = super()._news()
         return {
-            name: news and SureUntil(news.term, news.until + LEASE_NS // 5) for name, news in told.items()
+            name: news and LeaseDeadline(news.term, news.until + LEASE_NS // 5) for name, news in told.items()
         }
 
 

@@ -8,10 +8,10 @@ from collections.abc import Callable, Coroutine
 from functools import partial
 from typing import Any, Protocol
 
-from leader.agent.shutdown import Leaving, drain
+from leader.agent.shutdown import ShutdownPlan, drain
 from leader.protocol.elector import Elector
 from leader.protocol.events import Instant
-from leader.protocol.member import Member
+from leader.protocol.member import ClusterMember
 from tests.simulation.drains import Drains
 from tests.simulation.timeline import Timeline
 
@@ -21,8 +21,8 @@ class Agent(Protocol):
 
     place: str
     electors: dict[str, Elector]
-    member: Member
-    leaving: Leaving | None
+    member: ClusterMember
+    leaving: ShutdownPlan | None
     dead: bool
     frozen: bool
 
@@ -57,7 +57,7 @@ class Work:
     def begin(self, election: str, length_ns: int) -> None:
         """Let a job begin, if it may."""
         agent = self._agent
-        if agent.dead or agent.frozen or agent.member.drains(election):
+        if agent.dead or agent.frozen or agent.member.is_draining(election):
             return
         if agent.electors[election].leads(agent.now):
             self._time.count("job: begins")
@@ -88,7 +88,7 @@ class Work:
         Refused at once where the agent does not lead, or sees nobody who could follow.
         """
         agent = self._agent
-        if agent.dead or agent.frozen or not agent.electors[election].heir(to, agent.now).node:
+        if agent.dead or agent.frozen or not agent.electors[election].choose_successor(to, agent.now).node:
             return
         self._time.count("drain: asked for")
         self._time.tell(f"{agent.place} {election}: drains")
@@ -112,9 +112,9 @@ class Work:
             outcome = await drain(
                 election,
                 agent.member,
-                runs=lambda: bool(self._jobs.get(election)),
-                leaves=lambda: agent.leaving is not None,
-                until=agent.until,
+                has_jobs=lambda: bool(self._jobs.get(election)),
+                is_shutting_down=lambda: agent.leaving is not None,
+                wait_until=agent.until,
                 hand_over=hand_over,
             )
         finally:

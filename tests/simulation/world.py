@@ -2,8 +2,8 @@
 
 from collections.abc import Iterable
 
-from leader.protocol.calls import Configuration
-from leader.protocol.quorum import Voters
+from leader.protocol.calls import QuorumConfiguration
+from leader.protocol.quorum import JointQuorum
 from tests.simulation import promises
 from tests.simulation.agent import Agent
 from tests.simulation.clock import BootClock
@@ -15,9 +15,11 @@ from tests.simulation.server import Server
 from tests.simulation.timeline import LEASE_MS, LEASE_NS, WALL_MS, Timeline
 
 
-def configuration(instances: Iterable[str], lease_ms: int = LEASE_MS, generation: int = 1) -> Configuration:
+def configuration(
+    instances: Iterable[str], lease_ms: int = LEASE_MS, generation: int = 1
+) -> QuorumConfiguration:
     """The configuration of a node with this list of instances and this lease."""
-    return Configuration(generation, "+".join(instances), lease_ms)
+    return QuorumConfiguration(generation, "+".join(instances), lease_ms)
 
 
 class World:
@@ -66,7 +68,7 @@ class World:
             network=self.network,
             promises=self.promises,
             elections=self.elections,
-            voters=Voters((names,)),
+            voters=JointQuorum((names,)),
             configuration=configuration(names),
             clock=clock or BootClock(),
             priority=priority,
@@ -79,7 +81,7 @@ class World:
     def move_node(self, name: str, instances: tuple[str, ...]) -> None:
         """Give a node another list of instances, for its next start."""
         node = self.nodes[name]
-        node.voters, node.configuration = Voters((instances,)), configuration(instances)
+        node.voters, node.configuration = JointQuorum((instances,)), configuration(instances)
 
     @property
     def agents(self) -> list[Agent]:

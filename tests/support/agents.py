@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any, Self
 
 from leader.durations import parse_duration_ms
-from leader.instances.embedded import EmbeddedQuorum, OwnedGroup
+from leader.instances.embedded import EmbeddedQuorum, OwnedProcessGroup
 from tests.support.node import BEAT_S, CLUSTER, LEASE_MS, LEASE_S, PROJECT, SURE_S, Ended, Node, Settings
 from tests.support.polling import PATIENCE_S, until
 from tests.support.ports import keep_ports
@@ -57,7 +57,7 @@ class Cluster:
         self.directory = directory
         self.quorum = quorum
         self.settings = settings
-        self.group = OwnedGroup()
+        self.group = OwnedProcessGroup()
         self.nodes = {name: Node(name, directory, settings, self.group) for name in names}
 
     def __enter__(self) -> Self:
@@ -169,7 +169,7 @@ class Cluster:
         """Whether each node hears the notices of each instance."""
         channel = f"leader:{CLUSTER}:0"
         count = len(self.quorum.urls) if self.quorum else 0
-        replies = [self.quorum.ask(i, "PUBSUB", "NUMSUB", channel) for i in range(count) if self.quorum]
+        replies = [self.quorum.execute(i, "PUBSUB", "NUMSUB", channel) for i in range(count) if self.quorum]
         return all(reply.endswith(f":{len(self.nodes)}\r\n".encode()) for reply in replies)
 
 
@@ -182,7 +182,7 @@ def term_of(node: Node, election: str = "default") -> int:
 
 def record_of(quorum: EmbeddedQuorum, index: int, election: str = "default") -> dict[str, str]:
     """What one server keeps about an election, field by field, as it is written there."""
-    reply = quorum.ask(index, "HGETALL", f"leader:{CLUSTER}:election:{election}").decode().split("\r\n")
+    reply = quorum.execute(index, "HGETALL", f"leader:{CLUSTER}:election:{election}").decode().split("\r\n")
     words = reply[2::2]
     return dict(zip(words[::2], words[1::2], strict=False))
 

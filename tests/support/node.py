@@ -14,11 +14,11 @@ from pathlib import Path
 from typing import Any
 
 from leader.api.client import Client
-from leader.api.transport import ask
+from leader.api.transport import send_request
 from leader.clock import now_ns
 from leader.errors import AgentUnreachable, UnknownElection
-from leader.instances.embedded import OwnedGroup
-from leader.protocol.snapshot import Leadership
+from leader.instances.embedded import OwnedProcessGroup
+from leader.protocol.snapshot import LeadershipStatus
 from tests.support.polling import NS_PER_S, PATIENCE_S, until
 from tests.support.processes import PROJECT, Ended, Process, run, spawn
 
@@ -75,7 +75,7 @@ class Settings:
 class Node:
     """One node: its files, and its agent's process while it runs."""
 
-    def __init__(self, name: str, directory: Path, settings: Settings, group: OwnedGroup) -> None:
+    def __init__(self, name: str, directory: Path, settings: Settings, group: OwnedProcessGroup) -> None:
         self.name = name
         self.directory = directory / name
         self.socket = self.directory / "leader.sock"
@@ -190,7 +190,7 @@ class Node:
         except AgentUnreachable:
             return False
 
-    def leadership(self, election: str = "default", timeout_s: float = 1.0) -> Leadership | None:
+    def leadership(self, election: str = "default", timeout_s: float = 1.0) -> LeadershipStatus | None:
         """What the agent says of an election; None if nothing can be known, or there is no such election."""
         try:
             return self.client(timeout_s).leadership(election)
@@ -224,7 +224,7 @@ class Node:
 
     def get(self, path: str) -> int:
         """The status of the API's answer at that path."""
-        return ask(str(self.socket), path, now_ns() + int(PATIENCE_S * NS_PER_S))[0]
+        return send_request(str(self.socket), path, now_ns() + int(PATIENCE_S * NS_PER_S))[0]
 
     def problems(self) -> dict[str, str]:
         """By instance, what is wrong with it, in a sentence, or nothing."""

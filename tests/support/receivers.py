@@ -11,7 +11,7 @@ from tests.support.agents import Cluster, Node
 HASTY = """
 from leader.agent import notifications
 from leader.protocol import trouble
-trouble.MINUTE_NS, notifications.MESSAGE_TIMEOUT_S = {minute_ns}, 2
+trouble.MINUTE_NS, notifications.NOTIFICATION_TIMEOUT_S = {minute_ns}, 2
 from leader.__main__ import main
 main()
 """

@@ -4,7 +4,7 @@ import socket
 from http.client import HTTPConnection
 
 from leader.clock import now_ns
-from leader.fastpath import connect, patience_s
+from leader.fastpath import connect, remaining_timeout_s
 
 
 class UnixConnection(HTTPConnection):
@@ -20,4 +20,4 @@ class UnixConnection(HTTPConnection):
         assert now_ns() < self._deadline_ns
         self.sock = socket.socket(socket.AF_UNIX)
         connect(self.sock, self._path, self._deadline_ns)
-        self.sock.settimeout(patience_s(self._deadline_ns))
+        self.sock.settimeout(remaining_timeout_s(self._deadline_ns))

@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from leader.cli.host_facts import gather
+from leader.cli.host_facts import collect_host_facts
 from leader.config.load import load
 from leader.errors import ConfigurationError, LeaderError, Refused
-from leader.files import Lock
+from leader.files import FileLock
 from tests.support.agents import short_directory
 
 pytestmark = pytest.mark.needs("root")
@@ -58,11 +58,11 @@ def test_a_file_that_the_configuration_names_cannot_be_read(closed: Path) -> Non
 
 def test_an_agent_cannot_have_its_socket_there(closed: Path) -> None:
     """Its lock lies beside it."""
-    said = told(Refused, lambda: Lock(closed / "leader.sock"))
+    said = told(Refused, lambda: FileLock(closed / "leader.sock"))
     assert said.startswith(f"the lock {closed}/leader.sock.lock cannot be opened: Permission denied; ")
 
 
 def test_the_doctor_finds_a_socket_that_may_not_be_used(closed: Path) -> None:
     """It may well be there."""
-    facts = gather(str(closed / "leader.sock"), 0)
-    assert (facts.socket_is_there, facts.may_use_socket) == (True, False)
+    facts = collect_host_facts(str(closed / "leader.sock"), 0)
+    assert (facts.socket_exists, facts.may_use_socket) == (True, False)

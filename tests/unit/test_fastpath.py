@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from leader.clock import SECOND_NS, now_ns
-from leader.fastpath import connect, patience_s, why_not
+from leader.fastpath import connect, describe_socket_error, remaining_timeout_s
 
 
 def full(path: Path) -> tuple[socket.socket, list[socket.socket]]:
@@ -60,8 +60,8 @@ def test_a_backlog_that_stays_full_ends_at_the_deadline(tmp_path: Path) -> None:
 def test_no_time_left_is_a_timeout_and_much_time_is_bounded() -> None:
     """A socket takes neither zero nor centuries as a time-out."""
     with pytest.raises(TimeoutError):
-        patience_s(now_ns())
-    assert patience_s(now_ns() + 10**9 * SECOND_NS) == 3600.0
+        remaining_timeout_s(now_ns())
+    assert remaining_timeout_s(now_ns() + 10**9 * SECOND_NS) == 3600.0
 
 
 def failure(path: str) -> OSError:
@@ -85,7 +85,7 @@ def test_each_failure_is_a_sentence_with_a_remedy(tmp_path: Path) -> None:
     }
     for name, words in expected.items():
         path = str(tmp_path / name)
-        sentence = why_not(path, failure(path))
+        sentence = describe_socket_error(path, failure(path))
         assert words in sentence
         assert path in sentence
 
@@ -94,16 +94,18 @@ def test_where_there_is_a_service_that_is_what_to_start(tmp_path: Path) -> None:
     """An agent started by hand may not use the service's directories; a socket that was named is another."""
     unit = tmp_path / "leader.service"
     for error in (FileNotFoundError(), ConnectionRefusedError()):
-        assert "start `leader agent`" in why_not("/run/leader/leader.sock", error, (str(unit),))
+        assert "start `leader agent`" in describe_socket_error("/run/leader/leader.sock", error, (str(unit),))
     unit.touch()
     for error in (FileNotFoundError(), ConnectionRefusedError()):
-        assert "systemctl start leader" in why_not("/run/leader/leader.sock", error, (str(unit),))
-        assert "start `leader agent`" in why_not("/elsewhere/a.sock", error, (str(unit),))
+        assert "systemctl start leader" in describe_socket_error(
+            "/run/leader/leader.sock", error, (str(unit),)
+        )
+        assert "start `leader agent`" in describe_socket_error("/elsewhere/a.sock", error, (str(unit),))
 
 
 def test_other_failures_are_sentences_too() -> None:
     """Forbidden, silent, broken off, and what nobody thought of."""
-    assert "socket_mode" in why_not("/s", PermissionError(13, "Permission denied"))
-    assert "in time" in why_not("/s", TimeoutError())
-    assert "without an answer" in why_not("/s", ConnectionResetError())
-    assert os.strerror(24) in why_not("/s", OSError(24, os.strerror(24)))
+    assert "socket_mode" in describe_socket_error("/s", PermissionError(13, "Permission denied"))
+    assert "in time" in describe_socket_error("/s", TimeoutError())
+    assert "without an answer" in describe_socket_error("/s", ConnectionResetError())
+    assert os.strerror(24) in describe_socket_error("/s", OSError(24, os.strerror(24)))

@@ -12,14 +12,14 @@ from pathlib import Path
 import pytest
 
 from leader.errors import AlreadyRunning, Refused
-from leader.files import Lock
+from leader.files import FileLock
 from tests.support.processes import running
 
 HOLDS = """
 import signal, sys
 from pathlib import Path
-from leader.files import Lock
-lock = Lock(Path(sys.argv[1]))
+from leader.files import FileLock
+lock = FileLock(Path(sys.argv[1]))
 print("held", flush=True)
 signal.pause()
 """
@@ -38,7 +38,7 @@ def test_a_second_process_is_refused_and_told_who_has_it(tmp_path: Path) -> None
     """At once, without waiting; exit code 75."""
     with hold_elsewhere(tmp_path) as other:
         with pytest.raises(AlreadyRunning, match=f"process {other.pid}") as refused:
-            Lock(tmp_path)
+            FileLock(tmp_path)
     assert refused.value.exit_code == 75
 
 
@@ -46,21 +46,21 @@ def test_the_lock_ends_with_its_process_however_that_ends(tmp_path: Path) -> Non
     """`kill -9` leaves a file, and no lock."""
     with hold_elsewhere(tmp_path) as other:
         other.send_signal(signal.SIGKILL)
-    Lock(tmp_path).release()
+    FileLock(tmp_path).release()
 
 
 def test_a_released_lock_can_be_taken_again(tmp_path: Path) -> None:
     """Its file stays."""
-    Lock(tmp_path).release()
-    lock = Lock(tmp_path)
+    FileLock(tmp_path).release()
+    lock = FileLock(tmp_path)
     with pytest.raises(AlreadyRunning, match=f"process {os.getpid()}"):
-        Lock(tmp_path)
+        FileLock(tmp_path)
     lock.release()
 
 
 def test_nobody_else_may_open_the_file(tmp_path: Path) -> None:
     """Who can read it could lock it, and keep the agent from starting."""
-    lock = Lock(tmp_path)
+    lock = FileLock(tmp_path)
     assert stat.S_IMODE(lock.path.stat().st_mode) == 0o600
     lock.release()
 
@@ -69,14 +69,14 @@ def test_it_lasts_over_an_exec_that_hands_it_on(tmp_path: Path) -> None:
     """SIGHUP re-executes the agent; in between nobody else can take the directory."""
     adopts = (
         "import sys; from pathlib import Path\n"
-        "from leader.errors import AlreadyRunning; from leader.files import Lock\n"
-        "lock = Lock.inherited(Path(sys.argv[1]), int(sys.argv[2]))\n"
-        "try: Lock(Path(sys.argv[1]))\n"
+        "from leader.errors import AlreadyRunning; from leader.files import FileLock\n"
+        "lock = FileLock.inherited(Path(sys.argv[1]), int(sys.argv[2]))\n"
+        "try: FileLock(Path(sys.argv[1]))\n"
         "except AlreadyRunning: print('still held')\n"
     )
     hands_on = (
-        "import os, sys; from pathlib import Path; from leader.files import Lock\n"
-        "lock = Lock(Path(sys.argv[1])); os.set_inheritable(lock.descriptor, True)\n"
+        "import os, sys; from pathlib import Path; from leader.files import FileLock\n"
+        "lock = FileLock(Path(sys.argv[1])); os.set_inheritable(lock.descriptor, True)\n"
         "os.execv(sys.executable, [sys.executable, '-c', sys.argv[2], sys.argv[1], str(lock.descriptor)])\n"
     )
     command = [sys.executable, "-c", hands_on, str(tmp_path), adopts]
@@ -87,13 +87,13 @@ def test_it_lasts_over_an_exec_that_hands_it_on(tmp_path: Path) -> None:
 def test_a_directory_that_is_not_there_is_one_sentence(tmp_path: Path) -> None:
     """What happened, and what to do."""
     with pytest.raises(Refused, match=r"cannot be opened: No such file or directory; "):
-        Lock(tmp_path / "nowhere" / "leader.sock")
+        FileLock(tmp_path / "nowhere" / "leader.sock")
 
 
 def test_two_sockets_of_one_directory_have_a_lock_each(tmp_path: Path) -> None:
     """And one socket has one, whether it is there yet or not."""
-    lock, other = Lock(tmp_path / "a.sock"), Lock(tmp_path / "b.sock")
+    lock, other = FileLock(tmp_path / "a.sock"), FileLock(tmp_path / "b.sock")
     with pytest.raises(AlreadyRunning, match=r"a\.sock: stop it, or give this one another socket"):
-        Lock(tmp_path / "a.sock")
+        FileLock(tmp_path / "a.sock")
     lock.release()
     other.release()

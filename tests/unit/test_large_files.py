@@ -12,7 +12,7 @@ from leader.agent.history_file import HistoryFile
 from leader.agent.pause import FILE as PAUSE
 from leader.agent.pause import PauseStore
 from leader.agent.store import TERMS_FILE, TermStore
-from leader.doctor.crontab import examine_file
+from leader.doctor.crontab import check_file
 from leader.errors import ConfigurationError, UsageError
 from leader.files import read_limited
 from tests.unit.doctor.crontab_cases import HOST
@@ -61,8 +61,8 @@ def test_a_huge_file_that_the_configuration_names_is_refused(tmp_path: Path, mor
 def test_a_huge_crontab_is_refused(tmp_path: Path) -> None:
     """Also where it is no file of its own."""
     for file in (huge(tmp_path / "crontab"), Path("/dev/zero")):
-        with pytest.raises(UsageError, match="has more than 2 MB, and so is no crontab: name another file"):
-            examine_file(str(file), ["default"], HOST)
+        with pytest.raises(UsageError, match="has more than 2 MB, too large for a crontab: specify another"):
+            check_file(str(file), ["default"], HOST)
 
 
 def test_a_huge_configuration_is_refused(tmp_path: Path) -> None:
@@ -76,7 +76,7 @@ def test_a_configuration_without_an_end_of_nesting_is_refused(tmp_path: Path, op
     """As a mistake in the file, and not in the program."""
     file = tmp_path / "leader.toml"
     file.write_text(f"{GOOD}a = {opening * 100_000}")
-    assert "has too many brackets within brackets" in check(file)
+    assert "is nested too deeply" in check(file)
 
 
 @pytest.mark.parametrize(

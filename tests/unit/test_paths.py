@@ -67,7 +67,7 @@ def test_a_socket_path_that_the_kernel_does_not_take_is_refused_beforehand() -> 
     """107 bytes are the limit, counted as bytes; the message says what to do."""
     assert paths.client_socket({}, "/" + "s" * 106)
     for option in ("/" + "s" * 107, "/" + "ü" * 54):
-        with pytest.raises(ConfigurationError, match=r"has 10[89] bytes, and the kernel takes 107: choose"):
+        with pytest.raises(ConfigurationError, match=r"has 10[89] bytes, but the limit is 107: choose"):
             paths.client_socket({}, option)
         with pytest.raises(ConfigurationError, match="--socket"):
             paths.agent_socket({}, root=True, option=option)

@@ -18,21 +18,21 @@ from typing import NoReturn, cast
 import pytest
 
 from leader.agent.agent import Agent
-from leader.agent.history import HistoryFile
-from leader.agent.hooks import Hooks
-from leader.agent.runtime_files import Held, Places
-from leader.agent.service import Service, _told
+from leader.agent.history_file import HistoryFile
+from leader.agent.hooks import HookRunner
+from leader.agent.runtime_files import AgentPaths, SocketsAndLocks
+from leader.agent.service import AgentService, _user_facing_error
 from leader.agent.store import TermStore, make_directory
-from leader.api.claims import is_ours
+from leader.api.claims import is_claim_granted
 from leader.api.client import Client
-from leader.api.guard import Guard
-from leader.api.once import milliseconds
-from leader.api.token import token
+from leader.api.guard import GuardConnection
+from leader.api.once import to_milliseconds
+from leader.api.token import resolve_token
 from leader.clock import now_ns
 from leader.config.model import Config, ElectionConfig
 from leader.demo import chapters
-from leader.demo.crontab import RunCount
-from leader.demo.stage import DemoCluster, Failed, Lead
+from leader.demo.crontab import RunsByTick
+from leader.demo.stage import DemoCheckError, DemoCluster, ObservedLeader
 from leader.errors import (
     AgentUnreachable,
     ConfigurationError,
@@ -42,13 +42,14 @@ from leader.errors import (
     UnsavedTerm,
     UsageError,
 )
-from leader.files import Lock
+from leader.files import FileLock
 from leader.instances import dev, embedded
 from leader.instances.dev import join_dev_quorum
-from leader.instances.embedded import PROGRAM_VARIABLE, EmbeddedQuorum
-from leader.jobs.fence import TermFile
+from leader.instances.embedded import EmbeddedQuorum
+from leader.instances.executable import PROGRAM_VARIABLE
+from leader.jobs.fence import FenceFile
 from leader.protocol.member import RunHooks
-from leader.server.binding import Door
+from leader.server.binding import TcpListener
 from tests.support.fake_server import answering
 from tests.unit.api import fakes
 
@@ -76,10 +77,10 @@ def test_a_lock_that_cannot_be_had_says_why(monkeypatch: pytest.MonkeyPatch, tmp
         f"the lock {tmp_path}/none/x.lock cannot be opened: No such file or directory; "
         "run the agent as the user that owns the directory, or name another directory",
     ):
-        Lock(tmp_path / "none" / "x")
+        FileLock(tmp_path / "none" / "x")
     monkeypatch.setattr(fcntl, "flock", no_locks)
     with saying(Refused, f"{tmp_path}/lock cannot be locked: No locks available; use a local directory"):
-        Lock(tmp_path)
+        FileLock(tmp_path)
 
 
 def test_a_file_of_terms_that_cannot_be_locked_says_why(
@@ -91,7 +92,7 @@ def test_a_file_of_terms_that_cannot_be_locked_says_why(
     with saying(
         Refused, f"{path} cannot be locked: No locks available; name a file on a file system with locks"
     ):
-        TermFile(str(path), 0)
+        FenceFile(str(path), 0)
 
 
 def test_directories_and_terms_that_cannot_be_written_say_so(tmp_path: Path) -> None:
@@ -99,7 +100,7 @@ def test_directories_and_terms_that_cannot_be_written_say_so(tmp_path: Path) -> 
     (tmp_path / "file").touch()
     with saying(
         ConfigurationError,
-        f"the directory {tmp_path}/file/below cannot be made (Not a directory): make it, or choose "
+        f"the directory {tmp_path}/file/below cannot be created (Not a directory): create it, or choose "
         "another one",
     ):
         make_directory(tmp_path / "file" / "below", 0o755)
@@ -107,7 +108,7 @@ def test_directories_and_terms_that_cannot_be_written_say_so(tmp_path: Path) -> 
     with saying(
         UnsavedTerm,
         f"{tmp_path}/terms.json cannot be written (Is a directory), so this node claims no "
-        "leadership: make room or make it writable",
+        "leadership: free up space or make it writable",
     ):
         TermStore(tmp_path, "c").save("default", 42)
 
@@ -121,7 +122,8 @@ def test_a_history_that_cannot_be_kept_is_told_once(caplog: pytest.LogCaptureFix
     (told,) = caplog.messages
     file = tmp_path / "gone" / "history.jsonl"
     assert told == (
-        f"the history in {file} cannot be kept (No such file or directory): make room, or make it writable"
+        f"the history in {file} cannot be saved (No such file or directory): free up space, or "
+        "make it writable"
     )
 
 
@@ -131,12 +133,12 @@ def test_a_history_that_cannot_be_kept_is_told_once(caplog: pytest.LogCaptureFix
 async def test_a_hook_that_fails_or_cannot_be_started_is_named(caplog: pytest.LogCaptureFixture) -> None:
     """With its exit code; a command line may be longer than the kernel takes."""
     long = "true " + "x" * 200_000
-    hooks = Hooks({"e": ElectionConfig("e", on_lost=("exit 3", long))}, {})
+    hooks = HookRunner({"e": ElectionConfig("e", on_lost=("exit 3", long))}, {})
     ended = asyncio.Event()
-    hooks.ended = lambda _election: ended.set()
+    hooks.on_finished = lambda _election: ended.set()
     running = asyncio.create_task(hooks.run())
     with caplog.at_level(logging.WARNING):
-        hooks.begin("e", RunHooks("lost", 7, "why"))
+        hooks.enqueue("e", RunHooks("lost", 7, "why"))
         await ended.wait()
     running.cancel()
     assert caplog.messages == [
@@ -150,20 +152,20 @@ def test_an_agent_that_broke_says_where_and_that_it_may_be_started_again() -> No
     try:
         raise RuntimeError("no way")  # noqa: TRY301 - it needs a place
     except RuntimeError as error:
-        told = _told(BaseExceptionGroup("", [error]))
+        told = _user_facing_error(BaseExceptionGroup("", [error]))
     line = told.args[0].split(" ")[4].partition(":")[2]
     assert str(told) == (
-        f"the agent broke at test_sentences.py:{line} (RuntimeError: no way): start it again, it resumes "
-        "what it held; please report this line"
+        f"the agent crashed at test_sentences.py:{line} (RuntimeError: no way): start it again to resume "
+        "its leadership; please report this line"
     )
     own = ConfigurationError("own")
-    assert _told(BaseExceptionGroup("", [BaseExceptionGroup("", [own])])) is own
+    assert _user_facing_error(BaseExceptionGroup("", [BaseExceptionGroup("", [own])])) is own
 
 
 def test_a_development_agent_does_not_reload(caplog: pytest.LogCaptureFixture) -> None:
     """SIGHUP is told, and changes nothing."""
-    service = Service(cast(Config, None), cast(Places, None), lambda _: [], reload=None)
-    service._restart(cast(Agent, None), cast(Held, None))
+    service = AgentService(cast(Config, None), cast(AgentPaths, None), lambda _: [], reload=None)
+    service._restart(cast(Agent, None), cast(SocketsAndLocks, None))
     assert caplog.messages == ["a development agent does not reload: stop and start it"]
 
 
@@ -176,7 +178,7 @@ def test_a_tcp_address_that_cannot_be_had_is_told() -> None:
             f"the agent cannot listen at {address} (Address already in use): set [api] listen to an "
             "address of this machine whose port is free",
         ):
-            Door.opened(address)
+            TcpListener.open(address)
 
 
 # Whoever asks the agent.
@@ -186,7 +188,7 @@ def test_an_answer_that_is_too_old_is_none(tmp_path: Path) -> None:
     """The lease that it tells of is over when it comes."""
     source = fakes.HandmadeSource(remaining_ms=0)
     with fakes.thread(tmp_path / "s", source):
-        with saying(AgentUnreachable, "the answer is too old: the lease may have ended since; ask again"):
+        with saying(AgentUnreachable, "the answer is too old: the lease may have expired; try again"):
             Client(tmp_path / "s").leadership()
 
 
@@ -201,7 +203,7 @@ def test_a_guard_whose_agent_is_gone_says_so(tmp_path: Path) -> None:
     """What the agent knew of the job is gone, too."""
     about = b'{"cluster": "c", "node": "a", "lease_ms": 2000}\n'
     with answering(tmp_path / "s", b"HTTP/1.1 200 OK\r\n\r\n" + about):
-        guard = Guard(str(tmp_path / "s"), "default", now_ns() + 10**10)
+        guard = GuardConnection(str(tmp_path / "s"), "default", now_ns() + 10**10)
         with saying(AgentUnreachable, "the agent closed the connection: see its log"):
             while not guard.must_end():
                 pass
@@ -211,18 +213,18 @@ def test_a_guard_whose_agent_is_gone_says_so(tmp_path: Path) -> None:
 def test_a_claim_that_was_not_explained_is_told_all_the_same() -> None:
     """An agent of another version may leave the sentence out."""
     with saying(Undecided, "it is unknown whether another node runs the job: see the agent's log"):
-        is_ours({"leader-claim": "expired"})
+        is_claim_granted({"leader-claim": "expired"})
 
 
 def test_what_a_program_asks_wrongly_is_told() -> None:
     """A time below zero; the term of another election."""
-    with saying(UsageError, "gap is -1: say seconds, 0 or more"):
-        milliseconds(-1, "gap")
+    with saying(UsageError, "gap is -1: use 0 or more seconds"):
+        to_milliseconds(-1, "gap")
     with saying(
         UsageError,
         "LEADER_TERM is the term of 'a' and not of 'b': leave out the election, or give the term",
     ):
-        token({"LEADER_ELECTION": "a", "LEADER_TERM": "7"}, "b")
+        resolve_token({"LEADER_ELECTION": "a", "LEADER_TERM": "7"}, "b")
 
 
 # The quorums that are made here.
@@ -258,7 +260,7 @@ def hold_on(connection: socket.socket) -> None:
 @pytest.mark.parametrize(
     ("does", "said"),
     [
-        (hang_up, "the --dev quorum in {} did not start: it left no word"),
+        (hang_up, "the --dev quorum in {} did not start: its log is empty"),
         (hold_on, "the --dev quorum in {} does not answer; end it and try again"),
     ],
 )
@@ -266,7 +268,7 @@ def test_a_development_quorum_that_does_not_answer_says_so(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path, does: Callable[[socket.socket], None], said: str
 ) -> None:
     """Its supervisor has ended without a word, or hangs."""
-    monkeypatch.setattr(dev, "_ANSWER_WITHIN_S", 0.2)
+    monkeypatch.setattr(dev, "_RESPONSE_TIMEOUT_S", 0.2)
     with answering(tmp_path / dev._SOCKET_NAME, does), saying(InstanceError, said.format(tmp_path)):
         join_dev_quorum(tmp_path)
 
@@ -290,7 +292,7 @@ def test_a_server_that_does_not_answer_says_where_its_log_is(
     program.write_text("#!/bin/sh\nexec sleep 60\n")
     program.chmod(0o755)
     monkeypatch.setenv(PROGRAM_VARIABLE, str(program))
-    monkeypatch.setattr(embedded, "_START_WITHIN_NS", 100_000_000)
+    monkeypatch.setattr(embedded, "_START_TIMEOUT_NS", 100_000_000)
     with pytest.raises(InstanceError, match=r"^a server does not answer; see its log .*log$"):
         with EmbeddedQuorum(tmp_path / "q", 1):
             pass
@@ -302,45 +304,45 @@ def test_a_server_that_does_not_answer_says_where_its_log_is(
 class Play:
     """A stage on which these nodes say that they lead, and where jobs run whoever leads."""
 
-    def __init__(self, *leads: Lead) -> None:
+    def __init__(self, *leads: ObservedLeader) -> None:
         self.leads = leads
         self.crontab = self
         self.started, self.finished = 3, 5
 
-    def wait_for_leader(self) -> Lead:
-        return Lead("a", 7)
+    def wait_for_leader(self) -> ObservedLeader:
+        return ObservedLeader("a", 7)
 
-    def harm_instance(self, name: str, how: str) -> None:
+    def inject_fault(self, name: str, how: str) -> None:
         """Nothing happens."""
 
-    def tell(self, sentence: str) -> None:
+    def log(self, message: str) -> None:
         """To nobody."""
 
-    def until(self, what: str, condition: Callable[[], bool], *_: object, **__: object) -> None:
+    def wait_until(self, what: str, condition: Callable[[], bool], *_: object, **__: object) -> None:
         assert condition(), what
 
-    def pass_time(self, milliseconds: int, meanwhile: Callable[[], None]) -> None:
+    def pass_time(self, milliseconds: int, invariant: Callable[[], None]) -> None:
         assert milliseconds
-        meanwhile()
+        invariant()
 
-    def tally(self) -> RunCount:
-        tally = RunCount()
+    def tally(self) -> RunsByTick:
+        tally = RunsByTick()
         tally.add(["a 3", "a 4"])
         return tally
 
-    def _leads(self, _among: object) -> list[Lead]:
+    def _query_leaders(self, _among: object) -> list[ObservedLeader]:
         return list(self.leads)
 
-    def leader(self, among: object = ()) -> Lead | None:
+    def leader(self, among: object = ()) -> ObservedLeader | None:
         """As on the real one."""
         return DemoCluster.leader(cast(DemoCluster, self), cast(list[str], among))
 
 
 def test_the_demo_ends_if_two_nodes_lead_or_one_that_must_not() -> None:
     """What it promises is checked all the time."""
-    with saying(Failed, "two nodes lead at once: a and b"):
-        Play(Lead("a", 7), Lead("b", 8)).leader()
-    with saying(Failed, "a leads without a majority"):
-        chapters.nobody_leads(cast(DemoCluster, Play(Lead("a", 7))))
-    with saying(Failed, "2 jobs ran while nobody led"):
-        chapters.majority_gone(cast(DemoCluster, Play()))
+    with saying(DemoCheckError, "two nodes lead at once: a and b"):
+        Play(ObservedLeader("a", 7), ObservedLeader("b", 8)).leader()
+    with saying(DemoCheckError, "a leads without a majority"):
+        chapters.check_no_leader(cast(DemoCluster, Play(ObservedLeader("a", 7))))
+    with saying(DemoCheckError, "2 jobs ran while nobody led"):
+        chapters.kill_majority(cast(DemoCluster, Play()))

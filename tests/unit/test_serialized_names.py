@@ -4,37 +4,37 @@ from dataclasses import fields
 
 import pytest
 
-from leader.agent.history import Incident, KeptLeadership
-from leader.agent.pause import Pause
+from leader.agent.history import LeadershipHistoryEntry, StallHistoryEntry
+from leader.agent.pause import NodePause
 from leader.config.model import JobsConfig, TlsConfig, WatchdogMode
-from leader.doctor import Finding, Severity
-from leader.instances.error_replies import Kind
-from leader.instances.node_entry import EndTold, Entry
-from leader.protocol.calls import State, Verdict
-from leader.protocol.events import Bar, Cause
-from leader.protocol.resume import Place
+from leader.doctor import DoctorFinding, FindingSeverity
+from leader.instances.error_replies import RedisProblemKind
+from leader.instances.node_entry import NodeEntry, PublishedLeadershipEnd
+from leader.protocol.calls import LeaseState, LeaseVerdict
+from leader.protocol.events import ClaimBlockReason, LeadershipEndCause
+from leader.protocol.resume import HolderFileScope
 from leader.protocol.runs import RunState, TickVerdict
 from leader.protocol.snapshot import (
     AgentView,
+    ElectionRole,
     ElectionView,
     HistoryView,
     IncidentView,
     InstanceView,
     JobView,
-    Leadership,
+    LeadershipStatus,
     LeadershipView,
     NodeView,
     PauseView,
-    Role,
     RunView,
     VitalsView,
     VoteView,
 )
-from leader.protocol.tick_claim import Decision
-from leader.server.source import About, HandedOver, Paused, Work
+from leader.protocol.tick_claim import ClaimDecision
+from leader.server.source import AgentIdentity, HandoverResult, PauseResult, RunningWork
 
 FIELDS = {
-    Leadership: "election node leader term holder remaining_ms unknown",
+    LeadershipStatus: "election node leader term holder remaining_ms unknown",
     VoteView: "instance state term holder standing_ms granted",
     ElectionView: "election role leader term since_ms remaining_ms priority preempt reason "
     "takeover_in_ms votes barred unknown",
@@ -51,35 +51,35 @@ FIELDS = {
     LeadershipView: "election term node began ended lasted_ms cause reason gap_ms",
     IncidentView: "kind at ms_ago duration_ms sentence",
     HistoryView: "leaderships incidents",
-    About: "cluster node lease_ms",
-    HandedOver: "election node term successor",
-    Paused: "pause warning",
-    Work: "election guarded jobs is_returning",
-    Entry: "node version generation started_ms incarnation contends sees_majority paused"
+    AgentIdentity: "cluster node lease_ms",
+    HandoverResult: "election node term successor",
+    PauseResult: "pause warning",
+    RunningWork: "election guarded jobs is_returning",
+    NodeEntry: "node version generation started_ms incarnation contends sees_majority paused"
     " fit reason vitals priorities roles processes ended ahead_s leaves",
-    EndTold: "election term cause reason",
-    Place: "boot machine directory cluster node configuration",
-    Pause: "reason by since_ms until_ms",
-    KeptLeadership: "election term node began_ms ended_ms lasted_ms cause reason since renewed "
+    PublishedLeadershipEnd: "election term cause reason",
+    HolderFileScope: "boot machine directory cluster node configuration",
+    NodePause: "reason by since_ms until_ms",
+    LeadershipHistoryEntry: "election term node began_ms ended_ms lasted_ms cause reason since renewed "
     "released unseen",
-    Incident: "kind at_ms duration_ms sentence",
-    Finding: "severity code what why remedy",
+    StallHistoryEntry: "kind at_ms duration_ms sentence",
+    DoctorFinding: "severity code what why remedy",
     JobsConfig: "users on_trouble",
     TlsConfig: "ca_file cert_file key_file pinned_file",
 }
 VALUES = {
-    Role: "holder candidate observer",
-    Severity: "info warning critical",
+    ElectionRole: "holder candidate observer",
+    FindingSeverity: "info warning critical",
     WatchdogMode: "off automatic required",
-    Decision: "yours taken overlaps missed",
+    ClaimDecision: "yours taken overlaps missed",
     RunState: "running done failed stopped interrupted taken missed",
     TickVerdict: "seen granted yours started not-holder",
-    State: "fresh held released",
-    Verdict: "observed granted changed not-released term-too-low not-holder other-configuration",
-    Cause: "released handed-over preempted paused unfit unguarded observes quorum-lost "
+    LeaseState: "fresh held released",
+    LeaseVerdict: "observed granted changed not-released term-too-low not-holder other-configuration",
+    LeadershipEndCause: "released handed-over preempted paused unfit unguarded observes quorum-lost "
     "frozen clock-jumped expired unseen",
-    Bar: "other-configuration two-servers",
-    Kind: "not-authenticated wrong-password no-password-set no-permission protected "
+    ClaimBlockReason: "other-configuration two-servers",
+    RedisProblemKind: "not-authenticated wrong-password no-password-set no-permission protected "
     "replica loading busy out-of-memory cannot-save too-few-replicas cluster "
     "sentinel evicts script-forgotten script-writes key too-many-clients "
     "unknown-command database unexpected protocol certificate plain-port tls "

@@ -19,30 +19,36 @@ from textual.widgets import Input, Static
 from leader.clock import SECOND_NS, wall_ms
 from leader.protocol.snapshot import AgentView, ElectionView
 from leader.sanitize import printable
-from leader.tui.election import explanation
+from leader.tui.election import election_report
 from leader.tui.status import headline, verdict_line
 from leader.tui.terminal import TerminalPage, to_text
 from leader.tui.top import dialogs
-from leader.tui.top.dialogs import HELP, Question, TextDialog
-from leader.tui.top.following import COST_SHARE, AgentOfTop, Away, Declined, Following
-from leader.tui.top.lines import Line
-from leader.tui.top.model import LastHeard
-from leader.tui.top.overview import Known, overview
-from leader.tui.top.panes import PANES, shown
-from leader.tui.top.widgets import Ascii, Board, LiveTable, put
+from leader.tui.top.dialogs import HELP, ConfirmationDialog, TextDialog
+from leader.tui.top.following import (
+    INTERVAL_TO_COST_RATIO,
+    AgentOfflineError,
+    AgentPoller,
+    RequestDeclinedError,
+    TopAgentClient,
+)
+from leader.tui.top.lines import ScreenLine
+from leader.tui.top.model import AgentStateCache
+from leader.tui.top.overview import OverviewData, render_overview
+from leader.tui.top.panes import PANES, filter_and_sort
+from leader.tui.top.widgets import AsciiFilter, LiveTable, OverviewWidget, update_if_changed
 
-TICK_S = 0.5
-NEWS_S = 10
-ROOM_FOR_EVENTS = 30
+REDRAW_INTERVAL_S = 0.5
+NOTIFICATION_S = 10
+MIN_HEIGHT_FOR_EVENTS = 30
 LATEST_EVENTS = 7
 OVERVIEW, ELECTIONS, EVENTS = 0, 1, 4
 """The number keys of these panes, which are also their indexes in `PANES`."""
-ORDER = (1, 5, 2, 3, 4)
+BLOCK_ORDER = (1, 5, 2, 3, 4)
 """The keys of the overview's blocks in reading order."""
-AWAY = "the agent does not answer, trying again"
+OFFLINE_MESSAGE = "the agent does not answer, trying again"
 
 
-class Top(App[None]):
+class TopApp(App[None]):
     """The Textual application behind `leader top`."""
 
     ENABLE_COMMAND_PALETTE = False
@@ -78,23 +84,23 @@ ModalScreen { align: center middle; background: ansi_default; }
 
     def __init__(
         self,
-        agent: AgentOfTop,
+        agent: TopAgentClient,
         now: Callable[[], int],
         wall_ms: Callable[[], int] = wall_ms,
         *,
         in_ascii: bool = False,
     ) -> None:
         super().__init__(ansi_color=True)
-        self.state = LastHeard()
+        self.state = AgentStateCache()
         self._agent, self._now, self._wall_ms = agent, now, wall_ms
-        self._following = Following(agent, self.state, now, self.draw, self._tell)
-        self._more_filters = [Ascii()] if in_ascii else []
-        self._pane, self._chosen = OVERVIEW, ELECTIONS
-        self._wanted = [""] * len(PANES)
+        self._poller = AgentPoller(agent, self.state, now, self.draw, self._show_notification)
+        self._more_filters = [AsciiFilter()] if in_ascii else []
+        self._pane, self._selected_block = OVERVIEW, ELECTIONS
+        self._row_filters = [""] * len(PANES)
         self._sorts: list[tuple[int | None, bool]] = [(None, False)] * len(PANES)
-        self._news = ""
-        self._news_ns = 0
-        self._drawn_ns = self._draw_ns = 0
+        self._notification = ""
+        self._notification_ns = 0
+        self._drawn_ns = self._draw_cost_ns = 0
 
     def get_line_filters(self) -> Sequence[LineFilter]:
         """Return the filters applied to each line before output."""
@@ -104,7 +110,7 @@ ModalScreen { align: center middle; background: ansi_default; }
         """Create the status lines, tabs, panes, key hints and filter input."""
         for name in ("head", "verdict", "tabs"):
             yield Static(id=name, markup=False)
-        yield Board(id="overview")
+        yield OverviewWidget(id="overview")
         yield LiveTable(id="pane")
         yield LiveTable(id="news", has_cursor=False)
         yield Static(id="keys", markup=False)
@@ -114,14 +120,14 @@ ModalScreen { align: center middle; background: ansi_default; }
         """Show the overview and start polling the agent."""
         self.query_one("#news").can_focus = False
         self.action_pane(OVERVIEW)
-        self.set_interval(TICK_S, self._tick)
-        self.run_worker(self._following.run())
+        self.set_interval(REDRAW_INTERVAL_S, self._tick)
+        self.run_worker(self._poller.run())
 
     # Drawing.
 
     def _tick(self) -> None:
         """Redraw the countdowns, less often if drawing is expensive."""
-        if self._now() - self._drawn_ns >= COST_SHARE * self._draw_ns:
+        if self._now() - self._drawn_ns >= INTERVAL_TO_COST_RATIO * self._draw_cost_ns:
             self.draw()
 
     def draw(self) -> None:
@@ -133,64 +139,72 @@ ModalScreen { align: center middle; background: ansi_default; }
         if isinstance(self.screen, TextDialog):
             self.screen.draw()
         self._drawn_ns = self._now()
-        self._draw_ns = self._drawn_ns - before
+        self._draw_cost_ns = self._drawn_ns - before
 
     def _draw(self) -> None:
         screen = self.screen_stack[0]
-        view, answers = self.state.aged(self._now()), self.state.answers
-        verdict = Text(AWAY, style="bold red")
+        view, is_online = self.state.status_at(self._now()), self.state.is_online
+        verdict = Text(OFFLINE_MESSAGE, style="bold red")
         if view is not None:
-            put(screen.query_one("#head", Static), to_text(headline(view)))
-            verdict = verdict_of(view) if answers else verdict
+            update_if_changed(screen.query_one("#head", Static), to_text(headline(view)))
+            verdict = verdict_text(view) if is_online else verdict
         is_overview = self._pane == OVERVIEW
         if is_overview and view is not None:
             verdict = Text("")
         line = screen.query_one("#verdict", Static)
-        put(line, self._line(verdict))
+        update_if_changed(line, self._status_line(verdict))
         line.display = bool(line.content)
-        put(screen.query_one("#tabs", Static), self._tabs(view))
-        news = screen.query_one("#news", LiveTable)
-        news.display = self.size.height >= ROOM_FOR_EVENTS and self._pane not in (EVENTS, OVERVIEW)
+        update_if_changed(screen.query_one("#tabs", Static), self._tabs(view))
+        events_table = screen.query_one("#news", LiveTable)
+        events_table.display = self.size.height >= MIN_HEIGHT_FOR_EVENTS and self._pane not in (
+            EVENTS,
+            OVERVIEW,
+        )
         if view is None:
             return
         if is_overview:
-            screen.query_one("#overview", Board).show(self._overview(view), dims=not answers)
+            screen.query_one("#overview", OverviewWidget).show(self._overview(view), dimmed=not is_online)
             return
         pane = PANES[self._pane]
-        column, backwards = self._sorts[self._pane]
-        rows = shown(
-            pane.rows(view, self.state.events), self._wanted[self._pane], column, backwards=backwards
+        column, reverse = self._sorts[self._pane]
+        rows = filter_and_sort(
+            pane.rows(view, self.state.events), self._row_filters[self._pane], column, reverse=reverse
         )
-        mark = "v" if backwards else "^"
+        mark = "v" if reverse else "^"
         titles = tuple(f"{t}{mark}" if i == column else t for i, t in enumerate(pane.titles))
-        screen.query_one("#pane", LiveTable).show(titles, rows, dims=not answers)
-        if news.display:
+        screen.query_one("#pane", LiveTable).show(titles, rows, dimmed=not is_online)
+        if events_table.display:
             latest = [*islice(self.state.events, LATEST_EVENTS)]
-            news.show(PANES[EVENTS].titles, PANES[EVENTS].rows(view, latest), dims=not answers)
+            events_table.show(PANES[EVENTS].titles, PANES[EVENTS].rows(view, latest), dimmed=not is_online)
 
-    def _overview(self, view: AgentView) -> Callable[[Size], list[Line]]:
+    def _overview(self, view: AgentView) -> Callable[[Size], list[ScreenLine]]:
         """Return a function that lays out the overview for a given size."""
         now = self._now()
-        agent = replace(view, jobs=self.state.runs(view.jobs, now))
-        known = Known(agent, self.state.past(now), self._wall_ms(), "" if self.state.answers else AWAY)
-        return lambda size: overview(known, size, self._chosen)
+        agent = replace(view, jobs=self.state.with_earlier_runs(view.jobs, now))
+        data = OverviewData(
+            agent,
+            self.state.history_at(now),
+            self._wall_ms(),
+            "" if self.state.is_online else OFFLINE_MESSAGE,
+        )
+        return lambda size: render_overview(data, size, self._selected_block)
 
     def _tabs(self, view: AgentView | None) -> Text:
         line = Text(no_wrap=True)
         for number, pane in enumerate(PANES):
             line.append(f"{number}:{pane.name}", style="bold reverse" if number == self._pane else "")
             line.append("  ")
-        if self._wanted[self._pane]:
-            line.append(f"/{printable(self._wanted[self._pane])}", style="bold yellow")
-        return line if view is not None or not self.state.answers else Text("")
+        if self._row_filters[self._pane]:
+            line.append(f"/{printable(self._row_filters[self._pane])}", style="bold yellow")
+        return line if view is not None or not self.state.is_online else Text("")
 
-    def _line(self, verdict: Text) -> Text:
+    def _status_line(self, verdict: Text) -> Text:
         """Return the latest notification while it is recent and the agent responds, else the verdict."""
-        is_new = self._news and self._now() - self._news_ns < NEWS_S * SECOND_NS
-        return Text(self._news, style="bold") if is_new and self.state.answers else verdict
+        is_new = self._notification and self._now() - self._notification_ns < NOTIFICATION_S * SECOND_NS
+        return Text(self._notification, style="bold") if is_new and self.state.is_online else verdict
 
-    def _tell(self, sentence: str) -> None:
-        self._news, self._news_ns = printable(sentence), self._now()
+    def _show_notification(self, message: str) -> None:
+        self._notification, self._notification_ns = printable(message), self._now()
         self.draw()
 
     def on_resize(self) -> None:
@@ -205,12 +219,12 @@ ModalScreen { align: center middle; background: ansi_default; }
 
     def action_pane(self, number: int) -> None:
         """Switch to the pane with this number."""
-        self._pane, self._news = number, ""
+        self._pane, self._notification = number, ""
         self.screen.set_class(number == OVERVIEW, "overview")
         self.query_one("#keys", Static).update(
-            dialogs.keys(dialogs.OVERVIEW_KEYS if number == OVERVIEW else dialogs.KEYS)
+            dialogs.key_hints(dialogs.OVERVIEW_KEYS if number == OVERVIEW else dialogs.KEYS)
         )
-        self.query_one("#pane", LiveTable).begin()
+        self.query_one("#pane", LiveTable).reset()
         self._focus()
         self.draw()
 
@@ -219,26 +233,26 @@ ModalScreen { align: center middle; background: ansi_default; }
 
     def action_choose(self, by: int) -> None:
         """Move the selection among the blocks of the overview."""
-        self._chosen = ORDER[(ORDER.index(self._chosen) + by) % len(ORDER)]
+        self._selected_block = BLOCK_ORDER[(BLOCK_ORDER.index(self._selected_block) + by) % len(BLOCK_ORDER)]
         self.draw()
 
-    def _open(self) -> None:
+    def _open_selected_block(self) -> None:
         """Open the pane of the selected block if the overview is showing."""
         if self._pane == OVERVIEW:
-            self.action_pane(self._chosen)
+            self.action_pane(self._selected_block)
 
     def action_filter(self) -> None:
         """Open the input for filtering rows."""
-        self._open()
+        self._open_selected_block()
         field = self.query_one("#filter", Input)
-        field.value, field.display = self._wanted[self._pane], True
+        field.value, field.display = self._row_filters[self._pane], True
         self.query_one("#keys").display = False
         field.focus()
 
     def on_input_changed(self, changed: Input.Changed) -> None:
         """Apply the filter as the user types."""
         if changed.input.display:
-            self._wanted[self._pane] = changed.value
+            self._row_filters[self._pane] = changed.value
             self.draw()
 
     def on_input_submitted(self) -> None:
@@ -247,8 +261,10 @@ ModalScreen { align: center middle; background: ansi_default; }
 
     def action_unfilter(self) -> None:
         """Clear the filter and notification, or return to the overview if there is nothing to clear."""
-        is_done = not (self._wanted[self._pane] or self._news or self.query_one("#filter").display)
-        self._wanted[self._pane], self._news = "", ""
+        is_done = not (
+            self._row_filters[self._pane] or self._notification or self.query_one("#filter").display
+        )
+        self._row_filters[self._pane], self._notification = "", ""
         self._close_filter()
         if is_done:
             self.action_pane(OVERVIEW)
@@ -261,17 +277,20 @@ ModalScreen { align: center middle; background: ansi_default; }
 
     def action_sort(self) -> None:
         """Sort by the next column; after the last one, restore the agent's order."""
-        self._open()
+        self._open_selected_block()
         column, _ = self._sorts[self._pane]
-        following = 0 if column is None else column + 1
-        self._sorts[self._pane] = (following if following < len(PANES[self._pane].titles) else None, False)
+        next_column = 0 if column is None else column + 1
+        self._sorts[self._pane] = (
+            next_column if next_column < len(PANES[self._pane].titles) else None,
+            False,
+        )
         self.draw()
 
     def action_reverse(self) -> None:
         """Reverse the sort order."""
-        self._open()
-        column, backwards = self._sorts[self._pane]
-        self._sorts[self._pane] = (column or 0, not backwards)
+        self._open_selected_block()
+        column, reverse = self._sorts[self._pane]
+        self._sorts[self._pane] = (column or 0, not reverse)
         self.draw()
 
     def action_help(self) -> None:
@@ -280,28 +299,32 @@ ModalScreen { align: center middle; background: ansi_default; }
 
     def action_explain(self) -> None:
         """Show details of the selected election or, in the overview, open the selected block."""
-        election = self._election()
+        election = self._selected_election()
         if self._pane == OVERVIEW:
-            self._open()
+            self._open_selected_block()
         elif election is not None:
             name = election.election
-            self.push_screen(TextDialog(lambda: self._explained(name)))
+            self.push_screen(TextDialog(lambda: self._election_details(name)))
 
-    def _explained(self, name: str) -> RenderableType:
-        view, election = self.state.aged(self._now()), self._named(name)
+    def _election_details(self, name: str) -> RenderableType:
+        view, election = self.state.status_at(self._now()), self._find_election(name)
         if view is None or election is None:
             return f"election {name} no longer exists"
-        return TerminalPage(explanation(view, election))
+        return TerminalPage(election_report(view, election))
 
-    def _election(self) -> ElectionView | None:
+    def _selected_election(self) -> ElectionView | None:
         """Return the election under the cursor or, in the overview, the cluster's only election."""
-        view = self.state.aged(self._now())
+        view = self.state.status_at(self._now())
         if self._pane == OVERVIEW and view is not None and len(view.elections) == 1:
             return view.elections[0]
-        return self._named(self.query_one("#pane", LiveTable).selected) if self._pane == ELECTIONS else None
+        return (
+            self._find_election(self.query_one("#pane", LiveTable).selected)
+            if self._pane == ELECTIONS
+            else None
+        )
 
-    def _named(self, name: str) -> ElectionView | None:
-        view = self.state.aged(self._now())
+    def _find_election(self, name: str) -> ElectionView | None:
+        view = self.state.status_at(self._now())
         elections = () if view is None else view.elections
         return next((election for election in elections if election.election == name), None)
 
@@ -309,56 +332,58 @@ ModalScreen { align: center middle; background: ansi_default; }
 
     def action_step_down(self) -> None:
         """Step down from the selected election after confirmation."""
-        election, view = self._election(), self.state.view
+        election, view = self._selected_election(), self.state.view
         if election is None or view is None:
-            self._tell("choose an election in pane 1 first")
-        elif why := dialogs.elsewhere(view, election):
-            self._tell(why)
+            self._show_notification("choose an election in pane 1 first")
+        elif error := dialogs.step_down_error(view, election):
+            self._show_notification(error)
         else:
             name = election.election
-            self._ask(
-                dialogs.step_down(view, election),
+            self._confirm_and_send(
+                dialogs.step_down_prompt(view, election),
                 lambda: self._agent.step_down(name),
-                lambda answer: f"{answer.get('successor') or 'another node'} may lead {name} now",
+                lambda response: f"{response.get('successor') or 'another node'} may lead {name} now",
             )
 
     def action_pause(self) -> None:
         """Pause this node after confirmation."""
         view = self.state.view
         if view is not None:
-            told = f"{view.node} is paused; u resumes it"
-            self._ask(dialogs.pause(view), self._agent.pause, lambda _: told)
+            message = f"{view.node} is paused; u resumes it"
+            self._confirm_and_send(dialogs.pause_prompt(view), self._agent.pause, lambda _: message)
 
     def action_resume(self) -> None:
         """Resume this node after confirmation."""
         view = self.state.view
         if view is not None:
-            told = {True: f"{view.node} may lead again", False: f"{view.node} is not paused"}
-            self._ask(
-                dialogs.resume(view), self._agent.resume, lambda answer: told[bool(answer.get("resumed"))]
+            message = {True: f"{view.node} may lead again", False: f"{view.node} is not paused"}
+            self._confirm_and_send(
+                dialogs.resume_prompt(view),
+                self._agent.resume,
+                lambda response: message[bool(response.get("resumed"))],
             )
 
-    def _ask(
+    def _confirm_and_send(
         self,
-        sentence: str,
-        act: Callable[[], Coroutine[Any, Any, Any]],
-        told: Callable[[Any], str],
+        prompt: str,
+        send: Callable[[], Coroutine[Any, Any, Any]],
+        describe: Callable[[Any], str],
     ) -> None:
-        async def ask() -> None:
-            if not await self.push_screen_wait(Question(sentence)):
-                self._tell("nothing was done")
+        async def confirm() -> None:
+            if not await self.push_screen_wait(ConfirmationDialog(prompt)):
+                self._show_notification("nothing was done")
                 return
-            self._tell("asking the agent ...")
+            self._show_notification("asking the agent ...")
             try:
-                self._tell(told(await act()))
-            except (Away, Declined) as error:
-                self._tell(str(error))
-            self._following.ask_anew()
+                self._show_notification(describe(await send()))
+            except (AgentOfflineError, RequestDeclinedError) as error:
+                self._show_notification(str(error))
+            self._poller.refresh_now()
 
-        self.run_worker(ask())
+        self.run_worker(confirm())
 
 
-def verdict_of(view: AgentView) -> Text:
+def verdict_text(view: AgentView) -> Text:
     """Return the quorum summary, with a warning if this node is paused or fails its health check."""
     line = to_text(verdict_line(view))
     if view.pause is not None:

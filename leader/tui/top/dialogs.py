@@ -11,12 +11,12 @@ from textual.containers import VerticalScroll
 from textual.screen import ModalScreen
 from textual.widgets import Static
 
-from leader.protocol.snapshot import AgentView, ElectionView, Role
+from leader.protocol.snapshot import AgentView, ElectionRole, ElectionView
 
 
-def elsewhere(view: AgentView, election: ElectionView) -> str:
+def step_down_error(view: AgentView, election: ElectionView) -> str:
     """Explain why this node cannot step down and which node can; return "" if it is the leader."""
-    if election.role is Role.HOLDER:
+    if election.role is ElectionRole.HOLDER:
         return ""
     name, leader = election.election, election.leader
     nobody = f"who does is unknown: {election.unknown}" if election.unknown else "nobody leads it"
@@ -24,7 +24,7 @@ def elsewhere(view: AgentView, election: ElectionView) -> str:
     return f"{view.node} does not lead {name}; {where}"
 
 
-def step_down(view: AgentView, election: ElectionView) -> str:
+def step_down_prompt(view: AgentView, election: ElectionView) -> str:
     """Return the confirmation prompt for stepping down."""
     return (
         f"{view.node} hands {election.election} over (term {election.term}) to the best-ranked "
@@ -33,14 +33,14 @@ def step_down(view: AgentView, election: ElectionView) -> str:
     )
 
 
-def pause(view: AgentView) -> str:
+def pause_prompt(view: AgentView) -> str:
     """Return the confirmation prompt for pausing this node."""
-    led = [election.election for election in view.elections if election.role is Role.HOLDER]
-    over = f"hands over {', '.join(led)}, and " if led else ""
-    return f"{view.node} {over}leads nothing until it is resumed, also after a restart."
+    led = [election.election for election in view.elections if election.role is ElectionRole.HOLDER]
+    hand_over = f"hands over {', '.join(led)}, and " if led else ""
+    return f"{view.node} {hand_over}leads nothing until it is resumed, also after a restart."
 
 
-def resume(view: AgentView) -> str:
+def resume_prompt(view: AgentView) -> str:
     """Return the confirmation prompt for resuming this node."""
     return f"{view.node} may lead again, and contends by its priority."
 
@@ -60,13 +60,13 @@ p, u                  pause, resume this node (asks)
 runs of jobs          ✔ done  ✘ failed  ○ missed  ▸ running"""
 
 
-def keys(line: str) -> Text:
+def key_hints(line: str) -> Text:
     """Style a line of alternating keys and actions, with the keys in bold."""
     words = enumerate(line.split())
-    return Text(" ").join(Text(word, style="" if place % 2 else "bold") for place, word in words)
+    return Text(" ").join(Text(word, style="" if index % 2 else "bold") for index, word in words)
 
 
-class Question(ModalScreen[bool]):
+class ConfirmationDialog(ModalScreen[bool]):
     """A dialog that describes an action and returns True only if the user presses y."""
 
     BINDINGS: ClassVar[list[BindingType]] = [
@@ -74,13 +74,13 @@ class Question(ModalScreen[bool]):
         ("n,escape,q,enter", "answer(False)"),
     ]
 
-    def __init__(self, sentence: str) -> None:
+    def __init__(self, prompt: str) -> None:
         super().__init__()
-        self._sentence = sentence
+        self._prompt = prompt
 
     def compose(self) -> ComposeResult:
         """Create the prompt with its two choices."""
-        yield Static(f"{self._sentence}\n\ny: confirm    n: cancel", classes="dialog", markup=False)
+        yield Static(f"{self._prompt}\n\ny: confirm    n: cancel", classes="dialog", markup=False)
 
     def action_answer(self, answer: bool) -> None:  # noqa: FBT001 - key bindings pass it by position
         """Close the dialog with the user's choice."""

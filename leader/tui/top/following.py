@@ -9,25 +9,25 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequenc
 from typing import Any, Protocol
 
 from leader.clock import SECOND_NS
-from leader.tui.top.model import LastHeard
+from leader.tui.top.model import AgentStateCache
 
 REFRESH_S = 1.0
-RECALL_S = 5.0
+HISTORY_REFRESH_S = 5.0
 """The polling interval for history and jobs, which other nodes update without a local event."""
-COST_SHARE = 100
+INTERVAL_TO_COST_RATIO = 100
 """The minimum ratio of refresh interval to refresh cost, so that large clusters are polled less often."""
 RETRY_S = 0.25
 
 
-class Away(Exception):
+class AgentOfflineError(Exception):
     """Raised when the agent does not respond."""
 
 
-class Declined(Exception):
+class RequestDeclinedError(Exception):
     """Raised with the agent's error message when it rejects a request."""
 
 
-class AgentOfTop(Protocol):
+class TopAgentClient(Protocol):
     """The requests that `leader top` sends to the local agent.
 
     All methods may raise `AgentOfflineError`, and all but `events` may raise `RequestDeclinedError`.
@@ -55,87 +55,90 @@ class AgentOfTop(Protocol):
         """Allow this node to lead again."""
 
 
-class Following:
+class AgentPoller:
     """Keep the cached agent state current, calling `draw` after updates and `notify` with errors."""
 
     def __init__(
         self,
-        agent: AgentOfTop,
-        state: LastHeard,
+        agent: TopAgentClient,
+        state: AgentStateCache,
         now: Callable[[], int],
         draw: Callable[[], None],
-        tell: Callable[[str], None],
+        notify: Callable[[str], None],
     ) -> None:
         self._agent, self._state, self._now = agent, state, now
-        self._draw, self._tell = draw, tell
+        self._draw, self._notify = draw, notify
         self._changes = [asyncio.Event(), asyncio.Event()]
 
-    def ask_anew(self) -> None:
+    def refresh_now(self) -> None:
         """Trigger an immediate refresh of status, history and jobs."""
         for change in self._changes:
             change.set()
 
     async def run(self) -> None:
         """Follow the agent until cancelled."""
-        status, past = self._changes
+        status, history = self._changes
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._follow())
-            tasks.create_task(self._refresh(status, REFRESH_S, [(self._status, self._state.hear)]))
-            recalled = [(self._agent.history, self._state.recall), (self._agent.jobs, self._state.count)]
-            tasks.create_task(self._refresh(past, RECALL_S, recalled))
+            tasks.create_task(self._refresh(status, REFRESH_S, [(self._status, self._state.update_status)]))
+            requests = [
+                (self._agent.history, self._state.update_history),
+                (self._agent.jobs, self._state.update_jobs),
+            ]
+            tasks.create_task(self._refresh(history, HISTORY_REFRESH_S, requests))
 
     async def _follow(self) -> None:
         while True:
-            with contextlib.suppress(Away):
+            with contextlib.suppress(AgentOfflineError):
                 async for event in self._agent.events():
-                    self._hear(event)
-            self._lose()
+                    self._handle_event(event)
+            self._mark_offline()
             await asyncio.sleep(RETRY_S)
 
     async def _status(self) -> Mapping[str, Any]:
         """Request the status. This also detects a frozen agent, whose event stream stays open."""
         try:
             return await self._agent.status()
-        except Away:
-            self._lose()
+        except AgentOfflineError:
+            self._mark_offline()
             raise
 
-    def _lose(self) -> None:
-        self._state.answers = False
+    def _mark_offline(self) -> None:
+        self._state.is_online = False
         self._draw()
 
-    def _hear(self, event: Mapping[str, Any]) -> None:
+    def _handle_event(self, event: Mapping[str, Any]) -> None:
         if event.get("event") == "snapshot":
-            self._take(event["status"], self._state.hear)
+            self._apply_response(event["status"], self._state.update_status)
             self._changes[1].set()
         elif event.get("event") not in ("dropped", "ended"):
-            self._state.note(event)
-            self.ask_anew()
+            self._state.add_event(event)
+            self.refresh_now()
 
     async def _refresh(
         self,
         change: asyncio.Event,
-        every_s: float,
-        wanted: Sequence[tuple[Callable[[], Awaitable[Any]], Callable[[Any, int], None]]],
+        interval_s: float,
+        requests: Sequence[tuple[Callable[[], Awaitable[Any]], Callable[[Any, int], None]]],
     ) -> None:
         """Send the requests after each change and periodically, less often if processing is expensive."""
         cost_s = 0.0
         while True:
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(max(every_s, COST_SHARE * cost_s)):
+                async with asyncio.timeout(max(interval_s, INTERVAL_TO_COST_RATIO * cost_s)):
                     await change.wait()
             change.clear()
             cost_s = 0.0
-            for ask, take in wanted if self._state.view else ():
-                with contextlib.suppress(Away, Declined):
-                    document = await ask()
+            for fetch, store in requests if self._state.view else ():
+                with contextlib.suppress(AgentOfflineError, RequestDeclinedError):
+                    document = await fetch()
                     before = self._now()
-                    self._take(document, take)
+                    self._apply_response(document, store)
                     cost_s += (self._now() - before) / SECOND_NS
 
-    def _take(self, document: Any, take: Callable[[Any, int], None]) -> None:  # noqa: ANN401 - JSON
+    def _apply_response(self, document: Any, store: Callable[[Any, int], None]) -> None:  # noqa: ANN401 - JSON
         try:
-            take(document, self._now())
+            store(document, self._now())
         except ValueError as error:
-            self._tell(f"the agent runs a different version ({error}): restart it")
+            self._notify(f"the agent runs a different version ({error}): restart it")
         self._draw()

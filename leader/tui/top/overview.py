@@ -14,49 +14,49 @@ from rich.cells import cell_len, set_cell_size
 from leader.clock import utc_iso
 from leader.protocol.snapshot import AgentView, HistoryView
 from leader.sanitize import printable
-from leader.tui.health import JudgedHealth, NagiosState, troubles
-from leader.tui.table import Cell, Column, Row, Table
+from leader.tui.health import HealthInputs, NagiosState, find_problems
+from leader.tui.table import StyledText, TableColumn, TableData, TableRow
 from leader.tui.top import rows
-from leader.tui.top.lines import Line, line_width, table_lines, truncate, wrap
-from leader.tui.top.past import happenings
+from leader.tui.top.lines import ScreenLine, line_width, table_lines, truncate, wrap
+from leader.tui.top.past import build_timeline
 
 BADGES = {
     NagiosState.OK: (" healthy  ", "bold black on green"),
-    NagiosState.WARNING: (" WARNING  ", rows.LOOK),
+    NagiosState.WARNING: (" WARNING  ", rows.WARNING_STYLE),
     NagiosState.CRITICAL: (" CRITICAL ", "bold white on red"),
 }
-LINES_FOR_TROUBLE = 7
+HEADING_HEIGHT_DIVISOR = 7
 """The heading may use one in this many screen lines to list problems."""
-ROOMY = 80
+MIN_WIDTH_FOR_CLUSTER = 80
 """On narrower screens the heading omits the cluster name."""
-ROOMY_LINES = 30
-SIDE_BY_SIDE = 120
+MIN_HEIGHT_FOR_SPACING = 30
+MIN_TWO_COLUMN_WIDTH = 120
 """The minimum screen width for two columns of blocks."""
 GAP = 3
 RULE = "─"
-FEWEST = 2
+MIN_BLOCK_HEIGHT = 2
 """A block is omitted unless its title and one row fit."""
 Item = TypeVar("Item")
 
 
 @dataclass(frozen=True, slots=True)
-class Known:
+class OverviewData:
     """The input of the overview: status, history, wall-clock time, and an error if the agent is offline."""
 
     agent: AgentView
     history: HistoryView
     wall_ms: int
-    away: str = ""
+    offline_message: str = ""
 
 
 @dataclass(frozen=True, slots=True)
-class Block:
+class OverviewBlock:
     """A titled section of the overview; `head(n)` builds a table of the first n of its `count` rows."""
 
     key: int
     title: str
     count: int
-    first: Callable[[int], Table]
+    head: Callable[[int], TableData]
     note: str = ""
 
     @property
@@ -64,7 +64,7 @@ class Block:
         """The number of lines needed for the title and all rows."""
         return 1 + self.count
 
-    def lines(self, height: int, width: int, chosen: int) -> list[Line]:
+    def lines(self, height: int, width: int, selected: int) -> list[ScreenLine]:
         """Return the title and the rows that fit; the title counts the omitted rows."""
         rows, shown = self._rows(height - 1, width)
         name = f"{self.key} {self.title}"
@@ -72,107 +72,127 @@ class Block:
         note = truncate("  ".join(filter(None, (counted, self.note))), max(1, width - len(name) - 2))
         rule = RULE * (width - len(name) - cell_len(note) - 2 - bool(note))
         title = (
-            Cell(name, "bold reverse" if self.key == chosen else "bold"),
-            Cell(f"  {note} " if note else "  "),
-            Cell(rule, "dim"),
+            StyledText(name, "bold reverse" if self.key == selected else "bold"),
+            StyledText(f"  {note} " if note else "  "),
+            StyledText(rule, "dim"),
         )
         return [title, *rows]
 
-    def _rows(self, height: int, width: int) -> tuple[list[Line], int]:
+    def _rows(self, height: int, width: int) -> tuple[list[ScreenLine], int]:
         """Return the lines and the number of rows shown, placing short rows side by side if necessary."""
-        lines = table_lines(self.first(min(self.count, height)), width)
-        beside = (width + GAP) // (max(map(line_width, lines), default=width) + GAP)
-        if self.count <= height or beside < 2:  # noqa: PLR2004 - there is nothing to put beside
+        lines = table_lines(self.head(min(self.count, height)), width)
+        per_line = (width + GAP) // (max(map(line_width, lines), default=width) + GAP)
+        if self.count <= height or per_line < 2:  # noqa: PLR2004 - there is nothing to put beside
             return lines, len(lines)
-        each = (width + GAP) // beside - GAP
-        lines = table_lines(self.first(min(self.count, height * beside)), each)
+        column_width = (width + GAP) // per_line - GAP
+        lines = table_lines(self.head(min(self.count, height * per_line)), column_width)
         columns = [lines[start : start + height] for start in range(0, len(lines), height)]
-        return [_joined(row, each) for row in zip_longest(*columns, fillvalue=())], len(lines)
+        return [_join(row, column_width) for row in zip_longest(*columns, fillvalue=())], len(lines)
 
 
-def overview(known: Known, size: tuple[int, int], chosen: int) -> list[Line]:
+def render_overview(data: OverviewData, size: tuple[int, int], selected: int) -> list[ScreenLine]:
     """Lay out the overview for a (width, height), highlighting the selected block's title."""
     width, height = size
-    heading = _heading(known, width, max(1, height // LINES_FOR_TROUBLE))
-    if height >= ROOMY_LINES:
+    heading = _heading(data, width, max(1, height // HEADING_HEIGHT_DIVISOR))
+    if height >= MIN_HEIGHT_FOR_SPACING:
         heading.append(())
-    blocks, past = _blocks(known)
-    return [*heading, *laid_out(blocks, past, (width, height - len(heading)), chosen)]
+    blocks, timeline = _blocks(data)
+    return [*heading, *arrange_blocks(blocks, timeline, (width, height - len(heading)), selected)]
 
 
-def _blocks(known: Known) -> tuple[list[list[Block]], Block]:
+def _blocks(data: OverviewData) -> tuple[list[list[OverviewBlock]], OverviewBlock]:
     """Return the two columns of upper blocks and the timeline block below them."""
-    agent, history = known.agent, known.history
-    reigns = rows.Reigns.of(agent, history, known.wall_ms)
-    today = utc_iso(known.wall_ms)
+    agent, history = data.agent, data.history
+    leaders = rows.LeadershipSummary.from_views(agent, history, data.wall_ms)
+    today = utc_iso(data.wall_ms)
     jobs = [job for job in agent.jobs if job.runs]
     elections = _block(
         1,
         "ELECTIONS",
-        rows.ELECTION,
+        rows.ELECTION_COLUMNS,
         agent.elections,
         partial(rows.election_rank, agent),
-        partial(rows.election, agent, reigns),
+        partial(rows.election_row, agent, leaders),
     )
     nodes = _block(
         2,
         "NODES",
-        rows.NODE,
+        rows.NODE_COLUMNS,
         agent.nodes,
-        partial(rows.node_rank, agent, reigns),
-        partial(rows.node, agent, reigns),
+        partial(rows.node_rank, agent, leaders),
+        partial(rows.node_row, agent, leaders),
     )
-    servers = _block(3, "SERVERS", rows.SERVER, agent.instances, rows.votes_well, rows.server, agent.verdict)
-    past = _block(4, "RECENT EVENTS", rows.PAST, happenings(history, jobs), None, partial(rows.past, today))
+    servers = _block(
+        3,
+        "SERVERS",
+        rows.SERVER_COLUMNS,
+        agent.instances,
+        rows.is_server_healthy,
+        rows.server_row,
+        agent.verdict,
+    )
+    timeline = _block(
+        4,
+        "RECENT EVENTS",
+        rows.TIMELINE_COLUMNS,
+        build_timeline(history, jobs),
+        None,
+        partial(rows.timeline_row, today),
+    )
     return [
-        [elections, _block(5, "JOBS", rows.JOB, jobs, rows.runs_well, rows.job)],
+        [elections, _block(5, "JOBS", rows.JOB_COLUMNS, jobs, rows.is_job_healthy, rows.job_row)],
         [nodes, servers],
-    ], past
+    ], timeline
 
 
 def _block(  # noqa: PLR0913, PLR0917 - one argument per property of a block
     key: int,
     title: str,
-    columns: Sequence[Column],
-    things: Sequence[Item],
+    columns: Sequence[TableColumn],
+    items: Sequence[Item],
     rank: Callable[[Item], int] | None,
-    row: Callable[[Item], Row],
+    row: Callable[[Item], TableRow],
     note: str = "",
-) -> Block:
+) -> OverviewBlock:
     """Build a block with one row per item, lowest rank first."""
-    in_order = things if rank is None else sorted(things, key=rank)
+    in_order = items if rank is None else sorted(items, key=rank)
 
-    def first(number: int) -> Table:
-        table = Table(*columns)
-        for thing in in_order[:number]:
-            table.add_row(*row(thing))
+    def first(number: int) -> TableData:
+        table = TableData(*columns)
+        for item in in_order[:number]:
+            table.add_row(*row(item))
         return table
 
-    return Block(key, title, len(things), first, printable(note))
+    return OverviewBlock(key, title, len(items), first, printable(note))
 
 
-def _heading(known: Known, width: int, most: int) -> list[Line]:
+def _heading(data: OverviewData, width: int, max_lines: int) -> list[ScreenLine]:
     """Summarize the cluster's health in at most `max_lines`, with node and time on the right."""
-    agent = known.agent
-    health = JudgedHealth(agent, agent.elections, agent.jobs, known.history.incidents)
-    found = [(NagiosState.CRITICAL, known.away)] if known.away else troubles(health)
-    who = truncate(printable(f"{agent.cluster}  {agent.node}" if width >= ROOMY else agent.node), width // 4)
-    where = f"  {who}  {utc_iso(known.wall_ms)[11:19]}"
-    lines: list[Line] = []
-    for place, (severity, sentence) in enumerate(found or [(NagiosState.OK, agent.verdict)]):
+    agent = data.agent
+    health = HealthInputs(agent, agent.elections, agent.jobs, data.history.incidents)
+    problems = (
+        [(NagiosState.CRITICAL, data.offline_message)] if data.offline_message else find_problems(health)
+    )
+    origin = truncate(
+        printable(f"{agent.cluster}  {agent.node}" if width >= MIN_WIDTH_FOR_CLUSTER else agent.node),
+        width // 4,
+    )
+    corner = f"  {origin}  {utc_iso(data.wall_ms)[11:19]}"
+    lines: list[ScreenLine] = []
+    for index, (severity, message) in enumerate(problems or [(NagiosState.OK, agent.verdict)]):
         badge, style = BADGES[severity]
-        room = max(1, width - len(badge) - 1 - (0 if lines else cell_len(where)))
-        more = f"; {len(found) - place - 1} more" if place + 1 < len(found) else ""
-        parts = wrap(printable(sentence), room)
-        if len(lines) + len(parts) + bool(more) > most:
-            left = most - len(lines)
+        available = max(1, width - len(badge) - 1 - (0 if lines else cell_len(corner)))
+        more = f"; {len(problems) - index - 1} more" if index + 1 < len(problems) else ""
+        parts = wrap(printable(message), available)
+        if len(lines) + len(parts) + bool(more) > max_lines:
+            left = max_lines - len(lines)
             last = " ".join(parts[left - 1 :])
-            parts = [*parts[: left - 1], truncate(last, max(1, room - len(more))) + more]
+            parts = [*parts[: left - 1], truncate(last, max(1, available - len(more))) + more]
         for number, part in enumerate(parts):
-            end = where if not lines else ""
-            mark = Cell(badge, style) if number == 0 else Cell(" " * len(badge))
-            lines.append((mark, Cell(" " + set_cell_size(part, room) + end)))
-        if len(lines) >= most:
+            end = corner if not lines else ""
+            mark = StyledText(badge, style) if number == 0 else StyledText(" " * len(badge))
+            lines.append((mark, StyledText(" " + set_cell_size(part, available) + end)))
+        if len(lines) >= max_lines:
             break
     return lines
 
@@ -180,45 +200,45 @@ def _heading(known: Known, width: int, most: int) -> list[Line]:
 # Layout.
 
 
-def laid_out(
-    sides: Sequence[Sequence[Block]], below: Block, size: tuple[int, int], chosen: int
-) -> list[Line]:
+def arrange_blocks(
+    sides: Sequence[Sequence[OverviewBlock]], below: OverviewBlock, size: tuple[int, int], selected: int
+) -> list[ScreenLine]:
     """Arrange the blocks in columns on a wide screen, or in one stack on a narrow one."""
     width, height = size
-    if width < SIDE_BY_SIDE:
-        return _stacked([*(block for side in sides for block in side), below], height, width, chosen)
-    room = height - min(below.height, height // 3)
-    each = (width - GAP * (len(sides) - 1)) // len(sides)
-    columns = [_stacked(side, room, each, chosen) for side in sides]
-    upper = [_joined(lines, each) for lines in zip_longest(*columns, fillvalue=())]
-    gap: list[Line] = [()] if len(upper) + below.height < height else []
-    return [*upper, *gap, *_stacked([below], height - len(upper) - len(gap), width, chosen)]
+    if width < MIN_TWO_COLUMN_WIDTH:
+        return _stack([*(block for side in sides for block in side), below], height, width, selected)
+    available = height - min(below.height, height // 3)
+    column_width = (width - GAP * (len(sides) - 1)) // len(sides)
+    columns = [_stack(side, available, column_width, selected) for side in sides]
+    upper = [_join(lines, column_width) for lines in zip_longest(*columns, fillvalue=())]
+    gap: list[ScreenLine] = [()] if len(upper) + below.height < height else []
+    return [*upper, *gap, *_stack([below], height - len(upper) - len(gap), width, selected)]
 
 
-def _stacked(blocks: Sequence[Block], height: int, width: int, chosen: int) -> list[Line]:
+def _stack(blocks: Sequence[OverviewBlock], height: int, width: int, selected: int) -> list[ScreenLine]:
     """Stack blocks vertically, separated by blank lines if everything fits."""
-    blocks = blocks[: max(0, height // FEWEST)]
-    is_roomy = sum(block.height for block in blocks) + len(blocks) - 1 <= height
-    lines: list[Line] = []
-    for block, room in zip(blocks, shares([block.height for block in blocks], height), strict=True):
-        if lines and is_roomy:
+    blocks = blocks[: max(0, height // MIN_BLOCK_HEIGHT)]
+    has_spacing = sum(block.height for block in blocks) + len(blocks) - 1 <= height
+    lines: list[ScreenLine] = []
+    for block, available in zip(blocks, fair_shares([block.height for block in blocks], height), strict=True):
+        if lines and has_spacing:
             lines.append(())
-        lines += block.lines(room, width, chosen)
+        lines += block.lines(available, width, selected)
     return lines
 
 
-def shares(wanted: Sequence[int], room: int) -> list[int]:
+def fair_shares(requested: Sequence[int], available: int) -> list[int]:
     """Divide space with max-min fairness: grant small requests in full and split the rest equally."""
-    given = [0] * len(wanted)
-    modest_first = sorted(range(len(wanted)), key=lambda place: wanted[place])
-    for served, place in enumerate(modest_first):
-        given[place] = min(wanted[place], (room - sum(given)) // (len(wanted) - served))
+    given = [0] * len(requested)
+    smallest_first = sorted(range(len(requested)), key=lambda index: requested[index])
+    for served, index in enumerate(smallest_first):
+        given[index] = min(requested[index], (available - sum(given)) // (len(requested) - served))
     return given
 
 
-def _joined(lines: Sequence[Line], width: int) -> Line:
+def _join(lines: Sequence[ScreenLine], width: int) -> ScreenLine:
     """Join lines side by side, padding each to `width`."""
-    joined: list[Cell] = []
+    joined: list[StyledText] = []
     for line in lines:
-        joined += [*line, Cell(" " * (width - line_width(line) + GAP))]
+        joined += [*line, StyledText(" " * (width - line_width(line) + GAP))]
     return tuple(joined[:-1])

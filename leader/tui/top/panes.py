@@ -3,11 +3,11 @@
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 
-from leader.protocol.snapshot import AgentView, ElectionView, InstanceView, JobView, NodeView, Role
-from leader.tui.formatting import brief, cell, leader_cell, role_cell
+from leader.protocol.snapshot import AgentView, ElectionRole, ElectionView, InstanceView, JobView, NodeView
+from leader.tui.formatting import cell, leader_cell, role_cell, short_duration
 from leader.tui.status import STATE_STYLES
-from leader.tui.table import NOTHING, Cell
-from leader.tui.top.past import Event
+from leader.tui.table import EMPTY_VALUE, StyledText
+from leader.tui.top.past import StreamEvent
 
 PLAIN_FIELDS = ("event", "node", "at", "election", "reason", "cause")
 
@@ -17,7 +17,7 @@ class PaneRow:
     """A row of a pane; `key` identifies it across refreshes and `sort` holds a sort key per column."""
 
     key: str
-    cells: tuple[Cell, ...]
+    cells: tuple[StyledText, ...]
     sort: tuple[str | int | float, ...]
 
     @property
@@ -27,63 +27,65 @@ class PaneRow:
 
 
 @dataclass(frozen=True, slots=True)
-class Pane:
+class PaneDefinition:
     """A pane's name, headers and row builder. Narrow terminals crop it, so important columns come first."""
 
     name: str
     titles: tuple[str, ...]
-    rows: Callable[[AgentView, Sequence[Event]], list[PaneRow]]
+    rows: Callable[[AgentView, Sequence[StreamEvent]], list[PaneRow]]
 
 
-def shown(rows: Iterable[PaneRow], wanted: str, column: int | None, *, backwards: bool) -> list[PaneRow]:
+def filter_and_sort(
+    rows: Iterable[PaneRow], query: str, column: int | None, *, reverse: bool
+) -> list[PaneRow]:
     """Return the rows that contain `query`, sorted by `column`; None keeps the agent's order."""
-    found = [row for row in rows if wanted.lower() in row.text]
+    found = [row for row in rows if query.lower() in row.text]
     if column is not None:
-        found.sort(key=lambda row: row.sort[column], reverse=backwards)
+        found.sort(key=lambda row: row.sort[column], reverse=reverse)
     return found
 
 
-def _row(key: str, *columns: tuple[Cell, str | int | float]) -> PaneRow:
+def _row(key: str, *columns: tuple[StyledText, str | int | float]) -> PaneRow:
     cells, values = zip(*columns, strict=True)
     return PaneRow(key, cells, values)
 
 
-def _said(text: str, style: str = "") -> tuple[Cell, str]:
+def _text(text: str, style: str = "") -> tuple[StyledText, str]:
     return cell(text, style), text
 
 
-def _number(value: int) -> tuple[Cell, int]:
-    return cell(str(value) if value else NOTHING), value
+def _number(value: int) -> tuple[StyledText, int]:
+    return cell(str(value) if value else EMPTY_VALUE), value
 
 
-def _lasting(ms: int | None, text: str = "") -> tuple[Cell, int]:
-    return cell(text or brief(ms)), -1 if ms is None else ms
+def _duration(ms: int | None, text: str = "") -> tuple[StyledText, int]:
+    return cell(text or short_duration(ms)), -1 if ms is None else ms
 
 
 def _election_row(election: ElectionView) -> PaneRow:
-    leads = election.role is Role.HOLDER
+    leads = election.role is ElectionRole.HOLDER
     return _row(
         election.election,
-        _said(election.election),
+        _text(election.election),
         (leader_cell(election), election.leader),
         (role_cell(election.role), str(election.role)),
-        _lasting(election.since_ms),
-        _lasting(election.remaining_ms if leads else None),
+        _duration(election.since_ms),
+        _duration(election.remaining_ms if leads else None),
         _number(election.term),
-        _said(election.reason),
+        _text(election.reason),
     )
 
 
 def _node_row(node: NodeView, this_node: str) -> PaneRow:
-    led = sorted(election for election, role in node.roles.items() if role == Role.HOLDER)
+    led = sorted(election for election, role in node.roles.items() if role == ElectionRole.HOLDER)
     return _row(
         node.name,
-        _said(node.name, "bold" if node.name == this_node else ""),
+        _text(node.name, "bold" if node.name == this_node else ""),
         (cell(", ".join(led), "bold green" if led else ""), -len(led)),
-        _lasting(node.seen_ms_ago, f"{brief(node.seen_ms_ago)} ago"),
-        _said(node.version),
+        _duration(node.seen_ms_ago, f"{short_duration(node.seen_ms_ago)} ago"),
+        _text(node.version),
         (cell(f"{node.vitals.load_per_cpu:.2f}" if node.vitals else ""), _load(node)),
-        _said(", ".join(_remarks(node, this_node)), "yellow" if node.paused or not node.fit else ""),
+        _text(", ".join(_remarks(node, this_node)), "yellow" if node.paused or not node.fit else ""),
     )
 
 
@@ -106,26 +108,26 @@ def _instance_row(instance: InstanceView) -> PaneRow:
     trips = instance.round_trip_ms, instance.round_trip_p99_ms
     return _row(
         instance.name,
-        _said(instance.name, "red" if instance.problem else ""),
-        _said("votes" if instance.votes else "no vote", "green" if instance.votes else "bold red"),
+        _text(instance.name, "red" if instance.problem else ""),
+        _text("votes" if instance.votes else "no vote", "green" if instance.votes else "bold red"),
         *((cell("" if trip is None else f"{trip:.2f}ms"), -1 if trip is None else trip) for trip in trips),
-        _lasting(answered, "never" if answered is None else f"{brief(answered)} ago"),
-        _said(instance.server),
-        _said(instance.problem, "red"),
+        _duration(answered, "never" if answered is None else f"{short_duration(answered)} ago"),
+        _text(instance.server),
+        _text(instance.problem, "red"),
     )
 
 
-def _event_row(event: Event) -> PaneRow:
+def _event_row(event: StreamEvent) -> PaneRow:
     at, name = str(event.get("at", "")), str(event.get("event", ""))
     more = [f"{key}={value}" for key, value in event.items() if key not in PLAIN_FIELDS and value != ""]
-    why = " ".join(filter(None, (str(event.get("reason", "")), *more)))
+    details = " ".join(filter(None, (str(event.get("reason", "")), *more)))
     return _row(
         at + name + str(event.get("election", "")),
         (cell(at.partition("T")[2].rstrip("Z")), at),
-        _said(name, "bold red" if name == "lost" else "bold green" if name == "gained" else ""),
-        _said(str(event.get("election", ""))),
-        _said(str(event.get("cause", ""))),
-        _said(why),
+        _text(name, "bold red" if name == "lost" else "bold green" if name == "gained" else ""),
+        _text(str(event.get("election", ""))),
+        _text(str(event.get("cause", ""))),
+        _text(details),
     )
 
 
@@ -133,41 +135,41 @@ def _job_row(job: JobView) -> PaneRow:
     run = job.runs[0]
     return _row(
         job.job,
-        _said(job.job),
-        _said(run.state, STATE_STYLES.get(run.state, "")),
-        _said(run.node),
-        _lasting(run.ms_ago, f"{brief(run.ms_ago)} ago"),
-        _lasting(run.duration_ms),
-        (cell(NOTHING if run.code is None else str(run.code)), -1 if run.code is None else run.code),
+        _text(job.job),
+        _text(run.state, STATE_STYLES.get(run.state, "")),
+        _text(run.node),
+        _duration(run.ms_ago, f"{short_duration(run.ms_ago)} ago"),
+        _duration(run.duration_ms),
+        (cell(EMPTY_VALUE if run.code is None else str(run.code)), -1 if run.code is None else run.code),
         _number(job.missed),
         _number(job.interrupted),
     )
 
 
-NO_EVENTS = _row("", *map(_said, ("", "none yet", "", "", "earlier leaderships: leader history")))
+NO_EVENTS = _row("", *map(_text, ("", "none yet", "", "", "earlier leaderships: leader history")))
 PANES = (
-    Pane("all", (), lambda *_: []),
-    Pane(
+    PaneDefinition("all", (), lambda *_: []),
+    PaneDefinition(
         "elections",
         ("ELECTION", "LEADER", "THIS NODE IS", "FOR", "LEASE LEFT", "TERM", "WHY IT DOES NOT LEAD"),
         lambda view, _: [_election_row(election) for election in view.elections],
     ),
-    Pane(
+    PaneDefinition(
         "nodes",
         ("NODE", "LEADS", "SEEN", "VERSION", "LOAD", "REMARK"),
         lambda view, _: [_node_row(node, view.node) for node in view.nodes],
     ),
-    Pane(
+    PaneDefinition(
         "instances",
         ("INSTANCE", "VOTE", "MEDIAN", "P99", "ANSWERED", "SERVER", "PROBLEM"),
         lambda view, _: [_instance_row(instance) for instance in view.instances],
     ),
-    Pane(
+    PaneDefinition(
         "events",
         ("UTC", "EVENT", "ELECTION", "CAUSE", "WHY"),
         lambda _, events: [_event_row(event) for event in events] or [NO_EVENTS],
     ),
-    Pane(
+    PaneDefinition(
         "jobs",
         ("JOB", "STATE", "NODE", "AGO", "TOOK", "CODE", "MISSED", "INTERRUPTED"),
         lambda view, _: [_job_row(job) for job in view.jobs if job.runs],

@@ -8,49 +8,49 @@ from dataclasses import dataclass
 from typing import Any
 
 from leader.protocol.snapshot import HistoryView, JobView, LeadershipView
-from leader.tui.formatting import brief
+from leader.tui.formatting import short_duration
 from leader.tui.history import CAUSE_STYLES
 
-Event = Mapping[str, Any]
-RECENT = 100
+StreamEvent = Mapping[str, Any]
+MAX_LEADERSHIPS = 100
 """The maximum number of leaderships in the timeline."""
-AT_ONCE_MS = 1000
+MAX_HAND_OVER_GAP_MS = 1000
 """A planned leader change with a shorter gap than this is shown as a hand-over."""
 
 
 @dataclass(frozen=True, slots=True)
-class Happening:
+class TimelineEntry:
     """A timestamped message about an election or, if `election` is empty, about this node."""
 
     at: str
     election: str
-    sentence: str
+    message: str
     style: str = ""
 
 
-def happenings(history: HistoryView, jobs: Iterable[JobView]) -> list[Happening]:
+def build_timeline(history: HistoryView, jobs: Iterable[JobView]) -> list[TimelineEntry]:
     """Merge recent leader changes, job state changes and incidents, newest first."""
-    told = [
-        *_of_leaderships(history.leaderships[:RECENT]),
-        *(one for job in jobs for one in _of_job(job)),
-        *(Happening(one.at, "", one.sentence, "red") for one in history.incidents),
+    entries = [
+        *_leadership_entries(history.leaderships[:MAX_LEADERSHIPS]),
+        *(entry for job in jobs for entry in _job_entries(job)),
+        *(TimelineEntry(entry.at, "", entry.sentence, "red") for entry in history.incidents),
     ]
-    return sorted(told, key=lambda one: one.at, reverse=True)
+    return sorted(entries, key=lambda entry: entry.at, reverse=True)
 
 
-def past_events(history: HistoryView) -> list[Event]:
+def past_events(history: HistoryView) -> list[StreamEvent]:
     """Convert the history to the format of the agent's event stream, newest first."""
-    told: list[Event] = [
-        {"event": one.kind, "at": one.at, "reason": one.sentence} for one in history.incidents
+    entries: list[StreamEvent] = [
+        {"event": entry.kind, "at": entry.at, "reason": entry.sentence} for entry in history.incidents
     ]
-    for one in history.leaderships[:RECENT]:
-        about = {"election": one.election, "term": one.term, "holder": one.node}
-        told.append({"event": "leader-changed", "at": one.began, **about})
-        if one.ended:
-            told.append(
-                {"event": "ended", "at": one.ended, "reason": one.reason, "cause": one.cause, **about}
+    for entry in history.leaderships[:MAX_LEADERSHIPS]:
+        common = {"election": entry.election, "term": entry.term, "holder": entry.node}
+        entries.append({"event": "leader-changed", "at": entry.began, **common})
+        if entry.ended:
+            entries.append(
+                {"event": "ended", "at": entry.ended, "reason": entry.reason, "cause": entry.cause, **common}
             )
-    return sorted(told, key=lambda event: str(event["at"]), reverse=True)
+    return sorted(entries, key=lambda event: str(event["at"]), reverse=True)
 
 
 def clock_time(at: str, today: str) -> str:
@@ -59,43 +59,43 @@ def clock_time(at: str, today: str) -> str:
     return time.rstrip("Z") if today.startswith(day) else f"{day[5:]} {time[:5]}"
 
 
-def _of_leaderships(leaderships: Iterable[LeadershipView]) -> Iterator[Happening]:
+def _leadership_entries(leaderships: Iterable[LeadershipView]) -> Iterator[TimelineEntry]:
     """Yield the end of each leadership and the start of the oldest one in each election."""
-    following: dict[str, LeadershipView] = {}
-    for one in leaderships:
-        if one.ended:
-            yield Happening(
-                one.ended,
-                one.election,
-                _end(one, following.get(one.election)),
-                CAUSE_STYLES.get(one.cause, ""),
+    successors: dict[str, LeadershipView] = {}
+    for entry in leaderships:
+        if entry.ended:
+            yield TimelineEntry(
+                entry.ended,
+                entry.election,
+                _describe_end(entry, successors.get(entry.election)),
+                CAUSE_STYLES.get(entry.cause, ""),
             )
-        following[one.election] = one
-    for oldest in following.values():
-        yield Happening(oldest.began, oldest.election, f"{oldest.node} leads")
+        successors[entry.election] = entry
+    for oldest in successors.values():
+        yield TimelineEntry(oldest.began, oldest.election, f"{oldest.node} leads")
 
 
-def _of_job(job: JobView) -> Iterator[Happening]:
+def _job_entries(job: JobView) -> Iterator[TimelineEntry]:
     """Yield an entry for each known run at which the job started failing or recovered."""
-    was_well = True
+    was_ok = True
     for run in reversed(job.runs):
         if run.state == "running":
             continue
-        is_well = run.state == "done"
-        if is_well is not was_well:
+        is_ok = run.state == "done"
+        if is_ok is not was_ok:
             code = f", exit {run.code}" if run.code else ""
-            said = f"recovered on {run.node}" if is_well else f"{run.state} on {run.node}{code}"
-            yield Happening(run.tick, job.election, f"job {job.job} {said}", "" if is_well else "red")
-        was_well = is_well
+            message = f"recovered on {run.node}" if is_ok else f"{run.state} on {run.node}{code}"
+            yield TimelineEntry(run.tick, job.election, f"job {job.job} {message}", "" if is_ok else "red")
+        was_ok = is_ok
 
 
-def _end(one: LeadershipView, after: LeadershipView | None) -> str:
+def _describe_end(entry: LeadershipView, successor: LeadershipView | None) -> str:
     """Describe why a leadership ended and which node took over."""
-    was_lost = CAUSE_STYLES.get(one.cause) == "red"
-    did = f"{one.node} {'lost it' if was_lost else 'gave it up'}"
-    if after is not None:
-        gap = "" if one.gap_ms is None else f" {brief(one.gap_ms)} later"
-        did = f"{did}, {after.node} leads{gap}"
-        if not was_lost and one.gap_ms is not None and one.gap_ms < AT_ONCE_MS:
-            did = f"{one.node} handed over to {after.node}"
-    return f"{did}: {one.reason.replace('this node', 'it')}" if one.reason else did
+    was_lost = CAUSE_STYLES.get(entry.cause) == "red"
+    message = f"{entry.node} {'lost it' if was_lost else 'gave it up'}"
+    if successor is not None:
+        gap = "" if entry.gap_ms is None else f" {short_duration(entry.gap_ms)} later"
+        message = f"{message}, {successor.node} leads{gap}"
+        if not was_lost and entry.gap_ms is not None and entry.gap_ms < MAX_HAND_OVER_GAP_MS:
+            message = f"{entry.node} handed over to {successor.node}"
+    return f"{message}: {entry.reason.replace('this node', 'it')}" if entry.reason else message

@@ -8,40 +8,40 @@ from datetime import datetime
 from leader.clock import SECOND_MS
 from leader.protocol.snapshot import (
     AgentView,
+    ElectionRole,
     ElectionView,
     HistoryView,
     InstanceView,
     JobView,
     NodeView,
-    Role,
     RunView,
 )
 from leader.sanitize import printable
-from leader.tui.formatting import brief, cell, leader_cell
-from leader.tui.status import STATE_STYLES, NodeState, state_of
-from leader.tui.table import Cell, Column, Row
-from leader.tui.top.past import Happening, clock_time
+from leader.tui.formatting import cell, leader_cell, short_duration
+from leader.tui.status import STATE_STYLES, NodeState, node_state
+from leader.tui.table import StyledText, TableColumn, TableRow
+from leader.tui.top.past import TimelineEntry, clock_time
 
-LOOK = "bold black on yellow"
+WARNING_STYLE = "bold black on yellow"
 """A background colour keeps the text readable on both dark and light terminals."""
-REMARK = Column("", rank=1, min_width=12)
-NAME = Column("", min_width=10)
-ELECTION = (NAME, NAME, Column(""), Column(""), REMARK)
-NODE = (NAME, Column(""), Column("", rank=2), REMARK)
-SERVER = (NAME, Column(""), Column(""), Column("", rank=2), REMARK)
-JOB = (NAME, Column(""), Column(""), REMARK)
-PAST = (Column(""), Column("", min_width=8), Column("", min_width=12))
-BAR = 10
-CURVE = "▁▂▃▄▅▆▇█"
-LOWEST_MS = 0.5
+REMARK = TableColumn("", rank=1, min_width=12)
+NAME = TableColumn("", min_width=10)
+ELECTION_COLUMNS = (NAME, NAME, TableColumn(""), TableColumn(""), REMARK)
+NODE_COLUMNS = (NAME, TableColumn(""), TableColumn("", rank=2), REMARK)
+SERVER_COLUMNS = (NAME, TableColumn(""), TableColumn(""), TableColumn("", rank=2), REMARK)
+JOB_COLUMNS = (NAME, TableColumn(""), TableColumn(""), REMARK)
+TIMELINE_COLUMNS = (TableColumn(""), TableColumn("", min_width=8), TableColumn("", min_width=12))
+BAR_WIDTH = 10
+SPARKLINE_LEVELS = "▁▂▃▄▅▆▇█"
+SPARKLINE_BASE_MS = 0.5
 """The latency at the sparkline's lowest level; each further level doubles it."""
-RUNS = 10
+MAX_RUN_MARKS = 10
 RUN_MARKS = {"done": "✔", "running": "▸", "missed": "○"}
 BAD_RUN = "✘"
 
 
 @dataclass(frozen=True, slots=True)
-class Reigns:
+class LeadershipSummary:
     """The elections that each node leads, and how long each election has had its leader or been vacant."""
 
     elections: Mapping[str, list[str]]
@@ -50,13 +50,13 @@ class Reigns:
     vacant_ms: Mapping[str, int]
 
     @classmethod
-    def of(cls, agent: AgentView, history: HistoryView, wall_ms: int) -> "Reigns":
+    def from_views(cls, agent: AgentView, history: HistoryView, wall_ms: int) -> "LeadershipSummary":
         """Build the summary from an agent's status and history."""
         elections: dict[str, list[str]] = {}
-        for one in agent.elections:
-            elections.setdefault(one.leader, []).append(one.election)
-        newest = {one.election: one for one in reversed(history.leaderships)}
-        led = {name: one.lasted_ms for name, one in newest.items() if not one.ended}
+        for view in agent.elections:
+            elections.setdefault(view.leader, []).append(view.election)
+        newest = {view.election: view for view in reversed(history.leaderships)}
+        led = {name: view.lasted_ms for name, view in newest.items() if not view.ended}
         return cls(elections, led, {n: wall_ms - _wall_ms(o.ended) for n, o in newest.items() if o.ended})
 
 
@@ -64,92 +64,96 @@ def _wall_ms(at: str) -> int:
     return int(datetime.fromisoformat(at).timestamp()) * SECOND_MS
 
 
-def _text(text: str, style: str = "") -> Cell:
+def _text(text: str, style: str = "") -> StyledText:
     """Create a cell from untrusted text, leaving empty text empty instead of showing `-`."""
-    return Cell(printable(text), style)
+    return StyledText(printable(text), style)
 
 
 # Elections.
 
 
-def election_rank(agent: AgentView, one: ElectionView) -> int:
+def election_rank(agent: AgentView, view: ElectionView) -> int:
     """Return a sort key that puts leaderless elections first, then those with an overdue renewal."""
-    if not one.leader:
+    if not view.leader:
         return 0
-    return 1 if _is_late(agent, lease_left_ms(agent, one)) else 2
+    return 1 if _is_late(agent, lease_left_ms(agent, view)) else 2
 
 
 def _is_late(agent: AgentView, left_ms: int) -> bool:
     return 2 * left_ms < agent.lease_ms
 
 
-def election(agent: AgentView, reigns: Reigns, one: ElectionView) -> Row:
+def election_row(agent: AgentView, leaders: LeadershipSummary, view: ElectionView) -> TableRow:
     """Build a row with the leader, remaining lease and time as leader, or with details of the vacancy."""
-    if not one.leader:
+    if not view.leader:
         return (
-            cell(one.election),
-            leader_cell(one),
-            Cell(""),
-            Cell(""),
-            _text("; ".join(_vacancy(agent, reigns, one))),
+            cell(view.election),
+            leader_cell(view),
+            StyledText(""),
+            StyledText(""),
+            _text("; ".join(_vacancy(agent, leaders, view))),
         )
-    left_ms = lease_left_ms(agent, one)
+    left_ms = lease_left_ms(agent, view)
     is_late = _is_late(agent, left_ms)
-    lasted_ms = one.since_ms if one.role is Role.HOLDER else reigns.led_ms.get(one.election)
+    lasted_ms = view.since_ms if view.role is ElectionRole.HOLDER else leaders.led_ms.get(view.election)
     return (
-        cell(one.election),
-        cell(one.leader, "bold"),
-        Cell(bar(left_ms, agent.lease_ms), "red" if is_late else "green"),
-        Cell(f"{brief(left_ms):>5}"),
-        Cell(f"not renewed for {brief(agent.lease_ms - left_ms)}", "bold")
+        cell(view.election),
+        cell(view.leader, "bold"),
+        StyledText(progress_bar(left_ms, agent.lease_ms), "red" if is_late else "green"),
+        StyledText(f"{short_duration(left_ms):>5}"),
+        StyledText(f"not renewed for {short_duration(agent.lease_ms - left_ms)}", "bold")
         if is_late
-        else Cell("" if lasted_ms is None else f"leads for {brief(lasted_ms)}"),
+        else StyledText("" if lasted_ms is None else f"leads for {short_duration(lasted_ms)}"),
     )
 
 
-def _vacancy(agent: AgentView, reigns: Reigns, one: ElectionView) -> Iterator[str]:
-    if one.unknown:
-        yield one.unknown
+def _vacancy(agent: AgentView, leaders: LeadershipSummary, view: ElectionView) -> Iterator[str]:
+    if view.unknown:
+        yield view.unknown
         return
-    if one.election in reigns.vacant_ms:
-        yield f"for {brief(max(0, reigns.vacant_ms[one.election]) // SECOND_MS * SECOND_MS)}"
-    if one.takeover_in_ms is not None and one.role is Role.CANDIDATE and not (agent.pause or agent.unfit):
-        yield f"this node may take over in {brief(one.takeover_in_ms)}"
-    elif one.reason:
-        yield one.reason
+    if view.election in leaders.vacant_ms:
+        yield f"for {short_duration(max(0, leaders.vacant_ms[view.election]) // SECOND_MS * SECOND_MS)}"
+    if (
+        view.takeover_in_ms is not None
+        and view.role is ElectionRole.CANDIDATE
+        and not (agent.pause or agent.unfit)
+    ):
+        yield f"this node may take over in {short_duration(view.takeover_in_ms)}"
+    elif view.reason:
+        yield view.reason
 
 
-def lease_left_ms(agent: AgentView, one: ElectionView) -> int:
+def lease_left_ms(agent: AgentView, view: ElectionView) -> int:
     """Return the leader's remaining lease, estimated from a majority's records if another node leads."""
-    if one.role is Role.HOLDER:
-        return one.remaining_ms
-    standing = sorted(vote.standing_ms for vote in one.votes if vote.holder == one.leader)
-    if len(standing) < agent.majority:
+    if view.role is ElectionRole.HOLDER:
+        return view.remaining_ms
+    record_ages = sorted(vote.standing_ms for vote in view.votes if vote.holder == view.leader)
+    if len(record_ages) < agent.majority:
         return 0
-    return max(0, agent.lease_ms - standing[agent.majority - 1])
+    return max(0, agent.lease_ms - record_ages[agent.majority - 1])
 
 
 # Nodes.
 
 
-def node_rank(agent: AgentView, reigns: Reigns, one: NodeView) -> int:
+def node_rank(agent: AgentView, leaders: LeadershipSummary, view: NodeView) -> int:
     """Return a sort key that puts nodes that cannot lead first, then leaders."""
-    if state_of(one, agent.lease_ms) is not NodeState.READY:
+    if node_state(view, agent.lease_ms) is not NodeState.READY:
         return 0
-    return 1 if one.name in reigns.elections else 2
+    return 1 if view.name in leaders.elections else 2
 
 
-def node(agent: AgentView, reigns: Reigns, one: NodeView) -> Row:
+def node_row(agent: AgentView, leaders: LeadershipSummary, view: NodeView) -> TableRow:
     """Build a row with a node's state, its load and the elections that it leads."""
-    state = state_of(one, agent.lease_ms)
-    led = reigns.elections.get(one.name, [])
-    why = f"not seen for {brief(one.seen_ms_ago)}" if state is NodeState.SILENT else one.reason
+    state = node_state(view, agent.lease_ms)
+    led = leaders.elections.get(view.name, [])
+    reason = f"not seen for {short_duration(view.seen_ms_ago)}" if state is NodeState.SILENT else view.reason
     leads = f"leads {', '.join(led)}" if led else ""
-    remarks = filter(None, ("this node" if one.name == agent.node else "", why, leads))
+    remarks = filter(None, ("this node" if view.name == agent.node else "", reason, leads))
     return (
-        cell(one.name, "bold" if one.name == agent.node else ""),
-        Cell(state, "" if state is NodeState.READY else LOOK),
-        Cell(f"load {one.vitals.load_per_cpu:.1f}" if one.vitals else ""),
+        cell(view.name, "bold" if view.name == agent.node else ""),
+        StyledText(state, "" if state is NodeState.READY else WARNING_STYLE),
+        StyledText(f"load {view.vitals.load_per_cpu:.1f}" if view.vitals else ""),
         _text("; ".join(remarks)),
     )
 
@@ -157,67 +161,67 @@ def node(agent: AgentView, reigns: Reigns, one: NodeView) -> Row:
 # Servers.
 
 
-def votes_well(one: InstanceView) -> bool:
+def is_server_healthy(view: InstanceView) -> bool:
     """Return whether a Redis server votes and has no problem."""
-    return one.votes and not one.problem
+    return view.votes and not view.problem
 
 
-def server(one: InstanceView) -> Row:
+def server_row(view: InstanceView) -> TableRow:
     """Build a row with a Redis server's voting state, latency and problem."""
-    trip_ms = one.round_trip_ms
+    trip_ms = view.round_trip_ms
     return (
-        cell(one.name),
-        Cell("votes") if one.votes else Cell("no vote", "bold red"),
-        Cell("" if trip_ms is None else f"{trip_ms:5.1f} ms"),
-        Cell(curve(one.last_round_trips_ms)),
-        _text(one.problem or one.server, "red" if one.problem else ""),
+        cell(view.name),
+        StyledText("votes") if view.votes else StyledText("no vote", "bold red"),
+        StyledText("" if trip_ms is None else f"{trip_ms:5.1f} ms"),
+        StyledText(sparkline(view.last_round_trips_ms)),
+        _text(view.problem or view.server, "red" if view.problem else ""),
     )
 
 
 # Jobs.
 
 
-def runs_well(one: JobView) -> bool:
+def is_job_healthy(view: JobView) -> bool:
     """Return whether the job's latest finished run succeeded, or none has finished yet."""
-    return next((run.state for run in one.runs if run.state != "running"), "done") == "done"
+    return next((run.state for run in view.runs if run.state != "running"), "done") == "done"
 
 
-def job(one: JobView) -> Row:
+def job_row(view: JobView) -> TableRow:
     """Build a row with a job's recent results and the node and time of its latest run."""
-    run = one.runs[0]
+    run = view.runs[0]
     code = f", exit {run.code}" if run.code else ""
-    took = "" if run.duration_ms is None else f", took {brief(run.duration_ms)}"
+    took = "" if run.duration_ms is None else f", took {short_duration(run.duration_ms)}"
     return (
-        cell(one.job),
-        Cell(f"{run_marks(one.runs):>{BAR}}", "" if runs_well(one) else "bold red"),
+        cell(view.job),
+        StyledText(f"{run_marks(view.runs):>{BAR_WIDTH}}", "" if is_job_healthy(view) else "bold red"),
         _text(f"{run.state}{code}", STATE_STYLES.get(run.state, "")),
-        cell(f"{brief(run.ms_ago)} ago on {run.node}{took}"),
+        cell(f"{short_duration(run.ms_ago)} ago on {run.node}{took}"),
     )
 
 
 # Timeline.
 
 
-def past(today: str, one: Happening) -> Row:
+def timeline_row(today: str, entry: TimelineEntry) -> TableRow:
     """Build a row with the time, election and message of a timeline entry."""
-    return Cell(clock_time(one.at, today)), _text(one.election), cell(one.sentence, one.style)
+    return StyledText(clock_time(entry.at, today)), _text(entry.election), cell(entry.message, entry.style)
 
 
 # Bars and symbols.
 
 
-def bar(left_ms: int, whole_ms: int) -> str:
+def progress_bar(left_ms: int, total_ms: int) -> str:
     """Draw the remaining fraction of a duration, rounding up so that only zero looks empty."""
-    full = min(BAR, math.ceil(BAR * left_ms / max(1, whole_ms)))
-    return "▇" * full + "▁" * (BAR - full)
+    full = min(BAR_WIDTH, math.ceil(BAR_WIDTH * left_ms / max(1, total_ms)))
+    return "▇" * full + "▁" * (BAR_WIDTH - full)
 
 
-def curve(each_ms: Iterable[float]) -> str:
+def sparkline(round_trips_ms: Iterable[float]) -> str:
     """Draw round-trip times on a logarithmic scale, newest last."""
-    steps = (math.ceil(math.log2(max(ms, LOWEST_MS) / LOWEST_MS)) for ms in each_ms)
-    return "".join(CURVE[min(step, len(CURVE) - 1)] for step in steps)
+    steps = (math.ceil(math.log2(max(ms, SPARKLINE_BASE_MS) / SPARKLINE_BASE_MS)) for ms in round_trips_ms)
+    return "".join(SPARKLINE_LEVELS[min(step, len(SPARKLINE_LEVELS) - 1)] for step in steps)
 
 
 def run_marks(runs: Sequence[RunView]) -> str:
     """Return one symbol per run for its result, newest last."""
-    return "".join(RUN_MARKS.get(run.state, BAD_RUN) for run in reversed(runs[:RUNS]))
+    return "".join(RUN_MARKS.get(run.state, BAD_RUN) for run in reversed(runs[:MAX_RUN_MARKS]))

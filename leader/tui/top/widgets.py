@@ -17,65 +17,69 @@ from textual.strip import Strip
 from textual.widget import Widget
 from textual.widgets import Static
 
-from leader.tui.table import Cell
-from leader.tui.top.lines import Line, align, line_width, truncate
+from leader.tui.table import StyledText
+from leader.tui.top.lines import ScreenLine, align, line_width, truncate
 from leader.tui.top.panes import PaneRow
 
-WIDEST = 32
+MAX_COLUMN_WIDTH = 32
 """The maximum width of a table column other than the last."""
-PLAIN = dict(zip("✔✘▸○─│…╭╮╰╯▁▂▃▄▅▆▇█", "+x>o-|~++++_.:-=+#@", strict=True))
+ASCII_REPLACEMENTS = dict(zip("✔✘▸○─│…╭╮╰╯▁▂▃▄▅▆▇█", "+x>o-|~++++_.:-=+#@", strict=True))
 
 
-class Lines(Widget, can_focus=True):
+class LineDiffWidget(Widget, can_focus=True):
     """A base widget that shows the lines built by a subclass and repaints only their changes."""
 
     def __init__(self, *, id: str | None = None) -> None:  # noqa: A002 - Textual's name
         super().__init__(id=id)
-        self.dims = False
-        self._lines: Sequence[Line] = ()
+        self.dimmed = False
+        self._lines: Sequence[ScreenLine] = ()
 
-    def made(self) -> Sequence[Line]:
+    def build_lines(self) -> Sequence[ScreenLine]:
         """Build the lines for the current data and size."""
         raise NotImplementedError
 
-    def draw(self, *, dims: bool) -> None:
+    def draw(self, *, dimmed: bool) -> None:
         """Rebuild the lines and repaint the regions that changed."""
-        before, self._lines = self._lines, self.made()
-        if dims is not self.dims:
-            self.dims = dims
+        before, self._lines = self._lines, self.build_lines()
+        if dimmed is not self.dimmed:
+            self.dimmed = dimmed
             self.refresh()
             return
         for y, (old, new) in enumerate(zip_longest(before, self._lines, fillvalue=())):
             if old != new:
-                left = _same(old, new)
+                left = _common_prefix_width(old, new)
                 is_as_wide = line_width(old) == line_width(new)
-                right = line_width(new) - _same(old[::-1], new[::-1]) if is_as_wide else self.size.width
+                right = (
+                    line_width(new) - _common_prefix_width(old[::-1], new[::-1])
+                    if is_as_wide
+                    else self.size.width
+                )
                 self.refresh(Region(left, y, max(1, right - left), 1))
 
     def on_resize(self) -> None:
         """Rebuild and repaint all lines for the new size."""
-        self._lines = self.made()
+        self._lines = self.build_lines()
         self.refresh()
 
     def render_line(self, y: int) -> Strip:
         """Render line `y` for Textual."""
         line = self._lines[y] if y < len(self._lines) else ()
-        dim = "dim " if self.dims else ""
+        dim = "dim " if self.dimmed else ""
         segments = [Segment(cell.text, Style.parse(dim + cell.style)) for cell in line if cell.text]
         return Strip(segments).adjust_cell_length(self.size.width)
 
 
-def _same(old: Line, new: Line) -> int:
+def _common_prefix_width(old: ScreenLine, new: ScreenLine) -> int:
     """Return the width of the leading cells that both lines share."""
     columns = 0
-    for one, other in zip(old, new, strict=False):
-        if one != other:
+    for old_cell, new_cell in zip(old, new, strict=False):
+        if old_cell != new_cell:
             break
-        columns += cell_len(one.text)
+        columns += cell_len(old_cell.text)
     return columns
 
 
-class Board(Lines):
+class OverviewWidget(LineDiffWidget):
     """The widget that displays the overview; it has no row cursor."""
 
     BINDINGS: ClassVar[list[BindingType]] = [
@@ -84,19 +88,19 @@ class Board(Lines):
         Binding("up,left,k", "app.choose(-1)", show=False),
         Binding("down,right,j", "app.choose(1)", show=False),
     ]
-    _make: Callable[[Size], Sequence[Line]] = staticmethod(lambda _: ())
+    _build: Callable[[Size], Sequence[ScreenLine]] = staticmethod(lambda _: ())
 
-    def show(self, make: Callable[[Size], Sequence[Line]], *, dims: bool) -> None:
+    def show(self, build: Callable[[Size], Sequence[ScreenLine]], *, dimmed: bool) -> None:
         """Display the lines that `build` returns for the widget's size."""
-        self._make = make
-        self.draw(dims=dims)
+        self._build = build
+        self.draw(dimmed=dimmed)
 
-    def made(self) -> Sequence[Line]:
+    def build_lines(self) -> Sequence[ScreenLine]:
         """Build the overview for the current size."""
-        return self._make(self.size)
+        return self._build(self.size)
 
 
-class LiveTable(Lines):
+class LiveTable(LineDiffWidget):
     """A scrolling table whose cursor stays on its row when other rows appear or disappear."""
 
     BINDINGS: ClassVar[list[BindingType]] = [
@@ -123,71 +127,71 @@ class LiveTable(Lines):
         """The key of the row under the cursor, or "" if the table is empty."""
         return self._rows[self._cursor].key if self._rows else ""
 
-    def show(self, titles: tuple[str, ...], rows: Sequence[PaneRow], *, dims: bool) -> None:
+    def show(self, titles: tuple[str, ...], rows: Sequence[PaneRow], *, dimmed: bool) -> None:
         """Replace the rows, keeping the cursor on the same key if possible."""
         key = self.selected
         self._titles, self._rows = titles, rows
         keys = [row.key for row in rows]
         self._cursor = keys.index(key) if key in keys else max(0, min(self._cursor, len(rows) - 1))
-        self.draw(dims=dims)
+        self.draw(dimmed=dimmed)
 
-    def begin(self) -> None:
+    def reset(self) -> None:
         """Clear the rows and move the cursor to the top."""
         self._rows, self._cursor, self._top = (), 0, 0
 
     def action_move(self, by: int) -> None:
         """Move the cursor."""
         self._cursor = max(0, min(self._cursor + by, len(self._rows) - 1))
-        self.draw(dims=self.dims)
+        self.draw(dimmed=self.dimmed)
 
     def action_page(self, by: int) -> None:
         """Move the cursor by whole pages."""
         self.action_move(by * max(1, self.size.height - 2))
 
-    def made(self) -> Sequence[Line]:
+    def build_lines(self) -> Sequence[ScreenLine]:
         """Build the header and the visible rows around the cursor."""
         if not self._titles:
             return ()
         height = max(1, self.size.height - 1)
         self._top = max(self._cursor - height + 1, min(self._top, self._cursor, len(self._rows) - height), 0)
         widths = [
-            min(WIDEST, max([len(title), *(cell_len(row.cells[place].text) for row in self._rows)]))
-            for place, title in enumerate(self._titles)
+            min(MAX_COLUMN_WIDTH, max([len(title), *(cell_len(row.cells[index].text) for row in self._rows)]))
+            for index, title in enumerate(self._titles)
         ]
-        titles = self._line([Cell(title) for title in self._titles], widths)
+        titles = self._line([StyledText(title) for title in self._titles], widths)
         lines = [self._line(row.cells, widths) for row in self._rows[self._top : self._top + height]]
         if self._has_cursor and lines:
-            place = self._cursor - self._top
-            rest = Cell(" " * (self.size.width - line_width(lines[place])))
-            lines[place] = _styled((*lines[place], rest), "reverse")
+            index = self._cursor - self._top
+            rest = StyledText(" " * (self.size.width - line_width(lines[index])))
+            lines[index] = _styled((*lines[index], rest), "reverse")
         return [_styled(titles, "bold underline not dim"), *lines]  # also while the rows are dimmed
 
-    def _line(self, cells: Sequence[Cell], widths: Sequence[int]) -> Line:
+    def _line(self, cells: Sequence[StyledText], widths: Sequence[int]) -> ScreenLine:
         line = align(cells[:-1], widths[:-1])
         return _clipped((*line, cells[-1]), max(1, self.size.width))
 
 
-def _styled(line: Line, style: str) -> Line:
+def _styled(line: ScreenLine, style: str) -> ScreenLine:
     return tuple(replace(cell, style=f"{cell.style} {style}") for cell in line)
 
 
-def _clipped(line: Line, room: int) -> Line:
+def _clipped(line: ScreenLine, width: int) -> ScreenLine:
     """Truncate a line to `width`, ending it with an ellipsis if it was too long."""
-    if line_width(line) <= room:
+    if line_width(line) <= width:
         return line
-    kept: list[Cell] = []
+    kept: list[StyledText] = []
     for cell in line:
-        if cell_len(cell.text) >= room:
-            return (*kept, replace(cell, text=truncate(f"{cell.text} ", room)))
+        if cell_len(cell.text) >= width:
+            return (*kept, replace(cell, text=truncate(f"{cell.text} ", width)))
         kept.append(cell)
-        room -= cell_len(cell.text)
+        width -= cell_len(cell.text)
     return line
 
 
 # Text for Textual's own widgets.
 
 
-def put(widget: Static, text: Text) -> None:
+def update_if_changed(widget: Static, text: Text) -> None:
     """Update a widget only if its text has changed."""
     if widget.content != text:
         widget.update(text)
@@ -203,15 +207,15 @@ def is_utf8(environment: Mapping[str, str]) -> bool:
     return "utf" in locale.lower() and environment.get("TERM") != "linux"
 
 
-class Ascii(LineFilter):
+class AsciiFilter(LineFilter):
     """A line filter that replaces other characters with ASCII of the same width."""
 
     def apply(self, segments: list[Segment], background: Color) -> list[Segment]:  # noqa: ARG002 - Textual's
         """Return the segments converted to ASCII."""
-        return [Segment(_plain(text), style, control) for text, style, control in segments]
+        return [Segment(_to_ascii(text), style, control) for text, style, control in segments]
 
 
-def _plain(text: str) -> str:
+def _to_ascii(text: str) -> str:
     if text.isascii():
         return text
-    return "".join(c if c.isascii() else PLAIN.get(c, "?" * cell_len(c)) for c in text)
+    return "".join(c if c.isascii() else ASCII_REPLACEMENTS.get(c, "?" * cell_len(c)) for c in text)

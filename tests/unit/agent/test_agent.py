@@ -2,11 +2,11 @@
 
 from pathlib import Path
 
-from leader.agent.agent import Agent, Directories
+from leader.agent.agent import Agent, AgentDirectories
 from leader.config.load import from_document
 from leader.instances.factory import make_instances
-from leader.protocol.events import Cause
-from leader.protocol.member import Withdrawn
+from leader.protocol.events import LeadershipEndCause
+from leader.protocol.member import ElectionWithdrawn
 
 
 async def test_a_node_that_becomes_fit_contends_for_no_election_that_a_reload_drops(tmp_path: Path) -> None:
@@ -17,11 +17,11 @@ async def test_a_node_that_becomes_fit_contends_for_no_election_that_a_reload_dr
         "elections": {"kept": {}, "dropped": {}},
     }
     config = from_document(document, "leader.toml", node="a")
-    agent = Agent(config, Directories(tmp_path, tmp_path), tmp_path / "socket", make_instances(config))
-    agent.conductor.start(agent.lanes)
-    agent.contention.forbid(Cause.UNFIT, "no disk")
-    agent.conductor.feed("dropped", Withdrawn("it was removed from this node's configuration"))
-    agent.contention.allow(Cause.UNFIT)
-    allowed = {name for name, elector in agent.conductor.electors.items() if elector.allowed}
-    agent.conductor.close()
+    agent = Agent(config, AgentDirectories(tmp_path, tmp_path), tmp_path / "socket", make_instances(config))
+    agent.driver.start(agent.workers)
+    agent.eligibility.forbid(LeadershipEndCause.UNFIT, "no disk")
+    agent.driver.feed("dropped", ElectionWithdrawn("it was removed from this node's configuration"))
+    agent.eligibility.allow(LeadershipEndCause.UNFIT)
+    allowed = {name for name, elector in agent.driver.electors.items() if elector.allowed}
+    agent.driver.close()
     assert allowed == {"kept"}

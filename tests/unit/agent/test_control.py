@@ -7,27 +7,27 @@ from pathlib import Path
 import pytest
 
 from leader import clock
-from leader.agent.control import Steered, Steering
-from leader.agent.election_driver import Conductor
-from leader.agent.eligibility import Contention
-from leader.agent.event_bus import Changes
-from leader.agent.hooks import Hooks
-from leader.agent.lease_files import Leases
-from leader.agent.membership import Registry
-from leader.agent.pause import Pause, PauseStore
-from leader.agent.runs import Jobs, Quorum, Sight
-from leader.agent.scheduling import Beats
-from leader.agent.shutdown import Departure, Guards
-from leader.agent.store import HolderStore, TermStore, directory_id
+from leader.agent.control import ControlledComponents, OperatorCommandHandler
+from leader.agent.election_driver import ElectionDriver
+from leader.agent.eligibility import ElectionEligibility
+from leader.agent.event_bus import AgentEventBus
+from leader.agent.hooks import HookRunner
+from leader.agent.lease_files import LeaseFileWriter
+from leader.agent.membership import NodeRegistry
+from leader.agent.pause import NodePause, PauseStore
+from leader.agent.runs import ClusterStateCallbacks, JobCoordinator, JobQuorum
+from leader.agent.scheduling import HeartbeatSchedule
+from leader.agent.shutdown import JobGuardRegistry, ShutdownSignal
+from leader.agent.store import LeaseHolderStore, TermStore, directory_id
 from leader.errors import Refused
-from leader.protocol.calls import Configuration
-from leader.protocol.events import Cause, ContentionChanged
-from leader.protocol.quorum import Voters
-from leader.protocol.resume import Place
-from leader.server.peers import Peer
+from leader.protocol.calls import QuorumConfiguration
+from leader.protocol.events import EligibilityChanged, LeadershipEndCause
+from leader.protocol.quorum import JointQuorum
+from leader.protocol.resume import HolderFileScope
+from leader.server.peers import PeerCredentials
 from tests.support.polling import eventually
 
-OPERATOR = Peer(pid=7, uid=0, gid=0, groups=frozenset({0}))
+OPERATOR = PeerCredentials(pid=7, uid=0, gid=0, groups=frozenset({0}))
 
 
 class Stuck(PauseStore):
@@ -41,31 +41,39 @@ class Desk:
     """The steering of an agent that takes part in no election, and what it said."""
 
     def __init__(self, directory: Path, store: PauseStore | None = None, returning_until: int = 0) -> None:
-        self.told: list[ContentionChanged] = []
-        self.changes = Changes("a")
-        self.contention = Contention(self.told.append)
-        place = Place("boot", "machine", directory_id(directory), "c", "a", Configuration(1, "f", 2000))
-        guards = Guards(returning_until=returning_until)
-        conductor = Conductor(
+        self.told: list[EligibilityChanged] = []
+        self.changes = AgentEventBus("a")
+        self.contention = ElectionEligibility(self.told.append)
+        place = HolderFileScope(
+            "boot", "machine", directory_id(directory), "c", "a", QuorumConfiguration(1, "f", 2000)
+        )
+        guards = JobGuardRegistry(reconnect_deadline=returning_until)
+        conductor = ElectionDriver(
             {},
-            (TermStore(directory, "c"), HolderStore(directory, place), Leases(directory / "s", "a", 1)),
-            (guards, Hooks({}, {})),
+            (
+                TermStore(directory, "c"),
+                LeaseHolderStore(directory, place),
+                LeaseFileWriter(directory / "s", "a", 1),
+            ),
+            (guards, HookRunner({}, {})),
             self.changes,
         )
-        sight = Sight(lambda _: None, lambda _: False, *4 * (frozenset,))
-        jobs = Jobs(Quorum("a", {}, Voters(()), 2000), sight, guards, self.changes, Beats(0, 1))
-        self.steering = Steering(
-            Steered(
+        sight = ClusterStateCallbacks(lambda _: None, lambda _: False, *4 * (frozenset,))
+        jobs = JobCoordinator(
+            JobQuorum("a", {}, JointQuorum(()), 2000), sight, guards, self.changes, HeartbeatSchedule(0, 1)
+        )
+        self.steering = OperatorCommandHandler(
+            ControlledComponents(
                 "a",
                 conductor,
                 self.contention,
                 jobs,
-                Registry(),
+                NodeRegistry(),
                 self.changes,
                 self.forget,
                 2_000_000_000,
                 self.announce,
-                Departure(),
+                ShutdownSignal(),
             ),
             store or PauseStore(directory),
         )
@@ -80,7 +88,7 @@ class Desk:
     @property
     def is_paused(self) -> bool:
         """Whether the elections were told so last."""
-        return Cause.PAUSED in self.contention.reasons
+        return LeadershipEndCause.PAUSED in self.contention.reasons
 
     def events(self) -> list[object]:
         """The names of what was told."""
@@ -94,7 +102,7 @@ async def test_file_and_memory_say_the_same_when_two_ask_at_once(tmp_path: Path)
         await desk.steering.pause("old", None, OPERATOR)
         await asyncio.gather(desk.steering.resume(OPERATOR), desk.steering.pause("new", None, OPERATOR))
         assert (PauseStore(tmp_path).load() is not None) is desk.is_paused
-        assert (desk.steering.pause_now is not None) is desk.is_paused
+        assert (desk.steering.current_pause is not None) is desk.is_paused
         PauseStore(tmp_path).remove()
 
 
@@ -135,9 +143,9 @@ async def test_a_pause_that_cannot_be_ended_goes_on(tmp_path: Path) -> None:
 async def test_a_pause_that_ended_while_the_agent_was_down_is_told_and_removed(tmp_path: Path) -> None:
     """So that a clock that is set back does not bring it back."""
     now_ms = clock.wall_ms()
-    PauseStore(tmp_path).save(Pause("", "uid 0, pid 7", now_ms - 100, now_ms - 10))
+    PauseStore(tmp_path).save(NodePause("", "uid 0, pid 7", now_ms - 100, now_ms - 10))
     desk = Desk(tmp_path)
-    desk.steering.begin()
+    desk.steering.start()
     assert not desk.is_paused
     running = asyncio.create_task(desk.steering.run())
     await eventually(lambda: desk.events() == ["resumed"])

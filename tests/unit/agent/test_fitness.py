@@ -10,12 +10,12 @@ import psutil
 import pytest
 
 from leader.agent import fitness, subprocesses, vitals
-from leader.agent.eligibility import Contention
-from leader.agent.event_bus import Changes
-from leader.agent.fitness import Fitness, Judgement
-from leader.agent.vitals import Load
+from leader.agent.eligibility import ElectionEligibility
+from leader.agent.event_bus import AgentEventBus
+from leader.agent.fitness import HealthChecker, HealthState
+from leader.agent.vitals import ContainerLoadAverage
 from leader.config.model import FitnessConfig
-from leader.protocol.events import Cause
+from leader.protocol.events import LeadershipEndCause
 from tests.support.polling import PATIENCE_S, eventually
 
 
@@ -40,34 +40,34 @@ def test_so_many_checks_in_a_row_change_the_judgement(
     then: bool,  # noqa: FBT001
 ) -> None:
     """Three bad ones make unfit, two good ones fit again, and the very first decides alone."""
-    judgement = Judgement(rise=2, fall=3, fit=fit)
+    judgement = HealthState(rise=2, fall=3, healthy=fit)
     for check in checks:
-        judgement.take(is_good=check == "+")
-    assert judgement.fit is then
+        judgement.record(passed=check == "+")
+    assert judgement.healthy is then
 
 
 def test_only_a_configuration_that_asks_for_something_can_make_unfit() -> None:
     """Counts and intervals alone ask for nothing."""
-    assert not FitnessConfig(rise=5, fall=1).asks_for_something
-    assert FitnessConfig(required_mounts=("/",)).asks_for_something
-    assert FitnessConfig(max_load_per_cpu=8.0).asks_for_something
+    assert not FitnessConfig(rise=5, fall=1).has_checks
+    assert FitnessConfig(required_mounts=("/",)).has_checks
+    assert FitnessConfig(max_load_per_cpu=8.0).has_checks
 
 
 class Checked:
     """The checks of a node alone; `reason` is why it is unfit, or nothing."""
 
     def __init__(self, limits: FitnessConfig, *, leads: bool = False) -> None:
-        self._contention = Contention(lambda _told: None)
-        self.changes = Changes("a")
-        self.fitness = Fitness(limits, {}, self._contention, self.changes, resumes=leads)
+        self._contention = ElectionEligibility(lambda _told: None)
+        self.changes = AgentEventBus("a")
+        self.fitness = HealthChecker(limits, {}, self._contention, self.changes, resumes=leads)
 
     @property
     def reason(self) -> str:
-        return self._contention.reasons.get(Cause.UNFIT, "")
+        return self._contention.reasons.get(LeadershipEndCause.UNFIT, "")
 
     @contextlib.asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
-        self.fitness.begin()
+        self.fitness.start()
         task = asyncio.create_task(self.fitness.run())
         try:
             yield
@@ -83,7 +83,7 @@ async def test_a_disk_that_hangs_is_told_and_holds_up_neither_the_loop_nor_more_
     """As a dead NFS server does it: five checks wait for one reading; once it is back, they are good."""
     back, readings, read = threading.Event(), [], fitness.read_vitals
 
-    def hang(paths: list[str], load: Load) -> vitals.Found:
+    def hang(paths: list[str], load: ContainerLoadAverage) -> vitals.VitalsSample:
         readings.append(paths)
         back.wait()
         return read(paths, load)
@@ -116,7 +116,7 @@ async def test_a_command_that_nothing_ends_is_told_and_holds_up_neither_the_chec
             await asyncio.Event().wait()
 
     monkeypatch.setattr(subprocesses, "run", hang)
-    monkeypatch.setattr(subprocesses, "PATIENCE_S", 0.01)
+    monkeypatch.setattr(subprocesses, "KILL_GRACE_S", 0.01)
     checked = Checked(FitnessConfig(command=("/fit",), interval_ms=1, timeout_ms=1, fall=5), leads=True)
     async with asyncio.timeout(PATIENCE_S), checked.running():
         await eventually(lambda: "/fit timed out, and cannot be killed" in checked.reason)

@@ -44,7 +44,7 @@ def test_limits_of_a_container_count_instead_of_its_host(
     """Files that the kernel can drop at any time are not in use."""
     put(tmp_path, files, monkeypatch)
     assert vitals.memory_percent(HOST_BYTES) == 50.0
-    assert vitals.processors() == 0.5
+    assert vitals.cpu_quota() == 0.5
     assert vitals.read_vitals([]).memory_percent == 50.0
 
 
@@ -55,7 +55,7 @@ def test_without_a_limit_the_figures_of_the_host_count(
     """As on a host, whose first cgroup has none."""
     put(tmp_path, files, monkeypatch)
     assert vitals.memory_percent(HOST_BYTES) is None
-    assert vitals.processors() is None
+    assert vitals.cpu_quota() is None
 
 
 def test_the_load_of_a_container_is_that_of_its_threads(
@@ -69,7 +69,7 @@ def test_the_load_of_a_container_is_that_of_its_threads(
         (proc / str(busy.pid)).symlink_to(f"/proc/{busy.pid}")
         monkeypatch.setattr(vitals, "PROC", proc)
         until(lambda: vitals.read_vitals([]).load_per_cpu == 2.0, "it runs")
-        load = vitals.Load()
+        load = vitals.ContainerLoadAverage()
         assert load.average() == 1.0
         busy.kill()
         until(lambda: vitals.read_vitals([]).load_per_cpu == 0.0, "it has ended")

@@ -8,13 +8,13 @@ import psutil
 import pytest
 
 from leader.agent import vitals
-from leader.agent.vitals import Found
+from leader.agent.vitals import VitalsSample
 from leader.config.model import FitnessConfig
 from tests.support.polling import until
 from tests.support.processes import running
 
-WELL = Found(0.5, 60.0, free_disk_percent={"/": 40.0, "/srv": 3.0}, failures={})
-HIDDEN = Found(None, None, free_disk_percent={"/": 40.0}, failures={"/gone": "Stale file handle"})
+WELL = VitalsSample(0.5, 60.0, free_disk_percent={"/": 40.0, "/srv": 3.0}, failures={})
+HIDDEN = VitalsSample(None, None, free_disk_percent={"/": 40.0}, failures={"/gone": "Stale file handle"})
 
 
 @pytest.mark.parametrize(
@@ -30,7 +30,7 @@ HIDDEN = Found(None, None, free_disk_percent={"/": 40.0}, failures={"/gone": "St
 )
 def test_a_limit_that_is_broken_is_told_with_both_numbers(limits: FitnessConfig, complaint: str) -> None:
     """Who reads it knows which key to change, or what to mend."""
-    assert vitals.broken_limits(limits, WELL) == [complaint]
+    assert vitals.check_limits(limits, WELL) == [complaint]
 
 
 def test_vitals_within_the_limits_are_no_complaint() -> None:
@@ -38,7 +38,7 @@ def test_vitals_within_the_limits_are_no_complaint() -> None:
     limits = FitnessConfig(
         max_load_per_cpu=0.5, max_memory_percent=60.0, min_free_disk_percent={"/": 40.0, "/srv": 3.0}
     )
-    assert vitals.broken_limits(limits, WELL) == []
+    assert vitals.check_limits(limits, WELL) == []
 
 
 @pytest.mark.parametrize(
@@ -57,13 +57,13 @@ def test_vitals_within_the_limits_are_no_complaint() -> None:
 )
 def test_what_is_limited_and_cannot_be_read_is_a_complaint(limits: FitnessConfig, complaint: str) -> None:
     """Whether it is within the limit, nobody knows."""
-    (told,) = vitals.broken_limits(limits, HIDDEN)
+    (told,) = vitals.check_limits(limits, HIDDEN)
     assert told.startswith(complaint)
 
 
 def test_what_cannot_be_read_and_is_not_limited_is_no_complaint() -> None:
     """It is not shown either."""
-    assert vitals.broken_limits(FitnessConfig(min_free_disk_percent={"/": 1.0}), HIDDEN) == []
+    assert vitals.check_limits(FitnessConfig(min_free_disk_percent={"/": 1.0}), HIDDEN) == []
     assert HIDDEN.view() is None
 
 
@@ -84,7 +84,7 @@ def test_a_proc_without_the_memory_hides_it(monkeypatch: pytest.MonkeyPatch, tmp
 def test_mounts_and_processes_that_are_required_and_absent_are_named() -> None:
     """What is there is not."""
     limits = FitnessConfig(required_mounts=("/", "/no/such/mount"), required_processes=("no-such-process",))
-    assert vitals.missing(limits) == [
+    assert vitals.check_requirements(limits) == [
         "nothing is mounted at /no/such/mount, which required_mounts names",
         "no process is called no-such-process, which required_processes names",
     ]
@@ -92,7 +92,7 @@ def test_mounts_and_processes_that_are_required_and_absent_are_named() -> None:
 
 def is_missed(name: str) -> bool:
     """Whether this required process is said not to be there."""
-    return vitals.missing(FitnessConfig(required_processes=(name,))) != []
+    return vitals.check_requirements(FitnessConfig(required_processes=(name,))) != []
 
 
 def test_a_process_that_has_ended_and_is_waited_for_does_not_run(tmp_path: Path) -> None:

@@ -7,17 +7,17 @@ import pytest
 
 from leader import clock
 from leader.agent import history
-from leader.agent.history import Evidence, History
+from leader.agent.history import LeadershipHistory, LeaseObservation
 from leader.agent.history_file import FILE, HistoryFile
-from leader.instances.node_entry import EndTold, encode, read_ends
-from leader.instances.registry import LONGEST_REGISTRATION
-from leader.protocol.calls import Holder
+from leader.instances.node_entry import PublishedLeadershipEnd, encode, read_ends
+from leader.instances.registry import MAX_REGISTRATION_CHARS
+from leader.protocol.calls import LeaseHolder
 from leader.protocol.events import NS_PER_MS
 from leader.protocol.snapshot import LeadershipView
 from tests.unit.agent.test_membership_registry import ENTRY
 
 SECOND = 1000 * NS_PER_MS
-BLIND = Evidence(blind=True)
+BLIND = LeaseObservation(blind=True)
 
 
 @pytest.fixture
@@ -26,14 +26,14 @@ async def history_file(tmp_path: Path) -> HistoryFile:
     return HistoryFile(tmp_path)
 
 
-def of(directory: Path, node: str = "a", cluster: str = "prod") -> History:
+def of(directory: Path, node: str = "a", cluster: str = "prod") -> LeadershipHistory:
     """What a restarted agent remembers."""
-    return History(HistoryFile(directory), node, cluster)
+    return LeadershipHistory(HistoryFile(directory), node, cluster)
 
 
-def held(node: str, term: int) -> Holder:
+def held(node: str, term: int) -> LeaseHolder:
     """A holder as the records name it."""
-    return Holder(node, "0123", term)
+    return LeaseHolder(node, "0123", term)
 
 
 def causes(views: tuple[LeadershipView, ...]) -> list[tuple[int, str, str]]:
@@ -43,13 +43,13 @@ def causes(views: tuple[LeadershipView, ...]) -> list[tuple[int, str, str]]:
 
 async def test_a_leadership_lasts_until_its_end_is_told(history_file: HistoryFile) -> None:
     """How long is counted on the clock that cannot be set; whoever leads next ends the gap."""
-    kept = History(history_file, "a", "prod")
-    assert kept.began("default", 5, "a", 0)
+    kept = LeadershipHistory(history_file, "a", "prod")
+    assert kept.record_start("default", 5, "a", 0)
     assert kept.leaderships(3 * SECOND)[0].lasted_ms == 3000
-    kept.ended(EndTold("default", 5, "paused", "paused by root"), 7 * SECOND)
+    kept.record_end(PublishedLeadershipEnd("default", 5, "paused", "paused by root"), 7 * SECOND)
     (view,) = kept.leaderships(100 * SECOND)
     assert (view.lasted_ms, view.cause, view.reason, view.gap_ms) == (7000, "paused", "paused by root", None)
-    kept.seen("default", held("b", 6), 8 * SECOND)
+    kept.record_holder("default", held("b", 6), 8 * SECOND)
     assert kept.leaderships(8 * SECOND)[1].gap_ms is not None
 
 
@@ -60,48 +60,50 @@ async def test_of_another_node_the_records_say_how_it_ended(
     cause: str,
 ) -> None:
     """Released, or neither that nor renewed; the next leader is told as a change once."""
-    kept = History(history_file, "a", "prod")
-    assert kept.seen("default", held("b", 5), 0)
-    assert not kept.seen("default", held("b", 5), SECOND)
+    kept = LeadershipHistory(history_file, "a", "prod")
+    assert kept.record_holder("default", held("b", 5), 0)
+    assert not kept.record_holder("default", held("b", 5), SECOND)
     if is_released:
-        kept.saw_release("default", 5)
-    kept.seen("default", None, 2 * SECOND)
-    assert kept.seen("default", held("c", 6), 3 * SECOND)
+        kept.record_release("default", 5)
+    kept.record_holder("default", None, 2 * SECOND)
+    assert kept.record_holder("default", held("c", 6), 3 * SECOND)
     assert causes(kept.leaderships(4 * SECOND)) == [(6, "c", ""), (5, "b", cause)]
 
 
 async def test_what_a_node_says_of_itself_amends_what_was_seen(history_file: HistoryFile) -> None:
     """Also before the leadership was seen, and not if another node says it."""
-    kept = History(history_file, "a", "prod")
-    kept.seen("default", held("b", 5), 0)
-    kept.seen("default", held("c", 6), SECOND)
+    kept = LeadershipHistory(history_file, "a", "prod")
+    kept.record_holder("default", held("b", 5), 0)
+    kept.record_holder("default", held("c", 6), SECOND)
     assert causes(kept.leaderships(SECOND))[1] == (5, "b", "expired")
-    kept.told("c", EndTold("default", 5, "frozen", "a lie"), SECOND)
+    kept.record_reported_end("c", PublishedLeadershipEnd("default", 5, "frozen", "a lie"), SECOND)
     assert causes(kept.leaderships(SECOND))[1] == (5, "b", "expired")
-    kept.told("b", EndTold("default", 5, "frozen", "it stood still for 12.3 s"), SECOND)
+    kept.record_reported_end(
+        "b", PublishedLeadershipEnd("default", 5, "frozen", "it stood still for 12.3 s"), SECOND
+    )
     assert causes(kept.leaderships(SECOND))[1] == (5, "b", "frozen")
-    kept.told("d", EndTold("default", 7, "unfit", "it was ill"), 2 * SECOND)
-    kept.seen("default", held("d", 7), 3 * SECOND)
+    kept.record_reported_end("d", PublishedLeadershipEnd("default", 7, "unfit", "it was ill"), 2 * SECOND)
+    kept.record_holder("default", held("d", 7), 3 * SECOND)
     assert causes(kept.leaderships(SECOND))[0] == (7, "d", "unfit")
 
 
 async def test_a_failed_claim_that_is_released_hides_no_release_before_it(history_file: HistoryFile) -> None:
     """Between two leaderships others may try in vain, and release what they took."""
-    kept = History(history_file, "a", "prod")
-    kept.seen("default", held("b", 5), 0)
-    kept.saw_release("default", 5)
-    kept.saw_release("default", 6)
-    kept.began("default", 7, "a", SECOND)
+    kept = LeadershipHistory(history_file, "a", "prod")
+    kept.record_holder("default", held("b", 5), 0)
+    kept.record_release("default", 5)
+    kept.record_release("default", 6)
+    kept.record_start("default", 7, "a", SECOND)
     assert causes(kept.leaderships(SECOND)) == [(7, "a", ""), (5, "b", "released")]
 
 
 async def test_none_has_ended_before_it_began(history_file: HistoryFile) -> None:
     """The records may have been renewed for the last time before this node looked at them."""
-    kept = History(history_file, "a", "prod")
+    kept = LeadershipHistory(history_file, "a", "prod")
     now = clock.now_ns()
-    kept.seen("default", held("b", 5), now)
-    kept.seen("default", held("b", 5), now, Evidence(now - 3600 * SECOND))
-    kept.seen("default", None, now)
+    kept.record_holder("default", held("b", 5), now)
+    kept.record_holder("default", held("b", 5), now, LeaseObservation(now - 3600 * SECOND))
+    kept.record_holder("default", None, now)
     (view,) = kept.leaderships(now)
     assert view.began <= view.ended
     assert view.lasted_ms == 0
@@ -109,25 +111,25 @@ async def test_none_has_ended_before_it_began(history_file: HistoryFile) -> None
 
 async def test_an_older_holder_is_no_news(history_file: HistoryFile) -> None:
     """A majority that names an older term is behind."""
-    kept = History(history_file, "a", "prod")
-    kept.seen("default", held("b", 6), 0)
-    assert not kept.seen("default", held("c", 5), SECOND)
+    kept = LeadershipHistory(history_file, "a", "prod")
+    kept.record_holder("default", held("b", 6), 0)
+    assert not kept.record_holder("default", held("c", 5), SECOND)
     assert causes(kept.leaderships(SECOND)) == [(6, "b", "")]
 
 
 async def test_a_restart_remembers_and_invents_nothing(history_file: HistoryFile, tmp_path: Path) -> None:
     """A leadership goes on if it is resumed; of one that is over, nobody knows since when."""
-    kept = History(history_file, "a", "prod")
-    kept.seen("default", held("b", 5), 0)
-    kept.began("reports", 9, "a", 0)
-    kept.happened("frozen", 1500, "this agent stalled for 1.5 s")
+    kept = LeadershipHistory(history_file, "a", "prod")
+    kept.record_holder("default", held("b", 5), 0)
+    kept.record_start("reports", 9, "a", 0)
+    kept.record_incident("frozen", 1500, "this agent stalled for 1.5 s")
     history_file.close()
     again = of(tmp_path)
     assert again.incidents()[0].sentence == "this agent stalled for 1.5 s"
-    again.began("reports", 9, "a", SECOND)
-    again.seen("default", held("c", 6), SECOND, BLIND)
+    again.record_start("reports", 9, "a", SECOND)
+    again.record_holder("default", held("c", 6), SECOND, BLIND)
     assert causes(again.leaderships(SECOND)) == [(6, "c", ""), (9, "a", ""), (5, "b", "unseen")]
-    again.told("b", EndTold("default", 5, "paused", "paused by root"), SECOND)
+    again.record_reported_end("b", PublishedLeadershipEnd("default", 5, "paused", "paused by root"), SECOND)
     assert again.leaderships(SECOND)[2].cause == "paused"
     assert again.leaderships(SECOND)[2].gap_ms is None
 
@@ -136,12 +138,15 @@ async def test_how_long_nobody_led_is_unknown_to_an_agent_that_restarted_meanwhi
     history_file: HistoryFile, tmp_path: Path
 ) -> None:
     """It sees the next leader when it is back, and not when that one began."""
-    kept = History(history_file, "a", "prod")
-    kept.began("default", 5, "a", 0)
-    kept.ended(EndTold("default", 5, "released", "this node's quorum configuration is changing"), SECOND)
+    kept = LeadershipHistory(history_file, "a", "prod")
+    kept.record_start("default", 5, "a", 0)
+    kept.record_end(
+        PublishedLeadershipEnd("default", 5, "released", "this node's quorum configuration is changing"),
+        SECOND,
+    )
     history_file.close()
     again = of(tmp_path)
-    again.seen("default", held("b", 6), 2 * SECOND, BLIND)
+    again.record_holder("default", held("b", 6), 2 * SECOND, BLIND)
     assert causes(again.leaderships(2 * SECOND)) == [(6, "b", ""), (5, "a", "released")]
     assert again.leaderships(2 * SECOND)[1].gap_ms is None
 
@@ -150,11 +155,11 @@ async def test_what_is_seen_to_end_after_a_restart_has_expired(
     history_file: HistoryFile, tmp_path: Path
 ) -> None:
     """The restarted agent saw it go on, and saw when it was no longer renewed."""
-    History(history_file, "a", "prod").seen("default", held("b", 5), 0)
+    LeadershipHistory(history_file, "a", "prod").record_holder("default", held("b", 5), 0)
     history_file.close()
     again = of(tmp_path)
-    again.seen("default", held("b", 5), SECOND, Evidence(SECOND, blind=True))
-    again.seen("default", held("c", 6), 2 * SECOND, Evidence(2 * SECOND))
+    again.record_holder("default", held("b", 5), SECOND, LeaseObservation(SECOND, blind=True))
+    again.record_holder("default", held("c", 6), 2 * SECOND, LeaseObservation(2 * SECOND))
     assert causes(again.leaderships(2 * SECOND)) == [(6, "c", ""), (5, "b", "expired")]
     assert again.leaderships(2 * SECOND)[1].gap_ms is not None
 
@@ -163,18 +168,18 @@ async def test_one_that_was_lost_sight_of_and_is_seen_again_has_never_ended(
     history_file: HistoryFile, tmp_path: Path
 ) -> None:
     """Nothing of its end is left, not in the file either; one that was released does not come back."""
-    kept = History(history_file, "a", "prod")
-    kept.seen("default", held("b", 5), 0)
-    kept.seen("default", None, 9 * SECOND, BLIND)
+    kept = LeadershipHistory(history_file, "a", "prod")
+    kept.record_holder("default", held("b", 5), 0)
+    kept.record_holder("default", None, 9 * SECOND, BLIND)
     assert causes(kept.leaderships(9 * SECOND)) == [(5, "b", "unseen")]
-    assert not kept.seen("default", held("b", 5), 10 * SECOND, BLIND)
+    assert not kept.record_holder("default", held("b", 5), 10 * SECOND, BLIND)
     (view,) = kept.leaderships(11 * SECOND)
     assert (view.ended, view.cause, view.reason, view.lasted_ms) == ("", "", "", 11_000)
     history_file.close()
     assert causes(of(tmp_path).leaderships(0)) == [(5, "b", "")]
-    kept.saw_release("default", 5)
-    kept.seen("default", None, 12 * SECOND)
-    kept.seen("default", held("b", 5), 13 * SECOND)
+    kept.record_release("default", 5)
+    kept.record_holder("default", None, 12 * SECOND)
+    kept.record_holder("default", held("b", 5), 13 * SECOND)
     assert causes(kept.leaderships(13 * SECOND)) == [(5, "b", "released")]
 
 
@@ -182,10 +187,10 @@ async def test_a_leadership_that_was_not_resumed_has_expired(
     history_file: HistoryFile, tmp_path: Path
 ) -> None:
     """The node that led it knows that it was itself that was down."""
-    History(history_file, "a", "prod").began("default", 5, "a", 0)
+    LeadershipHistory(history_file, "a", "prod").record_start("default", 5, "a", 0)
     history_file.close()
     again = of(tmp_path)
-    again.seen("default", held("b", 6), SECOND)
+    again.record_holder("default", held("b", 6), SECOND)
     assert causes(again.leaderships(SECOND)) == [(6, "b", ""), (5, "a", "expired")]
 
 
@@ -193,14 +198,14 @@ async def test_what_a_node_saw_under_another_clusters_name_is_not_of_this_one(
     history_file: HistoryFile, tmp_path: Path
 ) -> None:
     """Its terms may be higher, and would hide who leads; what it saw before that is there again."""
-    kept = History(history_file, "a", "prod")
-    kept.seen("default", held("b", 5), 0)
+    kept = LeadershipHistory(history_file, "a", "prod")
+    kept.record_holder("default", held("b", 5), 0)
     history_file.close()
     strayed = HistoryFile(tmp_path)
-    assert History(strayed, "a", "typo").began("default", 9, "a", 0)
+    assert LeadershipHistory(strayed, "a", "typo").record_start("default", 9, "a", 0)
     strayed.close()
     again = of(tmp_path)
-    again.seen("default", held("b", 5), SECOND)
+    again.record_holder("default", held("b", 5), SECOND)
     assert causes(again.leaderships(SECOND)) == [(5, "b", "")]
 
 
@@ -208,9 +213,9 @@ async def test_a_leadership_that_is_first_seen_in_the_middle_began_when_its_term
     history_file: HistoryFile,
 ) -> None:
     """A term is mostly the time of its claim; one that is none, or ahead of the clock, says nothing."""
-    kept = History(history_file, "a", "prod")
-    kept.seen("default", held("b", clock.wall_ms() - 60_000), SECOND, BLIND)
-    kept.seen("others", held("b", clock.wall_ms() + 60_000), SECOND, BLIND)
+    kept = LeadershipHistory(history_file, "a", "prod")
+    kept.record_holder("default", held("b", clock.wall_ms() - 60_000), SECOND, BLIND)
+    kept.record_holder("others", held("b", clock.wall_ms() + 60_000), SECOND, BLIND)
     ahead, known = kept.leaderships(SECOND)
     assert 60_000 <= known.lasted_ms < 61_000
     assert ahead.lasted_ms == 0
@@ -218,7 +223,7 @@ async def test_a_leadership_that_is_first_seen_in_the_middle_began_when_its_term
 
 async def test_a_torn_line_costs_itself_alone(history_file: HistoryFile, tmp_path: Path) -> None:
     """The next one is a line of its own; what is no JSON, or of another kind, is passed over."""
-    History(history_file, "a", "prod").began("default", 5, "a", 0)
+    LeadershipHistory(history_file, "a", "prod").record_start("default", 5, "a", 0)
     history_file.close()
     damaged = (
         '"term":7,"node":"b","began_ms":"soon"',
@@ -233,7 +238,7 @@ async def test_a_torn_line_costs_itself_alone(history_file: HistoryFile, tmp_pat
         file.write('{"line":"incident","kind":"frozen","at_ms":null,"duration_ms":1,"sentence":"x"}\n')
         file.write('[]\nnonsense\n{"line":"leadership","term":7}\n{"line":"leadership","elec')
     second = HistoryFile(tmp_path)
-    History(second, "a", "prod").began("default", 6, "a", 0)
+    LeadershipHistory(second, "a", "prod").record_start("default", 6, "a", 0)
     second.close()
     again = of(tmp_path)
     assert [view.term for view in again.leaderships(0)] == [6, 5]
@@ -244,17 +249,17 @@ async def test_the_history_is_bounded_and_its_file_too(
     history_file: HistoryFile, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The oldest go first; the file is written anew when most of it is outdated, while the agent runs."""
-    monkeypatch.setattr(history, "MOST_LEADERSHIPS", 10)
-    monkeypatch.setattr(history, "MOST_INCIDENTS", 10)
-    kept = History(history_file, "a", "prod")
+    monkeypatch.setattr(history, "MAX_LEADERSHIPS", 10)
+    monkeypatch.setattr(history, "MAX_INCIDENTS", 10)
+    kept = LeadershipHistory(history_file, "a", "prod")
     for term in range(1, 100):
-        kept.began("default", term, "a", term)
-        kept.ended(EndTold("default", term, "released", "the agent stopped"), term)
-        kept.happened("frozen", term, "this agent stood still")
+        kept.record_start("default", term, "a", term)
+        kept.record_end(PublishedLeadershipEnd("default", term, "released", "the agent stopped"), term)
+        kept.record_incident("frozen", term, "this agent stood still")
         history_file.close()
         length = len((tmp_path / FILE).read_text().splitlines())
         assert length == history_file.length
-        assert length <= 2 * (10 + 10) + history.SLACK + 3
+        assert length <= 2 * (10 + 10) + history.COMPACTION_SLACK + 3
     again = of(tmp_path)
     assert [view.term for view in again.leaderships(0)] == list(range(99, 89, -1))
     assert len(again.incidents()) == 10
@@ -262,14 +267,19 @@ async def test_the_history_is_bounded_and_its_file_too(
 
 async def test_all_elections_that_a_node_loses_at_once_are_told(history_file: HistoryFile) -> None:
     """However many they are; when they are old, the last few remain."""
-    kept = History(history_file, "a", "prod")
+    kept = LeadershipHistory(history_file, "a", "prod")
     for number in range(20):
-        kept.began(f"e{number}", 7, "a", 0)
-        kept.ended(EndTold(f"e{number}", 7, "frozen", "this node stood still for 12.3 s"), 0)
-    assert len(kept.own_ends()) == history.TOLD
+        kept.record_start(f"e{number}", 7, "a", 0)
+        kept.record_end(
+            PublishedLeadershipEnd(f"e{number}", 7, "frozen", "this node stood still for 12.3 s"), 0
+        )
+    assert len(kept.own_ends()) == history.MIN_PUBLISHED_ENDS
     for number in range(20):
-        kept.began(f"e{number}", 8, "a", SECOND)
-        kept.ended(EndTold(f"e{number}", 8, "frozen", "this node stood still for 12.3 s"), clock.now_ns())
+        kept.record_start(f"e{number}", 8, "a", SECOND)
+        kept.record_end(
+            PublishedLeadershipEnd(f"e{number}", 8, "frozen", "this node stood still for 12.3 s"),
+            clock.now_ns(),
+        )
     assert {end.election for end in kept.own_ends()} == {f"e{number}" for number in range(20)}
 
 
@@ -277,27 +287,30 @@ async def test_a_node_that_loses_again_and_again_tells_no_more_than_others_read(
     history_file: HistoryFile,
 ) -> None:
     """What is longer they leave out, with the whole node; so of its ends the newest are told, in full."""
-    kept = History(history_file, "a", "prod")
+    kept = LeadershipHistory(history_file, "a", "prod")
     for term in range(1, 900):
-        kept.began("default", term, "a", term)
-        kept.ended(EndTold("default", term, "clock-jumped", "the wall clock jumped " * 8), clock.now_ns())
+        kept.record_start("default", term, "a", term)
+        kept.record_end(
+            PublishedLeadershipEnd("default", term, "clock-jumped", "the wall clock jumped " * 8),
+            clock.now_ns(),
+        )
     told = kept.own_ends()
     assert [end.term for end in told] == list(range(900 - len(told), 900))
-    assert len(encode(replace(ENTRY, ended=told))) < LONGEST_REGISTRATION
-    assert len(told) > history.TOLD
+    assert len(encode(replace(ENTRY, ended=told))) < MAX_REGISTRATION_CHARS
+    assert len(told) > history.MIN_PUBLISHED_ENDS
 
 
 async def test_only_the_last_own_ends_are_told_to_others(
     history_file: HistoryFile, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The registry carries them at each beat, so there are few; they are read back as they were written."""
-    kept = History(history_file, "a", "prod")
-    monkeypatch.setattr(history, "FRESH_MS", 0)
+    kept = LeadershipHistory(history_file, "a", "prod")
+    monkeypatch.setattr(history, "RECENT_END_MS", 0)
     for term in range(1, 10):
-        kept.began("default", term, "a", term)
-        kept.ended(EndTold("default", term, "released", "the agent stopped"), term)
-    kept.seen("default", held("b", 20), 0)
-    kept.seen("default", held("c", 21), 0)
+        kept.record_start("default", term, "a", term)
+        kept.record_end(PublishedLeadershipEnd("default", term, "released", "the agent stopped"), term)
+    kept.record_holder("default", held("b", 20), 0)
+    kept.record_holder("default", held("c", 21), 0)
     told = kept.own_ends()
     assert [end.term for end in told] == [5, 6, 7, 8, 9]
     documents = [{"election": e.election, "term": e.term, "cause": e.cause, "reason": e.reason} for e in told]
@@ -309,9 +322,9 @@ async def test_a_disk_that_cannot_be_written_costs_the_history_alone(
 ) -> None:
     """One line in the log says so."""
     history_file = HistoryFile(tmp_path / "not" / "there")
-    kept = History(history_file, "a", "prod")
+    kept = LeadershipHistory(history_file, "a", "prod")
     for term in range(1, 4):
-        kept.began("default", term, "a", term)
+        kept.record_start("default", term, "a", term)
         history_file.close()
     assert len(kept.leaderships(0)) == 3
     assert [record.getMessage().partition(" (")[0] for record in caplog.records] == [

@@ -5,81 +5,88 @@ from collections.abc import Sequence
 
 import pytest
 
-from leader.agent.event_bus import Changes
-from leader.agent.instance_worker import FAREWELL, Lane, ReadingTurns, SharedByLanes
-from leader.instances.instance import Instance
-from leader.instances.problems import NoAnswer, Subject, explain_timeout
-from leader.protocol.calls import (
-    Call,
-    Configuration,
-    Holder,
-    Observe,
-    Registration,
-    Release,
-    Reply,
-    Take,
-    Version,
+from leader.agent.event_bus import AgentEventBus
+from leader.agent.instance_worker import (
+    DEREGISTRATION,
+    InstanceWorker,
+    InstanceWorkerContext,
+    RegistryReadRotation,
 )
-from leader.protocol.events import Event
+from leader.instances.instance import RedisInstance
+from leader.instances.problems import NoReplyError, RedisErrorContext, explain_timeout
+from leader.protocol.calls import (
+    HeartbeatReply,
+    LeaseCall,
+    LeaseHolder,
+    NodeRegistration,
+    ObserveLease,
+    QuorumConfiguration,
+    RecordVersion,
+    ReleaseLease,
+    TakeLease,
+)
+from leader.protocol.events import ElectorEvent
 from tests.support.polling import eventually
 
 HOUR_NS = 3600 * 10**9
-OBSERVE = Call("default", "n", 0, Observe())
-HOLDER = Holder("a", "a-1", 7)
-RELEASE = Call("default", "n", 0, Release(HOLDER))
-CLAIM = Call("default", "n", 0, Take(Version(1, "v"), HOLDER, 1000))
-EXTENSION = Call("default", "n", 0, Take(Version(1, "v"), HOLDER, 1000, sitting=True))
+OBSERVE = LeaseCall("default", "n", 0, ObserveLease())
+HOLDER = LeaseHolder("a", "a-1", 7)
+RELEASE = LeaseCall("default", "n", 0, ReleaseLease(HOLDER))
+CLAIM = LeaseCall("default", "n", 0, TakeLease(RecordVersion(1, "v"), HOLDER, 1000))
+EXTENSION = LeaseCall("default", "n", 0, TakeLease(RecordVersion(1, "v"), HOLDER, 1000, incumbent=True))
 
 
-def unanswered(timeout_ns: int) -> NoAnswer:
+def unanswered(timeout_ns: int) -> NoReplyError:
     """What is raised when no answer came."""
-    return NoAnswer(explain_timeout(Subject("x", "127.0.0.1:1", "test"), "answering", timeout_ns))
+    return NoReplyError(
+        explain_timeout(RedisErrorContext("x", "127.0.0.1:1", "test"), "answering", timeout_ns)
+    )
 
 
-class Silent(Instance):
+class Silent(RedisInstance):
     """An instance that answers nothing, and remembers what was to be registered."""
 
     def __init__(self) -> None:
-        configuration = Configuration(1, "list", 1000)
+        configuration = QuorumConfiguration(1, "list", 1000)
         super().__init__("x", "redis://127.0.0.1:1", cluster="c", node="a", configuration=configuration)
         self.registrations: list[str] = []
 
     async def call(
         self,
-        calls: Sequence[Call],  # noqa: ARG002 - as in the class above
+        calls: Sequence[LeaseCall],  # noqa: ARG002 - as in the class above
         *,
         registration: str,
         timeout_ns: int,
-        reads: bool = False,  # noqa: ARG002 - likewise
-    ) -> Reply:
+        prefetch_registry: bool = False,  # noqa: ARG002 - likewise
+    ) -> HeartbeatReply:
         self.registrations.append(registration)
         raise unanswered(timeout_ns)
 
-    async def read_registry(self, *, timeout_ns: int) -> tuple[Registration, ...]:
+    async def read_registry(self, *, timeout_ns: int) -> tuple[NodeRegistration, ...]:
         raise unanswered(timeout_ns)
 
 
-class Voting(Instance):
+class Voting(RedisInstance):
     """An instance that votes, and shows these nodes, or else none."""
 
-    def __init__(self, name: str, shown: Sequence[Registration] | None) -> None:
-        configuration = Configuration(1, "list", 1000)
+    def __init__(self, name: str, shown: Sequence[NodeRegistration] | None) -> None:
+        configuration = QuorumConfiguration(1, "list", 1000)
         super().__init__(name, "redis://127.0.0.1:1", cluster="c", node="a", configuration=configuration)
         self.shown = shown
         self.reads = 0
 
     async def call(
         self,
-        calls: Sequence[Call],
+        calls: Sequence[LeaseCall],
         *,
         registration: str,  # noqa: ARG002 - as in the class above
         timeout_ns: int,  # noqa: ARG002 - likewise
-        reads: bool = False,  # noqa: ARG002 - likewise
-    ) -> Reply:
+        prefetch_registry: bool = False,  # noqa: ARG002 - likewise
+    ) -> HeartbeatReply:
         assert not calls
-        return Reply("p", 0, None, "", ())
+        return HeartbeatReply("p", 0, None, "", ())
 
-    async def read_registry(self, *, timeout_ns: int) -> tuple[Registration, ...]:
+    async def read_registry(self, *, timeout_ns: int) -> tuple[NodeRegistration, ...]:
         self.reads += 1
         if self.shown is None:
             raise unanswered(timeout_ns)
@@ -90,26 +97,26 @@ async def test_the_registry_is_read_at_one_instance_and_at_another_if_that_one_d
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     """That is told once, and costs no vote; a turn is as long as a beat."""
-    lanes: dict[str, Lane] = {}
+    lanes: dict[str, InstanceWorker] = {}
     learned: list[str] = []
     instances = [Voting(name, [] if name == "b" else None) for name in "abcde"]
-    around = SharedByLanes(
+    around = InstanceWorkerContext(
         feed=lambda _events: None,
         registration=lambda: "here I am",
-        heard=lambda _lane: None,
-        learned=lambda name, _found: learned.append(name),
-        turns=ReadingTurns(lanes, HOUR_NS),
-        changes=Changes("a"),
+        on_reply=lambda _lane: None,
+        on_registry=lambda name, _found: learned.append(name),
+        rotation=RegistryReadRotation(lanes, HOUR_NS),
+        event_bus=AgentEventBus("a"),
         lease_ns=3 * HOUR_NS,
     )
-    lanes |= {instance.name: Lane(instance, around) for instance in instances}
+    lanes |= {instance.name: InstanceWorker(instance, around) for instance in instances}
     async with asyncio.TaskGroup() as group:
         running = [group.create_task(lane.run()) for lane in lanes.values()]
         lanes["a"].wake()
         await eventually(lambda: learned == ["b"])
         for lane in lanes.values():
             lane.wake()
-            await lane.drained()
+            await lane.wait_idle()
         for task in running:
             task.cancel()
     assert learned == ["b"]
@@ -120,44 +127,44 @@ async def test_the_registry_is_read_at_one_instance_and_at_another_if_that_one_d
     assert len(told) == tried - 1
 
 
-def around(events: list[Event], lanes: dict[str, Lane]) -> SharedByLanes:
+def around(events: list[ElectorEvent], lanes: dict[str, InstanceWorker]) -> InstanceWorkerContext:
     """What the lanes of this test's node share with others."""
-    return SharedByLanes(
+    return InstanceWorkerContext(
         feed=lambda fed: events.extend(event for _, event in fed),
         registration=lambda: "here I am",
-        heard=lambda _lane: None,
-        learned=lambda _name, _found: None,
-        turns=ReadingTurns(lanes, HOUR_NS),
-        changes=Changes("a"),
+        on_reply=lambda _lane: None,
+        on_registry=lambda _name, _found: None,
+        rotation=RegistryReadRotation(lanes, HOUR_NS),
+        event_bus=AgentEventBus("a"),
         lease_ns=10,
     )
 
 
 async def test_a_claim_and_a_release_travel_without_a_registration() -> None:
     """Nobody leads until they are answered; the next beat makes up for it."""
-    instance, lanes = Silent(), dict[str, Lane]()
-    lane = lanes["x"] = Lane(instance, around([], lanes))
+    instance, lanes = Silent(), dict[str, InstanceWorker]()
+    lane = lanes["x"] = InstanceWorker(instance, around([], lanes))
     async with asyncio.TaskGroup() as group:
         running = group.create_task(lane.run())
         for call in (CLAIM, RELEASE, OBSERVE, EXTENSION):
             lane.put(call)
-            await lane.drained()
+            await lane.wait_idle()
         running.cancel()
     assert instance.registrations == ["", "", "here I am", "here I am"]
 
 
 async def test_a_node_that_has_left_does_not_register_again() -> None:
     """A beat that falls due while the agent waits for another instance must not bring it back."""
-    instance, silence, lanes = Silent(), list[Event](), dict[str, Lane]()
-    lane = lanes["x"] = Lane(instance, around(silence, lanes))
+    instance, silence, lanes = Silent(), list[ElectorEvent](), dict[str, InstanceWorker]()
+    lane = lanes["x"] = InstanceWorker(instance, around(silence, lanes))
     async with asyncio.TaskGroup() as group:
         running = group.create_task(lane.run())
         lane.put(OBSERVE)
-        await lane.drained()
-        lane.leave()
-        await lane.drained()
+        await lane.wait_idle()
+        lane.deregister()
+        await lane.wait_idle()
         lane.put(OBSERVE)
-        await lane.drained()
+        await lane.wait_idle()
         running.cancel()
-    assert instance.registrations == ["here I am", FAREWELL, ""]
+    assert instance.registrations == ["here I am", DEREGISTRATION, ""]
     assert len(silence) == 2

@@ -11,7 +11,13 @@ from pathlib import Path
 import pytest
 
 from leader import clock
-from leader.agent.lease_files import Leases, SureUntil, clocks_agree, directory_of, own_sign
+from leader.agent.lease_files import (
+    LeaseDeadline,
+    LeaseFileWriter,
+    clocks_agree,
+    lease_directory,
+    process_marker,
+)
 from leader.errors import ConfigurationError
 from leader.protocol.events import NS_PER_MS
 from tests.support.processes import running
@@ -25,13 +31,13 @@ class Desk:
 
     def __init__(self, directory: Path, *, open_to_all: bool = True) -> None:
         self.socket = directory / "leader.sock"
-        self.directory = directory_of(self.socket)
-        self.leases = Leases(self.socket, "web-1", LEASE_NS, open_to_all=open_to_all)
+        self.directory = lease_directory(self.socket)
+        self.leases = LeaseFileWriter(self.socket, "web-1", LEASE_NS, open_to_all=open_to_all)
         self.began = clock.now_ns()
 
     def show(self, later_ms: int = 0, *, term: int = 7, election: str = "default") -> None:
         """Show a deadline so much later than the first one."""
-        self.leases.show({election: SureUntil(term, self.began + SOON_NS + later_ms * NS_PER_MS)})
+        self.leases.publish({election: LeaseDeadline(term, self.began + SOON_NS + later_ms * NS_PER_MS)})
 
     def words(self, election: str = "default") -> list[str]:
         """What the name of an election's file says; nothing if there is none, or an empty one."""
@@ -56,13 +62,13 @@ def test_a_name_says_who_leads_what_and_for_how_long(tmp_path: Path) -> None:
     assert (election, term, node) == ("default", "7", "web-1")
     assert 0 <= clock.now_ns() // 10_000_000 - int(since) < 1000
     assert int(until) == (desk.began + SOON_NS - 10 * NS_PER_MS) // 10_000_000
-    assert f"{thread}:{sign}" == own_sign()
+    assert f"{thread}:{sign}" == process_marker()
     assert desk.directory.stat().st_mode & 0o777 == 0o755
 
 
 def test_each_process_has_a_thread_that_is_called_as_no_other() -> None:
     """The kernel tells its name as long as the process lives."""
-    code = "from leader.agent.lease_files import own_sign; print(own_sign(), flush=True); input()"
+    code = "from leader.agent.lease_files import process_marker; print(process_marker(), flush=True); input()"
     signs = set()
     for _ in range(2):
         with running([sys.executable, "-c", code], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
@@ -83,17 +89,17 @@ def test_a_process_that_gets_no_thread_has_no_files(monkeypatch: pytest.MonkeyPa
     def start(_thread: threading.Thread) -> None:
         raise RuntimeError("can't start new thread")
 
-    own_sign.cache_clear()
+    process_marker.cache_clear()
     monkeypatch.setattr(threading.Thread, "start", start)
-    assert not own_sign()
-    own_sign.cache_clear()
+    assert not process_marker()
+    process_marker.cache_clear()
 
 
 @pytest.mark.needs("root", "unshare")
 @pytest.mark.parametrize(("shift", "has_files"), [("0", True), ("1", False), ("-1", False)])
 def test_an_agent_whose_boot_clock_is_shifted_has_no_files(shift: str, *, has_files: bool) -> None:
     """In a time namespace: its deadlines mean another moment to those outside."""
-    code = "from leader.agent.lease_files import own_sign; print(own_sign())"
+    code = "from leader.agent.lease_files import process_marker; print(process_marker())"
     command = ["unshare", "--time", "--boottime", shift, "--fork", sys.executable, "-c", code]
     done = subprocess.run(command, stdout=subprocess.PIPE, text=True, check=True)
     assert bool(done.stdout.strip()) is has_files
@@ -134,7 +140,7 @@ def test_what_is_withdrawn_or_not_led_has_no_file(tmp_path: Path) -> None:
     desk.leases.withdraw("default")
     assert not desk.words()
     assert desk.words("reports")
-    desk.leases.show({"reports": None, "default": None})
+    desk.leases.publish({"reports": None, "default": None})
     assert not desk.words("reports")
     desk.show()
     assert desk.words()
@@ -156,8 +162,8 @@ def test_two_agents_in_one_directory_do_not_meet(tmp_path: Path) -> None:
     """Each has files beside its own socket, and removes no other's."""
     desk = Desk(tmp_path)
     desk.show()
-    other = Leases(tmp_path / "b.sock", "web-2", LEASE_NS)
-    other.show({"default": SureUntil(9, desk.began + SOON_NS)})
+    other = LeaseFileWriter(tmp_path / "b.sock", "web-2", LEASE_NS)
+    other.publish({"default": LeaseDeadline(9, desk.began + SOON_NS)})
     other.close()
     assert desk.words()[2] == "web-1"
 
@@ -242,7 +248,7 @@ def test_a_file_that_can_be_neither_is_an_error_until_it_can(
         for _ in range(2):
             with pytest.raises(OSError, match="Read-only"):
                 desk.leases.withdraw("default")
-        desk.leases.show({"default": None})
+        desk.leases.publish({"default": None})
     assert desk.words()
     desk.leases.withdraw("default")
     assert not desk.words()
@@ -354,7 +360,7 @@ def test_a_file_that_cannot_be_filled_is_no_yes_until_it_can(
 @pytest.mark.needs("root")
 def test_a_directory_that_another_user_made_stops_the_start(tmp_path: Path) -> None:
     """Who owns it could say that this node leads."""
-    directory = directory_of(tmp_path / "leader.sock")
+    directory = lease_directory(tmp_path / "leader.sock")
     directory.mkdir()
     os.chown(directory, 65534, 65534)
     with pytest.raises(ConfigurationError, match="belongs to another user"):
@@ -363,7 +369,7 @@ def test_a_directory_that_another_user_made_stops_the_start(tmp_path: Path) -> N
 
 def test_a_place_where_no_directory_can_be_made_stops_nothing(tmp_path: Path) -> None:
     """The files only save time."""
-    directory_of(tmp_path / "leader.sock").write_text("")
+    lease_directory(tmp_path / "leader.sock").write_text("")
     desk = Desk(tmp_path)
     desk.show()
     desk.leases.close()

@@ -7,9 +7,16 @@ import pytest
 
 from leader import clock as leader_clock
 from leader.agent import logs
-from leader.agent.logs import MOST_AT_ONCE, MOST_KINDS, PACE_NS, JsonFormatter, Restraint, TextFormatter
+from leader.agent.logs import (
+    MAX_BUCKETS,
+    RATE_LIMIT_BURST,
+    RATE_LIMIT_INTERVAL_NS,
+    JsonLogFormatter,
+    LogRateLimiter,
+    TextLogFormatter,
+)
 
-STYLES = [TextFormatter(with_time=False), JsonFormatter()]
+STYLES = [TextLogFormatter(with_time=False), JsonLogFormatter()]
 EVIL = "web\x1b[2J\n\x9b31m\u202e\r1"
 
 
@@ -49,23 +56,23 @@ def test_a_line_is_one_line_that_steers_no_terminal(style: logging.Formatter) ->
 
 def test_a_line_in_json_is_json_whatever_is_in_it() -> None:
     """What would steer a terminal is struck out or escaped, never the quotes around it."""
-    assert json.loads(JsonFormatter().format(record(EVIL, instance=EVIL)))["instance"]
+    assert json.loads(JsonLogFormatter().format(record(EVIL, instance=EVIL)))["instance"]
 
 
 def test_what_happens_again_and_again_is_logged_at_a_bounded_pace_and_the_rest_counted(clock: Clock) -> None:
     """A hostile instance that comes and goes all day costs a line in so long, which says how often it did."""
-    restraint = Restraint()
-    assert sum(restraint.filter(record(instance="i1")) for _ in range(1000)) == MOST_AT_ONCE
-    clock.now += PACE_NS
+    restraint = LogRateLimiter()
+    assert sum(restraint.filter(record(instance="i1")) for _ in range(1000)) == RATE_LIMIT_BURST
+    clock.now += RATE_LIMIT_INTERVAL_NS
     one = record(instance="i1")
     assert restraint.filter(one)
-    assert logs.fields_of(one)["left_out"] == 1000 - MOST_AT_ONCE
+    assert logs.fields_of(one)["left_out"] == 1000 - RATE_LIMIT_BURST
     assert not restraint.filter(record(instance="i1"))
 
 
 def test_one_that_is_noisy_hides_no_other(clock: Clock) -> None:
     """Lines of another instance, another event or another user are counted on their own."""
-    restraint = Restraint()
+    restraint = LogRateLimiter()
     for _ in range(1000):
         restraint.filter(record(instance="i1", uid=1))
     clock.now += 1
@@ -76,8 +83,8 @@ def test_one_that_is_noisy_hides_no_other(clock: Clock) -> None:
 
 def test_a_thousand_noisy_ones_take_bounded_memory(clock: Clock) -> None:
     """Of kinds that were silent for long nothing is kept."""
-    restraint = Restraint()
-    for uid in range(10 * MOST_KINDS):
+    restraint = LogRateLimiter()
+    for uid in range(10 * MAX_BUCKETS):
         clock.now += 1
         restraint.filter(record(uid=uid))
-    assert len(restraint._kinds) == MOST_KINDS
+    assert len(restraint._buckets) == MAX_BUCKETS

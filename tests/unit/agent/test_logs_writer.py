@@ -11,7 +11,7 @@ from typing import TextIO
 import pytest
 
 from leader.agent import logs
-from leader.agent.logs import Handler, JsonFormatter, LogWriter
+from leader.agent.logs import BackgroundLogWriter, JsonLogFormatter, NonBlockingLogHandler
 from tests.support.polling import PATIENCE_S
 
 FILLER = b"."
@@ -58,9 +58,9 @@ def test_lines_that_nobody_reads_wait_and_those_beyond_a_bound_are_counted(
     pipe: Pipe, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Once they are read they come in order, with the number of the lost ones where those would be."""
-    monkeypatch.setattr(logs, "MOST_WAITING", 3)
+    monkeypatch.setattr(logs, "MAX_PENDING_LINES", 3)
     pipe.fill()
-    writer = LogWriter(pipe.inlet, "{} lost\n".format)
+    writer = BackgroundLogWriter(pipe.inlet, "{} lost\n".format)
     for number in range(8):
         writer.write(b"%d\n" % number)
     assert pipe.lines(4) == [b"0", b"1", b"2", b"5 lost"]
@@ -70,9 +70,9 @@ def test_lines_that_nobody_reads_wait_and_those_beyond_a_bound_are_counted(
 
 def test_the_end_waits_for_what_is_being_written(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """All lines are there once it has."""
-    monkeypatch.setattr(logs, "PATIENCE_S", PATIENCE_S)
+    monkeypatch.setattr(logs, "FLUSH_TIMEOUT_S", PATIENCE_S)
     with (tmp_path / "log").open("w") as log:
-        writer = LogWriter(log, str)
+        writer = BackgroundLogWriter(log, str)
         for _ in range(100):
             writer.write(b"x\n")
         writer.finish()
@@ -81,9 +81,9 @@ def test_the_end_waits_for_what_is_being_written(tmp_path: Path, monkeypatch: py
 
 def test_the_end_waits_for_no_reader_that_hangs(pipe: Pipe, monkeypatch: pytest.MonkeyPatch) -> None:
     """Only so long; the line is not lost if it is read in time all the same."""
-    monkeypatch.setattr(logs, "PATIENCE_S", 0.01)
+    monkeypatch.setattr(logs, "FLUSH_TIMEOUT_S", 0.01)
     pipe.fill()
-    writer = LogWriter(pipe.inlet, "{} lost\n".format)
+    writer = BackgroundLogWriter(pipe.inlet, "{} lost\n".format)
     writer.write(b"last\n")
     writer.finish()
     assert pipe.lines(1) == [b"last"]
@@ -93,10 +93,10 @@ def test_lines_that_cannot_be_written_are_told_once_others_can(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """As on a disk that is full for a while; in the style of the log."""
-    monkeypatch.setattr(logs, "PATIENCE_S", PATIENCE_S)
+    monkeypatch.setattr(logs, "FLUSH_TIMEOUT_S", PATIENCE_S)
     with (tmp_path / "log").open("w") as log, Path("/dev/full").open("w") as full:
         room = os.dup(log.fileno())
-        handler = Handler(log, JsonFormatter())
+        handler = NonBlockingLogHandler(log, JsonLogFormatter())
         os.dup2(full.fileno(), log.fileno())
         for _ in range(2):
             handler.emit(RECORD)

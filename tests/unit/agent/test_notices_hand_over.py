@@ -7,59 +7,61 @@ import pytest
 
 from leader import clock
 from leader.agent import notices
-from leader.agent.event_bus import Changes
-from leader.agent.instance_worker import Lane, ReadingTurns, SharedByLanes
-from leader.agent.notices import HEADS_UP_S, NEAR_NS, HandOverNotices
-from leader.instances.instance import Instance
-from leader.instances.problems import NoAnswer, Subject, explain_timeout
-from leader.protocol.calls import Announcement, Configuration
-from leader.protocol.events import Announced, Event
+from leader.agent.event_bus import AgentEventBus
+from leader.agent.instance_worker import InstanceWorker, InstanceWorkerContext, RegistryReadRotation
+from leader.agent.notices import ANNOUNCEMENT_LEAD_S, MAX_ROUND_TRIP_NS, HandoverAnnouncer
+from leader.instances.instance import RedisInstance
+from leader.instances.problems import NoReplyError, RedisErrorContext, explain_timeout
+from leader.protocol.calls import HandoverAnnouncement, QuorumConfiguration
+from leader.protocol.events import ElectorEvent, HandoverAnnounced
 from tests.support.polling import eventually
 
 HEIRS = {"default": "b", "reports": "c"}
 ELECTIONS = ("default", "reports")
 
 
-class Told(Instance):
+class Told(RedisInstance):
     """An instance that remembers what it was told to announce; a hung one answers nothing."""
 
     def __init__(self, name: str, *, is_hung: bool = False) -> None:
-        configuration = Configuration(1, "list", 1000)
+        configuration = QuorumConfiguration(1, "list", 1000)
         super().__init__(name, "redis://127.0.0.1:1", cluster="c", node="a", configuration=configuration)
-        self.told: list[Announcement] = []
+        self.told: list[HandoverAnnouncement] = []
         self.is_hung = is_hung
 
-    async def announce(self, announcement: Announcement, timeout_ns: int) -> None:
+    async def announce(self, announcement: HandoverAnnouncement, timeout_ns: int) -> None:
         self.told.append(announcement)
         if self.is_hung:
             await asyncio.sleep(timeout_ns / 1e9)
-            raise NoAnswer(explain_timeout(Subject("x", "127.0.0.1:1", "test"), "answering", timeout_ns))
+            raise NoReplyError(
+                explain_timeout(RedisErrorContext("x", "127.0.0.1:1", "test"), "answering", timeout_ns)
+            )
 
 
 class Place:
     """A herald of node a with some instances, and what came of what it heard."""
 
     def __init__(self, *instances: Told, round_trip_ns: int | None = 1_000_000) -> None:
-        self.fed: list[tuple[str, Event]] = []
+        self.fed: list[tuple[str, ElectorEvent]] = []
         self.passed_on = 0
         self.instances = instances
-        lanes: dict[str, Lane] = {}
-        around = SharedByLanes(
+        lanes: dict[str, InstanceWorker] = {}
+        around = InstanceWorkerContext(
             feed=lambda _: None,
             registration=lambda: "",
-            heard=lambda _lane: None,
-            learned=lambda _name, _found: None,
-            turns=ReadingTurns(lanes, 1_000_000_000),
-            changes=Changes("a"),
+            on_reply=lambda _lane: None,
+            on_registry=lambda _name, _found: None,
+            rotation=RegistryReadRotation(lanes, 1_000_000_000),
+            event_bus=AgentEventBus("a"),
             lease_ns=1_000_000_000,
         )
-        lanes |= {instance.name: Lane(instance, around) for instance in instances}
+        lanes |= {instance.name: InstanceWorker(instance, around) for instance in instances}
         if round_trip_ns is not None:
             for lane in lanes.values():
                 lane.round_trips.add(round_trip_ns)
-        self.hand_overs = HandOverNotices("a", lanes, self._feed, self._pass_on, 1_000_000_000)
+        self.hand_overs = HandoverAnnouncer("a", lanes, self._feed, self._pass_on, 1_000_000_000)
 
-    def _feed(self, events: Sequence[tuple[str, Event]]) -> None:
+    def _feed(self, events: Sequence[tuple[str, ElectorEvent]]) -> None:
         self.fed += events
 
     def _pass_on(self) -> None:
@@ -75,11 +77,11 @@ class Place:
 async def test_every_instance_that_is_near_tells_of_it_a_moment_before() -> None:
     """One that hangs holds up nothing."""
     place = Place(Told("x"), Told("y", is_hung=True))
-    assert await place.announce(HEIRS) >= HEADS_UP_S
-    assert [one.told for one in place.instances] == [[Announcement("a", HEIRS)]] * 2
+    assert await place.announce(HEIRS) >= ANNOUNCEMENT_LEAD_S
+    assert [one.told for one in place.instances] == [[HandoverAnnouncement("a", HEIRS)]] * 2
 
 
-@pytest.mark.parametrize("round_trip_ns", [None, NEAR_NS + 1], ids=["never answered", "far away"])
+@pytest.mark.parametrize("round_trip_ns", [None, MAX_ROUND_TRIP_NS + 1], ids=["never answered", "far away"])
 async def test_an_instance_that_is_not_near_is_kept_free_for_the_release(round_trip_ns: int | None) -> None:
     """Nothing is announced there, and nothing waited for."""
     place = Place(Told("x"), round_trip_ns=round_trip_ns)
@@ -97,8 +99,10 @@ async def test_where_nobody_follows_nothing_is_announced() -> None:
 async def test_whoever_is_to_follow_prepares_for_it() -> None:
     """In those elections alone that it has a part in, and that are announced to it."""
     place = Place()
-    place.hand_overs.hear(ELECTIONS, Announcement("b", {"default": "a", "reports": "c", "unknown": "a"}))
-    assert place.fed == [("default", Announced())]
+    place.hand_overs.on_announcement(
+        ELECTIONS, HandoverAnnouncement("b", {"default": "a", "reports": "c", "unknown": "a"})
+    )
+    assert place.fed == [("default", HandoverAnnounced())]
     assert place.passed_on == 0
 
 
@@ -106,20 +110,20 @@ async def test_all_others_hear_of_it_once(monkeypatch: pytest.MonkeyPatch) -> No
     """The other instances tell of the same; a later one is another."""
     place = Place()
     for _ in range(5):
-        place.hand_overs.hear(ELECTIONS, Announcement("b", HEIRS))
+        place.hand_overs.on_announcement(ELECTIONS, HandoverAnnouncement("b", HEIRS))
     assert (place.fed, place.passed_on) == ([], 1)
-    monkeypatch.setattr(notices, "ALL_TELL_NS", 0)
+    monkeypatch.setattr(notices, "DUPLICATE_WINDOW_NS", 0)
     await eventually(lambda: heard_again(place))
 
 
 def heard_again(place: Place) -> bool:
     """Whether what is heard now is taken for another announcement."""
-    place.hand_overs.hear(ELECTIONS, Announcement("b", HEIRS))
+    place.hand_overs.on_announcement(ELECTIONS, HandoverAnnouncement("b", HEIRS))
     return place.passed_on > 1
 
 
 async def test_whoever_hands_over_goes_on_listening() -> None:
     """It hears its own announcement, too."""
     place = Place()
-    place.hand_overs.hear(ELECTIONS, Announcement("a", HEIRS))
+    place.hand_overs.on_announcement(ELECTIONS, HandoverAnnouncement("a", HEIRS))
     assert (place.fed, place.passed_on) == ([], 0)

@@ -8,7 +8,7 @@ from typing import NoReturn
 
 import pytest
 
-from leader.agent.systemd import ServiceManager
+from leader.agent.systemd import SystemdNotifier
 
 
 @pytest.fixture
@@ -23,14 +23,14 @@ def manager(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> socket.socket:
 
 def test_ready_arrives_as_one_datagram(manager: socket.socket) -> None:
     """Several assignments travel together."""
-    ServiceManager().tell("READY=1", "STATUS=leads")
+    SystemdNotifier().notify("READY=1", "STATUS=leads")
     assert manager.recv(100) == b"READY=1\nSTATUS=leads"
     manager.close()
 
 
 def test_a_reload_carries_the_monotonic_stamp(manager: socket.socket) -> None:
     """Without the stamp systemd does not believe a reload."""
-    ServiceManager().tell_reloading()
+    SystemdNotifier().notify_reloading()
     first, second = manager.recv(100).decode().split("\n")
     assert first == "RELOADING=1"
     assert second.removeprefix("MONOTONIC_USEC=").isdigit()
@@ -41,7 +41,7 @@ def test_a_manager_that_is_gone_is_no_error(manager: socket.socket, tmp_path: Pa
     """The agent goes on whatever becomes of the socket."""
     manager.close()
     (tmp_path / "notify").unlink()
-    ServiceManager().tell("READY=1")
+    SystemdNotifier().notify("READY=1")
 
 
 def test_a_system_without_an_open_file_left_is_no_error(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -53,7 +53,7 @@ def test_a_system_without_an_open_file_left_is_no_error(monkeypatch: pytest.Monk
     monkeypatch.setenv("NOTIFY_SOCKET", "@manager")
     with monkeypatch.context() as scarce:
         scarce.setattr(socket, "socket", refuse)
-        ServiceManager().tell("WATCHDOG=1")
+        SystemdNotifier().notify("WATCHDOG=1")
 
 
 @pytest.mark.parametrize(
@@ -66,4 +66,4 @@ def test_the_watchdog_is_fed_three_times_as_often_as_asked(
     """Only the process that systemd names feeds it."""
     monkeypatch.setenv("WATCHDOG_USEC", microseconds)
     monkeypatch.setenv("WATCHDOG_PID", str(os.getpid() if pid is None else pid))
-    assert ServiceManager.watchdog_seconds() == expected
+    assert SystemdNotifier.watchdog_seconds() == expected

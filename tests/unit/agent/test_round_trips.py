@@ -1,11 +1,11 @@
 """The median and the 99th percentile of the last calls to one instance."""
 
-from leader.agent.latency import REMEMBERED, RoundTrips
+from leader.agent.latency import MAX_SAMPLES, RoundTripStats
 
 
-def taken(*durations: int) -> RoundTrips:
+def taken(*durations: int) -> RoundTripStats:
     """Calls that took so long, in this order."""
-    round_trips = RoundTrips()
+    round_trips = RoundTripStats()
     for duration in durations:
         round_trips.add(duration)
     return round_trips
@@ -25,18 +25,18 @@ def test_percentiles_are_round_trips_that_happened() -> None:
 
 def test_old_calls_are_forgotten() -> None:
     """What was slow long ago does not stain the present."""
-    assert taken(9_999, *[1] * REMEMBERED).p99_ns == 1
+    assert taken(9_999, *[1] * MAX_SAMPLES).p99_ns == 1
 
 
 def test_all_calls_since_the_start_are_in_the_histogram() -> None:
     """Each bound counts what took at most so long; what is slower than all is in the whole count."""
     fast, slow, endless = 400_000, 30_000_000, 60_000_000_000
-    histogram = taken(*[fast] * REMEMBERED, fast, slow, endless).histogram
+    histogram = taken(*[fast] * MAX_SAMPLES, fast, slow, endless).histogram
     counts = dict(histogram.at_most)
-    assert counts[0.0005] == counts[0.025] == REMEMBERED + 1
-    assert counts[0.05] == counts[2.5] == REMEMBERED + 2
-    assert histogram.count == REMEMBERED + 3
-    assert round(histogram.total_s, 3) == round(60.03 + (REMEMBERED + 1) * 0.0004, 3)
+    assert counts[0.0005] == counts[0.025] == MAX_SAMPLES + 1
+    assert counts[0.05] == counts[2.5] == MAX_SAMPLES + 2
+    assert histogram.count == MAX_SAMPLES + 3
+    assert round(histogram.total_s, 3) == round(60.03 + (MAX_SAMPLES + 1) * 0.0004, 3)
 
 
 def test_a_call_at_a_bound_counts_as_within_it() -> None:

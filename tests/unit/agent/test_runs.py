@@ -6,22 +6,30 @@ from dataclasses import replace
 import pytest
 
 from leader.agent import runs as desk
-from leader.agent.event_bus import Changes
-from leader.agent.run_reports import Heard, JobLane
-from leader.agent.runs import Jobs, Quorum, Sight
-from leader.agent.scheduling import Beats
-from leader.agent.shutdown import Guards
-from leader.protocol.calls import Holder
-from leader.protocol.quorum import Voters
-from leader.protocol.runs import ClaimTick, Report, Run, RunState, TickAnswer, TickCall, TickVerdict
-from leader.protocol.tick_claim import Wish
+from leader.agent.event_bus import AgentEventBus
+from leader.agent.run_reports import JobRequestWorker, JobWorkerReply
+from leader.agent.runs import ClusterStateCallbacks, JobCoordinator, JobQuorum
+from leader.agent.scheduling import HeartbeatSchedule
+from leader.agent.shutdown import JobGuardRegistry
+from leader.protocol.calls import LeaseHolder
+from leader.protocol.quorum import JointQuorum
+from leader.protocol.runs import (
+    ClaimTick,
+    ReportRun,
+    RunRecord,
+    RunState,
+    TickCall,
+    TickCallResult,
+    TickVerdict,
+)
+from leader.protocol.tick_claim import ClaimRequest
 from tests.support.polling import PATIENCE_S, eventually
 
 NAMES = ("1", "2", "3")
-BEATS = Beats(0, 10_000_000)
+BEATS = HeartbeatSchedule(0, 10_000_000)
 
 
-class HandmadeLane(JobLane):
+class HandmadeLane(JobRequestWorker):
     """One instance: grants a claim, or does not answer it until it is let; notes what is reported."""
 
     def __init__(self, name: str, *, answers: bool) -> None:
@@ -29,56 +37,70 @@ class HandmadeLane(JobLane):
         self.lets_go = asyncio.Event()
         if answers:
             self.lets_go.set()
-        self.reports: list[Run] = []
+        self.reports: list[RunRecord] = []
 
     async def run(self) -> None:
         """Nothing waits here."""
 
-    async def ask(self, call: TickCall) -> Heard | None:
+    async def request(self, call: TickCall) -> JobWorkerReply | None:
         """Grant, or take note."""
         match call.operation:
             case ClaimTick(run=run):
                 await self.lets_go.wait()
-                return Heard(self.name, TickAnswer(TickVerdict.GRANTED, (run,)))
-            case Report(run=run):
+                return JobWorkerReply(self.name, TickCallResult(TickVerdict.GRANTED, (run,)))
+            case ReportRun(run=run):
                 self.reports.append(run)
-        return Heard(self.name, TickAnswer(TickVerdict.SEEN, ()))
+        return JobWorkerReply(self.name, TickCallResult(TickVerdict.SEEN, ()))
 
 
 class HangingLane(HandmadeLane):
     """One instance that answers nothing."""
 
-    async def ask(self, call: TickCall) -> Heard | None:
+    async def request(self, call: TickCall) -> JobWorkerReply | None:
         """Never return."""
         await asyncio.Event().wait()
-        return await super().ask(call)
+        return await super().request(call)
 
 
 async def test_an_instance_that_hangs_does_not_hold_up_whoever_looks(monkeypatch: pytest.MonkeyPatch) -> None:
     """With a long lease its answer is waited for longer than anybody waits for the list of jobs."""
-    monkeypatch.setattr(desk, "LONGEST_LOOK_S", 0.01, raising=False)
+    monkeypatch.setattr(desk, "FETCH_TIMEOUT_S", 0.01, raising=False)
     lanes = {name: HangingLane(name, answers=False) for name in NAMES}
-    sight = Sight(
+    sight = ClusterStateCallbacks(
         lambda _: None, lambda _: False, lambda: frozenset(NAMES), frozenset, *2 * (lambda: frozenset("a"),)
     )
-    jobs = Jobs(Quorum("a", lanes, Voters((NAMES,)), 3_600_000), sight, Guards(), Changes("a"), BEATS)
+    jobs = JobCoordinator(
+        JobQuorum("a", lanes, JointQuorum((NAMES,)), 3_600_000),
+        sight,
+        JobGuardRegistry(),
+        AgentEventBus("a"),
+        BEATS,
+    )
     async with asyncio.timeout(PATIENCE_S):
-        await jobs.look()
+        await jobs.refresh()
 
 
 async def test_a_tick_that_is_still_being_decided_is_not_called_interrupted(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """One instance has it, the others are slow: the job starts in the end, and may not be run again."""
-    monkeypatch.setattr(desk, "RETURN_NS", 1_000_000)
+    monkeypatch.setattr(desk, "RECONNECT_TIMEOUT_NS", 1_000_000)
     lanes = {name: HandmadeLane(name, answers=name == "1") for name in NAMES}
-    sight = Sight(
-        *(lambda _: Holder("a", "i", 7), lambda _: False, lambda: frozenset(NAMES), frozenset),
+    sight = ClusterStateCallbacks(
+        *(lambda _: LeaseHolder("a", "i", 7), lambda _: False, lambda: frozenset(NAMES), frozenset),
         *2 * (lambda: frozenset("a"),),
     )
-    jobs = Jobs(Quorum("a", lanes, Voters((NAMES,)), 10_000), sight, Guards(), Changes("a"), BEATS)
+    jobs = JobCoordinator(
+        JobQuorum("a", lanes, JointQuorum((NAMES,)), 10_000),
+        sight,
+        JobGuardRegistry(),
+        AgentEventBus("a"),
+        BEATS,
+    )
     caring = asyncio.create_task(jobs.run())
-    deciding = asyncio.create_task(jobs.claim(Wish("report", "mine", "a", "default", 0, 45_000, 20_000)))
+    deciding = asyncio.create_task(
+        jobs.claim(ClaimRequest("report", "mine", "a", "default", 0, 45_000, 20_000))
+    )
     await eventually(lambda: any(view.runs[0].ms_ago > 50 for view in jobs.views("report")))
     assert [view.runs[0].state for view in jobs.views("report")] == [RunState.RUNNING]
     for lane in lanes.values():
@@ -91,16 +113,22 @@ async def test_a_tick_that_is_still_being_decided_is_not_called_interrupted(
 async def test_a_run_that_is_heard_of_after_its_end_has_ended() -> None:
     """Its connection and its end come on two connections, and may be read in either order."""
     lanes = {name: HandmadeLane(name, answers=True) for name in NAMES}
-    sight = Sight(
-        *(lambda _: Holder("a", "i", 7), lambda _: False, lambda: frozenset(NAMES), frozenset),
+    sight = ClusterStateCallbacks(
+        *(lambda _: LeaseHolder("a", "i", 7), lambda _: False, lambda: frozenset(NAMES), frozenset),
         *2 * (lambda: frozenset("a"),),
     )
-    jobs = Jobs(Quorum("a", lanes, Voters((NAMES,)), 10_000), sight, Guards(), Changes("a"), BEATS)
+    jobs = JobCoordinator(
+        JobQuorum("a", lanes, JointQuorum((NAMES,)), 10_000),
+        sight,
+        JobGuardRegistry(),
+        AgentEventBus("a"),
+        BEATS,
+    )
     caring = asyncio.create_task(jobs.run())
-    run = Run("report", "mine", RunState.RUNNING, "a", "default", 7, 0)
-    await jobs.ended(replace(run, state=RunState.DONE)).wait()
+    run = RunRecord("report", "mine", RunState.RUNNING, "a", "default", 7, 0)
+    await jobs.report_end(replace(run, state=RunState.DONE)).wait()
     jobs.connect(run)()
-    await jobs.ended(replace(run, nonce="later", state=RunState.DONE)).wait()
+    await jobs.report_end(replace(run, nonce="later", state=RunState.DONE)).wait()
     caring.cancel()
     assert {report.state for lane in lanes.values() for report in lane.reports} == {RunState.DONE}
     assert [view.runs[0].state for view in jobs.views("report")] == [RunState.DONE]

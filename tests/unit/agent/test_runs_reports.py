@@ -7,17 +7,17 @@ from contextlib import asynccontextmanager
 import pytest
 
 from leader.agent import run_reports as module
-from leader.agent.run_reports import Heard, JobLane, Reports
+from leader.agent.run_reports import JobRequestWorker, JobWorkerReply, RunReportSender
 from leader.clock import now_ns
-from leader.protocol.quorum import Voters
-from leader.protocol.runs import Report, Run, RunState, TickAnswer, TickCall, TickVerdict
+from leader.protocol.quorum import JointQuorum
+from leader.protocol.runs import ReportRun, RunRecord, RunState, TickCall, TickCallResult, TickVerdict
 from tests.support.polling import eventually
 
 BEAT_NS = 1_000_000
 HOUR_NS = 3_600_000_000_000
 
 
-class HandmadeLane(JobLane):
+class HandmadeLane(JobRequestWorker):
     """One instance that takes note, while it answers at all."""
 
     def __init__(self, name: str) -> None:
@@ -28,26 +28,29 @@ class HandmadeLane(JobLane):
         self.states: list[RunState] = []
         self.asked = 0
 
-    async def ask(self, call: TickCall) -> Heard | None:
+    async def request(self, call: TickCall) -> JobWorkerReply | None:
         """Take note, once it may."""
         self.asked += 1
-        assert isinstance(call.operation, Report)
+        assert isinstance(call.operation, ReportRun)
         await self.answers.wait()
         if self.is_silent:
             return None
         self.states.append(call.operation.run.state)
-        return Heard(self.name, TickAnswer(TickVerdict.SEEN, ()))
+        return JobWorkerReply(self.name, TickCallResult(TickVerdict.SEEN, ()))
 
 
-def report(state: RunState) -> Report:
+def report(state: RunState) -> ReportRun:
     """What is said of one run."""
-    return Report(Run("report", "mine", state, "a", "default", 7, 0))
+    return ReportRun(RunRecord("report", "mine", state, "a", "default", 7, 0))
 
 
 @asynccontextmanager
-async def writing(beat_ns: int = BEAT_NS) -> AsyncIterator[tuple[Reports, list[HandmadeLane]]]:
+async def writing(beat_ns: int = BEAT_NS) -> AsyncIterator[tuple[RunReportSender, list[HandmadeLane]]]:
     """Reports on their way to three instances."""
-    reports, lanes = Reports(beat_ns, Voters((tuple("123"),))), [HandmadeLane(name) for name in "123"]
+    reports, lanes = (
+        RunReportSender(beat_ns, JointQuorum((tuple("123"),))),
+        [HandmadeLane(name) for name in "123"],
+    )
     task = asyncio.create_task(reports.run({lane.name: lane for lane in lanes}))
     try:
         yield reports, lanes
@@ -68,7 +71,7 @@ async def test_an_end_is_not_replaced_by_news_from_before_it() -> None:
         assert [lane.states for lane in lanes] == [[RunState.DONE]] * 3
 
 
-async def end_while_told(reports: Reports, lanes: list[HandmadeLane]) -> None:
+async def end_while_told(reports: RunReportSender, lanes: list[HandmadeLane]) -> None:
     """Let a run end while the instances are still being told that it runs; return when its end is written."""
     for lane in lanes:
         lane.answers.clear()
@@ -102,11 +105,11 @@ async def test_an_instance_that_stays_silent_is_given_up_once_a_majority_has_it(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """After a while; whoever looks merges what the others show."""
-    monkeypatch.setattr(module, "PATIENCE_NS", 20_000_000)
+    monkeypatch.setattr(module, "RETRY_PERIOD_NS", 20_000_000)
     async with writing() as (reports, lanes):
         lanes[2].is_silent = True
         await reports.put(report(RunState.DONE), now_ns()).wait()
-        await eventually(lambda: reports.are_told)
+        await eventually(lambda: reports.is_idle)
         assert lanes[2].asked < 100
 
 

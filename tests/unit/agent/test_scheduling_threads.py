@@ -6,8 +6,8 @@ from typing import NoReturn
 
 import pytest
 
-from leader.agent.scheduling import on_a_thread
-from leader.instances.connection import Resolver
+from leader.agent.scheduling import run_in_thread
+from leader.instances.resolver import CachingDnsResolver
 
 RELOAD = {signal.SIGHUP, signal.SIGTERM, signal.SIGINT}
 
@@ -15,7 +15,7 @@ RELOAD = {signal.SIGHUP, signal.SIGTERM, signal.SIGINT}
 async def test_a_thread_hears_no_signal_and_the_main_one_does_as_before() -> None:
     """A reload that was asked for while another is going on would else be lost with the old process."""
     before = signal.pthread_sigmask(signal.SIG_BLOCK, [])
-    blocked = await on_a_thread(lambda: signal.pthread_sigmask(signal.SIG_BLOCK, []))
+    blocked = await run_in_thread(lambda: signal.pthread_sigmask(signal.SIG_BLOCK, []))
     assert blocked >= RELOAD
     assert signal.pthread_sigmask(signal.SIG_BLOCK, []) == before
 
@@ -23,7 +23,7 @@ async def test_a_thread_hears_no_signal_and_the_main_one_does_as_before() -> Non
 async def test_what_the_system_says_is_raised_where_it_is_waited_for() -> None:
     """As if it had been done there."""
     with pytest.raises(FileNotFoundError):
-        await on_a_thread(lambda: open("/no/such/file").close())  # noqa: PTH123  it fails
+        await run_in_thread(lambda: open("/no/such/file").close())  # noqa: PTH123  it fails
 
 
 async def test_a_system_without_a_thread_left_is_an_error_of_the_system(
@@ -36,6 +36,6 @@ async def test_a_system_without_a_thread_left_is_an_error_of_the_system(
 
     monkeypatch.setattr(threading.Thread, "start", refuse)
     with pytest.raises(BlockingIOError):
-        await on_a_thread(lambda: None)
+        await run_in_thread(lambda: None)
     with pytest.raises(BlockingIOError):
-        await Resolver("db", 6379).resolve(1)
+        await CachingDnsResolver("db", 6379).resolve(1)

@@ -1,25 +1,25 @@
 """Which jobs a hand-over waits for."""
 
 from leader import clock
-from leader.agent.shutdown import Guards
+from leader.agent.shutdown import JobGuardRegistry
 from tests.support.polling import eventually
 
 Change = dict[str, object]
 MUST_END: Change = {"event": "ends", "election": "default", "term": 7}
 
 
-def made(*, returning_until: int = 0) -> tuple[Guards, list[tuple[str, int]]]:
+def made(*, returning_until: int = 0) -> tuple[JobGuardRegistry, list[tuple[str, int]]]:
     """The guards of an agent, and the leaderships whose jobs had to end and have."""
     ended: list[tuple[str, int]] = []
-    guards = Guards(returning_until=returning_until)
-    guards.ended = lambda election, term: ended.append((election, term))
+    guards = JobGuardRegistry(reconnect_deadline=returning_until)
+    guards.on_finished = lambda election, term: ended.append((election, term))
     return guards, ended
 
 
 def test_without_a_job_a_hand_over_waits_for_nothing() -> None:
     """None is there, so none has to leave."""
     guards, ended = made()
-    guards.end("default", 7)
+    guards.stop_jobs("default", 7)
     assert guards.are_gone("default")
     assert ended == [("default", 7)]
 
@@ -28,9 +28,9 @@ def test_each_job_is_told_and_all_are_waited_for() -> None:
     """Those of another election are left alone."""
     guards, ended = made()
     told: list[Change] = []
-    leaves = [guards.join("default", told.append) for _ in range(2)]
-    guards.join("reports", told.append)
-    guards.end("default", 7)
+    leaves = [guards.register("default", told.append) for _ in range(2)]
+    guards.register("reports", told.append)
+    guards.stop_jobs("default", 7)
     assert told == [MUST_END, MUST_END]
     leaves[0]()
     assert not guards.are_gone("default")
@@ -43,27 +43,27 @@ def test_each_job_is_told_and_all_are_waited_for() -> None:
 def test_a_job_that_joins_while_jobs_are_ended_must_end_too() -> None:
     """It may have asked just before."""
     guards, _ = made()
-    guards.join("default", lambda _change: None)
-    guards.end("default", 7)
+    guards.register("default", lambda _change: None)
+    guards.stop_jobs("default", 7)
     told: list[Change] = []
-    guards.join("default", told.append)
+    guards.register("default", told.append)
     assert told == [MUST_END]
 
 
 def test_a_new_leadership_does_not_end_its_jobs_for_the_last_one() -> None:
     """Those of the last one had to end; these may run."""
     guards, _ = made()
-    guards.end("default", 7)
-    guards.begin("default")
+    guards.stop_jobs("default", 7)
+    guards.begin_term("default")
     told: list[Change] = []
-    guards.join("default", told.append)
+    guards.register("default", told.append)
     assert told == []
 
 
 async def test_jobs_of_the_process_before_have_time_to_come_back() -> None:
     """After a restart with a leadership to resume, no job may only mean that it has not joined again yet."""
     guards, ended = made(returning_until=clock.now_ns() + 50_000_000)
-    guards.end("default", 7)
+    guards.stop_jobs("default", 7)
     assert not guards.are_gone("default")
     await eventually(lambda: ended == [("default", 7)])
     assert guards.are_gone("default")

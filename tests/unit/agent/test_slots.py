@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from leader.agent.slot_file import BLOCK, TwoSlots
+from leader.agent.slot_file import BLOCK_BYTES, DoubleBufferedFile
 
 
 @pytest.fixture
@@ -15,9 +15,9 @@ def path(tmp_path: Path) -> Path:
     return tmp_path / "file"
 
 
-def written(path: Path, *texts: str) -> TwoSlots:
+def written(path: Path, *texts: str) -> DoubleBufferedFile:
     """What wrote these, one after the other."""
-    slots = TwoSlots(path, durably=True)
+    slots = DoubleBufferedFile(path, durably=True)
     for text in texts:
         slots.write(text)
     return slots
@@ -40,10 +40,10 @@ def test_the_text_that_was_written_last_is_in_force(path: Path, count: int) -> N
     """In this process and in the next, which goes on from there."""
     texts = [f"text {number}" for number in range(count)]
     assert written(path, *texts).read() == texts[-1]
-    slots = TwoSlots(path, durably=True)
+    slots = DoubleBufferedFile(path, durably=True)
     assert slots.read() == texts[-1]
     slots.write("next")
-    assert TwoSlots(path, durably=True).read() == "next"
+    assert DoubleBufferedFile(path, durably=True).read() == "next"
 
 
 def test_a_text_is_written_into_the_file_that_is_there(path: Path) -> None:
@@ -61,11 +61,11 @@ def test_a_write_that_was_torn_leaves_the_text_before(path: Path) -> None:
     """The newer of the two is damaged, so the older is in force; the next write goes over the damage."""
     written(path, "one", "two", "three")
     spoil(path, "three")
-    slots = TwoSlots(path, durably=True)
+    slots = DoubleBufferedFile(path, durably=True)
     assert slots.read() == "two"
     slots.write("four")
     spoil(path, "two")
-    assert TwoSlots(path, durably=True).read() == "four"
+    assert DoubleBufferedFile(path, durably=True).read() == "four"
 
 
 def test_a_write_that_failed_is_made_good_by_the_next(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -76,7 +76,7 @@ def test_a_write_that_failed_is_made_good_by_the_next(path: Path, monkeypatch: p
         slots.write("three")
     slots.write("four")
     spoil(path, "four")
-    assert TwoSlots(path, durably=True).read() == "two"
+    assert DoubleBufferedFile(path, durably=True).read() == "two"
 
 
 def test_a_write_that_came_to_a_part_of_it_has_failed(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -85,7 +85,7 @@ def test_a_write_that_came_to_a_part_of_it_has_failed(path: Path, monkeypatch: p
     with monkeypatch.context() as patched, pytest.raises(OSError, match="No space left"):
         patched.setattr(os, "pwrite", lambda *_: 5)
         slots.write("two")
-    assert TwoSlots(path, durably=True).read() == "one"
+    assert DoubleBufferedFile(path, durably=True).read() == "one"
 
 
 def test_what_need_not_outlive_the_machine_waits_for_no_disk(
@@ -94,20 +94,20 @@ def test_what_need_not_outlive_the_machine_waits_for_no_disk(
     """It is in force for whoever reads it next, as what is durable is."""
     for sync in ("fsync", "fdatasync"):
         monkeypatch.setattr(os, sync, fails)
-    slots = TwoSlots(path, durably=False)
+    slots = DoubleBufferedFile(path, durably=False)
     for number in range(3):
         slots.write(f"text {number}")
-        assert TwoSlots(path, durably=False).read() == f"text {number}"
+        assert DoubleBufferedFile(path, durably=False).read() == f"text {number}"
 
 
-@pytest.mark.parametrize("other", ["", "something else", " " * 2 * BLOCK])
+@pytest.mark.parametrize("other", ["", "something else", " " * 2 * BLOCK_BYTES])
 def test_a_file_that_somebody_put_there_is_replaced(path: Path, other: str) -> None:
     """Nothing is written into a file of another make, whatever its size."""
     slots = written(path, "one", "two")
     path.unlink()
     path.write_text(other)
     slots.write("three")
-    assert TwoSlots(path, durably=True).read() == "three"
+    assert DoubleBufferedFile(path, durably=True).read() == "three"
 
 
 def test_a_file_that_is_gone_is_made_anew(path: Path) -> None:
@@ -115,22 +115,22 @@ def test_a_file_that_is_gone_is_made_anew(path: Path) -> None:
     slots = written(path, "one")
     path.unlink()
     slots.write("two")
-    assert TwoSlots(path, durably=True).read() == "two"
+    assert DoubleBufferedFile(path, durably=True).read() == "two"
 
 
 def test_a_text_that_outgrows_its_place_gets_a_larger_file(path: Path) -> None:
     """And is written in place again from then on."""
-    long = "x" * 2 * BLOCK
+    long = "x" * 2 * BLOCK_BYTES
     slots = written(path, "one", long)
-    assert TwoSlots(path, durably=True).read() == long
+    assert DoubleBufferedFile(path, durably=True).read() == long
     inode = path.stat().st_ino
     slots.write(long + "y")
-    assert TwoSlots(path, durably=True).read() == long + "y"
+    assert DoubleBufferedFile(path, durably=True).read() == long + "y"
     assert path.stat().st_ino == inode
 
 
-@pytest.mark.parametrize("content", ["", "{}", '{"c": {"e": 7}}', "x" * 2 * BLOCK])
+@pytest.mark.parametrize("content", ["", "{}", '{"c": {"e": 7}}', "x" * 2 * BLOCK_BYTES])
 def test_a_file_of_another_kind_is_read_as_it_is(path: Path, content: str) -> None:
     """Whether it means anything is for the caller to say."""
     path.write_text(content)
-    assert TwoSlots(path, durably=True).read() == content
+    assert DoubleBufferedFile(path, durably=True).read() == content

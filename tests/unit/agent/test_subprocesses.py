@@ -12,14 +12,14 @@ from leader.agent import subprocesses
 from tests.support.polling import NS_PER_S, eventually
 
 
-async def ended(script: str, timeout_s: float = 20.0) -> subprocesses.Ended:
+async def ended(script: str, timeout_s: float = 20.0) -> subprocesses.SubprocessResult:
     """How a script ends."""
-    return await subprocesses.run(("/bin/sh", "-c", script), timeout_s, {"ASKED": "yes"}, leaves_nothing=True)
+    return await subprocesses.run(("/bin/sh", "-c", script), timeout_s, {"ASKED": "yes"}, contained=True)
 
 
 async def test_the_code_and_the_last_line_are_told() -> None:
     """Of what it wrote to either output; it knows what it was given."""
-    assert await ended("echo first; echo $ASKED >&2; exit 7") == subprocesses.Ended(7, "yes")
+    assert await ended("echo first; echo $ASKED >&2; exit 7") == subprocesses.SubprocessResult(7, "yes")
 
 
 @pytest.mark.parametrize(
@@ -31,25 +31,25 @@ async def test_urls_with_passwords_are_kept_from_a_command(
 ) -> None:
     """Those without any are not, so that it can run `leader quorum`."""
     monkeypatch.setenv("LEADER_QUORUM", urls)
-    assert await ended("echo $LEADER_QUORUM") == subprocesses.Ended(0, seen)
+    assert await ended("echo $LEADER_QUORUM") == subprocesses.SubprocessResult(0, seen)
 
 
 async def test_a_command_that_says_nothing_is_quoted_with_nothing() -> None:
     """An empty line is nothing."""
-    assert await ended("echo; exit 0") == subprocesses.Ended(0, "")
+    assert await ended("echo; exit 0") == subprocesses.SubprocessResult(0, "")
 
 
 async def test_a_flood_is_read_and_mostly_forgotten() -> None:
     """A full pipe must not keep the command from ending, nor fill the memory."""
     flood = await ended("dd if=/dev/zero bs=1M count=20 2>/dev/null | tr '\\0' x; exit 3")
     assert flood.code == 3
-    assert set(flood.said) == {"x"}
-    assert len(flood.said) == subprocesses.LONGEST_LINE
+    assert set(flood.last_line) == {"x"}
+    assert len(flood.last_line) == subprocesses.MAX_LINE_LENGTH
 
 
 async def test_a_terminal_is_not_steered_by_what_a_command_says() -> None:
     """Its words go into logs and tables."""
-    assert (await ended("printf '\\033[31mred\\n'; exit 1")).said == "?[31mred"
+    assert (await ended("printf '\\033[31mred\\n'; exit 1")).last_line == "?[31mred"
 
 
 async def test_a_command_that_takes_too_long_is_ended_with_what_it_started(tmp_path: Path) -> None:

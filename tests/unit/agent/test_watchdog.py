@@ -9,16 +9,22 @@ from typing import cast
 import pytest
 
 from leader import clock
-from leader.agent.election_driver import Conductor
-from leader.agent.eligibility import Contention
-from leader.agent.shutdown import Guards
-from leader.agent.watchdog import INHERITED, TOO_LATE, Guarded, Watchdog, device_of
-from leader.agent.watchdog_device import UnusableError, WatchdogDevice
+from leader.agent.election_driver import ElectionDriver
+from leader.agent.eligibility import ElectionEligibility
+from leader.agent.shutdown import JobGuardRegistry
+from leader.agent.watchdog import INHERITED, TOO_LATE, WatchdogContext, WatchdogController, configured_device
+from leader.agent.watchdog_device import WatchdogDevice, WatchdogDeviceError
 from leader.config.model import WatchdogConfig, WatchdogMode
-from leader.protocol.calls import Configuration, Holder
-from leader.protocol.events import Cause, ContentionChanged, Event, Instant, StepDownAsked
-from leader.protocol.quorum import Voters
-from leader.protocol.tenure import Stage, Tenure
+from leader.protocol.calls import LeaseHolder, QuorumConfiguration
+from leader.protocol.events import (
+    ElectorEvent,
+    EligibilityChanged,
+    Instant,
+    LeadershipEndCause,
+    StepDownRequested,
+)
+from leader.protocol.quorum import JointQuorum
+from leader.protocol.tenure import LeaseTenure, TenureStage
 
 LEASE_MS = 10_000
 CONFIG = WatchdogConfig(WatchdogMode.REQUIRED, "/dev/watchdog", 1_000, 8)
@@ -44,14 +50,14 @@ class Device:
     def open(self, timeout_s: int) -> None:
         """Start."""
         if self.fails == "open":
-            raise UnusableError("it cannot be opened")
+            raise WatchdogDeviceError("it cannot be opened")
         self.is_open = True
         self.told.append(f"open {timeout_s}")
 
     def keep_alive(self) -> None:
         """A sign of life."""
         if self.fails == "write":
-            raise UnusableError("it cannot be kept alive")
+            raise WatchdogDeviceError("it cannot be kept alive")
         self.told.append("alive")
 
     def stop(self) -> bool:
@@ -69,21 +75,21 @@ class Device:
 class Election:
     """One elector, as far as it counts here."""
 
-    tenure: Tenure | None = None
+    tenure: LeaseTenure | None = None
 
     def leads(self, now: Instant) -> bool:
         """By its votes."""
         return self.tenure is not None and self.tenure.leads(now)
 
-    def enter(self, stage: Stage, now: Instant) -> None:
+    def enter(self, stage: TenureStage, now: Instant) -> None:
         """Begin, or go on to a stage."""
         if self.tenure is None:
-            self.tenure = Tenure(
-                Holder("a", "i", 7),
+            self.tenure = LeaseTenure(
+                LeaseHolder("a", "i", 7),
                 stage,
                 now,
-                Voters((("x",),)),
-                Configuration(1, "f", LEASE_MS),
+                JointQuorum((("x",),)),
+                QuorumConfiguration(1, "f", LEASE_MS),
                 reserve_ns=RESERVE_MS * 1_000_000,
             )
         self.tenure.enter(stage, now)
@@ -102,18 +108,21 @@ class World:
     now: Instant = 100 * S
     x: Election = field(default_factory=Election)
     y: Election = field(default_factory=Election)
-    guards: Guards = field(default_factory=Guards)
-    fed: list[Event] = field(default_factory=list)
+    guards: JobGuardRegistry = field(default_factory=JobGuardRegistry)
+    fed: list[ElectorEvent] = field(default_factory=list)
     changed: Callable[[], None] | None = None
 
     def __post_init__(self) -> None:
         self.electors = {"x": self.x, "y": self.y}
-        guarded = Guarded(
-            cast(Conductor, self), Contention(self.feed_all), LEASE_MS * 1_000_000, started_at=self.now
+        guarded = WatchdogContext(
+            cast(ElectionDriver, self),
+            ElectionEligibility(self.feed_all),
+            LEASE_MS * 1_000_000,
+            started_at=self.now,
         )
-        self.watchdog = Watchdog(CONFIG, cast(WatchdogDevice, self.device), guarded)
+        self.watchdog = WatchdogController(CONFIG, cast(WatchdogDevice, self.device), guarded)
 
-    def feed_all(self, event: Event) -> None:
+    def feed_all(self, event: ElectorEvent) -> None:
         """What the elections are told."""
         self.fed.append(event)
 
@@ -121,15 +130,15 @@ class World:
         """What the device is told when it is looked at, so long after the beginning."""
         self.now = int((100 + seconds) * S)
         del self.device.told[:]
-        self.watchdog.look()
+        self.watchdog.update()
         return list(self.device.told)
 
     def lead(self, election: Election, seconds: float = 0) -> None:
         """Let it claim, and win with a vote that was sent then."""
         moment = int((100 + seconds) * S)
-        election.enter(Stage.SAVING_TERM, moment)
+        election.enter(TenureStage.SAVING_TERM, moment)
         self.at(seconds)
-        election.enter(Stage.LEADING, moment)
+        election.enter(TenureStage.LEADING, moment)
         election.vote(moment)
         self.at(seconds)
 
@@ -139,18 +148,18 @@ async def world(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[World]:
     """It, with its clock in place of the real one."""
     world = World()
     monkeypatch.setattr(clock, "now_ns", lambda: world.now)
-    world.watchdog.begin()
+    world.watchdog.start()
     yield world
-    world.watchdog.close(hands_on=False)
+    world.watchdog.close(keeps_leading=False)
     await asyncio.sleep(0)
 
 
 async def test_it_is_started_before_a_claim_is_sent_and_stopped_when_that_failed(world: World) -> None:
     """While the term is being saved; nothing is told while nothing is claimed."""
     assert world.at(0) == []
-    world.x.enter(Stage.SAVING_TERM, world.now)
+    world.x.enter(TenureStage.SAVING_TERM, world.now)
     assert world.at(0) == ["open 8", "alive"]
-    world.x.enter(Stage.CLAIMING, world.now)
+    world.x.enter(TenureStage.CLAIMING, world.now)
     assert world.at(0.5) == []
     world.x.tenure = None
     assert world.at(1) == ["stop"]
@@ -178,7 +187,7 @@ async def test_a_leader_that_is_renewed_too_late_to_keep_it_alive_steps_down_bef
     assert world.x.leads(world.now)
     assert world.fed == []
     world.at(7.0)
-    assert world.fed == [StepDownAsked(TOO_LATE, cause=Cause.QUORUM_LOST, rests=False)]
+    assert world.fed == [StepDownRequested(TOO_LATE, cause=LeadershipEndCause.QUORUM_LOST, cooldown=False)]
 
 
 async def test_a_leader_without_a_renewal_stops_leading_a_margin_before_it_acts(world: World) -> None:
@@ -193,9 +202,9 @@ async def test_a_leader_without_a_renewal_stops_leading_a_margin_before_it_acts(
 async def test_jobs_that_still_run_keep_it_running_and_not_alive(world: World) -> None:
     """It acts if they do not end; it is stopped once they have."""
     world.lead(world.x)
-    leave = world.guards.join("x", lambda _told: None)
+    leave = world.guards.register("x", lambda _told: None)
     assert world.x.tenure is not None
-    world.x.enter(Stage.YIELDING, world.now)
+    world.x.enter(TenureStage.YIELDING, world.now)
     assert world.at(1) == []
     world.x.tenure = None
     assert world.at(2) == []
@@ -213,7 +222,7 @@ async def test_the_election_that_was_renewed_longest_ago_decides(world: World) -
     assert world.at(3.2) == []
     world.x.vote(103 * S)
     assert world.at(3.3) == ["alive"]
-    world.x.enter(Stage.YIELDING, world.now)
+    world.x.enter(TenureStage.YIELDING, world.now)
     world.y.vote(106 * S)
     assert world.at(6.1) == []
     world.x.tenure = None
@@ -222,7 +231,7 @@ async def test_the_election_that_was_renewed_longest_ago_decides(world: World) -
 
 async def test_what_the_process_before_led_is_over_before_a_resumption_may_last_on(world: World) -> None:
     """The device runs while jobs of the time before may run, and is kept alive for longer only then."""
-    world.x.enter(Stage.RESUMING, world.now)
+    world.x.enter(TenureStage.RESUMING, world.now)
     assert world.at(0) == ["open 8", "alive"]
     assert world.at(6.9) == []
     assert world.at(7.0) == ["alive"]
@@ -232,17 +241,17 @@ async def test_what_the_process_before_led_is_over_before_a_resumption_may_last_
 async def test_a_device_that_fails_forbids_to_contend_until_it_can_be_used(world: World, fault: str) -> None:
     """With its sentence, as unfit."""
     world.device.fails = fault
-    world.x.enter(Stage.SAVING_TERM, world.now)
+    world.x.enter(TenureStage.SAVING_TERM, world.now)
     world.at(0)
     (event,) = world.fed
-    assert isinstance(event, ContentionChanged)
-    assert (event.allowed, event.cause) == (False, Cause.UNGUARDED)
+    assert isinstance(event, EligibilityChanged)
+    assert (event.allowed, event.cause) == (False, LeadershipEndCause.UNGUARDED)
     assert event.reason.startswith("unfit: it cannot be ")
     world.device.fails = ""
     world.x.tenure = None
     world.at(1)
-    world.watchdog.begin()
-    assert world.fed[-1] == ContentionChanged(allowed=True, reason="")
+    world.watchdog.start()
+    assert world.fed[-1] == EligibilityChanged(allowed=True, reason="")
 
 
 async def test_one_that_cannot_be_stopped_is_kept_alive_though_nothing_is_led(world: World) -> None:
@@ -264,7 +273,7 @@ async def test_the_next_program_is_told_of_a_device_that_runs(
     monkeypatch.setenv(INHERITED, "")
     world.lead(world.x)
     del world.device.told[:]
-    world.watchdog.close(hands_on=True)
+    world.watchdog.close(keeps_leading=True)
     assert os.environ[INHERITED] == "7 /dev/watchdog"
     assert world.device.told == []
 
@@ -275,7 +284,7 @@ async def test_one_that_cannot_be_stopped_is_left_to_the_next_program_though_not
     """Else a reload that changes the quorum would reset the machine."""
     monkeypatch.setenv(INHERITED, "")
     world.device.is_open = world.device.cannot_stop = True
-    world.watchdog.close(hands_on=False, is_followed=True)
+    world.watchdog.close(keeps_leading=False, is_reload=True)
     assert os.environ[INHERITED] == "7 /dev/watchdog"
 
 
@@ -284,12 +293,12 @@ async def test_one_that_was_left_running_gets_the_time_of_this_lease_where_nothi
 ) -> None:
     """The process before may have had another one; what is led goes on with the same, and no sign of life."""
     world.device.is_open = True
-    world.watchdog.begin()
+    world.watchdog.start()
     assert world.device.told == ["open 8", "alive", "stop"]
     del world.device.told[:]
     world.device.is_open = True
-    world.x.enter(Stage.SAVING_RESUME, world.now)
-    world.watchdog.begin()
+    world.x.enter(TenureStage.SAVING_RESUME, world.now)
+    world.watchdog.start()
     assert world.device.told == []
 
 
@@ -300,7 +309,7 @@ def test_a_device_that_was_left_running_is_stopped_where_it_is_not_wanted_any_mo
     for config in (WatchdogConfig(), CONFIG):
         reader, writer = os.pipe()
         monkeypatch.setenv(INHERITED, f"{writer} {tmp_path}/other")
-        device = device_of(config)
+        device = configured_device(config)
         assert device is None or not device.is_open
         assert os.read(reader, 10) == b"V"
         assert os.read(reader, 10) == b""
@@ -311,7 +320,7 @@ def test_a_device_that_was_left_running_is_taken_over(monkeypatch: pytest.Monkey
     """It is open already."""
     reader, writer = os.pipe()
     monkeypatch.setenv(INHERITED, f"{writer} {CONFIG.device}")
-    device = device_of(CONFIG)
+    device = configured_device(CONFIG)
     assert device is not None
     assert device.is_open
     assert device.stop()

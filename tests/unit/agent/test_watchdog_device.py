@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from leader.agent import watchdog_device
-from leader.agent.watchdog_device import UnusableError, WatchdogDevice
+from leader.agent.watchdog_device import WatchdogDevice, WatchdogDeviceError
 
 
 class Kernel:
@@ -58,7 +58,7 @@ def path(tmp_path: Path) -> Path:
 def test_it_is_started_kept_alive_and_stopped_by_the_magic_close(kernel: Kernel, path: Path) -> None:
     """It has the time-out that was asked for, and the last that is written is a V."""
     device = WatchdogDevice(str(path))
-    assert not device.complaint()
+    assert not device.check_access()
     device.open(8)
     assert (kernel.timeout_s, device.identity, device.is_open) == (8, "Soft Watchdog", True)
     device.keep_alive()
@@ -101,7 +101,8 @@ def test_another_time_out_than_was_asked_for_is_no_guard(
     fault(kernel)
     device = WatchdogDevice(str(path))
     with pytest.raises(
-        UnusableError, match=f"^the watchdog {path} waits {waits_s} s, and 8 s are needed: use another one"
+        WatchdogDeviceError,
+        match=f"^the watchdog {path} waits {waits_s} s, and 8 s are needed: use another one",
     ):
         device.open(8)
     assert not device.is_open
@@ -113,7 +114,7 @@ def test_a_time_out_out_of_its_range_is_told_as_that(kernel: Kernel, path: Path)
     kernel.refuses = True
     device = WatchdogDevice(str(path))
     with pytest.raises(
-        UnusableError, match=f"^the watchdog {path} cannot wait for 8 s, which are needed: use"
+        WatchdogDeviceError, match=f"^the watchdog {path} cannot wait for 8 s, which are needed: use"
     ):
         device.open(8)
     assert not device.is_open
@@ -134,7 +135,7 @@ def test_what_is_no_watchdog_is_said_to_be_none(path: Path) -> None:
     """A real file, and the kernel's real answer."""
     device = WatchdogDevice(str(path))
     with pytest.raises(
-        UnusableError, match=f"^{path} is not a watchdog device: Inappropriate ioctl for device$"
+        WatchdogDeviceError, match=f"^{path} is not a watchdog device: Inappropriate ioctl for device$"
     ):
         device.open(8)
     assert not device.is_open
@@ -143,8 +144,8 @@ def test_what_is_no_watchdog_is_said_to_be_none(path: Path) -> None:
 def test_one_that_is_not_there_is_complained_of_without_being_opened(tmp_path: Path) -> None:
     """As when its module is not loaded."""
     device = WatchdogDevice(str(tmp_path / "none"))
-    assert device.complaint() == f"the watchdog {tmp_path}/none cannot be opened: it is not there"
-    with pytest.raises(UnusableError, match=r"cannot be opened: No such file or directory$"):
+    assert device.check_access() == f"the watchdog {tmp_path}/none cannot be opened: it is not there"
+    with pytest.raises(WatchdogDeviceError, match=r"cannot be opened: No such file or directory$"):
         device.open(8)
 
 
@@ -155,7 +156,7 @@ def test_one_that_another_program_has_open_says_so(monkeypatch: pytest.MonkeyPat
         raise OSError(errno.EBUSY, "Device or resource busy")
 
     monkeypatch.setattr(os, "open", refuse)
-    with pytest.raises(UnusableError, match="another program has it open"):
+    with pytest.raises(WatchdogDeviceError, match="another program has it open"):
         WatchdogDevice(str(path)).open(8)
 
 
@@ -165,7 +166,7 @@ def test_one_that_cannot_be_written_says_so(kernel: Kernel) -> None:
     device = WatchdogDevice("/dev/full")
     device.open(8)
     with pytest.raises(
-        UnusableError, match=r"^the watchdog /dev/full cannot be kept alive: No space left on device$"
+        WatchdogDeviceError, match=r"^the watchdog /dev/full cannot be kept alive: No space left on device$"
     ):
         device.keep_alive()
     assert device.stop()
@@ -175,13 +176,13 @@ def test_it_goes_on_running_over_an_exec(kernel: Kernel, path: Path) -> None:
     """The next program finds it open by its descriptor, and keeps it from those that it starts."""
     assert kernel.timeout_s
     before = WatchdogDevice(str(path))
-    assert before.hand_on() == ""
+    assert before.make_inheritable() == ""
     before.open(8)
-    descriptor = int(before.hand_on())
+    descriptor = int(before.make_inheritable())
     assert os.get_inheritable(descriptor)
     after = WatchdogDevice(str(path), descriptor)
     assert after.is_open
-    assert not after.complaint()
+    assert not after.check_access()
     assert not os.get_inheritable(descriptor)
     after.keep_alive()
     assert after.stop()

@@ -3,7 +3,7 @@
 import asyncio
 from pathlib import Path
 
-from leader.agent.store import SEEN_WAITS_S, TermStore, TermWriter
+from leader.agent.store import DEFERRED_WRITE_DELAY_S, BackgroundTermWriter, TermStore
 from leader.errors import UnsavedTerm
 
 Said = tuple[str, int, UnsavedTerm | None]
@@ -12,10 +12,10 @@ Said = tuple[str, int, UnsavedTerm | None]
 async def test_a_term_that_a_claim_waits_for_overtakes_one_that_was_seen(tmp_path: Path) -> None:
     """The claim's is answered first, and both are durable in the end."""
     said: asyncio.Queue[Said] = asyncio.Queue()
-    writer = TermWriter(TermStore(tmp_path, "c"), lambda *what: said.put_nowait(what))
+    writer = BackgroundTermWriter(TermStore(tmp_path, "c"), lambda *what: said.put_nowait(what))
     writer.start()
-    writer.save("seen", 7, at_once=False)
-    writer.save("claimed", 8, at_once=True)
+    writer.save("seen", 7, immediately=False)
+    writer.save("claimed", 8, immediately=True)
     assert await said.get() == ("claimed", 8, None)
     assert TermStore(tmp_path, "c").highest("seen") == 0
     assert await said.get() == ("seen", 7, None)
@@ -26,12 +26,12 @@ async def test_a_term_that_a_claim_waits_for_overtakes_one_that_was_seen(tmp_pat
 async def test_of_terms_that_were_seen_in_one_moment_only_the_highest_is_written(tmp_path: Path) -> None:
     """They wait together, and one write is enough."""
     said: asyncio.Queue[Said] = asyncio.Queue()
-    writer = TermWriter(TermStore(tmp_path, "c"), lambda *what: said.put_nowait(what))
+    writer = BackgroundTermWriter(TermStore(tmp_path, "c"), lambda *what: said.put_nowait(what))
     writer.start()
     for term in (5, 6, 7):
-        writer.save("e", term, at_once=False)
+        writer.save("e", term, immediately=False)
     assert await said.get() == ("e", 7, None)
-    await asyncio.sleep(2 * SEEN_WAITS_S)
+    await asyncio.sleep(2 * DEFERRED_WRITE_DELAY_S)
     assert said.empty()
     writer.close()
 
@@ -39,9 +39,9 @@ async def test_of_terms_that_were_seen_in_one_moment_only_the_highest_is_written
 async def test_an_agent_that_stops_writes_at_once_what_it_has_seen(tmp_path: Path) -> None:
     """Nothing that was seen is forgotten because the agent ended a moment later."""
     said: asyncio.Queue[Said] = asyncio.Queue()
-    writer = TermWriter(TermStore(tmp_path, "c"), lambda *what: said.put_nowait(what))
+    writer = BackgroundTermWriter(TermStore(tmp_path, "c"), lambda *what: said.put_nowait(what))
     writer.start()
-    writer.save("e", 7, at_once=False)
+    writer.save("e", 7, immediately=False)
     writer.close()
-    async with asyncio.timeout(SEEN_WAITS_S / 2):
+    async with asyncio.timeout(DEFERRED_WRITE_DELAY_S / 2):
         assert await said.get() == ("e", 7, None)

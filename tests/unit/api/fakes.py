@@ -14,25 +14,34 @@ from contextlib import asynccontextmanager, contextmanager
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from leader.api.transport import SureAnswer
+from leader.api.transport import LeadershipResponse
 from leader.errors import Refused
-from leader.protocol.quorum import Voters
-from leader.protocol.runs import Memory, Run
+from leader.protocol.quorum import JointQuorum
+from leader.protocol.runs import RunCache, RunRecord
 from leader.protocol.snapshot import (
     AgentView,
+    ElectionRole,
     ElectionView,
     HistoryView,
     JobView,
-    Leadership,
+    LeadershipStatus,
     PauseView,
-    Role,
 )
-from leader.protocol.tick_claim import Decision, Tick, Wish
+from leader.protocol.tick_claim import ClaimDecision, ClaimRequest, TickClaimer
 from leader.server.binding import bind_socket
-from leader.server.limits import Limits
-from leader.server.peers import Peer
-from leader.server.server import Server
-from leader.server.source import About, Change, EventListener, Figures, HandedOver, Paused, StepDown, Work
+from leader.server.limits import ServerLimits
+from leader.server.peers import PeerCredentials
+from leader.server.server import ApiServer
+from leader.server.source import (
+    AgentCounters,
+    AgentIdentity,
+    ChangeEvent,
+    EventListener,
+    HandoverResult,
+    PauseResult,
+    RunningWork,
+    StepDownRequest,
+)
 
 PROJECT = Path(__file__).resolve().parents[3]
 
@@ -43,7 +52,7 @@ class HandmadeControl:
 
     refusal: str = ""
     draining: bool = False
-    running: Work = field(default_factory=lambda: Work("default", 0, ()))
+    running: RunningWork = field(default_factory=lambda: RunningWork("default", 0, ()))
     orders: list[object] = field(default_factory=list)
     denied: list[str] = field(default_factory=list)
     is_paused: bool = False
@@ -53,32 +62,32 @@ class HandmadeControl:
             raise Refused(self.refusal)
         self.orders.append(order)
 
-    async def step_down(self, order: StepDown, peer: Peer) -> HandedOver:  # noqa: ARG002 - as in `Control`
-        self._note(order)
-        return HandedOver(order.election, "web-1", 4610, order.to or "web-2")
+    async def step_down(self, request: StepDownRequest, peer: PeerCredentials) -> HandoverResult:  # noqa: ARG002 - as in `Control`
+        self._note(request)
+        return HandoverResult(request.election, "web-1", 4610, request.to or "web-2")
 
-    async def pause(self, reason: str, for_ms: int | None, peer: Peer) -> Paused:
+    async def pause(self, reason: str, for_ms: int | None, peer: PeerCredentials) -> PauseResult:
         self._note((reason, for_ms))
         self.is_paused = True
-        return Paused(
+        return PauseResult(
             PauseView(reason, f"uid {peer.uid}, pid {peer.pid}", "2026-01-31T12:00:00Z", for_ms), ""
         )
 
-    async def resume(self, peer: Peer) -> bool:  # noqa: ARG002 - as in `Control`
+    async def resume(self, peer: PeerCredentials) -> bool:  # noqa: ARG002 - as in `Control`
         self._note("resume")
         was_paused, self.is_paused = self.is_paused, False
         return was_paused
 
-    async def forget(self, node: str, peer: Peer) -> None:  # noqa: ARG002 - as in `Control`
+    async def forget(self, node: str, peer: PeerCredentials) -> None:  # noqa: ARG002 - as in `Control`
         self._note(node)
 
-    def deny(self, what: str, why: str, peer: Peer | None) -> None:  # noqa: ARG002 - as in `Control`
-        self.denied.append(what)
+    def log_denied(self, action: str, reason: str, peer: PeerCredentials | None) -> None:  # noqa: ARG002 - as in `Control`
+        self.denied.append(action)
 
-    def work(self, election: str) -> Work:  # noqa: ARG002 - as in `Control`
+    def work(self, election: str) -> RunningWork:  # noqa: ARG002 - as in `Control`
         return self.running
 
-    def drains(self, election: str) -> bool:  # noqa: ARG002 - as in `Control`
+    def is_draining(self, election: str) -> bool:  # noqa: ARG002 - as in `Control`
         return self.draining
 
 
@@ -104,42 +113,42 @@ class HandmadeSource:
     listeners: list[EventListener] = field(default_factory=list)
     guards: dict[str, list[EventListener]] = field(default_factory=dict)
     forbidden: str = ""
-    decision: Decision | None = Decision.YOURS
-    wishes: list[Wish] = field(default_factory=list)
-    connected: list[Run] = field(default_factory=list)
-    ended: list[Run] = field(default_factory=list)
+    decision: ClaimDecision | None = ClaimDecision.YOURS
+    wishes: list[ClaimRequest] = field(default_factory=list)
+    connected: list[RunRecord] = field(default_factory=list)
+    ended: list[RunRecord] = field(default_factory=list)
     ledger: tuple[JobView, ...] = ()
     writes: bool = True
     past: HistoryView = field(default_factory=lambda: HistoryView((), ()))
-    counted: Figures = field(default_factory=Figures)
+    counted: AgentCounters = field(default_factory=AgentCounters)
     operator: HandmadeControl = field(default_factory=HandmadeControl)
     decides: asyncio.Event = field(default_factory=asyncio.Event)
     resumed: asyncio.Event = field(default_factory=happened)
 
-    def about(self) -> About:
-        return About("prod", self.node, self.lease_ms)
+    def about(self) -> AgentIdentity:
+        return AgentIdentity("prod", self.node, self.lease_ms)
 
-    def forbids(self, peer: Peer | None) -> str:  # noqa: ARG002 - as in `Source`
+    def control_denial_reason(self, peer: PeerCredentials | None) -> str:  # noqa: ARG002 - as in `Source`
         return self.forbidden
 
-    def forbids_claims(self, peer: Peer | None) -> str:
-        return self.forbids(peer)
+    def claim_denial_reason(self, peer: PeerCredentials | None) -> str:
+        return self.control_denial_reason(peer)
 
-    async def claim(self, wish: Wish) -> Tick | None:
-        self.wishes.append(wish)
+    async def claim(self, request: ClaimRequest) -> TickClaimer | None:
+        self.wishes.append(request)
         await self.decides.wait()
-        tick = Tick(wish, Voters((("1", "2", "3"),)), 10_000, 0, Memory())
+        tick = TickClaimer(request, JointQuorum((("1", "2", "3"),)), 10_000, 0, RunCache())
         tick.decision, tick.term = self.decision, 4610
         return tick if self.decision else None
 
-    def why_not_claimed(self, election: str) -> str:
+    def unclaimed_reason(self, election: str) -> str:
         return f"nobody leads {election}"
 
-    def run_connected(self, run: Run) -> Callable[[], None]:
+    def run_connected(self, run: RunRecord) -> Callable[[], None]:
         self.connected.append(run)
         return lambda: self.connected.remove(run)
 
-    def run_ended(self, run: Run) -> asyncio.Event:
+    def run_ended(self, run: RunRecord) -> asyncio.Event:
         self.ended.append(run)
         written = asyncio.Event()
         if self.writes:
@@ -155,17 +164,17 @@ class HandmadeSource:
     def is_known(self, election: str) -> bool:  # noqa: ARG002 - as in `Source`
         return self.resumed.is_set()
 
-    async def known(self, election: str) -> None:  # noqa: ARG002 - as in `Source`
+    async def wait_until_known(self, election: str) -> None:  # noqa: ARG002 - as in `Source`
         await self.resumed.wait()
 
-    def leadership(self, election: str) -> Leadership:
+    def leadership(self, election: str) -> LeadershipStatus:
         left = self.remaining_ms if self.leads else 0
-        return Leadership(
+        return LeadershipStatus(
             election, self.node, self.leads, self.term, self.node if self.leads else "web-2", left
         )
 
     def view(self) -> AgentView:
-        role = Role.HOLDER if self.leads else Role.CANDIDATE
+        role = ElectionRole.HOLDER if self.leads else ElectionRole.CANDIDATE
         elections = tuple(
             ElectionView(name, role, self.node, 4610, 5, self.remaining_ms, 100, False, "", None, ())
             for name in self.names
@@ -180,10 +189,10 @@ class HandmadeSource:
     def control(self) -> HandmadeControl:
         return self.operator
 
-    def figures(self) -> Figures:
+    def counters(self) -> AgentCounters:
         return self.counted
 
-    def unready(self) -> list[str]:
+    def unready_reasons(self) -> list[str]:
         return self.reasons
 
     def alive(self) -> bool:
@@ -198,26 +207,28 @@ class HandmadeSource:
         guards.append(listener)
         return lambda: guards.remove(listener)
 
-    def tell_guards(self, change: Change, election: str = "default") -> None:
+    def tell_guards(self, change: ChangeEvent, election: str = "default") -> None:
         """Tell all guards of an election."""
         for listener in tuple(self.guards.get(election, ())):
             listener(change)
 
-    def publish(self, change: Change) -> None:
+    def publish(self, change: ChangeEvent) -> None:
         """Tell all listeners."""
         for listener in tuple(self.listeners):
             listener(change)
 
 
-def no(election: str) -> SureAnswer:
+def no(election: str) -> LeadershipResponse:
     """What an agent answers that has not resumed its leadership yet."""
-    return SureAnswer(Leadership(election, "web-1", leader=False, term=0, holder="", remaining_ms=0), 0)
+    return LeadershipResponse(
+        LeadershipStatus(election, "web-1", leader=False, term=0, holder="", remaining_ms=0), 0
+    )
 
 
 class LateAtFirst(HandmadeSource):
     """Leads, and its first answer has waited until nothing was left of the lease."""
 
-    def leadership(self, election: str) -> Leadership:
+    def leadership(self, election: str) -> LeadershipStatus:
         answer = super().leadership(election)
         late = replace(answer, remaining_ms=0) if self.is_first else answer
         self.is_first = False
@@ -228,12 +239,12 @@ class LateAtFirst(HandmadeSource):
 
 @asynccontextmanager
 async def serving(
-    path: Path, source: HandmadeSource | None = None, limits: Limits | None = None
+    path: Path, source: HandmadeSource | None = None, limits: ServerLimits | None = None
 ) -> AsyncIterator[HandmadeSource]:
     """A server on this event loop, and the source it answers from."""
     source = source or HandmadeSource()
     listening = bind_socket(path)
-    server = Server(source, limits or Limits())
+    server = ApiServer(source, limits or ServerLimits())
     server.serve(listening)
     try:
         yield source
@@ -271,7 +282,7 @@ class Served:
     source: HandmadeSource
     loop: asyncio.AbstractEventLoop
 
-    def tell_guards(self, change: Change) -> None:
+    def tell_guards(self, change: ChangeEvent) -> None:
         """Tell all guards of the election `default`."""
         self.loop.call_soon_threadsafe(self.source.tell_guards, change)
 

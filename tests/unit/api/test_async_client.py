@@ -12,10 +12,10 @@ import leader
 from leader import fastpath
 from leader.api import async_watch
 from leader.api.async_client import AsyncClient
-from leader.api.transport import SureAnswer
+from leader.api.transport import LeadershipResponse
 from leader.clock import now_ns
 from leader.errors import AgentUnreachable, LeadershipLost, UnknownElection, UsageError
-from leader.protocol.snapshot import Leadership
+from leader.protocol.snapshot import LeadershipStatus
 from tests.support.polling import NS_PER_S, eventually, throughout
 from tests.unit.api.fakes import HandmadeSource, LateAtFirst, no, process, serving
 from tests.unit.api.talking import PATIENCE_S
@@ -46,7 +46,7 @@ async def test_the_answers_are_those_of_the_other_client(path: Path) -> None:
         assert (await client.wait() or leadership).term == 4610
         assert await client.wait(any_node=True, timeout=0)
         served.leads = False
-        assert await client.leadership() == Leadership("default", "web-1", False, 4610, "web-2", 0)
+        assert await client.leadership() == LeadershipStatus("default", "web-1", False, 4610, "web-2", 0)
         assert await client.wait(timeout=0.2) is None
         for name in ("nope", "a/b c", "ü"):
             with pytest.raises(UnknownElection, match="there is: default, reports"):
@@ -272,9 +272,9 @@ class Overtaken(AsyncClient):
         self.is_away = False
         self._stack = stack
 
-    async def _sure(self, election: str, deadline_ns: int) -> SureAnswer:
+    async def _query_leadership(self, election: str, deadline_ns: int) -> LeadershipResponse:
         if not self.is_away:
-            return await super()._sure(election, deadline_ns)
+            return await super()._query_leadership(election, deadline_ns)
         self.is_away = False
         await self._stack.enter_async_context(serving(self.path, source()))
         return no(election)
@@ -298,8 +298,8 @@ class Late(Overtaken):
 
     late_ns = 0
 
-    async def _sure(self, election: str, deadline_ns: int) -> SureAnswer:
-        was_away, answer = self.is_away, await super()._sure(election, deadline_ns)
+    async def _query_leadership(self, election: str, deadline_ns: int) -> LeadershipResponse:
+        was_away, answer = self.is_away, await super()._query_leadership(election, deadline_ns)
         if was_away:
             self.late_ns = deadline_ns - now_ns()
         return answer
@@ -340,7 +340,7 @@ async def test_a_watch_that_cannot_go_on_is_a_loss(path: Path, monkeypatch: pyte
     async with serving(path, source()):
         with pytest.raises(LeadershipLost, match="monitoring the lease failed"):
             async with AsyncClient(path).run_while_leader() as lead:
-                monkeypatch.setattr(lead._judge, "hear", None)
+                monkeypatch.setattr(lead._policy, "record_response", None)
                 await asyncio.Event().wait()
 
 
@@ -368,7 +368,7 @@ async def test_work_that_ended_after_the_deadline_asks_once_more(path: Path, *, 
         block = AsyncClient(path).run_while_leader()
         lead = await block.__aenter__()
         served.leads = went_on
-        lead._judge.until_ns = now_ns() - 1
+        lead._policy.until_ns = now_ns() - 1
         if went_on:
             await block.__aexit__(None, None, None)
         else:

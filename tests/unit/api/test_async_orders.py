@@ -9,7 +9,7 @@ from leader.api.async_client import AsyncClient
 from leader.api.client import Client
 from leader.errors import AgentUnreachable, Refused, UnknownElection, UsageError
 from leader.protocol.snapshot import HistoryView, LeadershipView
-from leader.server.source import StepDown
+from leader.server.source import StepDownRequest
 from tests.unit.api.fakes import HandmadeControl, HandmadeSource, serving, thread
 
 
@@ -20,7 +20,7 @@ async def test_an_operators_program_steers_an_agent(tmp_path: Path) -> None:
         done = await client.step_down("reports", to="web-9", drain=True, force=True, timeout=7)
         assert (done["successor"], done["term"]) == ("web-9", 4610)
         assert source.operator.orders == [
-            StepDown("reports", to="web-9", drains=True, is_forced=True, timeout_ms=7000)
+            StepDownRequest("reports", to="web-9", drains=True, is_forced=True, timeout_ms=7000)
         ]
         assert (await client.pause("upgrade", 60_000))["reason"] == "upgrade"
         assert await client.resume()

@@ -14,7 +14,7 @@ import pytest
 import leader
 from leader.api.client import Client
 from leader.errors import AgentUnreachable, ConfigurationError, UnknownElection
-from leader.protocol.snapshot import Leadership
+from leader.protocol.snapshot import LeadershipStatus
 from tests.support.processes import running
 from tests.unit.api.fakes import LateAtFirst, process, thread
 from tests.unit.api.talking import PATIENCE_S
@@ -52,7 +52,7 @@ def test_a_leader_is_told_so_with_what_is_left(path: Path) -> None:
 def test_who_does_not_lead_is_told_who_does(path: Path) -> None:
     """A no is an answer and no error."""
     with process(path, leads=False):
-        assert Client(path).leadership() == Leadership("default", "web-1", False, 4610, "web-2", 0)
+        assert Client(path).leadership() == LeadershipStatus("default", "web-1", False, 4610, "web-2", 0)
 
 
 def test_status_and_one_election_are_what_the_commands_show(path: Path) -> None:

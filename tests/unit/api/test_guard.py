@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from leader.api.async_transport import AsyncGuard
-from leader.api.guard import Guard, joined
+from leader.api.async_transport import AsyncGuardConnection
+from leader.api.guard import GuardConnection, parse_greeting
 from leader.clock import now_ns
 from leader.errors import AgentUnreachable
 from tests.support.polling import until
@@ -50,8 +50,8 @@ def saying(path: Path, *parts: bytes, stays: bool = True) -> Iterator[None]:
 def test_the_first_line_may_come_in_pieces_and_with_more() -> None:
     """Bytes have no borders."""
     whole = HEAD + ABOUT
-    assert all(joined(whole[:length]) is None for length in range(len(whole)))
-    answer = joined(whole + ENDS)
+    assert all(parse_greeting(whole[:length]) is None for length in range(len(whole)))
+    answer = parse_greeting(whole + ENDS)
     assert answer is not None
     about, rest = answer
     assert (about.cluster, about.node, about.lease_ms, rest) == ("prod", "web-1", 10_000, ENDS)
@@ -72,8 +72,8 @@ def test_what_is_no_guards_stream_is_an_error(tmp_path: Path, answer: bytes) -> 
     """Of one kind, for threads and for tasks."""
     path = tmp_path / "s"
     for join in (
-        lambda: Guard(str(path), "default", now_ns() + PATIENCE_NS),
-        lambda: asyncio.run(AsyncGuard.join(str(path), "default", now_ns() + PATIENCE_NS)),
+        lambda: GuardConnection(str(path), "default", now_ns() + PATIENCE_NS),
+        lambda: asyncio.run(AsyncGuardConnection.join(str(path), "default", now_ns() + PATIENCE_NS)),
     ):
         with saying(path, answer, stays=False), pytest.raises(AgentUnreachable, match="accepts no job"):
             join()
@@ -84,13 +84,13 @@ def test_what_came_with_the_first_line_is_not_lost(tmp_path: Path) -> None:
     """An agent that hands over says so in the moment in which a guard joins."""
     path = tmp_path / "s"
     with saying(path, HEAD + ABOUT + ENDS):
-        guard = Guard(str(path), "default", now_ns() + PATIENCE_NS)
+        guard = GuardConnection(str(path), "default", now_ns() + PATIENCE_NS)
         assert guard.must_end()
         guard.close()
     path.unlink()
 
     async def heard() -> None:
-        guard = await AsyncGuard.join(str(path), "default", now_ns() + PATIENCE_NS)
+        guard = await AsyncGuardConnection.join(str(path), "default", now_ns() + PATIENCE_NS)
         await guard.must_end()
         guard.close()
 
@@ -102,7 +102,7 @@ def test_a_line_that_comes_in_two_pieces_is_understood(tmp_path: Path) -> None:
     """And before it nothing must end."""
     path = tmp_path / "s"
     with saying(path, HEAD + ABOUT, ENDS[:14], ENDS[14:]):
-        guard = Guard(str(path), "default", now_ns() + PATIENCE_NS)
+        guard = GuardConnection(str(path), "default", now_ns() + PATIENCE_NS)
         until(guard.must_end, "it is told to end")
         guard.close()
 
@@ -111,7 +111,7 @@ def test_the_end_of_the_agent_is_an_error(tmp_path: Path) -> None:
     """Then nobody knows of the job."""
     path = tmp_path / "s"
     with saying(path, HEAD + ABOUT, stays=False):
-        guard = Guard(str(path), "default", now_ns() + PATIENCE_NS)
+        guard = GuardConnection(str(path), "default", now_ns() + PATIENCE_NS)
 
         def is_gone() -> bool:
             try:

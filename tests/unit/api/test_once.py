@@ -12,11 +12,11 @@ import leader
 from leader.api import async_client, claims
 from leader.api.async_client import AsyncClient
 from leader.api.client import Client
-from leader.api.once import ClaimedTick, Terms, ending
+from leader.api.once import ClaimedTick, ClaimOptions, classify_exit
 from leader.clock import now_ns, utc_iso
 from leader.errors import AgentUnreachable, LeadershipLost, Refused, Undecided, UnknownElection, UsageError
 from leader.protocol.runs import RunState
-from leader.protocol.tick_claim import Decision
+from leader.protocol.tick_claim import ClaimDecision
 from tests.support.blocks import BLOCKS, Block
 from tests.support.polling import NS_PER_S, PATIENCE_S, always, eventually, until
 from tests.unit.api.fakes import HandmadeSource, serving, thread
@@ -29,7 +29,7 @@ def block(request: pytest.FixtureRequest) -> Block:
     return BLOCKS[request.param]
 
 
-def decided(decision: Decision | None = Decision.YOURS) -> HandmadeSource:
+def decided(decision: ClaimDecision | None = ClaimDecision.YOURS) -> HandmadeSource:
     """An agent that decides so, at once."""
     source = HandmadeSource(decision=decision)
     source.decides.set()
@@ -75,8 +75,10 @@ def test_all_that_is_said_is_asked_for(path: Path, block: Block) -> None:
     assert (wish.overlaps, wish.reruns_interrupted) == (False, True)
 
 
-@pytest.mark.parametrize("decision", [Decision.TAKEN, Decision.OVERLAPS])
-def test_a_tick_that_is_rightly_not_ours_gives_none(path: Path, block: Block, decision: Decision) -> None:
+@pytest.mark.parametrize("decision", [ClaimDecision.TAKEN, ClaimDecision.OVERLAPS])
+def test_a_tick_that_is_rightly_not_ours_gives_none(
+    path: Path, block: Block, decision: ClaimDecision
+) -> None:
     """And nothing is told of it."""
     ticks: list[ClaimedTick | None] = []
     with thread(path, decided(decision)) as served:
@@ -86,10 +88,11 @@ def test_a_tick_that_is_rightly_not_ours_gives_none(path: Path, block: Block, de
 
 
 @pytest.mark.parametrize(
-    ("decision", "told"), [(Decision.MISSED, "nobody leads default"), (None, "the agent stops or restarts")]
+    ("decision", "told"),
+    [(ClaimDecision.MISSED, "nobody leads default"), (None, "the agent stops or restarts")],
 )
 def test_a_tick_that_nobody_decides_is_an_error(
-    path: Path, block: Block, decision: Decision | None, told: str
+    path: Path, block: Block, decision: ClaimDecision | None, told: str
 ) -> None:
     """With the agent's sentence; the block is not entered."""
     with thread(path, decided(decision)), pytest.raises(Undecided, match=told) as caught:
@@ -103,7 +106,7 @@ def test_an_agent_that_ends_undecided_is_asked_again(path: Path, block: Block) -
         asked = threading.Thread(target=block, args=(path, nothing))
         asked.start()
         until(lambda: served.source.wishes, "it has asked")
-        served.source.decision = Decision.YOURS
+        served.source.decision = ClaimDecision.YOURS
         asked.join()
     first, *more = served.source.wishes
     assert more
@@ -135,9 +138,9 @@ def test_without_an_agent_the_patience_ends(path: Path, block: Block) -> None:
 def hang_after(monkeypatch: pytest.MonkeyPatch, silence_ns: int, patience_ms: int) -> None:
     """Have an agent count as hung after such a silence, and one that is not there be waited for so long."""
     for module in (claims, async_client):
-        monkeypatch.setattr(module, "HANGS_NS", silence_ns)
-    monkeypatch.setattr(claims, "LONGEST_WAIT_UNASKED_MS", patience_ms)
-    monkeypatch.setattr(claims, "LOST_ANSWER_NS", 0)
+        monkeypatch.setattr(module, "LIVENESS_TIMEOUT_NS", silence_ns)
+    monkeypatch.setattr(claims, "DEFAULT_AGENT_WAIT_MS", patience_ms)
+    monkeypatch.setattr(claims, "LOST_RESPONSE_RETRY_NS", 0)
 
 
 def test_an_agent_that_hangs_is_told_of_however_long_the_gap(
@@ -154,8 +157,8 @@ def test_an_agent_that_hangs_is_told_of_however_long_the_gap(
 
 def test_an_agent_that_hears_out_an_instance_that_hangs_is_waited_for(path: Path) -> None:
     """For a tenth of the longest lease, however short its patience: the tick may be claimed by then."""
-    asking = Terms(wait=0).asking(claims.OnceCall(str(path), "report", "default"))
-    assert asking.deadline_ns - now_ns() > claims.LONGEST_LEASE_MS // 10 * claims.MILLISECOND_NS
+    asking = ClaimOptions(wait=0).create_attempt(claims.OnceCall(str(path), "report", "default"))
+    assert asking.deadline_ns - now_ns() > claims.MAX_LEASE_MS // 10 * claims.MILLISECOND_NS
 
 
 class Looked(HandmadeSource):
@@ -269,7 +272,7 @@ def test_what_a_block_raises_is_told_and_goes_on(
 )
 def test_how_a_block_has_ended(error: BaseException | None, told: tuple[str, int]) -> None:
     """A program that exits says its code, as to a shell."""
-    assert ending(error) == told
+    assert classify_exit(error) == told
 
 
 def test_an_agent_that_was_restarted_hears_of_the_run_again(path: Path, block: Block) -> None:

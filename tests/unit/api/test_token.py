@@ -7,9 +7,9 @@ import pytest
 
 import leader
 from leader.api.client import Client
-from leader.api.token import Token, token
+from leader.api.token import FencingToken, resolve_token
 from leader.errors import AgentUnreachable, LeadershipLost, UnknownElection, UsageError
-from leader.protocol.snapshot import Leadership
+from leader.protocol.snapshot import LeadershipStatus
 from tests.unit.api.fakes import HandmadeSource, process, thread
 
 Started = Callable[..., None]
@@ -30,10 +30,12 @@ def test_the_token_is_what_leader_run_says(started: Started) -> None:
     """Election and term."""
     started(TERM=4610, ELECTION="reports")
     assert leader.term() == 4610
-    assert token({"LEADER_TERM": "7", "LEADER_ELECTION": "reports"}) == Token("reports", 7)
-    assert token({"LEADER_TERM": "7"}) == Token("default", 7)
-    assert token({"LEADER_TERM": "7", "LEADER_ELECTION": "reports"}, term=8) == Token("reports", 8)
-    assert token({}, "reports", 8) == Token("reports", 8)
+    assert resolve_token({"LEADER_TERM": "7", "LEADER_ELECTION": "reports"}) == FencingToken("reports", 7)
+    assert resolve_token({"LEADER_TERM": "7"}) == FencingToken("default", 7)
+    assert resolve_token({"LEADER_TERM": "7", "LEADER_ELECTION": "reports"}, term=8) == FencingToken(
+        "reports", 8
+    )
+    assert resolve_token({}, "reports", 8) == FencingToken("reports", 8)
 
 
 @pytest.mark.parametrize(
@@ -50,7 +52,7 @@ def test_the_token_is_what_leader_run_says(started: Started) -> None:
 def test_what_is_no_token_is_one_sentence(environment: dict[str, str], complaint: str) -> None:
     """It says what to do: a job that was started by hand is the usual reason."""
     with pytest.raises(UsageError, match=complaint):
-        token(environment, "default")
+        resolve_token(environment, "default")
 
 
 def test_the_very_term_is_confirmed(path: Path, started: Started) -> None:
@@ -93,10 +95,10 @@ class Resuming(HandmadeSource):
         super().__init__()
         self.noes = 3
 
-    def leadership(self, election: str) -> Leadership:
+    def leadership(self, election: str) -> LeadershipStatus:
         if self.noes:
             self.noes -= 1
-            return Leadership(election, self.node, False, 0, "", 0)
+            return LeadershipStatus(election, self.node, False, 0, "", 0)
         return super().leadership(election)
 
 

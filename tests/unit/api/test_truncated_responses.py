@@ -12,8 +12,8 @@ from leader import AgentUnreachable, AsyncClient, Client, fastpath
 from leader.api import claims
 from leader.api.alive import is_alive
 from leader.api.async_client import _send_claim
-from leader.api.async_transport import AsyncGuard
-from leader.api.guard import Guard
+from leader.api.async_transport import AsyncGuardConnection
+from leader.api.guard import GuardConnection
 from leader.clock import MINUTE_NS, now_ns
 
 HEAD = b"HTTP/1.1 200 OK\r\nLeader-Claim: yours\r\nLeader-Remaining-Ms: 80000\r\n\r\n"
@@ -29,24 +29,24 @@ def deadline() -> int:
 def claim(path: str, send: Callable[..., bytes]) -> object:
     """Send one claim and parse the response."""
     call = claims.OnceCall(path, "report", "default")
-    return call.judge(send(path, call.request("claim", {}), deadline()))
+    return call.parse_claim_response(send(path, call.request("claim", {}), deadline()))
 
 
-def lease_ms(guard: Guard | AsyncGuard) -> int:
+def lease_ms(guard: GuardConnection | AsyncGuardConnection) -> int:
     """Close a guard and return the lease duration that it received."""
     guard.close()
     return guard.lease_ms
 
 
 CLIENTS: dict[str, tuple[bytes, Callable[[str], object]]] = {
-    "is-leader": (HEAD, lambda path: fastpath.ask(path, "default", deadline())),
+    "is-leader": (HEAD, lambda path: fastpath.request_leadership(path, "default", deadline())),
     "alive": (HEAD, is_alive),
     "claim": (HEAD, lambda path: claim(path, claims.exchange)),
     "async claim": (HEAD, lambda path: claim(path, lambda *args: asyncio.run(_send_claim(*args)))),
-    "guard": (GREETING, lambda path: lease_ms(Guard(path, "default", deadline()))),
+    "guard": (GREETING, lambda path: lease_ms(GuardConnection(path, "default", deadline()))),
     "async guard": (
         GREETING,
-        lambda path: lease_ms(asyncio.run(AsyncGuard.join(path, "default", deadline()))),
+        lambda path: lease_ms(asyncio.run(AsyncGuardConnection.join(path, "default", deadline()))),
     ),
     "query": (DOCUMENT, lambda path: Client(path, 60).status()),
     "async query": (DOCUMENT, lambda path: asyncio.run(AsyncClient(path, 60).status())),
@@ -76,7 +76,7 @@ def test_only_a_complete_response_is_accepted(tmp_path: Path, name: str) -> None
             pool.submit(serve, length)
             try:
                 results[length] = call(path)
-            except (AgentUnreachable, fastpath.Unknown):
+            except (AgentUnreachable, fastpath.LeadershipUnknownError):
                 continue
     assert results.pop(len(response))
     expected = {"alive": dict.fromkeys(range(len(HEAD)), False), "events": {len(HEAD): []}}

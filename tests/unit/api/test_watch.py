@@ -9,7 +9,7 @@ import pytest
 from leader import fastpath
 from leader.api import watch
 from leader.api.client import Client
-from leader.api.transport import SureAnswer
+from leader.api.transport import LeadershipResponse
 from leader.clock import now_ns
 from leader.errors import AgentUnreachable, LeadershipLost, UnknownElection, UsageError
 from tests.support.polling import NS_PER_S, always, until
@@ -91,9 +91,9 @@ class Overtaken(Client):
         self.is_away = False
         self._stack = stack
 
-    async def _sure(self, election: str, deadline_ns: int) -> SureAnswer:
+    async def _query_leadership(self, election: str, deadline_ns: int) -> LeadershipResponse:
         if not self.is_away:
-            return await super()._sure(election, deadline_ns)
+            return await super()._query_leadership(election, deadline_ns)
         self.is_away = False
         self._stack.enter_context(thread(self.path, source()))
         return no(election)
@@ -117,8 +117,8 @@ class Late(Overtaken):
 
     late_ns = 0
 
-    async def _sure(self, election: str, deadline_ns: int) -> SureAnswer:
-        was_away, answer = self.is_away, await super()._sure(election, deadline_ns)
+    async def _query_leadership(self, election: str, deadline_ns: int) -> LeadershipResponse:
+        was_away, answer = self.is_away, await super()._query_leadership(election, deadline_ns)
         if was_away:
             self.late_ns = deadline_ns - now_ns()
         return answer
@@ -194,7 +194,7 @@ def test_a_watch_that_cannot_go_on_is_a_loss(path: Path, monkeypatch: pytest.Mon
     client = Client(path)
     with thread(path, source()), pytest.raises(LeadershipLost, match="monitoring the lease failed"):
         with client.run_while_leader() as lead:
-            monkeypatch.setattr(lead._judge, "hear", None)
+            monkeypatch.setattr(lead._policy, "record_response", None)
             assert lead.lost.wait(10)
     assert len(reported) == 1
 
@@ -250,7 +250,7 @@ def test_work_that_ended_after_the_deadline_asks_once_more(path: Path, *, went_o
         block = Client(path).run_while_leader()
         lead = block.__enter__()
         served.source.leads = went_on
-        lead._judge.until_ns = now_ns() - 1
+        lead._policy.until_ns = now_ns() - 1
         if went_on:
             block.__exit__(None, None, None)
         else:

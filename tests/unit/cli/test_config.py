@@ -107,7 +107,7 @@ def test_check_prints_notes_and_raises_problems(file: Path) -> None:
     run("init", "--config", str(file))
     fill_in(file)
     file.write_text(file.read_text().replace('"redis://', '"redis://:secret@', 1) + "\n[api]\n")
-    assert "holds a password in clear" in run("check", "--config", str(file))
+    assert "holds a plain-text password" in run("check", "--config", str(file))
     file.write_text(file.read_text() + "lisen = 1\n")
     with pytest.raises(ConfigurationError, match='did you mean "listen"') as refusal:
         run("check", "--config", str(file))
@@ -155,7 +155,7 @@ def test_root_checks_as_the_user_of_the_service(monkeypatch: pytest.MonkeyPatch)
         os.chown(state, NOBODY, NOBODY)
         with pytest.raises(ConfigurationError, match="must be a file that user nobody can read"):
             run("check")
-        assert doctor.configuration("")[0] is None
+        assert doctor.check_configuration("")[0] is None
         assert os.geteuid() == 0
         os.chown(password, NOBODY, 0)
         assert "good" in run("check")

@@ -23,9 +23,9 @@ def test_an_agent_that_does_not_answer_is_waited_for_so_long_and_told(
     words: list[str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """And no longer, whatever the agent has to do for it; 3."""
-    monkeypatch.setattr(client, "ask", hang)
+    monkeypatch.setattr(client, "send_request", hang)
     path = tmp_path / "leader.sock"
     assert main([*words, "--timeout", "200ms", "--socket", str(path)]) == 3
     assert capsys.readouterr().err == (
-        f"leader: the agent at {path} did not answer in time: see whether it hangs, or raise --timeout\n"
+        f"leader: the agent at {path} did not answer in time: check whether it is hung, or raise --timeout\n"
     )

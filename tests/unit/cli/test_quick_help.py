@@ -17,9 +17,9 @@ def parser_options(command: str) -> dict[str, bool]:
     if command in QUICK:
         return probe_options(command)
     if command == "is-leader":
-        assert fastpath.parse(["-v"]) == fastpath.parse(["--verbose"])
-        names = [name for name in fastpath.parse([]) or () if name.startswith("-")]
-        return {name: name not in fastpath.WITH_VALUE for name in (*names, "-v")}
+        assert fastpath.parse_arguments(["-v"]) == fastpath.parse_arguments(["--verbose"])
+        names = [name for name in fastpath.parse_arguments([]) or () if name.startswith("-")]
+        return {name: name not in fastpath.VALUE_OPTIONS for name in (*names, "-v")}
     with_value, flags = {
         "once": (once.WITH_VALUE, once.FLAGS),
         "run": (run.WITH_VALUE, run.FLAGS),

@@ -2,16 +2,16 @@
 
 from dataclasses import replace
 
-from leader.cli.quorum import obstacles
-from leader.protocol.calls import Configuration
-from leader.protocol.quorum import Voters
+from leader.cli.quorum import change_blockers
+from leader.protocol.calls import QuorumConfiguration
+from leader.protocol.quorum import JointQuorum
 from tests.unit.agent.test_membership_registry import ENTRY
 
 WALL_MS = 1_790_000_100_000
 BEFORE, LIST = ("x", "y", "z"), ("x", "v", "w")
-FIRST = Configuration(1, "before", 10_000)
-STEP = Configuration(2, "list", 10_000, "before", 10_000)
-VOTERS = Voters((LIST, BEFORE))
+FIRST = QuorumConfiguration(1, "before", 10_000)
+STEP = QuorumConfiguration(2, "list", 10_000, "before", 10_000)
+VOTERS = JointQuorum((LIST, BEFORE))
 RUNNING = replace(ENTRY, generation=2, started_ms=WALL_MS - 60_000)
 
 
@@ -19,7 +19,7 @@ def told(*ours: str, **nodes: int) -> list[str]:
     """What stands in the way where these instances keep the step, and these nodes run which generation."""
     kept = {name: STEP if name in ours else FIRST for name in "xyzvw"}
     entries = {name: replace(RUNNING, generation=generation) for name, generation in nodes.items()}
-    return obstacles(STEP, VOTERS, kept, entries, WALL_MS)
+    return change_blockers(STEP, VOTERS, kept, entries, WALL_MS)
 
 
 def test_it_may_where_every_node_runs_the_step_and_a_leader_has_renewed_at_both_lists() -> None:
@@ -51,10 +51,10 @@ def test_while_the_old_list_alone_may_know_of_a_tick_it_is_waited_for() -> None:
     """As long as a tick is remembered, from the last node's step on; not if only the lease changes."""
     late = {"a": RUNNING, "b": replace(RUNNING, started_ms=WALL_MS - 7_000)}
     kept = dict.fromkeys("xyzvw", STEP)
-    (sentence,) = obstacles(STEP, VOTERS, kept, late, WALL_MS)
+    (sentence,) = change_blockers(STEP, VOTERS, kept, late, WALL_MS)
     assert "node b has run generation 2 for only 7s" in sentence
     assert "wait for 45s" in sentence
-    assert obstacles(STEP, Voters((LIST, LIST)), kept, late, WALL_MS) == []
+    assert change_blockers(STEP, JointQuorum((LIST, LIST)), kept, late, WALL_MS) == []
 
 
 def test_a_lease_that_is_longer_than_a_tick_is_remembered_is_waited_for() -> None:
@@ -62,6 +62,6 @@ def test_a_lease_that_is_longer_than_a_tick_is_remembered_is_waited_for() -> Non
     step = replace(STEP, previous_lease_ms=120_000)
     nodes = {"a": replace(RUNNING, started_ms=WALL_MS - 119_000)}
     kept = dict.fromkeys("xyzvw", step)
-    (sentence,) = obstacles(step, VOTERS, kept, nodes, WALL_MS)
+    (sentence,) = change_blockers(step, VOTERS, kept, nodes, WALL_MS)
     assert "wait for 2m" in sentence
-    assert obstacles(step, VOTERS, kept, nodes, WALL_MS + 1_000) == []
+    assert change_blockers(step, VOTERS, kept, nodes, WALL_MS + 1_000) == []

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from leader.api.queries import Questions
+from leader.api.queries import QueryClient
 from leader.cli.main import main
 from leader.protocol.snapshot import AgentView
 from tests.unit.api.fakes import HandmadeSource, thread
@@ -73,7 +73,7 @@ def test_what_the_history_tells_of_the_last_hour_is_a_warning(
 
     def history(ms_ago: int) -> None:
         told = {"leaderships": [], "incidents": [{**frozen, "ms_ago": ms_ago}]}
-        monkeypatch.setattr(Questions, "history", lambda _: told)
+        monkeypatch.setattr(QueryClient, "history", lambda _: told)
 
     history(ms_ago=60_000)
     assert health(HandmadeSource(), tmp_path) == WARNING
@@ -87,10 +87,10 @@ def test_a_bug_is_unknown_and_not_a_failed_cluster(
 ) -> None:
     """Whatever goes wrong in the check itself, monitoring reads one line that says so."""
 
-    def status(_: Questions) -> dict[str, object]:
+    def status(_: QueryClient) -> dict[str, object]:
         raise ZeroDivisionError
 
-    monkeypatch.setattr(Questions, "status", status)
+    monkeypatch.setattr(QueryClient, "status", status)
     assert health(HandmadeSource(), tmp_path) == UNKNOWN
     told = capsys.readouterr()
     assert (told.out.startswith("LEADER UNKNOWN - a bug in leader (ZeroDivisionError"), told.err) == (

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from leader.config.keys import SECTIONS, Key, Section
+from leader.config.keys import SECTIONS, ConfigKeyDoc, ConfigSectionDoc
 from leader.config.load import from_document
 from leader.config.model import Config
 from leader.errors import ConfigurationError
@@ -44,7 +44,7 @@ def known(section: str) -> set[str]:
 
 
 @pytest.mark.parametrize("section", SECTIONS, ids=lambda section: section.name or "outermost")
-def test_the_keys_of_a_table_are_those_that_the_program_reads(section: Section) -> None:
+def test_the_keys_of_a_table_are_those_that_the_program_reads(section: ConfigSectionDoc) -> None:
     """Whoever adds one must document it."""
     within = {one.name.rpartition(".")[2] for one in SECTIONS if one.name.rpartition(".")[0] == section.name}
     tables = (within - {"", "default"}) | ({"elections"} if not section.name else set())
@@ -67,9 +67,9 @@ def value_of(default: str) -> object:
 @pytest.mark.parametrize(
     ("section", "key"),
     [(section.name, key) for section in SECTIONS for key in section.keys],
-    ids=lambda one: one.name if isinstance(one, Key) else one,
+    ids=lambda one: one.name if isinstance(one, ConfigKeyDoc) else one,
 )
-def test_a_default_written_out_changes_nothing(section: str, key: Key) -> None:
+def test_a_default_written_out_changes_nothing(section: str, key: ConfigKeyDoc) -> None:
     """It is what counts without the key."""
     value = value_of(key.default)
     if value is None:

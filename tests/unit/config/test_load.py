@@ -13,8 +13,8 @@ from leader.config.load import from_document, load
 from leader.config.model import Config, JobsConfig
 from leader.config.show import render
 from leader.errors import ConfigurationError
-from leader.protocol.calls import Configuration
-from leader.protocol.quorum import Voters
+from leader.protocol.calls import QuorumConfiguration
+from leader.protocol.quorum import JointQuorum
 from tests.support.certificates import Authority
 
 THREE = ["redis://10.0.0.11:6379", "redis://10.0.1.11:6379", "rediss://10.0.2.11:6379"]
@@ -124,15 +124,15 @@ class TestWhatIsRead:
     def test_agents_compare_generation_fingerprint_and_lease(self) -> None:
         """What rule R10 needs comes out of the file."""
         config = read(lease="1m", generation=7)
-        assert config.configuration() == Configuration(7, config.quorum.fingerprint, 60_000, "")
+        assert config.configuration() == QuorumConfiguration(7, config.quorum.fingerprint, 60_000, "")
 
     def test_while_the_quorum_changes_the_list_before_votes_too(self) -> None:
         """A server of both lists is one instance, whatever it is called before; what is left out, stays."""
         five = [*THREE, "redis://10.0.3.11", "redis://10.0.4.11"]
         grown = read(generation=2, instances=five, lease="20s", previous={"instances": THREE, "lease": "10s"})
         names = tuple(instance.name for instance in grown.quorum.all_instances)
-        assert grown.quorum.voters() == Voters((names, names[:3]))
-        assert grown.configuration() == Configuration(
+        assert grown.quorum.voters() == JointQuorum((names, names[:3]))
+        assert grown.configuration() == QuorumConfiguration(
             2, grown.quorum.fingerprint, 20_000, read().quorum.fingerprint, 10_000
         )
         assert grown.configuration().follows(read().configuration())

@@ -7,9 +7,9 @@ from leader.cron.dialects import (
     CRONIE,
     DEBIAN,
     MINUTE_MS,
-    Unreadable,
-    meet,
-    read_schedule,
+    CronSyntaxError,
+    parse_schedule,
+    schedules_overlap,
     shortest_period_ms,
 )
 
@@ -42,7 +42,7 @@ GAP_MS = 45_000
 )
 def test_the_shortest_period_of_a_schedule(schedule: str, minutes: int | None) -> None:
     """The least time between two ticks, over hours, nights and months; nothing where there are no two."""
-    found = shortest_period_ms(read_schedule(schedule, DEBIAN))
+    found = shortest_period_ms(parse_schedule(schedule, DEBIAN))
     assert found == (None if minutes is None else minutes * MINUTE_MS)
 
 
@@ -61,8 +61,10 @@ def test_the_shortest_period_of_a_schedule(schedule: str, minutes: int | None) -
 )
 def test_two_schedules_that_tick_at_once(one: str, other: str, gap_ms: int, *, expected: bool) -> None:
     """Within the gap, on a day and in a month that both have."""
-    schedules = read_schedule(one, DEBIAN), read_schedule(other, DEBIAN)
-    assert meet(*schedules, gap_ms) == meet(*reversed(schedules), gap_ms) == expected
+    schedules = parse_schedule(one, DEBIAN), parse_schedule(other, DEBIAN)
+    assert (
+        schedules_overlap(*schedules, gap_ms) == schedules_overlap(*reversed(schedules), gap_ms) == expected
+    )
 
 
 @pytest.mark.parametrize(
@@ -80,7 +82,7 @@ def test_each_cron_has_forms_that_others_cannot_read(text: str, readers: set[obj
     """What one takes costs others the line, or the whole file."""
     for cron in (DEBIAN, CRONIE, BUSYBOX):
         if cron in readers:
-            assert read_schedule(text, cron)
+            assert parse_schedule(text, cron)
         else:
-            with pytest.raises(Unreadable):
-                read_schedule(text, cron)
+            with pytest.raises(CronSyntaxError):
+                parse_schedule(text, cron)

@@ -1,35 +1,35 @@
 """The count of ticks: what ran once, twice, and not at all."""
 
-from leader.demo.crontab import Count, RunCount
+from leader.demo.crontab import RunsByTick, TickTotals
 
 
-def tally(*lines: str) -> RunCount:
+def tally(*lines: str) -> RunsByTick:
     """A tally of these lines."""
-    made = RunCount()
+    made = RunsByTick()
     made.add(lines)
     return made
 
 
 def test_each_tick_that_ran_once_is_a_run() -> None:
     """The ordinary case, on whatever node."""
-    assert tally("a 0", "a 1", "b 2").count(range(3)) == Count(ticks=3, runs=3, doubles=0, idle=0)
+    assert tally("a 0", "a 1", "b 2").count(range(3)) == TickTotals(ticks=3, runs=3, duplicates=0, missed=0)
 
 
 def test_a_tick_that_ran_on_two_nodes_is_a_double_run() -> None:
     """The demo fails with a single one of them."""
     both = tally("a 0", "b 0")
-    assert both.count(range(1)).doubles == 1
+    assert both.count(range(1)).duplicates == 1
     assert both.nodes(0) == ["a", "b"]
 
 
 def test_a_tick_that_ran_twice_on_one_node_is_a_double_run_too() -> None:
     """Once means once."""
-    assert tally("a 0", "a 0").count(range(1)).doubles == 1
+    assert tally("a 0", "a 0").count(range(1)).duplicates == 1
 
 
 def test_a_tick_that_nobody_ran_is_idle() -> None:
     """Only the ticks that are asked about count."""
-    assert tally("a 5").count(range(4, 7)) == Count(ticks=3, runs=1, doubles=0, idle=2)
+    assert tally("a 5").count(range(4, 7)) == TickTotals(ticks=3, runs=1, duplicates=0, missed=2)
 
 
 def test_runs_are_counted_by_node() -> None:

@@ -2,10 +2,10 @@
 
 from dataclasses import dataclass, replace
 
-from leader.cli.crontabs import objection, understand
+from leader.cli.crontabs import resolve_any_call, shell_syntax_error
 from leader.cron.dialects import BUSYBOX, CRONIE, DEBIAN, SYSTEMD
 from leader.cron.parser import CronHost
-from leader.cron.resolve import understand_line
+from leader.cron.resolve import resolve_line
 
 PROGRAM = "/opt/leader/bin/leader"
 FOLDERS = {"/usr/bin", "/usr/local/bin"}
@@ -19,8 +19,12 @@ def finds(program: str, path: str) -> bool:
     return program in {"leader", "job"} and bool(FOLDERS & set(path.split(":")))
 
 
-HOST = CronHost(finds, USERS.__contains__, PROGRAM, DEBIAN, understand, understand_line, objection)
-BARE = replace(HOST, finds=lambda program, path: program == PROGRAM or "/usr/local/bin" in path.split(":"))
+HOST = CronHost(
+    finds, USERS.__contains__, PROGRAM, DEBIAN, resolve_any_call, resolve_line, shell_syntax_error
+)
+BARE = replace(
+    HOST, has_program=lambda program, path: program == PROGRAM or "/usr/local/bin" in path.split(":")
+)
 """The same machine without `leader` in the folders that cron searches by itself."""
 NAMESAKE = replace(HOST, is_user=(USERS | {"leader"}).__contains__)
 """A machine on which a user is called `leader`, as the agent's own may be."""
@@ -375,7 +379,7 @@ CASES = [
         + "LEADER_SHELL=/bin/bash; job <(job)\nLEADER_SHELL=/bin/bash\n"
         + EVERY
         + "job <(job)\n",
-        host=replace(HOST, objects=objection),
+        host=replace(HOST, check_syntax=shell_syntax_error),
     ),
     Case(
         "syntax",
@@ -399,7 +403,7 @@ CASES = [
         "syntax",
         EVERY + 'leader once a -c "if job; then job"\n',
         EVERY + 'leader once a -c "if job; then job; fi"\n' + EVERY + "bash -c 'leader jobs <(job)'\n",
-        host=replace(HOST, objects=objection),
+        host=replace(HOST, check_syntax=shell_syntax_error),
     ),
     Case(
         "user-missing",
@@ -455,7 +459,7 @@ CASES = [
         "syntax",
         EVERY + "leader once a -- bash -c 'if job; then'\n",
         EVERY + "leader once a -- bash -c 'job <(job)'\n",
-        host=replace(HOST, objects=objection),
+        host=replace(HOST, check_syntax=shell_syntax_error),
     ),
     Case(
         "setting-ignored",

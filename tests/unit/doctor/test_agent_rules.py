@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from leader.config.load import from_document
-from leader.doctor.this_node import AgentFacts, examine_agent
+from leader.doctor.this_node import AgentFacts, check_agent
 from leader.protocol.snapshot import AgentView, HistoryView, IncidentView, JobView, NodeView, PauseView
 from tests.unit.tui.examples import VACANT
 
@@ -44,7 +44,7 @@ def frozen(ms_ago: int) -> IncidentView:
 @pytest.mark.parametrize(
     ("facts", "code", "remedy"),
     [
-        (AgentFacts("/s", silence="no agent has a socket at /s: start it"), "agent-absent", "start it"),
+        (AgentFacts("/s", error="no agent has a socket at /s: start it"), "agent-absent", "start it"),
         (of(replace(VIEW, version="1.0.0")), "agent-version", "reload it: systemctl reload leader"),
         (of(replace(VIEW, unfit="the disk at / is full")), "agent-unfit", "[fitness]"),
         (of(replace(VIEW, pause=PauseView("backup", "uid 0", "", None))), "agent-paused", "leader resume"),
@@ -53,7 +53,7 @@ def frozen(ms_ago: int) -> IncidentView:
 )
 def test_each_fault_of_an_agent_is_told_with_its_remedy(facts: AgentFacts, code: str, remedy: str) -> None:
     """One finding, of that code, that says what to do."""
-    (finding,) = examine_agent(facts, VERSION, None)
+    (finding,) = check_agent(facts, VERSION, None)
     assert finding.code == code
     assert remedy in finding.remedy
 
@@ -68,7 +68,7 @@ def test_an_election_that_nobody_leads_is_told_with_what_keeps_each_candidate_fr
 
     def found(*nodes: NodeView, unknown: str = "") -> list[str]:
         view = replace(VIEW, elections=(replace(vacant, unknown=unknown),), nodes=nodes)
-        findings = examine_agent(of(view), VERSION, None)
+        findings = check_agent(of(view), VERSION, None)
         assert {finding.code for finding in findings} <= {"agent-leaderless"}
         return [finding.what for finding in findings]
 
@@ -86,19 +86,19 @@ def test_an_election_that_nobody_leads_is_told_with_what_keeps_each_candidate_fr
 def test_more_jobs_than_are_remembered_are_told() -> None:
     """From then on a late node may start one again."""
     jobs = [JobView(f"job-{number}", "default", 0, 0, ()) for number in range(500)]
-    (finding,) = examine_agent(of(replace(VIEW, jobs=tuple(jobs))), VERSION, None)
+    (finding,) = check_agent(of(replace(VIEW, jobs=tuple(jobs))), VERSION, None)
     assert finding.code == "agent-jobs"
-    assert examine_agent(of(replace(VIEW, jobs=tuple(jobs[1:]))), VERSION, None) == []
+    assert check_agent(of(replace(VIEW, jobs=tuple(jobs[1:]))), VERSION, None) == []
 
 
 def test_what_is_long_over_is_no_finding() -> None:
     """History has it."""
-    assert examine_agent(of(VIEW, frozen(2 * 60 * 60 * 1000)), VERSION, None) == []
+    assert check_agent(of(VIEW, frozen(2 * 60 * 60 * 1000)), VERSION, None) == []
 
 
 def test_each_difference_from_the_file_is_named() -> None:
     """All in one finding, since one remedy mends them."""
-    (finding,) = examine_agent(of(replace(VIEW, lease_ms=4000, cluster="test")), VERSION, CONFIG)
+    (finding,) = check_agent(of(replace(VIEW, lease_ms=4000, cluster="test")), VERSION, CONFIG)
     assert finding.code == "agent-configuration"
     assert "cluster test there, prod in the file" in finding.what
     assert "lease 4s there, 10s in the file" in finding.what

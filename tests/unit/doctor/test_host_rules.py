@@ -4,17 +4,17 @@ from pathlib import Path
 
 import pytest
 
-from leader.cli.doctor import report
-from leader.cli.host_facts import gather
-from leader.cli.output import plain
-from leader.doctor import Finding, Severity, needs_somebody
-from leader.doctor.this_node import HostFacts, examine_machine
+from leader.cli.doctor import format_report
+from leader.cli.host_facts import collect_host_facts
+from leader.doctor import DoctorFinding, FindingSeverity, needs_attention
+from leader.doctor.this_node import HostFacts, check_machine
+from leader.tui.table import format_plain
 
 
 def test_nothing_is_found_on_a_sound_machine() -> None:
     """What a machine does not say is not held against it."""
-    assert examine_machine(HostFacts()) == []
-    assert examine_machine(HostFacts("tsc", synchronised=True, file_limit=1024, socket_is_there=True)) == []
+    assert check_machine(HostFacts()) == []
+    assert check_machine(HostFacts("tsc", synchronised=True, file_limit=1024, socket_exists=True)) == []
 
 
 @pytest.mark.parametrize(
@@ -25,20 +25,20 @@ def test_nothing_is_found_on_a_sound_machine() -> None:
         (HostFacts(slept_ms=61_000), "host-suspended", "systemctl mask sleep.target"),
         (HostFacts(missing_watchdog="/dev/watchdog"), "host-watchdog", "modprobe softdog"),
         (HostFacts(file_limit=256), "host-files", "LimitNOFILE=1024"),
-        (HostFacts(socket="/s", socket_is_there=True, may_use_socket=False), "host-socket", "[api] group"),
+        (HostFacts(socket="/s", socket_exists=True, may_use_socket=False), "host-socket", "[api] group"),
     ],
 )
 def test_each_fault_of_a_machine_is_told_with_its_remedy(facts: HostFacts, code: str, remedy: str) -> None:
     """One finding, of that code, that says what to do."""
-    (finding,) = examine_machine(facts)
+    (finding,) = check_machine(facts)
     assert finding.code == code
     assert remedy in finding.remedy
 
 
 def test_a_clock_that_cannot_be_mended_from_a_container_is_a_note() -> None:
     """So the doctor can find a container well; where chrony runs, it may only have to tell the kernel."""
-    for in_container, severity in ((True, Severity.INFO), (False, Severity.WARNING)):
-        (finding,) = examine_machine(HostFacts(synchronised=False, in_container=in_container))
+    for in_container, severity in ((True, FindingSeverity.INFO), (False, FindingSeverity.WARNING)):
+        (finding,) = check_machine(HostFacts(synchronised=False, in_container=in_container))
         assert finding.severity is severity
         assert "rtcsync" in finding.remedy
         assert ("on the host of this container" in finding.remedy) is in_container
@@ -46,20 +46,20 @@ def test_a_clock_that_cannot_be_mended_from_a_container_is_a_note() -> None:
 
 def test_this_machine_says_what_there_is_to_judge(tmp_path: Path) -> None:
     """Its kernel answers; a socket that is not there is none that is forbidden."""
-    facts = gather(str(tmp_path / "leader.sock"), 0)
+    facts = collect_host_facts(str(tmp_path / "leader.sock"), 0)
     assert facts.file_limit
     assert facts.slept_ms >= 0
-    assert not facts.socket_is_there
-    assert not [finding for finding in examine_machine(facts) if finding.code == "host-socket"]
+    assert not facts.socket_exists
+    assert not [finding for finding in check_machine(facts) if finding.code == "host-socket"]
 
 
 def test_findings_stand_in_groups_and_the_worst_first() -> None:
     """Each with its why and what to do; at the end how many, and what was checked."""
     info, warning, critical = (
-        Finding(severity, code, f"what-{severity}", "why", "remedy")
-        for severity, code in zip(Severity, ("instance-a", "instance-b", "crontab-c"), strict=True)
+        DoctorFinding(severity, code, f"what-{severity}", "why", "remedy")
+        for severity, code in zip(FindingSeverity, ("instance-a", "instance-b", "crontab-c"), strict=True)
     )
-    assert plain(*report([info, critical, warning], ["3 instances"])).splitlines() == [
+    assert format_plain(*format_report([info, critical, warning], ["3 instances"])).splitlines() == [
         "Redis servers",
         "  WARNING instance-b: what-warning",
         "      why: why",
@@ -75,12 +75,15 @@ def test_findings_stand_in_groups_and_the_worst_first() -> None:
         "",
         "Found: 1 critical, 1 warning, 1 note. Checked: 3 instances.",
     ]
-    assert needs_somebody([info, warning])
+    assert needs_attention([info, warning])
 
 
 def test_a_note_alone_is_nothing_wrong() -> None:
     """One line reassures; the exit code is that of success."""
-    note = Finding(Severity.INFO, "instance-a", "what", "why", "remedy")
-    assert plain(*report([], ["3 instances"])) == "Nothing is wrong. Checked: 3 instances.\n"
-    assert plain(*report([note], ["x"])).splitlines()[-1] == "Nothing is wrong (1 note). Checked: x."
-    assert not needs_somebody([note])
+    note = DoctorFinding(FindingSeverity.INFO, "instance-a", "what", "why", "remedy")
+    assert format_plain(*format_report([], ["3 instances"])) == "Nothing is wrong. Checked: 3 instances.\n"
+    assert (
+        format_plain(*format_report([note], ["x"])).splitlines()[-1]
+        == "Nothing is wrong (1 note). Checked: x."
+    )
+    assert not needs_attention([note])

@@ -2,20 +2,26 @@
 
 import pytest
 
-from leader.doctor import Finding
-from leader.doctor.instances import DAY_MS, ExaminedQuorum, examine, shortest_lease_ms, speed
-from leader.instances.error_replies import Kind
-from leader.instances.probe import ClockSample, Examined
-from leader.instances.problems import Problem
-from leader.protocol.calls import Configuration
+from leader.doctor import DoctorFinding
+from leader.doctor.instances import (
+    DAY_MS,
+    QuorumProbeResults,
+    check_instances,
+    describe_latency,
+    min_lease_ms,
+)
+from leader.instances.error_replies import RedisProblemKind
+from leader.instances.probe import ClockSample, RedisProbeResult
+from leader.instances.problems import RedisProblem
+from leader.protocol.calls import QuorumConfiguration
 from leader.protocol.events import NS_PER_MS
-from leader.protocol.quorum import Voters
+from leader.protocol.quorum import JointQuorum
 
 LEASE_MS = 10_000
 NOW_MS = 1_790_000_000_000
 
 
-def sound(name: str, **more: object) -> Examined:
+def sound(name: str, **more: object) -> RedisProbeResult:
     """An instance that nothing is wrong with, but for what is said."""
     values: dict[str, object] = {
         "server": "Redis 7.2.4",
@@ -24,18 +30,18 @@ def sound(name: str, **more: object) -> Examined:
         "beats_ns": (NS_PER_MS,),
         "clocks": (ClockSample(0, 1), ClockSample(0, 1)),
     }
-    return Examined(name, f"redis://{name}:6379/0", "default", **(values | more))
+    return RedisProbeResult(name, f"redis://{name}:6379/0", "default", **(values | more))
 
 
-def found(*examined: Examined) -> list[Finding]:
+def found(*examined: RedisProbeResult) -> list[DoctorFinding]:
     """What is found with two sound instances beside."""
-    return examine(quorum_of(*examined, sound("r8"), sound("r9")), NOW_MS)
+    return check_instances(quorum_of(*examined, sound("r8"), sound("r9")), NOW_MS)
 
 
-def quorum_of(*examined: Examined) -> ExaminedQuorum:
+def quorum_of(*examined: RedisProbeResult) -> QuorumProbeResults:
     """A quorum that lists these."""
-    voters = Voters((tuple(one.name for one in examined),))
-    return ExaminedQuorum(examined, Configuration(1, "f", LEASE_MS), voters)
+    voters = JointQuorum((tuple(one.name for one in examined),))
+    return QuorumProbeResults(examined, QuorumConfiguration(1, "f", LEASE_MS), voters)
 
 
 @pytest.mark.parametrize(
@@ -49,10 +55,10 @@ def test_an_instance_that_gives_no_vote_says_what_that_means_for_the_others(
     others: int, what_it_means: str
 ) -> None:
     """How many more may fail; what is wrong is the instance's own sentence, with its remedy."""
-    problem = Problem(Kind.BUSY, "instance r1 does not answer; see why")
-    silent = Examined("r1", "redis://r1:6379/0", "default", problem)
+    problem = RedisProblem(RedisProblemKind.BUSY, "instance r1 does not answer; see why")
+    silent = RedisProbeResult("r1", "redis://r1:6379/0", "default", problem)
     beside = [sound(f"r{at}") for at in range(2, 2 + others)]
-    (finding,) = examine(quorum_of(silent, *beside), NOW_MS)
+    (finding,) = check_instances(quorum_of(silent, *beside), NOW_MS)
     assert (finding.why, finding.remedy) == (what_it_means, "see why")
 
 
@@ -97,24 +103,29 @@ def test_each_fault_is_told_with_its_remedy(more: dict[str, object], code: str, 
 def test_a_clock_that_differs_from_all_others_is_this_machines() -> None:
     """Three servers agree that we are behind, so nothing is wrong with theirs."""
     ahead = (ClockSample(4000, 1),) * 2
-    (finding,) = examine(quorum_of(*(sound(n, clocks=ahead) for n in ("r1", "r2", "r3"))), NOW_MS)
+    (finding,) = check_instances(quorum_of(*(sound(n, clocks=ahead) for n in ("r1", "r2", "r3"))), NOW_MS)
     assert finding.code == "host-clock"
     assert "this machine is 4.0 s behind" in finding.what
 
 
 def test_the_shortest_safe_lease_leaves_time_for_a_connection_and_two_beats() -> None:
     """Ten times the longer of both, as an agent waits for a tenth of it."""
-    assert shortest_lease_ms(sound("r1", connect_ns=30 * NS_PER_MS, beats_ns=(9 * NS_PER_MS,))) == 300
-    assert shortest_lease_ms(sound("r1", connect_ns=10 * NS_PER_MS, beats_ns=(9 * NS_PER_MS,))) == 180
+    assert min_lease_ms(sound("r1", connect_ns=30 * NS_PER_MS, beats_ns=(9 * NS_PER_MS,))) == 300
+    assert min_lease_ms(sound("r1", connect_ns=10 * NS_PER_MS, beats_ns=(9 * NS_PER_MS,))) == 180
 
 
 def test_where_no_instance_answers_nothing_is_said_to_be_measured() -> None:
     """Zeroes would look like a fast network."""
-    silent = Examined("r1", "redis://r1:6379/0", "default", Problem(Kind.BUSY, "instance r1 does not answer"))
-    assert speed(quorum_of(silent)) == "no answer to measure, the lease is 10s"
-    assert speed(quorum_of(silent, sound("r2"))).startswith("slowest answer 1.0 ms, ")
+    silent = RedisProbeResult(
+        "r1",
+        "redis://r1:6379/0",
+        "default",
+        RedisProblem(RedisProblemKind.BUSY, "instance r1 does not answer"),
+    )
+    assert describe_latency(quorum_of(silent)) == "no answer to measure, the lease is 10s"
+    assert describe_latency(quorum_of(silent, sound("r2"))).startswith("slowest answer 1.0 ms, ")
 
 
 def test_no_lease_is_named_that_a_configuration_may_not_have() -> None:
     """However fast the instances answer."""
-    assert speed(quorum_of(sound("r1"))).endswith("shortest safe lease 1s, the lease is 10s")
+    assert describe_latency(quorum_of(sound("r1"))).endswith("shortest safe lease 1s, the lease is 10s")

@@ -3,14 +3,14 @@
 from dataclasses import replace
 
 from leader import __version__
-from leader.doctor import Severity
-from leader.doctor.instances import examine as examine_instances
-from leader.doctor.nodes import ClusterFacts, NodeSight, examine, misspelt
-from leader.instances.node_entry import Entry
-from leader.protocol.calls import Configuration
+from leader.doctor import FindingSeverity
+from leader.doctor.instances import check_instances as examine_instances
+from leader.doctor.nodes import ClusterFacts, NodeObservation, check_nodes, find_misspelt_hosts
+from leader.instances.node_entry import NodeEntry
+from leader.protocol.calls import QuorumConfiguration
 from tests.unit.doctor.test_instance_rules import NOW_MS, quorum_of, sound
 
-ENTRY = Entry(
+ENTRY = NodeEntry(
     "web-1",
     __version__,
     1,
@@ -23,40 +23,40 @@ ENTRY = Entry(
 )
 
 
-def around(*entries: Entry, **more: object) -> ClusterFacts:
+def around(*entries: NodeEntry, **more: object) -> ClusterFacts:
     """This node, called me, among these; it lists r1 wrongly."""
     values: dict[str, object] = {
         "processes": {"rr1:6379/0": "", "r2:6379/0": "p2"},
         "unresolved": ["rr1:6379/0"],
     }
-    glances = [[[NodeSight(entry, 0) for entry in entries]]]
-    return ClusterFacts("me", __version__, 1000, 1, ["default"], glances=glances, **(values | more))
+    glances = [[[NodeObservation(entry, 0) for entry in entries]]]
+    return ClusterFacts("me", __version__, 1000, 1, ["default"], registry_samples=glances, **(values | more))
 
 
 def test_a_mistyped_host_name_is_one_finding_whatever_follows_from_it() -> None:
     """Not one for each node and instance; a list that differs in more than that is told as before."""
     others = ENTRY, replace(ENTRY, node="web-2")
-    (told,) = examine(around(*others))
-    assert (told.severity, told.code) == (Severity.CRITICAL, "node-other-list")
+    (told,) = check_nodes(around(*others))
+    assert (told.severity, told.code) == (FindingSeverity.CRITICAL, "node-other-list")
     assert told.what == (
         "this node lists rr1:6379/0, which does not resolve, where web-1, web-2 use r1:6379/0 instead"
     )
-    assert len(examine(around(*others, unresolved=[]))) == 2
-    assert misspelt(around(replace(ENTRY, processes={"r1:6379/0": "p", "r3:6379/0": "p"}))) == {}
+    assert len(check_nodes(around(*others, unresolved=[]))) == 2
+    assert find_misspelt_hosts(around(replace(ENTRY, processes={"r1:6379/0": "p", "r3:6379/0": "p"}))) == {}
 
 
 def test_clocks_of_nodes_that_are_far_apart_are_told() -> None:
     """By more than ten seconds; what is gone, or does not say, does not count."""
     others = [replace(ENTRY, node=f"web-{n}", ahead_s=ahead_s) for n, ahead_s in enumerate((-3, 7, None))]
-    assert examine(around(*others, unresolved=[], processes=ENTRY.processes)) == []
+    assert check_nodes(around(*others, unresolved=[], processes=ENTRY.processes)) == []
     others.append(replace(ENTRY, node="web-9", ahead_s=8))
-    (told,) = examine(around(*others, unresolved=[], processes=ENTRY.processes))
+    (told,) = check_nodes(around(*others, unresolved=[], processes=ENTRY.processes))
     assert (told.code, told.what) == ("node-clocks", "the clock of web-9 is 11 s ahead of that of web-0")
 
 
 def test_instances_that_keep_the_list_without_the_mistake_are_no_further_findings() -> None:
     """Another lease there is one all the same."""
-    kept = Configuration(1, "other", 10_000)
+    kept = QuorumConfiguration(1, "other", 10_000)
     found = [
         examine_instances(replace(quorum_of(sound("r1", configuration=one)), is_misspelt=True), NOW_MS)
         for one in (kept, replace(kept, lease_ms=5000))

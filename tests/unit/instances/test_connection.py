@@ -13,9 +13,9 @@ import psutil
 import pytest
 from redis.exceptions import InvalidResponse, RedisError, ResponseError
 
-from leader.instances.connection import MAX_REPLY_BYTES, Link, execute_blocking
-from leader.instances.endpoint import Credentials, Endpoint
-from leader.instances.resolver import Resolver
+from leader.instances.connection import MAX_REPLY_BYTES, RedisConnection, execute_blocking
+from leader.instances.endpoint import RedisCredentials, RedisEndpoint
+from leader.instances.resolver import CachingDnsResolver
 from tests.support.certificates import own_certificate
 from tests.support.polling import eventually
 
@@ -31,10 +31,10 @@ class ScriptedServer:
     clients: list[asyncio.Transport] = field(default_factory=list)
 
     @contextlib.asynccontextmanager
-    async def connect(self, user: str = "", db: int = 0) -> AsyncIterator[Link]:
+    async def connect(self, user: str = "", db: int = 0) -> AsyncIterator[RedisConnection]:
         """Open a connection to this server."""
-        endpoint = Endpoint.of(f"redis://{user}{HOST}:{self.port}/{db}", Credentials())
-        connection = Link(endpoint, Resolver(HOST, self.port), 1)
+        endpoint = RedisEndpoint.from_url(f"redis://{user}{HOST}:{self.port}/{db}", RedisCredentials())
+        connection = RedisConnection(endpoint, CachingDnsResolver(HOST, self.port), 1)
         try:
             await connection.open()
             yield connection
@@ -81,7 +81,7 @@ async def test_no_retry_and_no_reconnect() -> None:
     async with serve(b"", close=True) as server, server.connect() as connection:
         for _ in range(2):
             with pytest.raises(RedisError):
-                await connection.ask("PING")
+                await connection.execute("PING")
         assert server.received == b"*1\r\n$4\r\nPING\r\n"
 
 
@@ -91,14 +91,14 @@ async def test_timeout_discards_unsent_data() -> None:
         transport = connection.transport
         with pytest.raises(TimeoutError):
             async with asyncio.timeout(0):
-                await connection.ask("ECHO", "x" * 16_000_000)
+                await connection.execute("ECHO", "x" * 16_000_000)
         assert transport.get_write_buffer_size() == 0
 
 
 async def test_unsolicited_data_prevents_reuse() -> None:
     """It would be read as the next reply."""
     async with serve(b"+OK\r\n+OK\r\n") as server, server.connect() as connection:
-        await connection.ask("PING")
+        await connection.execute("PING")
         assert not await connection.is_reusable()
 
 
@@ -108,7 +108,7 @@ async def test_errors_stay_verbatim(text: str, count: int) -> None:
     """Also if the server disconnects in the middle of a pipeline."""
     async with serve(f"-{text}\r\n".encode(), close=True) as server, server.connect() as connection:
         with pytest.raises(ResponseError, match=f"^{text}$"):
-            raise (await connection.exchange(*[("PING",)] * count))[0]
+            raise (await connection.execute_pipeline(*[("PING",)] * count))[0]
 
 
 @pytest.mark.parametrize("reply", [b"*1000000\r\n", b">1\r\n+x\r\n", b"HTTP/1.1 400\r\n"])
@@ -116,7 +116,7 @@ async def test_invalid_replies_are_rejected(reply: bytes) -> None:
     """Huge arrays, pushes and other protocols."""
     async with serve(reply) as server, server.connect() as connection:
         with pytest.raises(InvalidResponse):
-            await connection.ask("PING")
+            await connection.execute("PING")
 
 
 async def test_oversized_replies_do_not_accumulate() -> None:
@@ -128,7 +128,7 @@ async def test_oversized_replies_do_not_accumulate() -> None:
             for _ in range(count):
                 async with server.connect() as connection:
                     with pytest.raises(InvalidResponse):
-                        await connection.ask("PING")
+                        await connection.execute("PING")
         assert psutil.Process().memory_info().rss - before < count * MAX_REPLY_BYTES / 3
     finally:
         gc.enable()
@@ -138,7 +138,7 @@ async def test_oversized_replies_do_not_accumulate() -> None:
 async def test_timeout_at_any_step_of_the_tls_handshake_tries_the_next_address(tmp_path: Path) -> None:
     """Closing a socket that asyncio owns would break the next connection with the same descriptor."""
 
-    class TwoAddresses(Resolver):
+    class TwoAddresses(CachingDnsResolver):
         async def resolve(self, _timeout_s: float) -> tuple[str, ...]:
             return HOST, HOST
 
@@ -146,15 +146,17 @@ async def test_timeout_at_any_step_of_the_tls_handshake_tries_the_next_address(t
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     tls.load_cert_chain(certificate)
     async with serve(b"+PONG\r\n", tls=tls) as server:
-        endpoint = Endpoint.of(f"rediss://{HOST}:{server.port}", Credentials(pinned_file=certificate))
+        endpoint = RedisEndpoint.from_url(
+            f"rediss://{HOST}:{server.port}", RedisCredentials(pinned_file=certificate)
+        )
         for iterations in range(1, 13):
-            connection = Link(endpoint, TwoAddresses(HOST, server.port), 0.05)
+            connection = RedisConnection(endpoint, TwoAddresses(HOST, server.port), 0.05)
             opening = asyncio.create_task(connection.open())
             for _ in range(iterations):
                 await asyncio.sleep(0)
             time.sleep(0.06)  # noqa: ASYNC251  blocks the loop past the timeout
             await opening
-            assert await connection.ask("PING") == "PONG"
+            assert await connection.execute("PING") == "PONG"
             connection.abort()
 
 

@@ -7,7 +7,7 @@ import pytest
 
 from leader.errors import InstanceError
 from leader.instances import executable
-from leader.instances.executable import carried_by, find_server
+from leader.instances.executable import find_bundled_server, find_server
 
 
 def make_program(path: Path) -> Path:
@@ -35,14 +35,14 @@ def test_a_package_carries_one(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) 
     server = make_program(tmp_path / "carrier" / "_binaries" / "some-system" / "valkey-server")
     (tmp_path / "carrier" / "__init__.py").write_text("raise RuntimeError('imported')")
     monkeypatch.syspath_prepend(tmp_path)
-    assert carried_by("carrier") == server
+    assert find_bundled_server("carrier") == server
     assert "carrier" not in sys.modules
-    assert carried_by("no_such_package") is None
+    assert find_bundled_server("no_such_package") is None
 
 
 def test_without_a_package_the_path_is_searched(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """And without anything there, the sentence says what to install."""
-    monkeypatch.setattr(executable, "carried_by", lambda _package: None)
+    monkeypatch.setattr(executable, "find_bundled_server", lambda _package: None)
     server = make_program(tmp_path / "bin" / "redis-server")
     assert find_server({"PATH": str(server.parent)}) == server
     with pytest.raises(

@@ -4,43 +4,43 @@ import pytest
 
 from leader.instances.wire import (
     REMOVE_REGISTRATION,
-    Caller,
-    CarriedOut,
-    RefusedBeat,
+    ExecutedHeartbeat,
+    RedisClientIdentity,
+    RefusedHeartbeat,
     decode,
     decode_announcement,
     decode_notice,
     encode,
     encode_announcement,
-    stamp_of,
+    registration_digest,
 )
 from leader.protocol.calls import (
-    LARGEST_TERM,
-    Announcement,
-    Call,
-    Configuration,
-    Holder,
-    Notice,
-    Observe,
-    Operation,
-    Record,
-    Release,
-    Renew,
-    Resume,
-    State,
-    Take,
-    Verdict,
-    Version,
+    MAX_TERM,
+    HandoverAnnouncement,
+    LeaseCall,
+    LeaseHolder,
+    LeaseOperation,
+    LeaseRecord,
+    LeaseState,
+    LeaseVerdict,
+    ObserveLease,
+    PublishedRecord,
+    QuorumConfiguration,
+    RecordVersion,
+    ReleaseLease,
+    RenewLease,
+    ResumeLease,
+    TakeLease,
 )
 
-CALLER = Caller("prod", "n1", 3, Configuration(2, "f" * 16, 10_000, "e" * 16, 5000))
-HOLDER = Holder("n1", "abc", 7)
+CALLER = RedisClientIdentity("prod", "n1", 3, QuorumConfiguration(2, "f" * 16, 10_000, "e" * 16, 5000))
+HOLDER = LeaseHolder("n1", "abc", 7)
 RECORD = ["1", "run:repl", "4", "x1", "held", "9", "n1:abc:7", "10000", ""]
 
 
-def call(operation: Operation, election: str = "default") -> Call:
+def call(operation: LeaseOperation, election: str = "default") -> LeaseCall:
     """A call with a nonce that can be recognised."""
-    return Call(election, "x1", 6, operation)
+    return LeaseCall(election, "x1", 6, operation)
 
 
 def reply(*answers: list[str], **parts: object) -> list[object]:
@@ -54,7 +54,7 @@ def reply(*answers: list[str], **parts: object) -> list[object]:
 
 def test_keys_and_arguments_stand_as_the_script_documents_them() -> None:
     """Configuration, the registry's two parts, one record per election; then the caller's own."""
-    keys, arguments = encode(CALLER, [call(Observe(), "x")], "about me")
+    keys, arguments = encode(CALLER, [call(ObserveLease(), "x")], "about me")
     assert keys == [
         "leader:prod:configuration",
         "leader:prod:nodes",
@@ -63,26 +63,36 @@ def test_keys_and_arguments_stand_as_the_script_documents_them() -> None:
     ]
     assert arguments[:9] == [
         "1", "leader:prod:3", "2", "f" * 16, "e" * 16 + ":5000", "10000", "n1", "about me",
-        stamp_of("about me"),
+        registration_digest("about me"),
     ]  # fmt: skip
 
 
 @pytest.mark.parametrize(
     ("operation", "expected"),
     [
-        (Observe(), ["observe", "4", "x1", "6", "", "", "0", ""]),
-        (Take(Version(4, "y"), HOLDER, 10_000), ["take", "4", "x1", "6", "4:y", "n1:abc:7", "10000", ""]),
+        (ObserveLease(), ["observe", "4", "x1", "6", "", "", "0", ""]),
         (
-            Take(Version(4, "y"), HOLDER, 10_000, released=True, sitting=True, updates=True),
+            TakeLease(RecordVersion(4, "y"), HOLDER, 10_000),
+            ["take", "4", "x1", "6", "4:y", "n1:abc:7", "10000", ""],
+        ),
+        (
+            TakeLease(
+                RecordVersion(4, "y"),
+                HOLDER,
+                10_000,
+                released=True,
+                incumbent=True,
+                updates_configuration=True,
+            ),
             ["take", "4", "x1", "6", "4:y", "n1:abc:7", "10000", "released,sitting,updates"],
         ),
-        (Renew(HOLDER, 10_000), ["renew", "4", "x1", "6", "", "n1:abc:7", "10000", ""]),
-        (Resume(HOLDER, "def", 10_000), ["resume", "4", "x1", "6", "", "n1:abc:7", "10000", "def"]),
-        (Release(HOLDER), ["release", "4", "x1", "6", "", "n1:abc:7", "0", ""]),
-        (Release(HOLDER, "n2"), ["release", "4", "x1", "6", "", "n1:abc:7", "0", "n2"]),
+        (RenewLease(HOLDER, 10_000), ["renew", "4", "x1", "6", "", "n1:abc:7", "10000", ""]),
+        (ResumeLease(HOLDER, "def", 10_000), ["resume", "4", "x1", "6", "", "n1:abc:7", "10000", "def"]),
+        (ReleaseLease(HOLDER), ["release", "4", "x1", "6", "", "n1:abc:7", "0", ""]),
+        (ReleaseLease(HOLDER, "n2"), ["release", "4", "x1", "6", "", "n1:abc:7", "0", "n2"]),
     ],
 )
-def test_each_operation_has_its_eight_arguments(operation: Operation, expected: list[str]) -> None:
+def test_each_operation_has_its_eight_arguments(operation: LeaseOperation, expected: list[str]) -> None:
     """In the order that the script documents."""
     _, arguments = encode(CALLER, [call(operation)], "")
     assert arguments[9:] == expected
@@ -90,7 +100,9 @@ def test_each_operation_has_its_eight_arguments(operation: Operation, expected: 
 
 def test_two_calls_on_one_election_share_its_key() -> None:
     """Each names the key by its place."""
-    keys, arguments = encode(CALLER, [call(Observe(), "x"), call(Observe(), "y"), call(Observe(), "x")], "")
+    keys, arguments = encode(
+        CALLER, [call(ObserveLease(), "x"), call(ObserveLease(), "y"), call(ObserveLease(), "x")], ""
+    )
     assert len(keys) == 5
     assert arguments[10::8] == ["4", "5", "4"]
 
@@ -101,25 +113,25 @@ def test_a_reply_is_read_back_whole() -> None:
         ["observed", *RECORD],
         configuration=["2", "f" * 16, "", "10000", "n2"],
     )
-    outcome = decode(raw, [call(Observe())])
-    assert isinstance(outcome, CarriedOut)
-    assert outcome.reply.configuration == Configuration(2, "f" * 16, 10_000)
+    outcome = decode(raw, [call(ObserveLease())])
+    assert isinstance(outcome, ExecutedHeartbeat)
+    assert outcome.reply.configuration == QuorumConfiguration(2, "f" * 16, 10_000)
     assert outcome.reply.configured_by == "n2"
-    assert outcome.reply.answers[0].verdict is Verdict.OBSERVED
-    assert outcome.reply.answers[0].record == Record(
-        "run:repl", Version(4, "x1"), State.HELD, 9, HOLDER, 10_000
+    assert outcome.reply.results[0].verdict is LeaseVerdict.OBSERVED
+    assert outcome.reply.results[0].record == LeaseRecord(
+        "run:repl", RecordVersion(4, "x1"), LeaseState.HELD, 9, HOLDER, 10_000
     )
 
 
 def test_another_text_has_another_stamp_and_a_farewell_has_none() -> None:
     """So whoever knows a stamp need not read the text again, and who has left is seen to."""
-    assert stamp_of("a") == stamp_of("a") != stamp_of("b")
-    assert stamp_of(REMOVE_REGISTRATION) == stamp_of("") == ""
+    assert registration_digest("a") == registration_digest("a") != registration_digest("b")
+    assert registration_digest(REMOVE_REGISTRATION) == registration_digest("") == ""
 
 
 def test_an_instance_that_cannot_vote_answers_with_no_record() -> None:
     """Its word is handed on."""
-    assert decode(reply(eligibility="replica"), [call(Observe())]) == RefusedBeat("replica")
+    assert decode(reply(eligibility="replica"), [call(ObserveLease())]) == RefusedHeartbeat("replica")
 
 
 @pytest.mark.parametrize(
@@ -143,14 +155,14 @@ def test_an_instance_that_cannot_vote_answers_with_no_record() -> None:
 def test_what_is_no_reply_to_these_calls_is_refused(raw: object) -> None:
     """Also one that grants somebody else's call: a grant echoes the nonce (rule R8)."""
     with pytest.raises(ValueError):  # noqa: PT011  of any part of it
-        decode(raw, [call(Observe())])
+        decode(raw, [call(ObserveLease())])
 
 
 def test_a_notice_holds_the_whole_record() -> None:
     """Terms up to 2^53 - 1 are exact."""
-    fields = ["default", *RECORD[:5], str(LARGEST_TERM), *RECORD[6:]]
-    record = Record("run:repl", Version(4, "x1"), State.HELD, LARGEST_TERM, HOLDER, 10_000)
-    assert decode_notice(fields) == Notice("default", record)
+    fields = ["default", *RECORD[:5], str(MAX_TERM), *RECORD[6:]]
+    record = LeaseRecord("run:repl", RecordVersion(4, "x1"), LeaseState.HELD, MAX_TERM, HOLDER, 10_000)
+    assert decode_notice(fields) == PublishedRecord("default", record)
 
 
 @pytest.mark.parametrize("values", [None, {}, [], ["default"], ["default", *RECORD, "more"], ["d", 1, 2]])
@@ -163,7 +175,7 @@ def test_what_is_no_notice_is_refused(values: object) -> None:
 @pytest.mark.parametrize("heirs", [{}, {"default": "b"}, {"default": "b", "reports": "c"}])
 def test_an_announcement_is_read_as_it_was_written(heirs: dict[str, str]) -> None:
     """The node, and its heir in each election."""
-    announcement = Announcement("a", heirs)
+    announcement = HandoverAnnouncement("a", heirs)
     assert decode_announcement(encode_announcement(announcement)) == announcement
 
 

@@ -19,7 +19,7 @@ def run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[[str], int]
     monkeypatch.setenv("SHELL", "/usr/bin/leader-once")
     monkeypatch.setenv("LEADER_SOCKET", str(tmp_path / "leader.sock"))
     monkeypatch.setattr(crontab_shell, "WAIT", "1ms")
-    monkeypatch.setattr(crontab_shell, "NOTES", str(tmp_path / "notes-{}"))
+    monkeypatch.setattr(crontab_shell, "RATE_LIMIT_DIR", str(tmp_path / "notes-{}"))
     return lambda line: crontab_shell.main(["-c", line])
 
 
@@ -53,10 +53,10 @@ def test_notes_of_another_user_keep_nothing_from_being_told(
         ("LEADER_OVERLAP=never true", "use allow or skip"),
         ("LEADER_SHELL=bash true", "use the full path"),
         ("LEADER_SHELL=/usr/bin/leader-once true", "use the full path"),
-        ("LEADER_SHELL=/bin/no-shell true", "which is no program here: install it"),
+        ("LEADER_SHELL=/bin/no-shell true", "which is not executable: install it"),
         ("LEADER_JOB='a b' true", "cannot be a name"),
         ("LEADER_ELECTION=$X true", "cannot be a name"),
-        (" ", "there is no line"),
+        (" ", "the line is empty"),
     ],
 )
 def test_a_wrong_setting_is_told_and_nothing_runs(
@@ -82,7 +82,8 @@ def test_a_name_in_the_environment_counts_for_nothing(monkeypatch: pytest.Monkey
     monkeypatch.setenv("LEADER_JOB", "all")
     monkeypatch.setenv("LEADER_OVERLAP", "skip")
     words = [
-        crontab_shell.words_of(line) for line in (b"./a", b"./b", b"LEADER_JOB=c LEADER_OVERLAP=allow ./c")
+        crontab_shell.args_for_line(line)
+        for line in (b"./a", b"./b", b"LEADER_JOB=c LEADER_OVERLAP=allow ./c")
     ]
-    assert [word.names[0][:2] for word in words] == ["a-", "b-", "c"]
+    assert [word.positionals[0][:2] for word in words] == ["a-", "b-", "c"]
     assert [word.values["--overlap"] for word in words] == ["skip", "skip", "allow"]

@@ -83,9 +83,9 @@ def test_a_refusal_may_have_a_code_of_its_own(file: Path) -> None:
     [
         (ECHO, None, "LEADER_TERM is not set: start this under `leader run`, or use --term N"),
         (ECHO, "", "LEADER_TERM is not set"),
-        (ECHO, "many", "LEADER_TERM is 'many' and no term: it must be a whole number"),
-        (("--term", "-1", *ECHO), 1, "--term is '-1' and no term"),
-        (("--term", "", *ECHO), 1, "--term is '' and no term"),
+        (ECHO, "many", "LEADER_TERM is 'many', not a term: it must be a whole number"),
+        (("--term", "-1", *ECHO), 1, "--term is '-1', not a term"),
+        (("--term", "", *ECHO), 1, "--term is '', not a term"),
         (("--timeout", "soon", *ECHO), 1, "--timeout: 'soon' is not a duration"),
         (("--refused-exit", "255", *ECHO), 1, "--refused-exit is '255': use a number from 0 to 254"),
         (("--bogus", *ECHO), 1, "there is no option '--bogus'"),
@@ -114,14 +114,14 @@ def test_a_file_with_something_else_in_it_stays_as_it_is(file: Path, content: by
     file.write_bytes(content)
     told = refusal(fence(file, *ECHO, term=43))
     assert f"{file} holds " in told
-    assert "and no term: name another file" in told
+    assert "not a term: name another file" in told
     assert file.read_bytes() == content
 
 
 def test_a_directory_that_is_not_there_is_told(file: Path) -> None:
     """And not made: it may be one that is not mounted."""
     told = refusal(fence(file / "nowhere", *ECHO, term=1))
-    assert "cannot be opened: No such file or directory; make its directory" in told
+    assert "cannot be opened: No such file or directory; create its directory" in told
 
 
 def test_what_is_no_file_is_told(tmp_path: Path) -> None:
@@ -129,7 +129,7 @@ def test_what_is_no_file_is_told(tmp_path: Path) -> None:
     os.mkfifo(tmp_path / "pipe")
     assert "Is a directory; name a file in it" in refusal(fence(tmp_path, *ECHO, term=1))
     for path in (tmp_path / "pipe", Path("/dev/null")):
-        assert f"{path} is not an ordinary file" in refusal(fence(path, *ECHO, term=1))
+        assert f"{path} is not a regular file" in refusal(fence(path, *ECHO, term=1))
 
 
 @pytest.mark.needs("setpriv")
@@ -171,7 +171,7 @@ def test_a_full_file_system_starts_nothing_and_loses_no_term(file: Path) -> None
     command = ["unshare", "-m", "sh", "-c", script, "sh", str(disk), *words_of(Path("term"), *ECHO)]
     done = ended(command, 41)
     assert done.output == "ran with 41\nfull: 1\n41\nfiller\nterm\nran with 42\nroom: 0\n42\n"
-    assert "cannot be written: No space left on device; make room; " in done.complaint
+    assert "cannot be written: No space left on device; free some disk space; " in done.complaint
     assert done.complaint.count("\n") == 1
 
 
@@ -312,7 +312,7 @@ def test_patience_has_an_end(file: Path, timeout: str) -> None:
     """`--timeout 0s` is one try; the term of a command that did not get its turn is not noted."""
     with held(file, 41):
         told = refusal(fence(file, "--timeout", timeout, *ECHO, term=42))
-        assert f"another command runs under {file} and did not end within {timeout}" in told
+        assert f"another command has locked {file} and did not end within {timeout}" in told
         assert file.read_text() == "41\n"
     until(lambda: not have_open(file), "the lock is let go")
     assert fence(file, "--timeout", timeout, *ECHO, term=42) == Ended(0, "ran with 42\n")
@@ -340,7 +340,7 @@ def test_a_command_that_closes_what_it_inherits_keeps_the_lock(file: Path) -> No
             os.kill(keeper, number)
         assert have_open(file) == [keeper]
         told = refusal(fence(file, "--timeout", "0s", *ECHO, term=42))
-        assert "another command runs under" in told
+        assert "another command has locked" in told
         lets_go(holder)
         assert fence(file, "--timeout", "10s", *ECHO, term=42).code == 0
 

@@ -7,8 +7,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from leader.jobs.line_name import guards_itself, name_of_line, settings_of
-from leader.sanitize import is_name
+from leader.jobs.line_name import is_once_call, job_name_for_line, leading_assignments
+from leader.sanitize import is_valid_name
 
 SAMPLES = {
     "/usr/local/bin/daily": "daily-ki34wm5tm5",
@@ -43,27 +43,27 @@ SAMPLES = {
 @pytest.mark.parametrize("line", SAMPLES)
 def test_a_line_has_the_name_that_it_always_had(line: str) -> None:
     """Whoever must change a sample splits the jobs of every cluster that is being upgraded."""
-    assert name_of_line("root", "default", line.encode()) == SAMPLES[line]
+    assert job_name_for_line("root", "default", line.encode()) == SAMPLES[line]
 
 
 def test_the_ten_characters_are_the_beginning_of_a_digest_in_base_32() -> None:
     """Of user, election and line, with a zero byte between them."""
     digest = b32encode(sha256(b"daemon\0reports\0./a b").digest()).decode()
-    assert name_of_line("daemon", "reports", b"./a b") == f"a-{digest[:10].lower()}"
+    assert job_name_for_line("daemon", "reports", b"./a b") == f"a-{digest[:10].lower()}"
 
 
 def test_user_election_and_line_make_a_job_and_blanks_at_its_ends_do_not() -> None:
     """What is called alike runs once; each of the three tells two jobs apart."""
-    name = name_of_line("root", "default", b"a b")
-    assert name_of_line("root", "default", b" \ta b \r\n") == name
+    name = job_name_for_line("root", "default", b"a b")
+    assert job_name_for_line("root", "default", b" \ta b \r\n") == name
     others = [("daemon", "default", b"a b"), ("root", "reports", b"a b"), ("root", "default", b"a  b")]
-    assert len({name, *(name_of_line(*other) for other in others)}) == 4
+    assert len({name, *(job_name_for_line(*other) for other in others)}) == 4
 
 
 @given(st.binary(max_size=80) | st.text("ab1/. \t\n\"'`$(){}&|;<>#\\=-ä").map(str.encode))
 def test_every_line_has_a_name(line: bytes) -> None:
     """Whatever a crontab has in it, quotes without an end and no text at all included."""
-    assert is_name(name_of_line("root", "default", line))
+    assert is_valid_name(job_name_for_line("root", "default", line))
 
 
 @pytest.mark.parametrize(
@@ -77,7 +77,7 @@ def test_every_line_has_a_name(line: bytes) -> None:
 )
 def test_settings_stand_at_the_head_of_a_line(line: str, settings: dict[str, str]) -> None:
     """Behind the first command they are the command's."""
-    assert settings_of(line.encode()) == settings
+    assert leading_assignments(line.encode()) == settings
 
 
 @pytest.mark.parametrize(
@@ -93,4 +93,4 @@ def test_settings_stand_at_the_head_of_a_line(line: str, settings: dict[str, str
 )
 def test_a_line_guards_itself_if_it_is_one_call_of_once(line: str, *, guards: bool) -> None:
     """What stands behind it would otherwise run on every node."""
-    assert guards_itself(line.encode()) is guards
+    assert is_once_call(line.encode()) is guards

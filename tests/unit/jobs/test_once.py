@@ -5,10 +5,10 @@ from pathlib import Path
 
 import pytest
 
-from leader.api.claims import OnceCall, OnceRun, tell_end
+from leader.api.claims import OnceCall, OnceRun, report_end
 from leader.jobs import once
-from leader.jobs.options import Words
-from leader.protocol.snapshot import Leadership
+from leader.jobs.options import ParsedArguments
+from leader.protocol.snapshot import LeadershipStatus
 from tests.support.polling import NS_PER_S, PATIENCE_S, eventually
 from tests.unit.api.fakes import HandmadeSource, serving
 
@@ -19,7 +19,7 @@ async def test_an_end_that_no_majority_has_yet_is_told_again(tmp_path: Path) -> 
     path = tmp_path / "s"
     async with serving(path, source):
         call = OnceCall(str(path), "report", "default")
-        telling = asyncio.create_task(asyncio.to_thread(tell_end, OnceRun(call, 7), "done", 0))
+        telling = asyncio.create_task(asyncio.to_thread(report_end, OnceRun(call, 7), "done", 0))
         await eventually(lambda: bool(source.ended))
         source.writes = True
         await telling
@@ -32,7 +32,7 @@ class Restarted(HandmadeSource):
 
     asked = 0
 
-    def leadership(self, election: str) -> Leadership:
+    def leadership(self, election: str) -> LeadershipStatus:
         self.asked += 1
         self.leads = self.asked > 1
         return super().leadership(election)
@@ -43,14 +43,14 @@ async def test_an_agent_that_was_restarted_just_after_the_claim_is_waited_for(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, term: int, *, starts: bool
 ) -> None:
     """With --stop-on-loss the command starts if the leadership goes on, and not under another one."""
-    monkeypatch.setattr(once, "RESTART_NS", int(PATIENCE_S * NS_PER_S))
-    path, words = tmp_path / "s", Words()
+    monkeypatch.setattr(once, "RESTART_TIMEOUT_NS", int(PATIENCE_S * NS_PER_S))
+    path, words = tmp_path / "s", ParsedArguments()
     words.values["--stop-on-loss"] = ""
     async with serving(path, Restarted()):
         call = OnceCall(str(path), "report", "default")
-        allowed = await asyncio.to_thread(once.allowance, call, term, once.Options(words))
+        allowed = await asyncio.to_thread(once.create_policy, call, term, once.OnceOptions(words))
     assert (allowed is not None) is starts
     if allowed is not None:
         _, lease = allowed
         assert lease is not None
-        lease.leave()
+        lease.close_guard()

@@ -2,7 +2,7 @@
 
 import pytest
 
-from leader.jobs.start import only_shell_knows
+from leader.jobs.start import requires_shell
 
 
 @pytest.mark.parametrize(
@@ -10,7 +10,7 @@ from leader.jobs.start import only_shell_knows
 )
 def test_words_of_the_shell(word: str) -> None:
     """No program can be started by them."""
-    assert only_shell_knows(word)
+    assert requires_shell(word)
 
 
 @pytest.mark.parametrize(
@@ -36,4 +36,4 @@ def test_words_of_the_shell(word: str) -> None:
 )
 def test_words_that_can_be_a_programs(word: str) -> None:
     """They are looked for when the job starts, as ever."""
-    assert not only_shell_knows(word)
+    assert not requires_shell(word)

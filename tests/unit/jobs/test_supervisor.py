@@ -8,25 +8,26 @@ from tests.support.polling import PATIENCE_S
 STUBBORN = """
 import signal
 from leader.clock import now_ns
-from leader.jobs.supervisor import Front
-from leader.api.lease_policy import NEVER_NS, NS_PER_MS, Judge
+from leader.jobs.supervisor import ForegroundProcess
+from leader.clock import MILLISECOND_NS
+from leader.api.lease_policy import NEVER_NS, LeasePolicy
 
-margin_ns = 30_000 * NS_PER_MS
-judge = Judge(now_ns(), NEVER_NS, grace_ns=margin_ns + 100 * NS_PER_MS, margin_ns=margin_ns)
-judge.ends_by_ns = now_ns() + 100 * NS_PER_MS
-ended = Front("leader once", frozenset({signal.SIGTERM}), judge).run(["sleep", "1000"], {})
-print(ended.status, ended.lost)
+margin_ns = 30_000 * MILLISECOND_NS
+judge = LeasePolicy(now_ns(), NEVER_NS, grace_ns=margin_ns + 100 * MILLISECOND_NS, margin_ns=margin_ns)
+judge.ends_by_ns = now_ns() + 100 * MILLISECOND_NS
+ended = ForegroundProcess("leader once", frozenset({signal.SIGTERM}), judge).run(["sleep", "1000"], {})
+print(ended.status, ended.stop_reason)
 """
 
 DEAF = """
 import signal
 from leader.clock import now_ns
-from leader.jobs.supervisor import Front
-from leader.api.lease_policy import NEVER_NS, Judge
+from leader.jobs.supervisor import ForegroundProcess
+from leader.api.lease_policy import NEVER_NS, LeasePolicy
 
 signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
-judge = Judge(now_ns(), NEVER_NS)
-print(Front("leader once", frozenset(), judge).run(["sh", "-c", "exit 3"], {}).exit_code)
+judge = LeasePolicy(now_ns(), NEVER_NS)
+print(ForegroundProcess("leader once", frozenset(), judge).run(["sh", "-c", "exit 3"], {}).exit_code)
 """
 
 

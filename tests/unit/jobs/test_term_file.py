@@ -10,15 +10,15 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from leader.errors import Refused
-from leader.jobs.fence import LARGEST_TERM, TermFile, parse_term
+from leader.jobs.fence import MAX_TERM, FenceFile, parse_term
 from leader.protocol import calls
 
-TERMS = st.integers(0, LARGEST_TERM)
+TERMS = st.integers(0, MAX_TERM)
 
 
 def admit(path: Path, term: int) -> bool:
     """Whether the file lets this term in."""
-    file = TermFile(str(path), 0)
+    file = FenceFile(str(path), 0)
     try:
         file.admit(term)
     except Refused:
@@ -51,7 +51,7 @@ def test_a_term_that_was_written_by_hand_is_understood(term: int, form: str) -> 
 @given(st.text().filter(lambda text: not (text.isascii() and text.strip().isdigit())))
 def test_whatever_else_is_no_term(text: str) -> None:
     """Words, signs, fractions, digits of other scripts."""
-    with pytest.raises(ValueError, match="is no term"):
+    with pytest.raises(ValueError, match="is not a valid term"):
         parse_term(text)
 
 
@@ -60,13 +60,13 @@ def test_whatever_else_is_no_term(text: str) -> None:
 )
 def test_what_looks_like_a_term_and_is_none(text: str) -> None:
     """Two of them, a sign, a blank beyond ASCII, a number beyond the largest."""
-    with pytest.raises(ValueError, match="is no term"):
+    with pytest.raises(ValueError, match="is not a valid term"):
         parse_term(text)
 
 
 def test_the_largest_term_is_that_of_the_protocol() -> None:
     """Whatever an agent may lead with is let in."""
-    assert calls.LARGEST_TERM == LARGEST_TERM
+    assert calls.MAX_TERM == MAX_TERM
 
 
 def test_a_file_keeps_its_mode_and_a_new_one_is_its_owners_alone(tmp_path: Path) -> None:

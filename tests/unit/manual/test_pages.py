@@ -10,7 +10,7 @@ import pytest
 from leader.cli.main import COMMANDS
 from leader.manual.__main__ import main
 from leader.manual.pages import CHAPTERS
-from leader.manual.tree import Command, read_tree
+from leader.manual.tree import CommandSpec, read_tree
 
 PACKAGE = Path(__file__).parents[3] / "leader"
 OF_OURS = {"LEADER_INHERITED", "LEADER_INHERITED_TCP", "LEADER_INHERITED_WATCHDOG", "LEADER_TEST_SERVER"}
@@ -18,7 +18,7 @@ OF_OURS = {"LEADER_INHERITED", "LEADER_INHERITED_TCP", "LEADER_INHERITED_WATCHDO
 
 
 @pytest.fixture(scope="module")
-def tree() -> Command:
+def tree() -> CommandSpec:
     """The whole command line."""
     return read_tree()
 
@@ -56,7 +56,7 @@ def test_every_command_has_a_page_and_so_has_the_configuration(directory: Path) 
 
 
 @pytest.mark.needs("man")
-def test_a_page_says_what_help_says(directory: Path, tree: Command) -> None:
+def test_a_page_says_what_help_says(directory: Path, tree: CommandSpec) -> None:
     """Each paragraph, option, value, default and argument, as troff makes them."""
     for command in tree.leaves():
         page = shown(directory / f"leader-{command.path[1]}.1")

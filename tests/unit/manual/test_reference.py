@@ -4,7 +4,7 @@ import re
 
 from leader.cli.main import COMMANDS, overview
 from leader.config.keys import SECTIONS
-from leader.manual.__main__ import front
+from leader.manual.__main__ import render_overview
 from leader.manual.reference import NAME, reference
 from leader.manual.tree import read_tree
 from tests.support.node import PROJECT
@@ -20,7 +20,7 @@ def test_the_reference_is_what_the_program_says() -> None:
 
 def test_the_first_help_is_what_every_command_says() -> None:
     """`make reference` writes it, too, so that `leader --help` need not load them all."""
-    assert front(read_tree()) == {"help.txt": f"{overview()}\n"}
+    assert render_overview(read_tree()) == {"help.txt": f"{overview()}\n"}
 
 
 def test_the_reference_has_every_command_option_and_key() -> None:

@@ -5,7 +5,7 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
-from leader.instances.error_replies import Kind
+from leader.instances.error_replies import RedisProblemKind
 from leader.manual.pages import CHAPTERS
 
 PROJECT = Path(__file__).parents[3]
@@ -31,7 +31,7 @@ def rows(chapter: str) -> dict[str, str]:
 def test_every_finding_has_its_meaning_and_remedy() -> None:
     """Those with a name of their own, those of instances that give no vote, and incidents."""
     written = {code for file in SOURCES for code in codes_of(file)}
-    told = {f"instance-{kind}" for kind in Kind} | INCIDENTS
+    told = {f"instance-{kind}" for kind in RedisProblemKind} | INCIDENTS
     assert rows("doctor").keys() == written | told
 
 

@@ -6,46 +6,46 @@ from random import Random
 import pytest
 
 from leader.protocol.calls import (
-    Answer,
-    Configuration,
-    Holder,
-    Observe,
-    Record,
-    Resume,
-    State,
-    Verdict,
-    Version,
+    LeaseCallResult,
+    LeaseHolder,
+    LeaseRecord,
+    LeaseState,
+    LeaseVerdict,
+    ObserveLease,
+    QuorumConfiguration,
+    RecordVersion,
+    ResumeLease,
 )
-from leader.protocol.elector import Elector, Identity
+from leader.protocol.elector import Elector, ElectorSettings
 from leader.protocol.events import (
     NS_PER_MS,
     CallUnanswered,
-    Candidate,
-    ContentionChanged,
-    Effect,
+    CandidateNode,
+    ElectorEffect,
+    ElectorEvent,
+    EligibilityChanged,
     EndJobs,
-    Event,
     HolderNotSaved,
     HolderSaved,
     JobsEnded,
-    Noticed,
-    RegistrySeen,
-    Replied,
+    NodeRegistryRead,
+    RecordPublished,
+    ReplyReceived,
     SaveHolder,
     SaveTerm,
-    Send,
-    StepDownAsked,
+    SendCall,
+    StepDownRequested,
     TermNotSaved,
     TermSaved,
-    Ticked,
+    TimerFired,
 )
-from leader.protocol.quorum import Voters
-from leader.protocol.snapshot import Role
-from leader.protocol.tenure import Stage
+from leader.protocol.quorum import JointQuorum
+from leader.protocol.snapshot import ElectionRole
+from leader.protocol.tenure import TenureStage
 
 LEASE_MS = 1000
 NAMES = ("x", "y", "z")
-OWN = Configuration(1, "list", LEASE_MS)
+OWN = QuorumConfiguration(1, "list", LEASE_MS)
 WALL_MS = 1_790_000_000_000
 STEPS = 300
 
@@ -60,99 +60,99 @@ class Chaos:
         self.random = Random(self.seed)
         self.now = 0
         self.writes = 0
-        self.sent: list[Send] = []
-        self.answers: list[Event] = []
+        self.sent: list[SendCall] = []
+        self.answers: list[ElectorEvent] = []
         """What the disks and the jobs have still to say."""
-        resumable = (Holder("a", "a-0", 7),) if self.random.random() < 0.5 else ()
-        identity = Identity("default", "a", "a-1", Voters((NAMES,)), OWN)
+        resumable = (LeaseHolder("a", "a-0", 7),) if self.random.random() < 0.5 else ()
+        identity = ElectorSettings("default", "a", "a-1", JointQuorum((NAMES,)), OWN)
         self.elector = Elector(identity, 0, random=Random(self.seed), highest_term=7, resumable=resumable)
         self.keep(self.elector.start(0))
 
-    def keep(self, effects: list[Effect]) -> list[Effect]:
+    def keep(self, effects: list[ElectorEffect]) -> list[ElectorEffect]:
         """Remember what was sent, and what a disk has to answer."""
         for effect in effects:
             match effect:
-                case Send():
+                case SendCall():
                     self.sent.append(effect)
                 case SaveTerm():
                     self.answers.append(self.either(TermSaved(effect.term), TermNotSaved(effect.term)))
                 case SaveHolder():
                     self.answers.append(self.either(HolderSaved(effect.holders), HolderNotSaved()))
                 case EndJobs():
-                    self.answers.append(self.either(JobsEnded(effect.term), Ticked()))
+                    self.answers.append(self.either(JobsEnded(effect.term), TimerFired()))
                 case _:
                     pass
         return effects
 
-    def either(self, good: Event, bad: Event) -> Event:
+    def either(self, good: ElectorEvent, bad: ElectorEvent) -> ElectorEvent:
         """Mostly the good one."""
         return good if self.random.random() < 0.9 else bad
 
-    def step(self) -> list[Effect]:
+    def step(self) -> list[ElectorEffect]:
         """One event, after a pause: none, up to the wake time, or beyond it."""
         wake = max(0, self.elector.wake_at - self.now)
         self.now += self.random.choice((0, 0, 1, NS_PER_MS, wake, LEASE_MS * NS_PER_MS // 7))
         return self.keep(self.elector.handle(self.event(), self.now))
 
-    def event(self) -> Event:
+    def event(self) -> ElectorEvent:
         """What a disk has to say; else an answer, a tick, or now and then something else."""
         if self.answers:
             return self.answers.pop(0)
         chance = self.random.random()
         if chance < 0.7 and self.sent:
             return self.reply(self.sent.pop(self.random.randrange(len(self.sent))))
-        return Ticked() if chance < 0.9 else self.rare()
+        return TimerFired() if chance < 0.9 else self.rare()
 
-    def rare(self) -> Event:
+    def rare(self) -> ElectorEvent:
         """Anything else, its contents near the truth or far from it."""
         tenure = self.elector.tenure
-        holder = tenure.holder if tenure else Holder("a", "a-1", 7)
+        holder = tenure.holder if tenure else LeaseHolder("a", "a-1", 7)
         instance = self.random.choice(NAMES)
-        events: list[Event] = [
-            Noticed(instance, self.record(instance, holder)),
+        events: list[ElectorEvent] = [
+            RecordPublished(instance, self.record(instance, holder)),
             TermSaved(holder.term),
             TermNotSaved(holder.term),
             HolderSaved((holder,)),
             HolderNotSaved(),
-            RegistrySeen((self.candidate(),)),
-            ContentionChanged(self.random.random() < 0.9, "by chance"),
+            NodeRegistryRead((self.candidate(),)),
+            EligibilityChanged(self.random.random() < 0.9, "by chance"),
             JobsEnded(holder.term),
         ]
         if self.sent:
             sent = self.random.choice(self.sent)
             events.append(CallUnanswered(sent.instance, sent.call.nonce))
         if self.random.random() < 0.2:
-            events.append(StepDownAsked("by chance"))
+            events.append(StepDownRequested("by chance"))
         return self.random.choice(events)
 
-    def candidate(self) -> Candidate:
+    def candidate(self) -> CandidateNode:
         """Another node, which sees the same servers or others."""
         name = self.random.choice(NAMES)
         processes = ((name, self.random.choice((name, name, "another"))),)
-        return Candidate("b", self.random.choice((0, 50)), True, True, self.now, processes)
+        return CandidateNode("b", self.random.choice((0, 50)), True, True, self.now, processes)
 
-    def reply(self, sent: Send) -> Event:
+    def reply(self, sent: SendCall) -> ElectorEvent:
         """An answer: mostly a grant of what was asked for, or a record that may be taken."""
         operation = sent.call.operation
-        named = Holder("b", "b-1", 9) if isinstance(operation, Observe) else operation.holder
-        if isinstance(operation, Resume):
-            named = Holder("a", operation.incarnation, named.term)
-        good = Verdict.OBSERVED if isinstance(operation, Observe) else Verdict.GRANTED
-        verdict = good if self.random.random() < 0.8 else self.random.choice(list(Verdict))
-        record = self.record(sent.instance, named, granted=verdict is Verdict.GRANTED)
-        configuration = None if self.random.random() < 0.98 else Configuration(2, "other", LEASE_MS)
-        answer = Answer(verdict, record)
-        return Replied(
+        named = LeaseHolder("b", "b-1", 9) if isinstance(operation, ObserveLease) else operation.holder
+        if isinstance(operation, ResumeLease):
+            named = LeaseHolder("a", operation.incarnation, named.term)
+        good = LeaseVerdict.OBSERVED if isinstance(operation, ObserveLease) else LeaseVerdict.GRANTED
+        verdict = good if self.random.random() < 0.8 else self.random.choice(list(LeaseVerdict))
+        record = self.record(sent.instance, named, granted=verdict is LeaseVerdict.GRANTED)
+        configuration = None if self.random.random() < 0.98 else QuorumConfiguration(2, "other", LEASE_MS)
+        answer = LeaseCallResult(verdict, record)
+        return ReplyReceived(
             sent.instance, sent.call.nonce, record.process, WALL_MS, WALL_MS, configuration, "b", answer
         )
 
-    def record(self, instance: str, holder: Holder, *, granted: bool = False) -> Record:
+    def record(self, instance: str, holder: LeaseHolder, *, granted: bool = False) -> LeaseRecord:
         """A record as that instance might show it."""
-        state = State.HELD if granted else self.random.choice((*State, State.RELEASED))
+        state = LeaseState.HELD if granted else self.random.choice((*LeaseState, LeaseState.RELEASED))
         self.writes += self.random.choice((0, 1, 1))
         process = instance if self.random.random() < 0.98 else "another"
-        named = None if state is State.FRESH else holder
-        return Record(process, Version(self.writes, "n"), state, holder.term, named, LEASE_MS)
+        named = None if state is LeaseState.FRESH else holder
+        return LeaseRecord(process, RecordVersion(self.writes, "n"), state, holder.term, named, LEASE_MS)
 
 
 @pytest.mark.parametrize("seed", range(100))
@@ -163,22 +163,22 @@ def test_it_never_spins_and_always_wakes_again(seed: int) -> None:
 
 def test_the_chaos_goes_through_every_stage() -> None:
     """Else the tests here say nothing about those that it leaves out."""
-    assert set().union(*(went_through(seed) for seed in range(100))) == {None, *Stage}
+    assert set().union(*(went_through(seed) for seed in range(100))) == {None, *TenureStage}
 
 
-def went_through(seed: int) -> set[Stage | None]:
+def went_through(seed: int) -> set[TenureStage | None]:
     """The stages that one chaos saw; none of its wake times was in the past."""
     chaos = Chaos(seed)
     stages = {stage_of(chaos.elector)}
     for _ in range(STEPS):
         effects = chaos.step()
-        assert chaos.now < chaos.elector.wake_at <= chaos.now + chaos.elector.beat_ns
+        assert chaos.now < chaos.elector.wake_at <= chaos.now + chaos.elector.heartbeat_ns
         assert len(effects) <= 20
         stages.add(stage_of(chaos.elector))
     return stages
 
 
-def stage_of(elector: Elector) -> Stage | None:
+def stage_of(elector: Elector) -> TenureStage | None:
     """The stage of its tenure, if it has one."""
     return None if elector.tenure is None else elector.tenure.stage
 
@@ -198,10 +198,14 @@ def test_role_and_remaining_time_say_the_same(seed: int) -> None:
     for _ in range(STEPS):
         chaos.step()
         elector, now = chaos.elector, chaos.now
-        assert elector.leads(now) == (elector.role(now) is Role.HOLDER) == (elector.remaining_ns(now) > 0)
+        assert (
+            elector.leads(now)
+            == (elector.role(now) is ElectionRole.HOLDER)
+            == (elector.remaining_ns(now) > 0)
+        )
 
 
 def test_an_observer_is_told_apart_from_a_candidate() -> None:
     """By its priority alone."""
-    identity = Identity("default", "a", "a-1", Voters((NAMES,)), OWN, priority=0)
-    assert Elector(identity, 0, random=Random(1)).role(0) is Role.OBSERVER
+    identity = ElectorSettings("default", "a", "a-1", JointQuorum((NAMES,)), OWN, priority=0)
+    assert Elector(identity, 0, random=Random(1)).role(0) is ElectionRole.OBSERVER

@@ -3,53 +3,60 @@
 from dataclasses import replace
 
 from leader.protocol.calls import (
-    LARGEST_TERM,
-    Answer,
-    Configuration,
-    Holder,
-    Observe,
-    Record,
-    State,
-    Verdict,
-    Version,
+    MAX_TERM,
+    LeaseCallResult,
+    LeaseHolder,
+    LeaseRecord,
+    LeaseState,
+    LeaseVerdict,
+    ObserveLease,
+    QuorumConfiguration,
+    RecordVersion,
 )
-from leader.protocol.electorate import TEN_YEARS_MS, Electorate
-from leader.protocol.events import NS_PER_MS, Candidate, Replied
-from leader.protocol.quorum import Voters
+from leader.protocol.electorate import TEN_YEARS_MS, QuorumTracker
+from leader.protocol.events import NS_PER_MS, CandidateNode, ReplyReceived
+from leader.protocol.quorum import JointQuorum
 
 LEASE_MS = 1000
 LEASE_NS = LEASE_MS * NS_PER_MS
 WALL_MS = 1_790_000_000_000
-CONFIGURATION = Configuration(1, "list", LEASE_MS)
-HOLDER = Holder("b", "b-1", 7)
+CONFIGURATION = QuorumConfiguration(1, "list", LEASE_MS)
+HOLDER = LeaseHolder("b", "b-1", 7)
 
 
-def made(instances: str = "xyz", known_term: int = 0) -> Electorate:
+def made(instances: str = "xyz", known_term: int = 0) -> QuorumTracker:
     """An electorate of instances of one letter each."""
-    return Electorate(Voters((tuple(instances),)), CONFIGURATION, known_term, 0)
+    return QuorumTracker(JointQuorum((tuple(instances),)), CONFIGURATION, known_term, 0)
 
 
 def show(
-    electorate: Electorate,
+    electorate: QuorumTracker,
     name: str,
-    state: State = State.FRESH,
+    state: LeaseState = LeaseState.FRESH,
     *,
     term: int = 0,
     wall_ms: int = WALL_MS,
     now: int = 0,
 ) -> None:
     """Let an instance show a record; a released one names c as successor."""
-    witness = electorate.witnesses[name]
-    holder = None if state is State.FRESH else HOLDER
-    successor = "c" if state is State.RELEASED else None
-    record = Record(f"p{name}", Version(1, "n"), state, term, holder, 0, successor)
-    witness.ask(f"{name}{now}", Observe(), now)
-    reply = Replied(
-        name, f"{name}{now}", record.process, wall_ms, WALL_MS, None, "", Answer(Verdict.OBSERVED, record)
+    witness = electorate.trackers[name]
+    holder = None if state is LeaseState.FRESH else HOLDER
+    successor = "c" if state is LeaseState.RELEASED else None
+    record = LeaseRecord(f"p{name}", RecordVersion(1, "n"), state, term, holder, 0, successor)
+    witness.on_send(f"{name}{now}", ObserveLease(), now)
+    reply = ReplyReceived(
+        name,
+        f"{name}{now}",
+        record.process,
+        wall_ms,
+        WALL_MS,
+        None,
+        "",
+        LeaseCallResult(LeaseVerdict.OBSERVED, record),
     )
-    witness.hear(reply, now)
-    electorate.learn_reply(witness, reply)
-    electorate.learn_term(witness, record)
+    witness.on_reply(reply, now)
+    electorate.record_reply(witness, reply)
+    electorate.record_term(witness, record)
 
 
 def test_the_election_opens_when_the_q_th_record_may_be_taken() -> None:
@@ -59,7 +66,7 @@ def test_the_election_opens_when_the_q_th_record_may_be_taken() -> None:
     assert electorate.opens_at() is None
     show(electorate, "y", now=300)
     assert electorate.opens_at() == 300 + LEASE_NS
-    show(electorate, "z", State.RELEASED, now=400)
+    show(electorate, "z", LeaseState.RELEASED, now=400)
     assert electorate.opens_at() == LEASE_NS
     assert [w.name for w in electorate.takeable(LEASE_NS)] == ["x", "z"]
 
@@ -68,13 +75,13 @@ def test_somebody_may_lead_unseen_where_silent_instances_could_make_the_majority
     """Alone, or with one that names a holder; not once that record has stood for its lease."""
     electorate = made()
     show(electorate, "x")
-    assert electorate.may_hide_holder(0)
-    show(electorate, "y", State.HELD)
-    witness = electorate.witnesses["y"]
+    assert electorate.may_have_unseen_holder(0)
+    show(electorate, "y", LeaseState.HELD)
+    witness = electorate.trackers["y"]
     witness.record = replace(witness.record, lease_ms=LEASE_MS)
-    assert electorate.standing_holder(0) is None
-    assert electorate.may_hide_holder(0)
-    assert not electorate.may_hide_holder(LEASE_NS + 1)
+    assert electorate.current_holder(0) is None
+    assert electorate.may_have_unseen_holder(0)
+    assert not electorate.may_have_unseen_holder(LEASE_NS + 1)
 
 
 def test_the_next_term_is_above_what_was_seen_and_not_below_the_clocks() -> None:
@@ -112,7 +119,7 @@ def test_a_term_that_was_believed_once_stays_believed() -> None:
     known = WALL_MS + 3 * TEN_YEARS_MS
     electorate = made(known_term=known)
     show(electorate, "x", term=known)
-    assert electorate.witnesses["x"].believed
+    assert electorate.trackers["x"].plausible
 
 
 def test_the_last_exact_number_is_never_learnt() -> None:
@@ -120,41 +127,41 @@ def test_the_last_exact_number_is_never_learnt() -> None:
     electorate = made()
     for name in "xyz":
         show(electorate, name, wall_ms=2**53)
-    show(electorate, "x", term=LARGEST_TERM, wall_ms=2**53, now=1)
+    show(electorate, "x", term=MAX_TERM, wall_ms=2**53, now=1)
     assert electorate.known_term == 0
 
 
-def candidate(node: str, priority: int = 100, processes: tuple[tuple[str, str], ...] = ()) -> Candidate:
+def candidate(node: str, priority: int = 100, processes: tuple[tuple[str, str], ...] = ()) -> CandidateNode:
     """A live candidate."""
-    return Candidate(node, priority, True, True, 0, processes)
+    return CandidateNode(node, priority, True, True, 0, processes)
 
 
 def test_a_better_candidate_is_waited_for_a_worse_one_is_not() -> None:
     """A step for each that goes before."""
     electorate = made()
-    electorate.learn_candidates((candidate("b", 200), candidate("c", 50)), 0)
-    assert electorate.courtesy_ns("default", "a", 100, 0) == 10 * NS_PER_MS
-    assert electorate.courtesy_ns("default", "a", 300, 0) == 0
+    electorate.record_candidates((candidate("b", 200), candidate("c", 50)), 0)
+    assert electorate.claim_delay_ns("default", "a", 100, 0) == 10 * NS_PER_MS
+    assert electorate.claim_delay_ns("default", "a", 300, 0) == 0
 
 
 def test_the_node_whose_record_runs_out_is_not_waited_for() -> None:
     """It is the one that has gone; one that took a record just now has not."""
     electorate = made()
-    show(electorate, "x", State.HELD)
+    show(electorate, "x", LeaseState.HELD)
     rival = replace(candidate("b", 200), seen_at=LEASE_NS)
-    electorate.learn_candidates((rival,), LEASE_NS)
-    assert electorate.courtesy_ns("default", "a", 100, LEASE_NS - 1) > 0
-    assert electorate.courtesy_ns("default", "a", 100, LEASE_NS) == 0
+    electorate.record_candidates((rival,), LEASE_NS)
+    assert electorate.claim_delay_ns("default", "a", 100, LEASE_NS - 1) > 0
+    assert electorate.claim_delay_ns("default", "a", 100, LEASE_NS) == 0
 
 
 def test_only_the_newest_release_names_a_successor() -> None:
     """An instance that missed what came later may keep an older one."""
     electorate = made()
     for number, name in enumerate("xyz"):
-        show(electorate, name, State.RELEASED)
-        witness = electorate.witnesses[name]
+        show(electorate, name, LeaseState.RELEASED)
+        witness = electorate.trackers[name]
         assert witness.record is not None
-        holder, successor = Holder("b", "b-1", 8 - number), "dc"[min(number, 1)]
+        holder, successor = LeaseHolder("b", "b-1", 8 - number), "dc"[min(number, 1)]
         witness.record = replace(witness.record, holder=holder, successor=successor)
     assert electorate.successors() == {"d"}
 
@@ -162,17 +169,17 @@ def test_only_the_newest_release_names_a_successor() -> None:
 def test_the_successor_goes_at_once_and_the_others_hold_back() -> None:
     """For a tenth of the lease."""
     electorate = made()
-    show(electorate, "x", State.RELEASED)
-    assert electorate.courtesy_ns("default", "c", 1, 0) == 0
-    assert electorate.courtesy_ns("default", "a", 100, 0) == LEASE_NS // 10
+    show(electorate, "x", LeaseState.RELEASED)
+    assert electorate.claim_delay_ns("default", "c", 1, 0) == 0
+    assert electorate.claim_delay_ns("default", "a", 100, 0) == LEASE_NS // 10
 
 
 def test_two_servers_behind_one_name_contest_it_after_a_lease() -> None:
     """And not any more once it is mended."""
     electorate = made()
     show(electorate, "x")
-    electorate.learn_candidates((candidate("b", processes=(("x", "another"),)),), 0)
-    assert electorate.contested(LEASE_NS - 1) == []
-    assert electorate.contested(LEASE_NS) == ["x"]
-    electorate.learn_candidates((candidate("b", processes=(("x", "px"),)),), LEASE_NS - 1)
-    assert electorate.contested(2 * LEASE_NS) == []
+    electorate.record_candidates((candidate("b", processes=(("x", "another"),)),), 0)
+    assert electorate.ambiguous_instances(LEASE_NS - 1) == []
+    assert electorate.ambiguous_instances(LEASE_NS) == ["x"]
+    electorate.record_candidates((candidate("b", processes=(("x", "px"),)),), LEASE_NS - 1)
+    assert electorate.ambiguous_instances(2 * LEASE_NS) == []

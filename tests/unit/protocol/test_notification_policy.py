@@ -5,8 +5,15 @@ from collections.abc import Sequence
 import pytest
 
 from leader.protocol.events import NS_PER_MS
-from leader.protocol.notification_policy import DAY, HOUR, MINUTE_NS, News, Teller, is_in_trouble
-from leader.protocol.runs import KnownRun, Run, RunState
+from leader.protocol.notification_policy import (
+    DAY,
+    HOUR,
+    MINUTE_NS,
+    JobNotification,
+    NotificationThrottle,
+    is_failing,
+)
+from leader.protocol.runs import CachedRun, RunRecord, RunState
 
 DONE, FAILED, RUNNING = RunState.DONE, RunState.FAILED, RunState.RUNNING
 WENT_WRONG = (FAILED, RunState.STOPPED, RunState.INTERRUPTED, RunState.MISSED)
@@ -14,26 +21,28 @@ NOON = 100 * DAY
 """In minutes, as all times here."""
 
 
-def run(state: RunState, called: float, *, job: str = "j", took: float = 0) -> KnownRun:
+def run(state: RunState, called: float, *, job: str = "j", took: float = 0) -> CachedRun:
     """A run that was called at this minute."""
-    known = Run(job, f"{job}-{called}", state, "a", "default", 7, 0, 0, int(took * MINUTE_NS / NS_PER_MS), 1)
-    return KnownRun(known, int(called * MINUTE_NS), 0)
+    known = RunRecord(
+        job, f"{job}-{called}", state, "a", "default", 7, 0, 0, int(took * MINUTE_NS / NS_PER_MS), 1
+    )
+    return CachedRun(known, int(called * MINUTE_NS), 0)
 
 
 class Receiver:
     """Hears of one job, or of several, at the minutes at which it is asked."""
 
     def __init__(self) -> None:
-        self.teller = Teller()
-        self.jobs: dict[str, list[KnownRun]] = {}
+        self.teller = NotificationThrottle()
+        self.jobs: dict[str, list[CachedRun]] = {}
 
-    def know(self, *runs: KnownRun) -> None:
+    def know(self, *runs: CachedRun) -> None:
         """These have happened, too, or are known better; ten of each job are kept."""
         for one in runs:
             others = [known for known in self.jobs.get(one.run.job, []) if known.run.nonce != one.run.nonce]
             self.jobs[one.run.job] = sorted([one, *others], key=lambda known: -known.since)[:10]
 
-    def due(self, minute: float) -> list[News]:
+    def due(self, minute: float) -> list[JobNotification]:
         """What is due then."""
         jobs = (((job, "default"), runs) for job, runs in self.jobs.items())
         return self.teller.due(jobs, int(minute * MINUTE_NS))
@@ -42,8 +51,8 @@ class Receiver:
         """What it is told then: each job, how its run ended, and whether it is well."""
         news = self.due(minute)
         if news:
-            self.teller.ended(news, int(minute * MINUTE_NS), is_told=answers)
-        return [(one.run.job, str(one.run.state), one.is_well) for one in news]
+            self.teller.record_delivery(news, int(minute * MINUTE_NS), delivered=answers)
+        return [(one.run.job, str(one.run.state), one.is_recovered) for one in news]
 
     def hears_until(self, first: float, last: float) -> list[tuple[float, str, bool]]:
         """The same from one minute to another, twice a minute: when, how it ended, whether all is well."""
@@ -61,16 +70,16 @@ def receiver() -> Receiver:
 def test_a_job_is_in_trouble_until_a_run_ends_well(state: RunState) -> None:
     """One that still runs says nothing yet."""
     runs = [run(state, NOON)]
-    assert is_in_trouble(runs, runs[0].since)
-    assert is_in_trouble([run(RUNNING, NOON + 1), *runs], runs[0].since)
-    assert not is_in_trouble([run(DONE, NOON + 1), *runs], runs[0].since)
+    assert is_failing(runs, runs[0].since)
+    assert is_failing([run(RUNNING, NOON + 1), *runs], runs[0].since)
+    assert not is_failing([run(DONE, NOON + 1), *runs], runs[0].since)
 
 
 def test_a_job_that_nobody_calls_any_more_is_in_no_trouble() -> None:
     """It was taken out of the crontab eight days ago; a weekly one is called again before."""
     runs = [run(FAILED, NOON)]
-    assert is_in_trouble(runs, (NOON + 7 * DAY) * MINUTE_NS)
-    assert not is_in_trouble(runs, (NOON + 8 * DAY) * MINUTE_NS)
+    assert is_failing(runs, (NOON + 7 * DAY) * MINUTE_NS)
+    assert not is_failing(runs, (NOON + 8 * DAY) * MINUTE_NS)
 
 
 @pytest.mark.parametrize("state", WENT_WRONG)
@@ -85,7 +94,7 @@ def test_it_is_told_how_many_of_the_last_runs_went_wrong(receiver: Receiver) -> 
     receiver.know(*(run(FAILED if number % 3 == 0 else DONE, NOON + number) for number in range(10)))
     receiver.due(NOON + 9)
     (news,) = receiver.due(NOON + 10)
-    assert (news.wrong, news.runs) == (4, 10)
+    assert (news.failures, news.runs) == (4, 10)
 
 
 def test_all_that_comes_within_a_minute_is_one_message(receiver: Receiver) -> None:
@@ -195,7 +204,7 @@ def test_who_leads_no_more_tells_nothing(receiver: Receiver) -> None:
     receiver.know(run(FAILED, NOON))
     receiver.due(NOON)
     assert receiver.hears(NOON + 1, answers=False)
-    jobs: Sequence[tuple[tuple[str, str], list[KnownRun]]] = ()
+    jobs: Sequence[tuple[tuple[str, str], list[CachedRun]]] = ()
     assert receiver.teller.due(jobs, (NOON + 2) * MINUTE_NS) == []
     assert receiver.teller.failures == 0
 

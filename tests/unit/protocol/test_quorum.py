@@ -6,23 +6,25 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from leader.protocol.calls import Configuration
+from leader.protocol.calls import QuorumConfiguration
 from leader.protocol.events import NS_PER_MS
 from leader.protocol.quorum import (
-    Grant,
-    Voters,
+    JointQuorum,
+    LeaseGrant,
     deadline,
     lower_median,
     majority,
     nth_earliest,
-    sure_ns,
+    validity_ns,
     votes,
 )
 
 LEASE_MS = 1000
 NAMES = st.sampled_from(["v", "w", "x", "y", "z"])
 GRANTS = st.dictionaries(
-    NAMES, st.builds(Grant, st.sampled_from(["1", "2", "3", "4", "5"]), st.integers(0, 10**12)), max_size=5
+    NAMES,
+    st.builds(LeaseGrant, st.sampled_from(["1", "2", "3", "4", "5"]), st.integers(0, 10**12)),
+    max_size=5,
 )
 NEEDED = st.integers(1, 3)
 
@@ -36,11 +38,11 @@ def test_two_majorities_always_share_an_instance(instances: int) -> None:
 
 def test_a_grant_is_sure_for_nine_tenths_of_the_lease() -> None:
     """The rest pays for clocks that run at different rates."""
-    assert sure_ns(10_000) == 9_000 * NS_PER_MS
+    assert validity_ns(10_000) == 9_000 * NS_PER_MS
 
 
 @given(GRANTS)
-def test_each_process_and_each_name_has_one_vote_at_most(grants: dict[str, Grant]) -> None:
+def test_each_process_and_each_name_has_one_vote_at_most(grants: dict[str, LeaseGrant]) -> None:
     """However the grants are spread over names and processes."""
     counted = votes(grants)
     assert len(counted) == len({grant.server for grant in grants.values()})
@@ -49,36 +51,36 @@ def test_each_process_and_each_name_has_one_vote_at_most(grants: dict[str, Grant
 
 @given(GRANTS, NEEDED)
 def test_the_deadline_is_never_later_than_the_q_th_newest_sending_allows(
-    grants: dict[str, Grant], needed: int
+    grants: dict[str, LeaseGrant], needed: int
 ) -> None:
     """At least Q processes granted a request that was sent no earlier than 0.9 lease before it."""
     moment = deadline(grants, needed, LEASE_MS)
     if moment is None:
         assert len({grant.server for grant in grants.values()}) < needed
         return
-    good = {grant.server for grant in grants.values() if grant.sent_at >= moment - sure_ns(LEASE_MS)}
-    better = {grant.server for grant in grants.values() if grant.sent_at > moment - sure_ns(LEASE_MS)}
+    good = {grant.server for grant in grants.values() if grant.sent_at >= moment - validity_ns(LEASE_MS)}
+    better = {grant.server for grant in grants.values() if grant.sent_at > moment - validity_ns(LEASE_MS)}
     assert len(good) >= needed > len(better)
 
 
 @given(GRANTS, NEEDED, st.integers(0, 10**12), st.sampled_from(["1", "2", "9"]))
 def test_one_more_name_never_brings_the_deadline_forward(
-    grants: dict[str, Grant], needed: int, sent_at: int, process: str
+    grants: dict[str, LeaseGrant], needed: int, sent_at: int, process: str
 ) -> None:
     """A further grant, however old and of whatever process, takes nothing away."""
     before = deadline(grants, needed, LEASE_MS)
-    after = deadline({**grants, "one more": Grant(process, sent_at)}, needed, LEASE_MS)
+    after = deadline({**grants, "one more": LeaseGrant(process, sent_at)}, needed, LEASE_MS)
     assert before is None or (after is not None and after >= before)
 
 
 @given(GRANTS, NEEDED, st.integers(0, 10**12))
 def test_a_newer_grant_of_the_same_process_never_brings_the_deadline_forward(
-    grants: dict[str, Grant], needed: int, later: int
+    grants: dict[str, LeaseGrant], needed: int, later: int
 ) -> None:
     """A renewal can only help."""
     before = deadline(grants, needed, LEASE_MS)
     for name, grant in list(grants.items()):
-        renewed = {**grants, name: Grant(grant.server, grant.sent_at + later)}
+        renewed = {**grants, name: LeaseGrant(grant.server, grant.sent_at + later)}
         after = deadline(renewed, needed, LEASE_MS)
         assert before is None or (after is not None and after >= before)
 
@@ -120,10 +122,10 @@ def subsets(names: tuple[str, ...]) -> list[tuple[str, ...]]:
     return [chosen for size in range(len(names) + 1) for chosen in combinations(names, size)]
 
 
-def agreeing(voters: Voters) -> list[set[str]]:
+def agreeing(voters: JointQuorum) -> list[set[str]]:
     """Every set of instances that is a quorum, each its own process."""
     choices = subsets(voters.instances)
-    return [set(names) for names in choices if voters.agree({name: f"of {name}" for name in names})]
+    return [set(names) for names in choices if voters.has_majority({name: f"of {name}" for name in names})]
 
 
 @given(LIST, LIST)
@@ -131,9 +133,9 @@ def test_the_quorums_of_two_neighbouring_steps_share_an_instance(
     before: tuple[str, ...], after: tuple[str, ...]
 ) -> None:
     """Whatever the two lists have in common: which is all that a change stands on."""
-    joint = agreeing(Voters((after, before)))
+    joint = agreeing(JointQuorum((after, before)))
     for alone in (before, after):
-        assert all(one & other for one in joint for other in agreeing(Voters((alone,))))
+        assert all(one & other for one in joint for other in agreeing(JointQuorum((alone,))))
     assert all(one & other for one, other in combinations(joint, 2))
 
 
@@ -142,14 +144,14 @@ def test_a_joint_deadline_is_the_earlier_one_and_a_joint_opening_the_later(
     before: tuple[str, ...], after: tuple[str, ...], data: st.DataObject
 ) -> None:
     """None where one list has too few."""
-    voters = Voters((after, before))
+    voters = JointQuorum((after, before))
     moments = data.draw(st.dictionaries(st.sampled_from(voters.instances), st.integers(0, 10**9)))
-    grants = {name: Grant(f"of {name}", at) for name, at in moments.items()}
+    grants = {name: LeaseGrant(f"of {name}", at) for name, at in moments.items()}
     openings = {name: (f"of {name}", at) for name, at in moments.items()}
-    alone = [Voters((names,)) for names in voters.lists]
+    alone = [JointQuorum((names,)) for names in voters.lists]
     ends = [one.deadline(grants, LEASE_MS) for one in alone]
-    begins = [one.opening(openings) for one in alone]
-    joint_end, joint_begin = voters.deadline(grants, LEASE_MS), voters.opening(openings)
+    begins = [one.majority_ready_at(openings) for one in alone]
+    joint_end, joint_begin = voters.deadline(grants, LEASE_MS), voters.majority_ready_at(openings)
     assert joint_end == (None if None in ends else min(end for end in ends if end is not None))
     assert joint_begin == (None if None in begins else max(at for at in begins if at is not None))
 
@@ -159,12 +161,12 @@ def test_what_can_be_spared_is_the_largest_number_that_may_fail_whichever_they_a
     before: tuple[str, ...], after: tuple[str, ...], data: st.DataObject
 ) -> None:
     """One more, chosen badly, leaves no majority."""
-    voters = Voters((after, before))
+    voters = JointQuorum((after, before))
     names = set(data.draw(st.lists(st.sampled_from(voters.instances), unique=True)))
-    spare = voters.spare(names)
+    spare = voters.spare_votes(names)
 
     def survives(failed: tuple[str, ...]) -> bool:
-        return voters.agree({name: f"of {name}" for name in names - set(failed)})
+        return voters.has_majority({name: f"of {name}" for name in names - set(failed)})
 
     assert (spare >= 0) == survives(())
     if spare >= 0:
@@ -173,9 +175,9 @@ def test_what_can_be_spared_is_the_largest_number_that_may_fail_whichever_they_a
         assert not all(survives(failed) for failed in losses if len(failed) == spare + 1)
 
 
-SETTLED = Configuration(1, "old", 10_000)
-BEGUN = Configuration(2, "new", 5_000, "old", 10_000)
-ENDED = Configuration(3, "new", 5_000)
+SETTLED = QuorumConfiguration(1, "old", 10_000)
+BEGUN = QuorumConfiguration(2, "new", 5_000, "old", 10_000)
+ENDED = QuorumConfiguration(3, "new", 5_000)
 
 
 @pytest.mark.parametrize(
@@ -185,27 +187,27 @@ ENDED = Configuration(3, "new", 5_000)
         (BEGUN, ENDED, True),
         (SETTLED, ENDED, False),
         (SETTLED, SETTLED, False),
-        (Configuration(1, "other", 10_000), BEGUN, False),
-        (Configuration(1, "old", 9_000), BEGUN, False),
-        (Configuration(3, "other", 5_000), BEGUN, False),
-        (Configuration(3, "new", 10_000), BEGUN, False),
-        (Configuration(3, "old", 10_000), BEGUN, False),
-        (Configuration(2, "new", 5_000), SETTLED, False),
-        (Configuration(3, "newer", 5_000, "new", 5_000), BEGUN, False),
+        (QuorumConfiguration(1, "other", 10_000), BEGUN, False),
+        (QuorumConfiguration(1, "old", 9_000), BEGUN, False),
+        (QuorumConfiguration(3, "other", 5_000), BEGUN, False),
+        (QuorumConfiguration(3, "new", 10_000), BEGUN, False),
+        (QuorumConfiguration(3, "old", 10_000), BEGUN, False),
+        (QuorumConfiguration(2, "new", 5_000), SETTLED, False),
+        (QuorumConfiguration(3, "newer", 5_000, "new", 5_000), BEGUN, False),
     ],
 )
 def test_only_neighbouring_steps_of_one_change_may_share_a_quorum(
-    one: Configuration,
-    other: Configuration,
+    one: QuorumConfiguration,
+    other: QuorumConfiguration,
     beside: bool,  # noqa: FBT001  # as pytest passes it
 ) -> None:
     """In either order: generation, list and lease must follow each other."""
-    assert (one.is_beside(other), other.is_beside(one)) == (beside, beside)
+    assert (one.is_adjacent_to(other), other.is_adjacent_to(one)) == (beside, beside)
 
 
 def test_while_the_lease_changes_the_shorter_one_is_held_and_the_longer_one_watched() -> None:
     """Whether it grows or shrinks."""
     assert (BEGUN.held_lease_ms, BEGUN.watched_lease_ms) == (5_000, 10_000)
-    grows = Configuration(2, "new", 20_000, "old", 10_000)
+    grows = QuorumConfiguration(2, "new", 20_000, "old", 10_000)
     assert (grows.held_lease_ms, grows.watched_lease_ms) == (10_000, 20_000)
     assert (ENDED.held_lease_ms, ENDED.watched_lease_ms) == (5_000, 5_000)

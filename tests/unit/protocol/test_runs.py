@@ -3,17 +3,19 @@
 from dataclasses import replace
 
 from leader.protocol.events import NS_PER_MS
-from leader.protocol.runs import MOST_JOBS, REMEMBERED, Memory, Run, RunState
+from leader.protocol.runs import MAX_CACHED_RUNS, MAX_JOBS, RunCache, RunRecord, RunState
 
 HOUR_MS = 3_600_000
 
 
-def run(nonce: str = "x", state: RunState = RunState.RUNNING, *, age_ms: int = 0, job: str = "j") -> Run:
+def run(
+    nonce: str = "x", state: RunState = RunState.RUNNING, *, age_ms: int = 0, job: str = "j"
+) -> RunRecord:
     """A run in few words."""
-    return Run(job, nonce, state, "a", "default", 7, 0, age_ms)
+    return RunRecord(job, nonce, state, "a", "default", 7, 0, age_ms)
 
 
-def dated_ms(memory: Memory, nonce: str = "x") -> int:
+def dated_ms(memory: RunCache, nonce: str = "x") -> int:
     """When that run was called, milliseconds of this host's clock."""
     known = memory.find(run(nonce))
     assert known is not None
@@ -22,86 +24,88 @@ def dated_ms(memory: Memory, nonce: str = "x") -> int:
 
 def test_a_start_is_dated_by_the_first_word_of_each_instance() -> None:
     """An instance whose clock is set later says something else of its age, and is not heard."""
-    memory = Memory()
+    memory = RunCache()
     for name in "123":
-        memory.show(name, [run(age_ms=10)], 100 * NS_PER_MS)
+        memory.on_reply(name, [run(age_ms=10)], 100 * NS_PER_MS)
     for name in "12":
-        memory.show(name, [run(age_ms=HOUR_MS)], 200 * NS_PER_MS)
+        memory.on_reply(name, [run(age_ms=HOUR_MS)], 200 * NS_PER_MS)
     assert dated_ms(memory) == 90
 
 
 def test_one_clock_of_three_dates_nothing() -> None:
     """The start is older than the agent, which goes by the middle of what the instances say."""
-    memory = Memory()
+    memory = RunCache()
     for name, age_ms in (("1", 0), ("2", HOUR_MS), ("3", HOUR_MS + 5)):
-        memory.show(name, [run(age_ms=age_ms)], 2 * HOUR_MS * NS_PER_MS)
+        memory.on_reply(name, [run(age_ms=age_ms)], 2 * HOUR_MS * NS_PER_MS)
     assert dated_ms(memory) == HOUR_MS
 
 
 def test_an_answer_outweighs_a_notice() -> None:
     """A notice may have been long under way."""
-    memory = Memory()
-    memory.notice(run(), 90 * NS_PER_MS)
+    memory = RunCache()
+    memory.on_published(run(), 90 * NS_PER_MS)
     assert dated_ms(memory) == 90
-    memory.show("1", [run(age_ms=80)], 100 * NS_PER_MS)
-    memory.notice(run(), 120 * NS_PER_MS)
+    memory.on_reply("1", [run(age_ms=80)], 100 * NS_PER_MS)
+    memory.on_published(run(), 120 * NS_PER_MS)
     assert dated_ms(memory) == 20
 
 
 def test_nothing_was_called_after_the_first_notice_of_it() -> None:
     """The only instance has its clock set back before anybody asks it."""
-    memory = Memory()
-    memory.notice(run(), 90 * NS_PER_MS)
-    memory.show("1", [run(age_ms=-40_000)], 50_000 * NS_PER_MS)
+    memory = RunCache()
+    memory.on_published(run(), 90 * NS_PER_MS)
+    memory.on_reply("1", [run(age_ms=-40_000)], 50_000 * NS_PER_MS)
     assert dated_ms(memory) == 90
 
 
 def test_a_node_knows_when_it_called_itself() -> None:
     """Whatever instances say of that."""
-    memory = Memory()
-    memory.show("1", [run(age_ms=HOUR_MS)], 2 * HOUR_MS * NS_PER_MS)
-    memory.keep(run(), 5 * NS_PER_MS)
-    memory.show("2", [run(age_ms=HOUR_MS)], 3 * HOUR_MS * NS_PER_MS)
+    memory = RunCache()
+    memory.on_reply("1", [run(age_ms=HOUR_MS)], 2 * HOUR_MS * NS_PER_MS)
+    memory.add_own(run(), 5 * NS_PER_MS)
+    memory.on_reply("2", [run(age_ms=HOUR_MS)], 3 * HOUR_MS * NS_PER_MS)
     assert dated_ms(memory) == 5
 
 
 def test_a_later_state_of_a_run_stays() -> None:
     """Whichever instance is asked last."""
-    memory = Memory()
+    memory = RunCache()
     for state in (RunState.RUNNING, RunState.FAILED, RunState.RUNNING, RunState.INTERRUPTED):
-        memory.show("1", [run(state=state)], 0)
+        memory.on_reply("1", [run(state=state)], 0)
     assert [known.run.state for known in memory.all()] == [RunState.FAILED]
 
 
-def called(tick_ms: int, nonce: str, node: str = "a", job: str = "j", state: RunState = RunState.DONE) -> Run:
+def called(
+    tick_ms: int, nonce: str, node: str = "a", job: str = "j", state: RunState = RunState.DONE
+) -> RunRecord:
     """A run that was called then, by the clock of its node; the instance's has been set."""
     return replace(run(nonce, state, age_ms=tick_ms, job=job), tick_ms=tick_ms, node=node)
 
 
 def test_a_node_writes_its_starts_of_the_newest_tick_again() -> None:
     """What is older, was missed, or ran elsewhere, is nothing to it; a claim that gave way hides none."""
-    memory = Memory()
+    memory = RunCache()
     runs = [called(HOUR_MS, "new"), called(HOUR_MS + 200, "gave-way", "b", state=RunState.TAKEN)]
     runs += [called(0, "old"), called(2 * HOUR_MS, "missed", state=RunState.MISSED)]
     runs += [called(HOUR_MS, "theirs", "b", "k"), called(0, "mine", "a", "k")]
-    memory.show("1", runs, 0)
-    assert [known.run.nonce for known in memory.own_news("a", ())] == ["new"]
-    assert [known.run.nonce for known in memory.own_news("b", ())] == ["gave-way", "theirs"]
+    memory.on_reply("1", runs, 0)
+    assert [known.run.nonce for known in memory.runs_to_rewrite("a", ())] == ["new"]
+    assert [known.run.nonce for known in memory.runs_to_rewrite("b", ())] == ["gave-way", "theirs"]
 
 
 def test_a_node_writes_the_end_of_a_run_where_it_is_held_to_go_on() -> None:
     """An instance went back to older data; a claim that this agent never started is not written anywhere."""
-    memory = Memory()
-    memory.show("1", [called(HOUR_MS, "claim", state=RunState.RUNNING), called(0, "old")], 0)
-    assert memory.own_news("a", ()) == []
+    memory = RunCache()
+    memory.on_reply("1", [called(HOUR_MS, "claim", state=RunState.RUNNING), called(0, "old")], 0)
+    assert memory.runs_to_rewrite("a", ()) == []
     older = called(0, "old", state=RunState.RUNNING)
-    assert [known.run.state for known in memory.own_news("a", [older])] == [RunState.DONE]
+    assert [known.run.state for known in memory.runs_to_rewrite("a", [older])] == [RunState.DONE]
 
 
 def test_a_missed_tick_that_no_instance_keeps_any_more_is_forgotten() -> None:
     """It was started in the end."""
-    memory = Memory()
-    memory.show("1", [run("m", RunState.MISSED), run("n", RunState.MISSED), run("x")], 0)
+    memory = RunCache()
+    memory.on_reply("1", [run("m", RunState.MISSED), run("n", RunState.MISSED), run("x")], 0)
     memory.forget_missed((), "another job")
     memory.forget_missed({"n"}, "j")
     assert {known.run.nonce for known in memory.all()} == {"n", "x"}
@@ -109,29 +113,29 @@ def test_a_missed_tick_that_no_instance_keeps_any_more_is_forgotten() -> None:
 
 def test_a_run_was_called_before_this_agent_heard_of_it() -> None:
     """An instance whose clock was set back says that it is yet to come; else it would go on until then."""
-    memory = Memory()
-    memory.show("1", [run("x", RunState.RUNNING, age_ms=-HOUR_MS)], 5)
+    memory = RunCache()
+    memory.on_reply("1", [run("x", RunState.RUNNING, age_ms=-HOUR_MS)], 5)
     assert [known.since for known in memory.all()] == [5]
-    assert memory.forsaken("a", (), 5) == []
-    assert [known.run.nonce for known in memory.forsaken("a", (), 6)] == ["x"]
-    assert memory.forsaken("a", {"x"}, 6) == memory.forsaken("b", (), 6) == []
+    assert memory.orphaned_runs("a", (), 5) == []
+    assert [known.run.nonce for known in memory.orphaned_runs("a", (), 6)] == ["x"]
+    assert memory.orphaned_runs("a", {"x"}, 6) == memory.orphaned_runs("b", (), 6) == []
 
 
 def test_the_memory_is_bounded() -> None:
     """The run, and the job, that was called longest ago is forgotten."""
-    memory = Memory()
-    memory.show("1", [run(str(n), age_ms=n) for n in range(REMEMBERED + 5)], 0)
-    assert {known.run.nonce for known in memory.all()} == {str(n) for n in range(REMEMBERED)}
-    memory.show("1", [run("missed", RunState.MISSED)], 0)
+    memory = RunCache()
+    memory.on_reply("1", [run(str(n), age_ms=n) for n in range(MAX_CACHED_RUNS + 5)], 0)
+    assert {known.run.nonce for known in memory.all()} == {str(n) for n in range(MAX_CACHED_RUNS)}
+    memory.on_reply("1", [run("missed", RunState.MISSED)], 0)
     assert "missed" not in {known.run.nonce for known in memory.all()}
-    memory.show("1", [run("x", age_ms=100 + n, job=f"j{n}") for n in range(MOST_JOBS + 5)], 0)
-    assert len(memory.jobs()) == MOST_JOBS
-    assert memory.of("j", "default")
+    memory.on_reply("1", [run("x", age_ms=100 + n, job=f"j{n}") for n in range(MAX_JOBS + 5)], 0)
+    assert len(memory.jobs()) == MAX_JOBS
+    assert memory.runs_of("j", "default")
 
 
 def test_a_job_whose_only_tick_was_forgotten_is_forgotten_too() -> None:
     """It stands in nobody's way when another job needs room."""
-    memory = Memory()
-    memory.show("1", [run("m", RunState.MISSED, job="once-missed")], 0)
+    memory = RunCache()
+    memory.on_reply("1", [run("m", RunState.MISSED, job="once-missed")], 0)
     memory.forget_missed(())
     assert memory.jobs() == []

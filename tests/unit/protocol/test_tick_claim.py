@@ -5,63 +5,82 @@ from dataclasses import replace
 
 import pytest
 
-from leader.protocol.calls import Holder
+from leader.protocol.calls import LeaseHolder
 from leader.protocol.events import NS_PER_MS
 from leader.protocol.gap import default_wait_ms
-from leader.protocol.quorum import Voters
-from leader.protocol.runs import REMEMBERED, ClaimTick, Look, Memory, Run, RunState, TickAnswer, TickVerdict
-from leader.protocol.tick_claim import Ask, Decision, Situation, Tick, Wish
+from leader.protocol.quorum import JointQuorum
+from leader.protocol.runs import (
+    MAX_CACHED_RUNS,
+    ClaimTick,
+    ReadRuns,
+    RunCache,
+    RunRecord,
+    RunState,
+    TickCallResult,
+    TickVerdict,
+)
+from leader.protocol.tick_claim import (
+    ClaimContext,
+    ClaimDecision,
+    ClaimRequest,
+    InstanceTickRequest,
+    TickClaimer,
+)
 
 NAMES = ("1", "2", "3")
 LEASE_MS = 10_000
 CALLED_MS = 1_790_000_000_000
-HOLDER = Holder("a", "i", 7)
+HOLDER = LeaseHolder("a", "i", 7)
 EVERYBODY = frozenset({"a", "b"})
 
 
-def wish(*, wait_ms: int = 20_000, overlaps: bool = True, reruns: bool = False) -> Wish:
+def wish(*, wait_ms: int = 20_000, overlaps: bool = True, reruns: bool = False) -> ClaimRequest:
     """What a call asks for, in few words."""
-    return Wish("report", "mine", "a", "default", CALLED_MS, 45_000, wait_ms, overlaps, reruns)
+    return ClaimRequest("report", "mine", "a", "default", CALLED_MS, 45_000, wait_ms, overlaps, reruns)
 
 
-def other(state: RunState = RunState.RUNNING, *, before_ms: int = 0) -> Run:
+def other(state: RunState = RunState.RUNNING, *, before_ms: int = 0) -> RunRecord:
     """A run of another call, made so long before by the clock of its node; what an instance says is wrong."""
-    return Run("report", "other", state, "b", "default", 6, CALLED_MS - before_ms, age_ms=3_600_000)
+    return RunRecord("report", "other", state, "b", "default", 6, CALLED_MS - before_ms, age_ms=3_600_000)
 
 
 class Driver:
     """A tick with its surroundings, and the moment."""
 
-    def __init__(self, asked: Wish, *, leads: bool, now_ms: int = 0) -> None:
+    def __init__(self, asked: ClaimRequest, *, leads: bool, now_ms: int = 0) -> None:
         self.now = now_ms * NS_PER_MS
         self.holder = HOLDER if leads else None
         self.answering = frozenset(NAMES)
         self.alive = self.seen_lately = EVERYBODY
-        self.memory = Memory()
-        self.tick = Tick(asked, Voters((NAMES,)), LEASE_MS, self.now, self.memory)
+        self.memory = RunCache()
+        self.tick = TickClaimer(asked, JointQuorum((NAMES,)), LEASE_MS, self.now, self.memory)
 
-    def step(self) -> list[Ask]:
+    def step(self) -> list[InstanceTickRequest]:
         """What is to be asked now."""
-        return self.tick.step(Situation(self.holder, self.answering, self.alive, self.seen_lately), self.now)
+        return self.tick.step(
+            ClaimContext(self.holder, self.answering, self.alive, self.seen_lately), self.now
+        )
 
-    def answer(self, instances: Iterable[str], verdict: TickVerdict, *runs: Run) -> list[Ask]:
+    def answer(
+        self, instances: Iterable[str], verdict: TickVerdict, *runs: RunRecord
+    ) -> list[InstanceTickRequest]:
         """Let these instances answer, and return what is asked next."""
         for name in instances:
-            self.memory.show(name, runs, self.now)
-            self.tick.hear(name, f"p{name}", TickAnswer(verdict, runs), self.now)
+            self.memory.on_reply(name, runs, self.now)
+            self.tick.on_reply(name, f"p{name}", TickCallResult(verdict, runs), self.now)
         return self.step()
 
-    def notice(self, run: Run) -> list[Ask]:
+    def notice(self, run: RunRecord) -> list[InstanceTickRequest]:
         """Let an instance publish a run, and return what is asked next."""
-        self.memory.notice(run, self.now)
-        self.tick.notice(run, self.now)
+        self.memory.on_published(run, self.now)
+        self.tick.on_published(run, self.now)
         return self.step()
 
     def is_decided(self) -> bool:
         """Whether there is a decision."""
         return self.tick.decision is not None
 
-    def pass_ms(self, milliseconds: int) -> list[Ask]:
+    def pass_ms(self, milliseconds: int) -> list[InstanceTickRequest]:
         """Let time pass, and return what is asked then."""
         self.now += milliseconds * NS_PER_MS
         return self.step()
@@ -76,7 +95,7 @@ def test_the_leader_claims_at_every_instance_and_wins_with_a_majority() -> None:
     assert driver.answer("12", TickVerdict.GRANTED) == []
     assert not driver.is_decided()
     driver.answer("3", TickVerdict.GRANTED)
-    assert driver.tick.decision is Decision.YOURS
+    assert driver.tick.decision is ClaimDecision.YOURS
     assert driver.tick.term == HOLDER.term
 
 
@@ -86,7 +105,7 @@ def test_an_instance_that_is_known_to_be_silent_is_not_waited_for() -> None:
     driver.answering = frozenset("12")
     driver.step()
     driver.answer("12", TickVerdict.GRANTED)
-    assert driver.tick.decision is Decision.YOURS
+    assert driver.tick.decision is ClaimDecision.YOURS
 
 
 def test_one_instance_that_knows_a_younger_start_is_enough_to_refuse() -> None:
@@ -95,8 +114,8 @@ def test_one_instance_that_knows_a_younger_start_is_enough_to_refuse() -> None:
     driver.step()
     driver.answer("12", TickVerdict.GRANTED)
     driver.answer("3", TickVerdict.STARTED, other())
-    assert driver.tick.decision is Decision.TAKEN
-    assert driver.tick.in_the_way == other()
+    assert driver.tick.decision is ClaimDecision.TAKEN
+    assert driver.tick.conflicting_run == other()
 
 
 def test_grants_do_not_win_once_the_leadership_is_over() -> None:
@@ -107,9 +126,9 @@ def test_grants_do_not_win_once_the_leadership_is_over() -> None:
     driver.holder = None
     asks = driver.answer("23", TickVerdict.GRANTED)
     assert not driver.is_decided()
-    assert all(isinstance(ask.operation, Look) for ask in asks)
+    assert all(isinstance(ask.operation, ReadRuns) for ask in asks)
     driver.answer(NAMES, TickVerdict.SEEN, wish().run(RunState.RUNNING, HOLDER.term))
-    assert driver.tick.decision is Decision.YOURS
+    assert driver.tick.decision is ClaimDecision.YOURS
 
 
 def test_a_claim_that_stood_already_is_ours_also_without_leading() -> None:
@@ -119,13 +138,13 @@ def test_a_claim_that_stood_already_is_ours_also_without_leading() -> None:
     driver.answer("12", TickVerdict.SEEN, wish().run(RunState.RUNNING, 7))
     assert not driver.is_decided()
     driver.answer("3", TickVerdict.SEEN)
-    assert driver.tick.decision is Decision.YOURS
+    assert driver.tick.decision is ClaimDecision.YOURS
 
 
 def test_who_does_not_lead_looks_at_once_and_then_every_beat() -> None:
     """Notices may be lost."""
     driver = Driver(wish(), leads=False)
-    assert [type(ask.operation) for ask in driver.step()] == [Look] * 3
+    assert [type(ask.operation) for ask in driver.step()] == [ReadRuns] * 3
     assert driver.answer(NAMES, TickVerdict.SEEN) == []
     assert driver.tick.wake_at == LEASE_MS * NS_PER_MS // 3
     assert len(driver.pass_ms(3334)) == 3
@@ -137,12 +156,12 @@ def test_a_waiter_leaves_when_an_instance_shows_a_start_within_the_gap(before_ms
     driver = Driver(wish(), leads=False)
     driver.step()
     driver.answer("12", TickVerdict.SEEN, other(RunState.DONE, before_ms=before_ms))
-    assert driver.tick.decision is Decision.TAKEN
+    assert driver.tick.decision is ClaimDecision.TAKEN
 
 
 def test_a_notice_is_reason_to_ask_at_once_and_decides_nothing() -> None:
     """What instances show counts; the start of another tick is no reason, however late its notice comes."""
-    for before_ms, asked, decision in ((0, NAMES, Decision.TAKEN), (50_000, (), None)):
+    for before_ms, asked, decision in ((0, NAMES, ClaimDecision.TAKEN), (50_000, (), None)):
         driver = Driver(wish(), leads=False)
         driver.step()
         assert driver.answer(NAMES, TickVerdict.SEEN) == []
@@ -155,45 +174,45 @@ def test_a_notice_is_reason_to_ask_at_once_and_decides_nothing() -> None:
 def test_a_start_that_was_published_and_lost_stands_in_the_way() -> None:
     """Enough instances are asked after the notice, and none shows it: they have lost their data."""
     driver = Driver(wish(), leads=True)
-    driver.memory.notice(other(), driver.now)
+    driver.memory.on_published(other(), driver.now)
     driver.pass_ms(1)
     driver.answer("1", TickVerdict.GRANTED)
     assert not driver.is_decided()
     driver.answer("2", TickVerdict.GRANTED)
-    assert driver.tick.decision is Decision.TAKEN
+    assert driver.tick.decision is ClaimDecision.TAKEN
 
 
 def test_a_claim_names_all_starts_that_were_judged() -> None:
     """One that it did not know is shown to it, judged, and named in the claim that follows at once."""
     driver = Driver(wish(), leads=True)
-    driver.memory.show("1", [replace(other(before_ms=60_000), nonce="known")], driver.now)
+    driver.memory.on_reply("1", [replace(other(before_ms=60_000), nonce="known")], driver.now)
     (ask, *_) = driver.step()
     assert isinstance(ask.operation, ClaimTick)
-    assert ask.operation.judged == ("known",)
+    assert ask.operation.cleared == ("known",)
     (again,) = driver.answer("1", TickVerdict.STARTED, other(before_ms=120_000))
     assert isinstance(again.operation, ClaimTick)
-    assert (again.instance, again.operation.judged) == ("1", ("known", "other"))
+    assert (again.instance, again.operation.cleared) == ("1", ("known", "other"))
 
 
 def test_starts_that_are_too_many_to_be_remembered_are_judged_all_the_same() -> None:
     """An instance that went back to older data shows some that nobody else does."""
     driver = Driver(wish(), leads=True)
-    long_ago = replace(other(before_ms=60_000 * REMEMBERED * 2), age_ms=60_000 * REMEMBERED * 2)
+    long_ago = replace(other(before_ms=60_000 * MAX_CACHED_RUNS * 2), age_ms=60_000 * MAX_CACHED_RUNS * 2)
     later = [
         replace(other(before_ms=60_000 * n), age_ms=60_000 * n, nonce=f"later-{n}")
-        for n in range(1, REMEMBERED + 1)
+        for n in range(1, MAX_CACHED_RUNS + 1)
     ]
-    driver.memory.show("2", later, driver.now)
+    driver.memory.on_reply("2", later, driver.now)
     driver.step()
     (again,) = driver.answer("1", TickVerdict.STARTED, long_ago)
     assert isinstance(again.operation, ClaimTick)
-    assert "other" in again.operation.judged
+    assert "other" in again.operation.cleared
 
 
 @pytest.mark.parametrize("age_ms", [0, 60_000, -3_600_000])
 def test_the_clocks_of_instances_do_not_date_a_start(age_ms: int) -> None:
     """All of them may be set before this agent sees it; the clocks of the two callers say how it was."""
-    for before_ms, decision in ((2_000, Decision.TAKEN), (60_000, Decision.YOURS)):
+    for before_ms, decision in ((2_000, ClaimDecision.TAKEN), (60_000, ClaimDecision.YOURS)):
         driver = Driver(wish(), leads=True)
         driver.step()
         driver.answer(NAMES, TickVerdict.GRANTED, replace(other(before_ms=before_ms), age_ms=age_ms))
@@ -203,10 +222,10 @@ def test_the_clocks_of_instances_do_not_date_a_start(age_ms: int) -> None:
 def test_nothing_was_called_after_it_was_heard_of() -> None:
     """A node whose clock is far ahead has started what this one calls only now: that was another tick."""
     driver = Driver(wish(), leads=True, now_ms=3_600_000)
-    driver.memory.notice(other(), 0)
+    driver.memory.on_published(other(), 0)
     driver.step()
     driver.answer(NAMES, TickVerdict.GRANTED, other())
-    assert driver.tick.decision is Decision.YOURS
+    assert driver.tick.decision is ClaimDecision.YOURS
 
 
 def test_a_start_by_a_clock_that_is_ahead_is_of_this_tick_if_it_is_heard_of_now() -> None:
@@ -214,7 +233,7 @@ def test_a_start_by_a_clock_that_is_ahead_is_of_this_tick_if_it_is_heard_of_now(
     driver = Driver(wish(), leads=False)
     driver.step()
     driver.answer(NAMES, TickVerdict.SEEN, other(before_ms=-3_600_000))
-    assert driver.tick.decision is Decision.TAKEN
+    assert driver.tick.decision is ClaimDecision.TAKEN
 
 
 def test_a_job_of_that_name_in_another_election_is_another_job() -> None:
@@ -222,13 +241,14 @@ def test_a_job_of_that_name_in_another_election_is_another_job() -> None:
     driver = Driver(wish(), leads=True)
     driver.step()
     driver.answer(NAMES, TickVerdict.GRANTED, replace(other(), election="reports"))
-    assert driver.tick.decision is Decision.YOURS
+    assert driver.tick.decision is ClaimDecision.YOURS
 
 
 @pytest.mark.parametrize(
-    ("before_ms", "decision"), [(44_999, Decision.TAKEN), (45_000, Decision.YOURS), (-5_000, Decision.TAKEN)]
+    ("before_ms", "decision"),
+    [(44_999, ClaimDecision.TAKEN), (45_000, ClaimDecision.YOURS), (-5_000, ClaimDecision.TAKEN)],
 )
-def test_the_gap_is_counted_from_call_to_call(before_ms: int, decision: Decision) -> None:
+def test_the_gap_is_counted_from_call_to_call(before_ms: int, decision: ClaimDecision) -> None:
     """A tick that was claimed late costs the next one nothing, and a late claim is still of its own tick."""
     driver = Driver(wish(), leads=False)
     driver.step()
@@ -250,12 +270,12 @@ def test_a_call_that_is_asked_again_is_as_old_as_at_first() -> None:
 
 
 @pytest.mark.parametrize("run", [other(before_ms=45_000), other(RunState.MISSED)])
-def test_an_older_start_and_a_missed_tick_stand_in_nobodys_way(run: Run) -> None:
+def test_an_older_start_and_a_missed_tick_stand_in_nobodys_way(run: RunRecord) -> None:
     """They belong to another tick, or are no start."""
     driver = Driver(wish(), leads=True)
     driver.step()
     driver.answer(NAMES, TickVerdict.GRANTED, run)
-    assert driver.tick.decision is Decision.YOURS
+    assert driver.tick.decision is ClaimDecision.YOURS
 
 
 def test_a_waiter_that_becomes_the_leader_claims_at_once() -> None:
@@ -276,12 +296,12 @@ def test_a_look_that_shows_our_claim_once_we_lead_again_needs_no_claim_there() -
     driver.answer("1", TickVerdict.SEEN, wish().run(RunState.RUNNING, HOLDER.term))
     driver.answer("23", TickVerdict.SEEN)
     driver.answer("23", TickVerdict.GRANTED)
-    assert driver.tick.decision is Decision.YOURS
+    assert driver.tick.decision is ClaimDecision.YOURS
 
 
 def test_a_claim_of_the_process_before_keeps_its_term() -> None:
     """The job gets the fencing token that it was claimed with, and the ledger as well."""
-    for seen, decision in ((NAMES, Decision.YOURS), ("1", Decision.MISSED)):
+    for seen, decision in ((NAMES, ClaimDecision.YOURS), ("1", ClaimDecision.MISSED)):
         driver = Driver(wish(wait_ms=0), leads=False)
         driver.step()
         driver.answer(set(NAMES) - set(seen), TickVerdict.SEEN)
@@ -299,7 +319,7 @@ def test_patience_ends_with_a_missed_tick_when_no_claim_was_seen() -> None:
     driver.pass_ms(3334)
     driver.answer(NAMES, TickVerdict.SEEN)
     driver.pass_ms(20_000)
-    assert driver.tick.decision is Decision.MISSED
+    assert driver.tick.decision is ClaimDecision.MISSED
     report = driver.tick.report(driver.now)
     assert report is not None
     assert (report.run.state, report.gap_ms) == (RunState.MISSED, 45_000)
@@ -311,7 +331,7 @@ def test_no_patience_still_lets_the_leader_try_once() -> None:
     assert len(driver.step()) == 3
     assert not driver.is_decided()
     driver.answer(NAMES, TickVerdict.GRANTED)
-    assert driver.tick.decision is Decision.YOURS
+    assert driver.tick.decision is ClaimDecision.YOURS
 
 
 def test_what_was_written_and_not_won_is_told_as_interrupted() -> None:
@@ -319,11 +339,11 @@ def test_what_was_written_and_not_won_is_told_as_interrupted() -> None:
     driver = Driver(wish(wait_ms=0), leads=True)
     driver.step()
     driver.answer("1", TickVerdict.GRANTED)
-    driver.tick.miss("2", driver.now)
-    driver.tick.miss("3", driver.now)
+    driver.tick.on_timeout("2", driver.now)
+    driver.tick.on_timeout("3", driver.now)
     driver.answering = frozenset("1")
     driver.step()
-    assert driver.tick.decision is Decision.MISSED
+    assert driver.tick.decision is ClaimDecision.MISSED
     report = driver.tick.report(driver.now)
     assert report is not None
     assert report.run.state is RunState.INTERRUPTED
@@ -338,7 +358,7 @@ def test_a_claim_at_an_instance_that_lost_its_data_raises_no_alarm_about_a_tick_
     driver.step()
     driver.answer("1", TickVerdict.GRANTED)
     driver.answer("2", TickVerdict.STARTED, other(state))
-    assert driver.tick.decision is Decision.TAKEN
+    assert driver.tick.decision is ClaimDecision.TAKEN
     assert told(driver) is RunState.TAKEN
 
 
@@ -348,7 +368,7 @@ def test_what_was_cut_off_by_a_claim_is_told_until_that_is_known_to_be_won() -> 
     driver.step()
     driver.answer("1", TickVerdict.GRANTED)
     driver.answer("2", TickVerdict.STARTED, other())
-    assert (driver.tick.decision, told(driver)) == (Decision.TAKEN, RunState.INTERRUPTED)
+    assert (driver.tick.decision, told(driver)) == (ClaimDecision.TAKEN, RunState.INTERRUPTED)
     driver.answer("3", TickVerdict.STARTED, other())
     assert told(driver) is RunState.TAKEN
 
@@ -359,7 +379,7 @@ def test_a_claim_that_gave_way_itself_takes_no_tick_from_another() -> None:
     driver.step()
     driver.answer("1", TickVerdict.GRANTED)
     driver.answer("23", TickVerdict.STARTED, other(RunState.TAKEN))
-    assert (driver.tick.decision, told(driver)) == (Decision.TAKEN, RunState.INTERRUPTED)
+    assert (driver.tick.decision, told(driver)) == (ClaimDecision.TAKEN, RunState.INTERRUPTED)
 
 
 def test_a_claim_that_is_told_as_cut_off_everywhere_was_not_won() -> None:
@@ -368,7 +388,7 @@ def test_a_claim_that_is_told_as_cut_off_everywhere_was_not_won() -> None:
     driver.step()
     driver.answer("1", TickVerdict.GRANTED)
     driver.answer("23", TickVerdict.STARTED, other(RunState.INTERRUPTED))
-    assert (driver.tick.decision, told(driver)) == (Decision.TAKEN, RunState.INTERRUPTED)
+    assert (driver.tick.decision, told(driver)) == (ClaimDecision.TAKEN, RunState.INTERRUPTED)
 
 
 def told(driver: Driver) -> RunState | None:
@@ -382,7 +402,7 @@ def test_an_unanswered_claim_is_sent_again_at_once() -> None:
     driver = Driver(wish(), leads=True)
     first = driver.step()[0].operation
     driver.pass_ms(LEASE_MS // 10)
-    driver.tick.miss("1", driver.now)
+    driver.tick.on_timeout("1", driver.now)
     (again,) = driver.step()
     assert isinstance(first, ClaimTick)
     assert isinstance(again.operation, ClaimTick)
@@ -395,7 +415,7 @@ def test_an_instance_that_refuses_every_connection_is_asked_again_after_a_while(
     driver = Driver(wish(), leads=False)
     driver.step()
     driver.answer("12", TickVerdict.SEEN)
-    driver.tick.miss("3", driver.now)
+    driver.tick.on_timeout("3", driver.now)
     assert driver.step() == []
     assert driver.tick.wake_at == LEASE_MS * NS_PER_MS // 30
     assert [ask.instance for ask in driver.pass_ms(334)] == ["3"]
@@ -403,10 +423,10 @@ def test_an_instance_that_refuses_every_connection_is_asked_again_after_a_while(
 
 def test_a_tick_that_must_not_overlap_looks_before_it_claims() -> None:
     """A run on a node that may live refuses it; one on a node that has long been silent does not."""
-    for seen_lately, decision in ((EVERYBODY, Decision.OVERLAPS), (frozenset({"a"}), None)):
+    for seen_lately, decision in ((EVERYBODY, ClaimDecision.OVERLAPS), (frozenset({"a"}), None)):
         driver = Driver(wish(overlaps=False), leads=True)
         driver.alive, driver.seen_lately = frozenset("a"), seen_lately
-        assert [type(ask.operation) for ask in driver.step()] == [Look] * 3
+        assert [type(ask.operation) for ask in driver.step()] == [ReadRuns] * 3
         asks = driver.answer(NAMES, TickVerdict.SEEN, other(before_ms=100_000))
         assert driver.tick.decision is decision
         assert [type(ask.operation) for ask in asks] == ([] if decision else [ClaimTick] * 3)
@@ -421,11 +441,11 @@ def test_an_interrupted_run_is_passed_over_only_by_who_may_run_it_twice() -> Non
         driver.answer(NAMES, TickVerdict.STARTED, run)
         (ask, *_) = driver.pass_ms(LEASE_MS // 3)
         assert isinstance(ask.operation, ClaimTick)
-        assert "other" in ask.operation.judged
+        assert "other" in ask.operation.cleared
         driver = Driver(wish(), leads=True)
         driver.step()
         driver.answer(NAMES, TickVerdict.STARTED, run)
-        assert driver.tick.decision is Decision.TAKEN
+        assert driver.tick.decision is ClaimDecision.TAKEN
 
 
 def test_who_may_run_it_again_waits_while_the_run_may_yet_turn_out_interrupted() -> None:
@@ -435,7 +455,7 @@ def test_who_may_run_it_again_waits_while_the_run_may_yet_turn_out_interrupted()
     driver.answer(NAMES, TickVerdict.SEEN, other())
     assert not driver.is_decided()
     driver.notice(other(RunState.FAILED))
-    assert driver.tick.decision is Decision.TAKEN
+    assert driver.tick.decision is ClaimDecision.TAKEN
 
 
 @pytest.mark.parametrize(

@@ -5,13 +5,13 @@ from typing import Any
 
 import pytest
 
-from leader.server.http import Request, Response
-from leader.server.peers import Peer
+from leader.server.http import HttpRequest, HttpResponse
+from leader.server.peers import PeerCredentials
 from leader.server.routes import respond
-from leader.server.source import StepDown, Work
+from leader.server.source import RunningWork, StepDownRequest
 from tests.unit.api.fakes import HandmadeSource
 
-OPERATOR = Peer(pid=7, uid=0, gid=0, groups=frozenset({0}))
+OPERATOR = PeerCredentials(pid=7, uid=0, gid=0, groups=frozenset({0}))
 STEP_DOWN = "/v1/elections/default/step-down"
 
 
@@ -20,9 +20,9 @@ async def ask(
 ) -> tuple[int, dict[str, Any]]:
     """Status and document of the answer."""
     data = b"" if body is None else json.dumps(body).encode()
-    response: Response = respond(source, Request(method, target, data, OPERATOR))
-    if response.later is not None:
-        response = await response.later()
+    response: HttpResponse = respond(source, HttpRequest(method, target, data, OPERATOR))
+    if response.produce is not None:
+        response = await response.produce()
     return response.status, json.loads(response.body)
 
 
@@ -35,7 +35,7 @@ async def test_a_step_down_is_carried_out_as_it_was_ordered() -> None:
     )
     order = {"to": "web-3", "drain": True, "force": True, "timeout_ms": 1500}
     assert (await ask(source, STEP_DOWN, order))[1]["successor"] == "web-3"
-    assert source.operator.orders[1] == StepDown("default", "web-3", True, True, 1500)
+    assert source.operator.orders[1] == StepDownRequest("default", "web-3", True, True, 1500)
     assert source.operator.orders[0].to is None
 
 
@@ -104,7 +104,7 @@ async def test_what_runs_is_told_and_a_drain_lets_no_guard_join() -> None:
     source = HandmadeSource()
     path = "/v1/elections/default/work"
     assert await ask(source, path, method="GET") == (200, {"election": "default", "running": ""})
-    source.operator.running = Work("default", 2, ("archive", "report"))
+    source.operator.running = RunningWork("default", 2, ("archive", "report"))
     said = "2 commands or blocks under `leader run` and job archive and job report"
     assert (await ask(source, path, method="GET"))[1]["running"] == said
     source.operator.draining = True

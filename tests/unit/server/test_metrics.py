@@ -2,9 +2,9 @@
 
 from prometheus_client.parser import text_string_to_metric_families
 
-from leader.server.http import Request
+from leader.server.http import HttpRequest
 from leader.server.routes import respond
-from leader.server.source import Figures, Histogram
+from leader.server.source import AgentCounters, LatencyHistogram
 from tests.unit.api.fakes import HandmadeSource
 
 Samples = dict[tuple[str, tuple[tuple[str, str], ...]], float]
@@ -12,7 +12,7 @@ Samples = dict[tuple[str, tuple[tuple[str, str], ...]], float]
 
 def samples(source: HandmadeSource) -> Samples:
     """Every sample by its name and labels."""
-    response = respond(source, Request("GET", "/metrics"))
+    response = respond(source, HttpRequest("GET", "/metrics"))
     assert response.status == 200
     return {
         (sample.name, tuple(sorted(sample.labels.items()))): sample.value
@@ -31,12 +31,12 @@ def test_every_counter_of_an_election_is_there_before_anything_happened() -> Non
 
 def test_what_was_counted_is_told() -> None:
     """By election and cause, by job and result, by kind."""
-    counted = Figures(
+    counted = AgentCounters(
         gained={"default": 3},
         lost={("default", "paused"): 2},
         incidents={"frozen": 1},
         runs={("report", "missed"): 4},
-        round_trips={"unknown": Histogram(((0.1, 1),), 1, 0.1)},
+        round_trips={"unknown": LatencyHistogram(((0.1, 1),), 1, 0.1)},
     )
     told = samples(HandmadeSource(counted=counted))
     assert told["leader_leaderships_gained_total", (("election", "default"),)] == 3

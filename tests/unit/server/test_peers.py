@@ -10,7 +10,12 @@ from pathlib import Path
 
 import pytest
 
-from leader.server.peers import Peer, peer, why_forbidden, why_not_claim
+from leader.server.peers import (
+    PeerCredentials,
+    claim_denial_reason,
+    control_denial_reason,
+    read_peer_credentials,
+)
 
 WITH_GROUPS = """
 import os, socket, sys
@@ -28,7 +33,7 @@ def test_this_process_is_its_own_peer() -> None:
     ours, theirs = socket.socketpair()
     with ours, theirs:
         groups = frozenset(os.getgroups()) | {os.getgid()}
-        assert peer(ours) == Peer(os.getpid(), os.getuid(), os.getgid(), groups)
+        assert read_peer_credentials(ours) == PeerCredentials(os.getpid(), os.getuid(), os.getgid(), groups)
 
 
 @pytest.mark.needs("root")
@@ -54,30 +59,32 @@ def test_supplementary_groups_count_up_to_256(groups: list[int], seen: set[int])
         with subprocess.Popen(command) as client:
             accepted, _ = listening.accept()
             with accepted:
-                assert peer(accepted) == Peer(client.pid, 4321, 1234, frozenset(seen))
+                assert read_peer_credentials(accepted) == PeerCredentials(
+                    client.pid, 4321, 1234, frozenset(seen)
+                )
 
 
 def test_what_is_no_socket_of_this_machine_is_an_error() -> None:
     """Nobody is taken for user 0 by accident."""
     with socket.socket(socket.AF_INET) as sock, pytest.raises(OSError, match=r"."):
-        peer(sock)
+        read_peer_credentials(sock)
 
 
-NOBODY = Peer(1, pwd.getpwnam("nobody").pw_uid, 65534, frozenset({65534}))
+NOBODY = PeerCredentials(1, pwd.getpwnam("nobody").pw_uid, 65534, frozenset({65534}))
 
 
 def test_a_user_of_jobs_may_claim_and_change_nothing_else() -> None:
     """By name; others are told of the key first, and then of the group."""
-    assert why_not_claim(NOBODY, "games", ("www-data", "nobody")) == ""
-    assert why_forbidden(NOBODY, "games") == (
+    assert claim_denial_reason(NOBODY, "games", ("www-data", "nobody")) == ""
+    assert control_denial_reason(NOBODY, "games") == (
         "user nobody may not do this: put it in the group games: adduser nobody games"
     )
-    told = why_not_claim(NOBODY, "games", ("www-data",))
+    told = claim_denial_reason(NOBODY, "games", ("www-data",))
     assert told.index("add it to [jobs] users") < told.index("adduser nobody games")
-    assert why_not_claim(None, "games", ("nobody",)), "who is not known is nobody's user"
+    assert claim_denial_reason(None, "games", ("nobody",)), "who is not known is nobody's user"
 
 
 def test_a_group_that_this_machine_lacks_is_to_be_made_first() -> None:
     """The advice can be typed as it stands."""
-    told = why_forbidden(NOBODY, "no-such-group")
+    told = control_denial_reason(NOBODY, "no-such-group")
     assert told.endswith("groupadd no-such-group && adduser nobody no-such-group")

@@ -9,7 +9,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from leader.server import probes
-from leader.server.probes import Plain
+from leader.server.probes import ProbeRequest
 from tests.unit.api.fakes import HandmadeSource, serving
 from tests.unit.api.talking import PATIENCE_S, connected
 
@@ -109,25 +109,25 @@ def test_plain_requests_are_answered_as_h11_answers_them(path: Path, sent: bytes
 @pytest.mark.parametrize(
     ("sent", "read"),
     [
-        (b"GET /leader HTTP/1.0\r\n\r\n", Plain("GET", "/leader", closes=True)),
-        (b"OPTIONS /leader HTTP/1.0\r\nhost: a\r\n\r\n", Plain("OPTIONS", "/leader", closes=True)),
+        (b"GET /leader HTTP/1.0\r\n\r\n", ProbeRequest("GET", "/leader", closes=True)),
+        (b"OPTIONS /leader HTTP/1.0\r\nhost: a\r\n\r\n", ProbeRequest("OPTIONS", "/leader", closes=True)),
         (
             b"GET /leader HTTP/1.0\r\nHost: h:8009\r\nUser-Agent: ApacheBench/2.3\r\nAccept: */*\r\n\r\n",
-            Plain("GET", "/leader", closes=True),
+            ProbeRequest("GET", "/leader", closes=True),
         ),
         (
             b"GET /leader HTTP/1.1\r\nHost: [::1]:8009\r\nUser-Agent: curl/8\r\nAccept: */*\r\n\r\n",
-            Plain("GET", "/leader", closes=False),
+            ProbeRequest("GET", "/leader", closes=False),
         ),
         (
             b"HEAD /v1/elections/reports/leader HTTP/1.1\r\nHost: leader\r\nConnection: close\r\n\r\n",
-            Plain("HEAD", "/v1/elections/reports/leader", closes=True),
+            ProbeRequest("HEAD", "/v1/elections/reports/leader", closes=True),
         ),
     ],
 )
-def test_what_load_balancers_and_is_leader_ask_is_plain(sent: bytes, read: Plain) -> None:
+def test_what_load_balancers_and_is_leader_ask_is_plain(sent: bytes, read: ProbeRequest) -> None:
     """The short cut is taken: HAProxy's checks, ab, curl, and the command's own question."""
-    assert probes.read(sent) == read
+    assert probes.parse_probe(sent) == read
 
 
 @pytest.mark.parametrize(
@@ -139,9 +139,9 @@ def test_what_load_balancers_and_is_leader_ask_is_plain(sent: bytes, read: Plain
         b"GET /leader HTTP/1.0\r\n\r\nGET /leader HTTP/1.0\r\n\r\n",
         b"GET /leader HTTP/1.0\r\n",
         b"GET /v1/elections/a%2Fb/leader HTTP/1.0\r\n\r\n",
-        b"GET /leader HTTP/1.0\r\nAccept: " + b"x" * probes.LONGEST + b"\r\n\r\n",
+        b"GET /leader HTTP/1.0\r\nAccept: " + b"x" * probes.MAX_PROBE_BYTES + b"\r\n\r\n",
     ],
 )
 def test_anything_else_is_left_to_h11(sent: bytes) -> None:
     """What is half there, two at once, with a body, escaped, too long or wrong."""
-    assert probes.read(sent) is None
+    assert probes.parse_probe(sent) is None

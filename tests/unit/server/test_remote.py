@@ -12,9 +12,9 @@ import pytest
 from leader.errors import ConfigurationError
 from leader.protocol.snapshot import AgentView
 from leader.server import binding
-from leader.server.binding import Door, bind_socket
-from leader.server.limits import REMOTE, Limits
-from leader.server.server import Server
+from leader.server.binding import TcpListener, bind_socket
+from leader.server.limits import TCP_LIMITS, ServerLimits
+from leader.server.server import ApiServer
 from tests.support.polling import eventually
 from tests.support.ports import free_port
 from tests.unit.api.fakes import HandmadeSource
@@ -45,10 +45,10 @@ class Costly(HandmadeSource):
 
 
 @asynccontextmanager
-async def served(path: Path, source: HandmadeSource, limits: Limits = REMOTE) -> AsyncIterator[int]:
+async def served(path: Path, source: HandmadeSource, limits: ServerLimits = TCP_LIMITS) -> AsyncIterator[int]:
     """A server on a Unix socket and on TCP; the port."""
     listening, port = bind_socket(path), free_port()
-    door, server = Door.opened(f"127.0.0.1:{port}"), Server(source)
+    door, server = TcpListener.open(f"127.0.0.1:{port}"), ApiServer(source)
     assert door.listening is not None
     server.serve(listening)
     server.serve_remotely(door.listening, limits)
@@ -73,7 +73,7 @@ async def ask(port: int, target: str, method: str = "GET") -> bytes:
 async def test_any_number_of_scrapes_costs_one_answer_in_each_round_of_the_loop(path: Path) -> None:
     """So the agent's own work has its turn after each: a stranger cannot delay a renewal by asking much."""
     source = Costly()
-    async with served(path, source, Limits(waiting=40)) as port:
+    async with served(path, source, ServerLimits(waiting=40)) as port:
         answers = await asyncio.gather(*(ask(port, "/v1/status") for _ in range(30)))
     assert all(answer.startswith(b"HTTP/1.1 200 OK") for answer in answers)
     assert (source.asked, source.most) == (30, 1)
@@ -82,7 +82,7 @@ async def test_any_number_of_scrapes_costs_one_answer_in_each_round_of_the_loop(
 async def test_followers_on_tcp_leave_room_on_the_unix_socket(path: Path) -> None:
     """Where strangers fill the streams of the one, jobs still find a guard's place on the other."""
     source = HandmadeSource()
-    async with asyncio.timeout(PATIENCE_S), served(path, source, Limits(streams=2)) as port:
+    async with asyncio.timeout(PATIENCE_S), served(path, source, ServerLimits(streams=2)) as port:
         followers = [await asyncio.open_connection("127.0.0.1", port) for _ in range(2)]
         for reader, writer in followers:
             writer.write(request("/v1/events"))
@@ -118,7 +118,7 @@ async def test_what_is_waited_for_is_not_to_be_had_over_the_network(path: Path) 
 
 async def test_a_full_port_makes_room_and_the_unix_socket_does_not_notice(path: Path) -> None:
     """As many silent strangers as there may be: a probe is answered once one was silent for too long."""
-    limits = Limits(connections=3, pressed_ms=50)
+    limits = ServerLimits(connections=3, evictable_ms=50)
     async with asyncio.timeout(PATIENCE_S), served(path, HandmadeSource(), limits) as port:
         silent = [await asyncio.open_connection("127.0.0.1", port) for _ in range(10)]
         assert (await get(path, "/leader")).startswith(b"HTTP/1.1 200 OK")
@@ -130,29 +130,29 @@ async def test_a_full_port_makes_room_and_the_unix_socket_does_not_notice(path: 
 def test_a_door_is_handed_on_and_moves_only_when_its_address_does() -> None:
     """What is executed next goes on at the same socket; another address is another one."""
     address = f"127.0.0.1:{free_port()}"
-    door = Door.opened(address)
-    assert door.moved(address, 0) is door
-    again = Door.inherited(door.handed_on())
+    door = TcpListener.open(address)
+    assert door.rebind(address, 0) is door
+    again = TcpListener.inherited(door.export_for_exec())
     assert again.address == address
     assert again.listening is not None
     assert door.listening is not None
     assert again.listening.getsockname() == door.listening.getsockname()
     door.listening.detach()
     again.close()
-    assert Door.opened("") == Door.inherited("") == Door()
+    assert TcpListener.open("") == TcpListener.inherited("") == TcpListener()
 
 
 def test_a_door_moves_to_another_address_with_the_same_port() -> None:
     """Both are open until the process is replaced; nobody else gets the port."""
     port = free_port()
-    door, other = Door.opened(f"127.0.0.1:{port}"), Door.opened(f"127.0.0.1:{free_port()}")
-    moved = door.moved(f"0.0.0.0:{port}", PATIENCE_S)
+    door, other = TcpListener.open(f"127.0.0.1:{port}"), TcpListener.open(f"127.0.0.1:{free_port()}")
+    moved = door.rebind(f"0.0.0.0:{port}", PATIENCE_S)
     try:
         assert moved.listening is not None
         door.close()
         socket.create_connection(("127.0.0.1", port), PATIENCE_S).close()
         with pytest.raises(ConfigurationError, match="Address already in use"):
-            other.moved(f"127.0.0.1:{port}", PATIENCE_S)
+            other.rebind(f"127.0.0.1:{port}", PATIENCE_S)
     finally:
         moved.close()
         other.close()
@@ -162,7 +162,7 @@ def test_a_door_moves_to_another_address_with_the_same_port() -> None:
 def test_an_address_that_is_not_this_machines_is_refused_in_a_sentence(address: str) -> None:
     """It names the address, and says what to do."""
     with pytest.raises(ConfigurationError, match=f"cannot listen at {address} .*set \\[api\\] listen"):
-        Door.opened(address)
+        TcpListener.open(address)
 
 
 def test_a_resolver_that_hangs_holds_up_no_reload(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -175,10 +175,10 @@ def test_a_resolver_that_hangs_holds_up_no_reload(monkeypatch: pytest.MonkeyPatc
         return system(host, port, type=type, flags=flags)
 
     monkeypatch.setattr(socket, "getaddrinfo", hang)
-    door = Door.opened(f"127.0.0.1:{free_port()}")
+    door = TcpListener.open(f"127.0.0.1:{free_port()}")
     try:
         with pytest.raises(ConfigurationError, match="no address of localhost was found"):
-            door.moved(f"localhost:{free_port()}", 0.01)
+            door.rebind(f"localhost:{free_port()}", 0.01)
         assert door.listening is not None
         assert door.listening.fileno() >= 0
     finally:
@@ -194,7 +194,7 @@ def test_a_resolver_that_gives_up_is_told_in_a_sentence(monkeypatch: pytest.Monk
 
     monkeypatch.setattr(socket, "getaddrinfo", give_up)
     with pytest.raises(ConfigurationError, match="cannot listen at localhost:80 "):
-        Door.opened("localhost:80")
+        TcpListener.open("localhost:80")
 
 
 def test_a_port_that_another_program_has_is_refused() -> None:
@@ -202,7 +202,7 @@ def test_a_port_that_another_program_has_is_refused() -> None:
     with socket.create_server(("127.0.0.1", 0)) as other:
         address = f"127.0.0.1:{other.getsockname()[1]}"
         with pytest.raises(ConfigurationError, match="Address already in use"):
-            Door.opened(address)
+            TcpListener.open(address)
 
 
 @pytest.mark.needs("root")
@@ -211,10 +211,10 @@ async def test_a_machine_that_vanishes_leaves_no_connection_behind(
     path: Path, monkeypatch: pytest.MonkeyPatch, says: bytes
 ) -> None:
     """Where nothing changes nothing is sent to it; the kernel asks for a sign of life, and ends the rest."""
-    for name in ("VANISHED_S", "PROBE_S"):
+    for name in ("KEEPALIVE_TIMEOUT_S", "PROBE_S"):
         monkeypatch.setattr(binding, name, 1)
     source = HandmadeSource()
-    async with asyncio.timeout(PATIENCE_S), served(path, source, Limits(streams=1)) as port:
+    async with asyncio.timeout(PATIENCE_S), served(path, source, ServerLimits(streams=1)) as port:
         before = descriptors()
         client = socket.create_connection(("127.0.0.1", port))
         client.sendall(says)

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from leader.server.http import Request, headers_of
+from leader.server.http import HttpRequest, headers_of
 from leader.server.routes import respond
 from tests.unit.api.fakes import HandmadeSource, serving
 from tests.unit.api.talking import get
@@ -18,7 +18,7 @@ def ask(
     source: HandmadeSource, target: str, method: str = "GET"
 ) -> tuple[int, dict[str, str], dict[str, Any]]:
     """Status, headers and document of one answer."""
-    response = respond(source, Request(method, target))
+    response = respond(source, HttpRequest(method, target))
     return response.status, dict(response.headers), json.loads(response.body)
 
 
@@ -117,7 +117,7 @@ async def test_what_other_agents_wrote_cannot_break_an_answer(path: Path) -> Non
 def test_the_page_renews_itself_only_if_asked_to() -> None:
     """By a header; nothing is stored, and a page that nobody meant is refused."""
     source = HandmadeSource()
-    response = respond(source, Request("GET", "/"))
+    response = respond(source, HttpRequest("GET", "/"))
     assert response.body.startswith(b"<!doctype html>")
     assert [name for name, _ in headers_of(response)] == [
         "Content-Type",
@@ -125,6 +125,6 @@ def test_the_page_renews_itself_only_if_asked_to() -> None:
         "Cache-Control",
         "Content-Security-Policy",
     ]
-    assert ("Refresh", "10") in respond(source, Request("GET", "/?every=10")).headers
+    assert ("Refresh", "10") in respond(source, HttpRequest("GET", "/?every=10")).headers
     for query in ("every=0", "every=-1", "every=10;url=//x.example", "every=99999", "other=10"):
-        assert respond(source, Request("GET", f"/?{query}")).status == 400
+        assert respond(source, HttpRequest("GET", f"/?{query}")).status == 400

@@ -2,13 +2,13 @@
 
 import asyncio
 
-from leader.server.server import Shared
+from leader.server.server import RequestCoalescer
 
 
 async def test_who_asks_while_it_is_under_way_shares_the_next_and_may_give_up() -> None:
     """Nobody is told what was found before he asked, and nobody who gives up stops the others."""
     begun, goes_on = 0, asyncio.Event()
-    shared: Shared[int] = Shared()
+    shared: RequestCoalescer[int] = RequestCoalescer()
 
     async def work() -> int:
         nonlocal begun

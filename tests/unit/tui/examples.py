@@ -4,15 +4,15 @@ from dataclasses import asdict, replace
 from typing import Any
 
 from leader.protocol.snapshot import (
-    UNSEEN,
+    NO_MAJORITY_SEEN,
     AgentView,
+    ElectionRole,
     ElectionView,
     InstanceView,
     JobView,
     LeadershipView,
     NodeView,
     PauseView,
-    Role,
     RunView,
     VitalsView,
     VoteView,
@@ -70,7 +70,7 @@ def node(name: str, role: str, priority: int = 100) -> NodeView:
 
 DEFAULT = ElectionView(
     election="default",
-    role=Role.CANDIDATE,
+    role=ElectionRole.CANDIDATE,
     leader="web-1",
     term=TERM,
     since_ms=192_000,
@@ -83,7 +83,7 @@ DEFAULT = ElectionView(
 )
 LED = replace(
     DEFAULT,
-    role=Role.HOLDER,
+    role=ElectionRole.HOLDER,
     leader="web-2",
     remaining_ms=8234,
     reason="",
@@ -92,7 +92,7 @@ LED = replace(
 )
 REPORTS = ElectionView(
     election="reports",
-    role=Role.OBSERVER,
+    role=ElectionRole.OBSERVER,
     leader="",
     term=0,
     since_ms=192_000,
@@ -207,7 +207,7 @@ NO_MAJORITY = replace(
         replace(
             DEFAULT,
             leader="",
-            unknown=UNSEEN,
+            unknown=NO_MAJORITY_SEEN,
             reason=FEW,
             takeover_in_ms=None,
             votes=(*(vote(name) for name in "ab"), *(vote(name, "unknown", "") for name in "cde")),
@@ -267,7 +267,7 @@ VACANT = replace(
     elections=tuple(
         replace(
             election,
-            role=Role.CANDIDATE,
+            role=ElectionRole.CANDIDATE,
             leader="",
             reason="nobody leads yet: the records must stand for one lease before they may be taken",
         )

@@ -8,8 +8,8 @@ from typing import Any
 from textual.pilot import Pilot
 
 from leader.protocol.snapshot import AgentView, HistoryView
-from leader.tui.top.app import Top
-from leader.tui.top.following import Away, Declined
+from leader.tui.top.app import TopApp
+from leader.tui.top.following import AgentOfflineError, RequestDeclinedError
 from tests.support.polling import eventually
 from tests.unit.tui.examples import CLUSTER, DEFAULT, LED, node
 
@@ -44,17 +44,17 @@ class FakeAgent:
 
     async def status(self) -> Mapping[str, Any]:
         if self.is_away:
-            raise Away("nobody")
+            raise AgentOfflineError("nobody")
         return asdict(self.view)
 
     async def history(self) -> Mapping[str, Any]:
         if self.is_away:
-            raise Away("nobody")
+            raise AgentOfflineError("nobody")
         return asdict(self.past)
 
     async def jobs(self) -> Mapping[str, Any]:
         if self.is_away:
-            raise Away("nobody")
+            raise AgentOfflineError("nobody")
         return {"jobs": [asdict(job) for job in self.view.jobs]}
 
     async def events(self) -> AsyncIterator[Mapping[str, Any]]:
@@ -83,22 +83,22 @@ class FakeAgent:
     def _done(self, call: str, answer: Mapping[str, Any]) -> Mapping[str, Any]:
         self.calls.append(call)
         if self.sentence:
-            raise Declined(self.sentence)
+            raise RequestDeclinedError(self.sentence)
         return answer
 
 
-def top(agent: FakeAgent, *, in_ascii: bool = False) -> Top:
+def top(agent: FakeAgent, *, in_ascii: bool = False) -> TopApp:
     """Top on clocks that stand still."""
-    return Top(agent, lambda: 0, lambda: WALL_MS, in_ascii=in_ascii)
+    return TopApp(agent, lambda: 0, lambda: WALL_MS, in_ascii=in_ascii)
 
 
-def screen(app: Top) -> str:
+def screen(app: TopApp) -> str:
     """What stands there, without blanks at the ends of lines."""
     strips = app.screen._compositor.render_strips()
     return "".join(f"{strip.text.rstrip()}\n" for strip in strips)
 
 
-async def shows(pilot: "Pilot[None]", app: Top, *texts: str) -> None:
+async def shows(pilot: "Pilot[None]", app: TopApp, *texts: str) -> None:
     """Return once all of this stands there."""
     await pilot.pause()
     await eventually(lambda: all(text in screen(app) for text in texts))

@@ -4,14 +4,14 @@ import io
 
 from rich.console import Console
 
-from leader.tui.table import Part, plain
+from leader.tui.table import OutputPart, format_plain
 from leader.tui.terminal import TerminalPage
 
 
-def render(*parts: Part, width: int | None) -> str:
+def render(*parts: OutputPart, width: int | None) -> str:
     """Draw without colour at this terminal width, or for a pipe if it is None."""
     if width is None:
-        return plain(*parts)
+        return format_plain(*parts)
     output = io.StringIO()
     Console(file=output, width=width, height=1, color_system=None).print(TerminalPage(parts), crop=False)
     return output.getvalue()

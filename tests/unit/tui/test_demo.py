@@ -4,14 +4,14 @@ from dataclasses import replace
 
 from rich.console import Console
 
-from leader.cli.output import plain
-from leader.tui.demo import InstanceLine, LiveView, NodeLine, ResultLine, closing_table, live
+from leader.tui.demo import DemoFrame, DemoNodeRow, DemoResultRow, DemoServerState, render_frame, result_table
+from leader.tui.table import format_plain
 
-VIEW = LiveView(
+VIEW = DemoFrame(
     headline="leader demo",
     lease_ms=2000,
-    nodes=[NodeLine("node-1", "candidate", 41, 0, 3), NodeLine("node-2", "holder", 42, 1000, 5)],
-    instances=[InstanceLine("a", "up", "node-2"), InstanceLine("b", "killed", "")],
+    nodes=[DemoNodeRow("node-1", "candidate", 41, 0, 3), DemoNodeRow("node-2", "holder", 42, 1000, 5)],
+    instances=[DemoServerState("a", "up", "node-2"), DemoServerState("b", "killed", "")],
     recent=[["node-1"], [], ["node-2"], ["node-1", "node-2"]],
     summary="4 ticks",
     chapter="one instance killed",
@@ -19,11 +19,11 @@ VIEW = LiveView(
 )
 
 
-def drawn(view: LiveView = VIEW) -> list[str]:
+def drawn(view: DemoFrame = VIEW) -> list[str]:
     """The lines of the display."""
     console = Console(width=1000, color_system=None, force_terminal=False)
     with console.capture() as capture:
-        console.print(live(view))
+        console.print(render_frame(view))
     return [line.rstrip() for line in capture.get().splitlines()]
 
 
@@ -35,7 +35,7 @@ def test_the_leader_is_shown_with_its_term_and_what_is_left_of_its_lease() -> No
 
 def test_a_node_whose_agent_is_down_is_shown_as_such() -> None:
     """It has no role."""
-    down = replace(VIEW, nodes=[NodeLine("node-1", "", 0, 0, 3)])
+    down = replace(VIEW, nodes=[DemoNodeRow("node-1", "", 0, 0, 3)])
     (line,) = (line for line in drawn(down) if line.startswith("node-1"))
     assert line.split()[:2] == ["node-1", "down"]
 
@@ -60,7 +60,7 @@ def test_it_fits_a_small_terminal() -> None:
     long = replace(VIEW, nodes=[VIEW.nodes[0], *VIEW.nodes], events=["x" * 200] * 19 + ["the end"])
     console = Console(width=80, force_terminal=True, color_system=None)
     with console.capture() as capture:
-        console.print(live(long))
+        console.print(render_frame(long))
     lines = capture.get().splitlines()
     assert len(lines) <= 24
     assert lines[-1].startswith("the end")
@@ -70,14 +70,14 @@ def test_an_event_has_the_whole_width_of_the_terminal() -> None:
     """None is cut where there is room."""
     console = Console(width=120, force_terminal=True, color_system=None)
     with console.capture() as capture:
-        console.print(live(replace(VIEW, events=["x" * 119])))
+        console.print(render_frame(replace(VIEW, events=["x" * 119])))
     assert capture.get().splitlines()[-1].rstrip() == "x" * 119
 
 
 def test_the_closing_table_says_what_failed() -> None:
     """Each promise with what was measured and allowed."""
-    lines = [ResultLine("a", "1 ms", "2 ms", good=True), ResultLine("b", "", "", good=False)]
-    assert [line.split() for line in plain(closing_table(lines)).splitlines()[1:]] == [
+    lines = [DemoResultRow("a", "1 ms", "2 ms", passed=True), DemoResultRow("b", "", "", passed=False)]
+    assert [line.split() for line in format_plain(result_table(lines)).splitlines()[1:]] == [
         ["a", "1", "ms", "2", "ms", "ok"],
         ["b", "-", "-", "failed"],
     ]

@@ -3,7 +3,7 @@
 import pytest
 
 from leader.sanitize import printable
-from leader.tui.formatting import brief, cell
+from leader.tui.formatting import cell, short_duration
 
 
 @pytest.mark.parametrize(
@@ -29,7 +29,7 @@ def test_a_duration_is_shown_briefly_and_never_longer_than_it_is(
     milliseconds: int | None, shown: str
 ) -> None:
     """Rounded down: what is left of a lease must not look longer."""
-    assert brief(milliseconds) == shown
+    assert short_duration(milliseconds) == shown
 
 
 def test_text_of_other_machines_cannot_steer_the_terminal() -> None:

@@ -6,9 +6,9 @@ import pytest
 from rich.cells import cell_len
 
 from leader.protocol.snapshot import HistoryView, IncidentView, JobView, RunView
-from leader.tui.top.overview import Known, overview, shares
-from leader.tui.top.past import happenings
-from leader.tui.top.rows import bar, curve, run_marks
+from leader.tui.top.overview import OverviewData, fair_shares, render_overview
+from leader.tui.top.past import build_timeline
+from leader.tui.top.rows import progress_bar, run_marks, sparkline
 from leader.tui.top.widgets import is_utf8
 from tests.unit.tui import examples
 from tests.unit.tui.examples import (
@@ -30,8 +30,8 @@ WELL = replace(HEALTHY, jobs=HEALTHY.jobs[:1])
 
 def drawn(view, size=(150, 41), past=PAST, away=""):
     """The lines of the overview."""
-    known = Known(view, HistoryView(past, ()), WALL_MS, away)
-    return ["".join(cell.text for cell in line).rstrip() for line in overview(known, size, 1)]
+    known = OverviewData(view, HistoryView(past, ()), WALL_MS, away)
+    return ["".join(cell.text for cell in line).rstrip() for line in render_overview(known, size, 1)]
 
 
 def row(lines, name):
@@ -106,8 +106,8 @@ def test_an_election_without_a_leader_says_for_how_long() -> None:
 @pytest.mark.parametrize("view", [HEALTHY, NO_MAJORITY, large(50, 200)], ids=["healthy", "cut off", "large"])
 def test_it_fits(view, size) -> None:
     """No line is too long, and no more of them than there is room for."""
-    known = Known(view, HistoryView(PAST, ()), WALL_MS)
-    lines = overview(known, size, 1)
+    known = OverviewData(view, HistoryView(PAST, ()), WALL_MS)
+    lines = render_overview(known, size, 1)
     assert len(lines) <= size[1]
     assert all(cell_len("".join(cell.text for cell in line).rstrip()) <= size[0] for line in lines)
 
@@ -150,16 +150,16 @@ def test_what_others_wrote_steers_no_terminal() -> None:
 
 def test_room_is_shared_by_what_is_wanted() -> None:
     """Who wants little gets all of it."""
-    assert shares([2, 50, 200], 32) == [2, 15, 15]
-    assert shares([2, 3], 10) == [2, 3]
+    assert fair_shares([2, 50, 200], 32) == [2, 15, 15]
+    assert fair_shares([2, 3], 10) == [2, 3]
 
 
 def test_figures_are_seen() -> None:
     """A lease that runs down, answers that take longer, runs that end badly."""
-    assert [bar(left, 10_000) for left in (0, 1, 5000, 10_000)] == [
+    assert [progress_bar(left, 10_000) for left in (0, 1, 5000, 10_000)] == [
         "▁" * 10, "▇" + "▁" * 9, "▇" * 5 + "▁" * 5, "▇" * 10,
     ]  # fmt: skip
-    assert curve((0.1, 0.5, 1, 4, 1000)) == "▁▁▂▄█"
+    assert sparkline((0.1, 0.5, 1, 4, 1000)) == "▁▁▂▄█"
     runs = [RunView("", state, "a", 1, 0, None, None) for state in ("running", "missed", "failed", "done")]
     assert run_marks(runs) == "✔✘○▸"
 
@@ -171,8 +171,8 @@ def test_the_past_is_told_in_sentences() -> None:
         for place, state, code in ((4, "running", None), (3, "done", 0), (2, "failed", 3), (1, "failed", 3))
     ]
     incident = IncidentView("frozen", "2026-11-25T07:30:00Z", 5, 3000, "the agent stood still for 3 s")
-    told = happenings(HistoryView(PAST, (incident,)), [JobView("report", "default", 0, 0, tuple(runs))])
-    assert [(one.at[11:16], one.sentence) for one in told] == [
+    told = build_timeline(HistoryView(PAST, (incident,)), [JobView("report", "default", 0, 0, tuple(runs))])
+    assert [(one.at[11:16], one.message) for one in told] == [
         ("07:30", "the agent stood still for 3 s"),
         ("07:13", "job report recovered on web-1"),
         ("07:11", "job report failed on web-1, exit 3"),
@@ -261,5 +261,5 @@ def test_a_paused_or_unhealthy_node_announces_no_takeover() -> None:
     """It will not claim the vacant election."""
     vacant = examples.VACANT
     for agent in (vacant, replace(vacant, pause=examples.PAUSED.pause), replace(vacant, unfit="disk full")):
-        screen = overview(Known(agent, HistoryView((), ()), 0), (110, 40), 1)
+        screen = render_overview(OverviewData(agent, HistoryView((), ()), 0), (110, 40), 1)
         assert any("may take over" in cell.text for line in screen for cell in line) is (agent is vacant)

@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from leader.tui.election import explanation
-from leader.tui.status import overview
-from leader.tui.table import Part
+from leader.tui.election import election_report
+from leader.tui.status import status_report
+from leader.tui.table import OutputPart
 from tests.unit.tui import examples
 from tests.unit.tui.examples import CLUSTER, DEFAULT, PAST
 from tests.unit.tui.rendering import render
@@ -20,18 +20,18 @@ from tests.unit.tui.rendering import render
 SNAPSHOTS = Path(__file__).parent / "snapshots"
 WIDTHS = (60, 80, 160, None)
 LEADING = replace(PAST[0], election="reports", node="web-2")
-PAGES: dict[str, Callable[[], list[Part]]] = {
-    "healthy": lambda: overview(examples.HEALTHY),
-    "instance-down": lambda: overview(CLUSTER),
-    "no-majority": lambda: overview(examples.NO_MAJORITY),
-    "paused": lambda: overview(examples.PAUSED),
-    "unfit": lambda: overview(examples.UNFIT),
-    "nobody-leads": lambda: overview(examples.VACANT),
-    "fifty-elections": lambda: overview(examples.large(50, 20)),
-    "explained-candidate": lambda: explanation(CLUSTER, DEFAULT, PAST),
-    "explained-leader": lambda: explanation(examples.HEALTHY, examples.HEALTHY.elections[2], [LEADING]),
-    "explained-paused": lambda: explanation(examples.PAUSED, examples.PAUSED.elections[0], PAST),
-    "explained-no-majority": lambda: explanation(examples.NO_MAJORITY, examples.NO_MAJORITY.elections[0]),
+PAGES: dict[str, Callable[[], list[OutputPart]]] = {
+    "healthy": lambda: status_report(examples.HEALTHY),
+    "instance-down": lambda: status_report(CLUSTER),
+    "no-majority": lambda: status_report(examples.NO_MAJORITY),
+    "paused": lambda: status_report(examples.PAUSED),
+    "unfit": lambda: status_report(examples.UNFIT),
+    "nobody-leads": lambda: status_report(examples.VACANT),
+    "fifty-elections": lambda: status_report(examples.large(50, 20)),
+    "explained-candidate": lambda: election_report(CLUSTER, DEFAULT, PAST),
+    "explained-leader": lambda: election_report(examples.HEALTHY, examples.HEALTHY.elections[2], [LEADING]),
+    "explained-paused": lambda: election_report(examples.PAUSED, examples.PAUSED.elections[0], PAST),
+    "explained-no-majority": lambda: election_report(examples.NO_MAJORITY, examples.NO_MAJORITY.elections[0]),
 }
 
 

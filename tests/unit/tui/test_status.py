@@ -2,21 +2,21 @@
 
 from dataclasses import replace
 
-from leader.cli.output import plain
 from leader.protocol.snapshot import AgentView, ElectionView
-from leader.tui.election import explanation
-from leader.tui.status import overview
+from leader.tui.election import election_report
+from leader.tui.status import status_report
+from leader.tui.table import format_plain
 from tests.unit.tui.examples import CLUSTER, DEFAULT, LED, PAST, PAUSE, REPORTS, node
 
 
 def told(view: AgentView = CLUSTER) -> str:
     """The whole cluster as plain text."""
-    return plain(*overview(view))
+    return format_plain(*status_report(view))
 
 
 def explained(election: ElectionView, view: AgentView = CLUSTER) -> str:
     """One election as plain text."""
-    return plain(*explanation(view, election, PAST))
+    return format_plain(*election_report(view, election, PAST))
 
 
 def row(text: str, first: str) -> list[str]:
@@ -31,9 +31,9 @@ def test_nodes_whose_clocks_are_far_apart_are_told() -> None:
     ahead = replace(second, ahead_s=62, seen_ms_ago=0)
     view = replace(CLUSTER, nodes=(replace(first, ahead_s=0, seen_ms_ago=0), ahead, *others))
     told = f"the clock of {second.name} is 62 s ahead of that of {first.name}: "
-    assert told in plain(*overview(view))
+    assert told in format_plain(*status_report(view))
     gone = replace(view, nodes=(view.nodes[0], replace(ahead, seen_ms_ago=view.lease_ms)))
-    assert told not in plain(*overview(gone))
+    assert told not in format_plain(*status_report(gone))
 
 
 def test_the_first_lines_tell_cluster_node_and_how_many_instances_may_still_fail() -> None:

@@ -6,23 +6,25 @@ import sys
 import pytest
 
 from leader.tui.formatting import cell
-from leader.tui.table import Cell, Column, Table
+from leader.tui.table import StyledText, TableColumn, TableData
 from leader.tui.terminal import print_page
 from tests.unit.tui.rendering import render
 
 
-def table(*notes: str) -> Table:
+def table(*notes: str) -> TableData:
     """Names that may be cut, numbers that may be left out, notes that may go below."""
-    shown = Table(
-        Column("NAME", min_width=6), Column("KEPT"), Column("FIRST", rank=2), Column("LAST", rank=1),
-        Column("NOTE", is_note=True),
+    shown = TableData(
+        TableColumn("NAME", min_width=6), TableColumn("KEPT"), TableColumn("FIRST", rank=2), TableColumn("LAST", rank=1),
+        TableColumn("NOTE", is_note=True),
     )  # fmt: skip
     for note in notes:
-        shown.add_row(Cell("a-long-name"), Cell("k"), Cell("f"), Cell("l"), Cell(note))
+        shown.add_row(
+            StyledText("a-long-name"), StyledText("k"), StyledText("f"), StyledText("l"), StyledText(note)
+        )
     return shown
 
 
-def drawn(shown: Table, width: int | None) -> list[str]:
+def drawn(shown: TableData, width: int | None) -> list[str]:
     """Its lines."""
     return render(shown, width=width).splitlines()
 
@@ -72,33 +74,38 @@ def test_no_line_is_longer_than_the_terminal_is_wide(width: int) -> None:
 
 def test_a_column_that_tells_nothing_takes_no_room_on_a_terminal() -> None:
     """Piped it stays, so that columns can be counted."""
-    empty = Table(Column("A"), Column("B", rank=1))
-    empty.add_row(Cell("1"), Cell("-"))
+    empty = TableData(TableColumn("A"), TableColumn("B", rank=1))
+    empty.add_row(StyledText("1"), StyledText("-"))
     assert drawn(empty, 80) == ["A", "1"]
     assert drawn(empty, None) == ["A  B", "1  -"]
 
 
 def test_wide_and_combined_characters_are_counted_as_they_stand() -> None:
     """Two columns for one, and none for an accent of its own."""
-    wide = Table(Column("A", min_width=3), Column("B"))
+    wide = TableData(TableColumn("A", min_width=3), TableColumn("B"))
     for name in ("日本語", "e\u0301"):
-        wide.add_row(Cell(name), Cell("x"))
+        wide.add_row(StyledText(name), StyledText("x"))
     assert drawn(wide, None) == drawn(wide, 80) == ["A       B", "日本語  x", "e\u0301       x"]
     assert drawn(wide, 8)[1] == "日本…  x"
 
 
 def test_a_word_longer_than_the_line_is_broken() -> None:
     """A path has no spaces."""
-    assert render(Cell("see /a/very/long/path"), width=8).splitlines() == ["see", "/a/very/", "long/pat", "h"]
+    assert render(StyledText("see /a/very/long/path"), width=8).splitlines() == [
+        "see",
+        "/a/very/",
+        "long/pat",
+        "h",
+    ]
 
 
 @pytest.mark.parametrize("width", [32, 200])
 def test_text_is_never_markup(width: int, capsys: pytest.CaptureFixture[str]) -> None:
     """Tags, emoji codes and numbers stay literal in paragraphs, headers, cells and notes."""
     text = "[red]a[/b] :smile: 42 \\[x]"
-    literal = Table(Column(text), Column("NOTE", is_note=True))
-    literal.add_row(Cell(text), Cell(text))
-    print_page([Cell(text), literal], width, colour=True)
+    literal = TableData(TableColumn(text), TableColumn("NOTE", is_note=True))
+    literal.add_row(StyledText(text), StyledText(text))
+    print_page([StyledText(text), literal], width, colour=True)
     assert capsys.readouterr().out.count(text) == 4
 
 
@@ -106,7 +113,7 @@ def test_text_is_never_markup(width: int, capsys: pytest.CaptureFixture[str]) ->
 @pytest.mark.parametrize("width", [1, 5, 80])
 def test_a_row_is_one_line_whatever_its_text(name: str, width: int) -> None:
     """Notes are matched to their rows by line."""
-    odd = Table(Column("NAME"), Column("NOTE", is_note=True))
+    odd = TableData(TableColumn("NAME"), TableColumn("NOTE", is_note=True))
     odd.add_row(cell(name), cell(""))
     assert render(odd, width=width).count("\n") == 2
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from leader.protocol.snapshot import HistoryView
-from leader.tui.top.app import AWAY
+from leader.tui.top.app import OFFLINE_MESSAGE
 from tests.support.polling import eventually
 from tests.unit.tui.examples import CLUSTER, DEFAULT, HEALTHY, NO_MAJORITY, PAST
 from tests.unit.tui.fakes import LARGE, LEADING, FakeAgent, screen, shows, top
@@ -174,15 +174,15 @@ async def test_an_agent_that_is_away_leaves_the_last_state_dimmed_and_comes_back
     async with app.run_test(size=(80, 24)) as pilot:
         await shows(pilot, app, "default")
         agent.go_away()
-        await shows(pilot, app, AWAY, "default ")
+        await shows(pilot, app, OFFLINE_MESSAGE, "default ")
         assert app.query_one("#overview").dims
         assert "healthy" not in screen(app)
         await pilot.press("1")
-        await shows(pilot, app, AWAY, "default ")
+        await shows(pilot, app, OFFLINE_MESSAGE, "default ")
         assert app.query_one("#pane").dims
         agent.view, agent.is_away = replace(CLUSTER, elections=(replace(DEFAULT, leader="web-9"),)), False
         await shows(pilot, app, "web-9")
-        assert AWAY not in screen(app)
+        assert OFFLINE_MESSAGE not in screen(app)
 
 
 async def test_an_agent_that_stands_still_is_away() -> None:
@@ -192,9 +192,9 @@ async def test_an_agent_that_stands_still_is_away() -> None:
     async with app.run_test(size=(80, 24)) as pilot:
         await shows(pilot, app, "default")
         agent.is_away = True
-        await shows(pilot, app, AWAY)
+        await shows(pilot, app, OFFLINE_MESSAGE)
         agent.is_away = False
-        await eventually(lambda: AWAY not in screen(app))
+        await eventually(lambda: OFFLINE_MESSAGE not in screen(app))
 
 
 async def test_fifty_elections_and_two_hundred_nodes_scroll_in_60x15() -> None:
@@ -216,10 +216,10 @@ async def test_a_size_that_comes_before_the_first_answer_is_no_trouble() -> None
     agent.is_away = True
     app = top(agent)
     async with app.run_test(size=(60, 15)) as pilot:
-        await shows(pilot, app, AWAY)
+        await shows(pilot, app, OFFLINE_MESSAGE)
         await pilot.resize_terminal(80, 24)
         await pilot.press("down", "enter", "d", "p", "tab")
-        await shows(pilot, app, AWAY)
+        await shows(pilot, app, OFFLINE_MESSAGE)
         agent.is_away = False
         await shows(pilot, app, "web-1")
 
