@@ -320,7 +320,7 @@ def glibc(packages: Path) -> str:
 
 
 def source_date() -> int:
-    """Return the timestamp for a reproducible build: SOURCE_DATE_EPOCH, the commit time, or the source's mtime."""
+    """Return a reproducible timestamp: SOURCE_DATE_EPOCH, the commit time, or the source's mtime."""
     fallback = (PROJECT / "pyproject.toml").stat().st_mtime
     return int(os.environ.get("SOURCE_DATE_EPOCH") or commit_time() or fallback)
 

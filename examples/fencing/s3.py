@@ -85,7 +85,7 @@ def ask(url: SplitResult, method: str, headers: dict[str, str], body: bytes) -> 
 def signed(
     url: SplitResult, method: str, headers: dict[str, str], body: bytes, now: time.struct_time
 ) -> dict[str, str]:
-    """Return the headers with a signature, if there is a key to sign with. Source: AWS Signature Version 4."""
+    """Return the headers, signed if there is a key. Source: AWS Signature Version 4."""
     key = os.environ.get("AWS_ACCESS_KEY_ID")
     if not key:
         return headers

@@ -98,7 +98,8 @@ def format_outcome(notification: JobNotification) -> str:
     location = "" if run.state is RunState.MISSED else f" on {run.node}"
     code = f" with exit code {run.code}" if run.code else ""
     recovery = ", and has recovered" if notification.is_recovered and run.state is not RunState.DONE else ""
-    return f"{run.job} {OUTCOME_PHRASES[run.state]}{location}{code}, called at {clock.utc_iso(run.tick_ms)}{recovery}"
+    outcome = OUTCOME_PHRASES[run.state]
+    return f"{run.job} {outcome}{location}{code}, called at {clock.utc_iso(run.tick_ms)}{recovery}"
 
 
 def format_line(notification: JobNotification) -> str:

@@ -23,9 +23,15 @@ class FencingToken:
         """
         description = f"{self.election} with term {self.term}"
         if not response.leader:
-            return f"this node no longer leads {description}; {response.describe_leader('does')}: stop, and let the next leader do it"
+            return (
+                f"this node no longer leads {description}; {response.describe_leader('does')}: "
+                "stop, and let the next leader do it"
+            )
         if response.term != self.term:
-            return f"this node no longer leads {description} but with {response.term}: stop, and restart in that term"
+            return (
+                f"this node no longer leads {description} but with {response.term}: "
+                "stop, and restart in that term"
+            )
         if response.remaining_ms < for_s * SECOND_MS:
             left = f"{response.remaining_ms / SECOND_MS:.3f} s more"
             return (

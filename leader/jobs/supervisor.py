@@ -372,5 +372,6 @@ class JobSupervisor:
     def _kill(self) -> None:
         if not processes.kill_all(self._pid):
             self._done = True
-            reason = f"{self._policy.stop_reason or ''}; something that it started belongs to another user and still runs"
+            reason = self._policy.stop_reason or ""
+            reason += "; something that it started belongs to another user and still runs"
             self._policy.stop_reason = reason.lstrip("; ")

@@ -88,7 +88,8 @@ def _case(command: CommandSpec) -> Iterator[str]:
     argument = command.first_argument
     options = " ".join(name for option in command.options for name in option.names)
     yield f"        '{' '.join(command.path[1:])}')"
-    yield f"            options='{options}' argument='{_word(completion_source(argument.metavar)) if argument else ''}'"
+    source = _word(completion_source(argument.metavar)) if argument else ""
+    yield f"            options='{options}' argument='{source}'"
     yield '            case "$before" in'
     for option in (option for option in command.options if option.metavar):
         kind = _word(completion_source(option.metavar))

@@ -44,7 +44,8 @@ def describe_leaderless(elections: Iterable[ElectionView]) -> Iterator[str]:
     if vacant := [election.election for election in leaderless if not election.unknown]:
         yield f"nobody leads {_list_names(vacant)}"
     if unknown := [election.election for election in leaderless if election.unknown]:
-        yield f"who leads {_list_names(unknown)} is unknown: {next(e.unknown for e in leaderless if e.unknown)}"
+        reason = next(election.unknown for election in leaderless if election.unknown)
+        yield f"who leads {_list_names(unknown)} is unknown: {reason}"
 
 
 def _list_names(names: list[str]) -> str:

@@ -116,7 +116,8 @@ def _lost_ticks(job: JobView) -> Iterable[str]:
         recent = [run for run in job.runs if run.state == state and run.ms_ago < WARNING_WINDOW_MS]
         if recent:
             times = "a scheduled run" if len(recent) == 1 else f"{len(recent)} scheduled runs"
-            yield f"{times} of job {job.job} {state} in the last hour, the last {short_duration(recent[0].ms_ago)} ago"
+            age = short_duration(recent[0].ms_ago)
+            yield f"{times} of job {job.job} {state} in the last hour, the last {age} ago"
 
 
 def _healthy_summary(inputs: HealthInputs) -> str:

@@ -203,7 +203,7 @@ class Host:
         return True
 
     def start_stream(
-        self, connection: HttpConnection, subscribe: Callable[[EventListener], Unsubscribe]
+        self, _connection: HttpConnection, subscribe: Callable[[EventListener], Unsubscribe]
     ) -> None:
         self.leaves.append(subscribe(lambda _change: None))
 

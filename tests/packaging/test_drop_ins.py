@@ -25,7 +25,7 @@ def add(node: Machine, name: str) -> None:
 
 
 def test_watchdog_device_can_be_opened(node: Machine) -> None:
-    """Here it is not a watchdog device, as the agent finds when it has opened it; without the drop-in it finds none."""
+    """Only with the drop-in can the agent open the device, and find that it is not a watchdog."""
     node.do("mknod --mode=600 /dev/watchdog c 1 3")
     guarded = '[watchdog]\nmode = "automatic"\n'
     lead(node, guarded)

@@ -14,9 +14,12 @@ from tests.unit.tui.rendering import render
 def table(*notes: str) -> TableData:
     """Names that may be cut, numbers that may be left out, notes that may go below."""
     shown = TableData(
-        TableColumn("NAME", min_width=6), TableColumn("KEPT"), TableColumn("FIRST", rank=2), TableColumn("LAST", rank=1),
+        TableColumn("NAME", min_width=6),
+        TableColumn("KEPT"),
+        TableColumn("FIRST", rank=2),
+        TableColumn("LAST", rank=1),
         TableColumn("NOTE", is_note=True),
-    )  # fmt: skip
+    )
     for note in notes:
         shown.add_row(
             StyledText("a-long-name"), StyledText("k"), StyledText("f"), StyledText("l"), StyledText(note)

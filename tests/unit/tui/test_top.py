@@ -175,11 +175,11 @@ async def test_an_agent_that_is_away_leaves_the_last_state_dimmed_and_comes_back
         await shows(pilot, app, "default")
         agent.go_away()
         await shows(pilot, app, OFFLINE_MESSAGE, "default ")
-        assert app.query_one("#overview").dims
+        assert app.query_one("#overview").dimmed
         assert "healthy" not in screen(app)
         await pilot.press("1")
         await shows(pilot, app, OFFLINE_MESSAGE, "default ")
-        assert app.query_one("#pane").dims
+        assert app.query_one("#pane").dimmed
         agent.view, agent.is_away = replace(CLUSTER, elections=(replace(DEFAULT, leader="web-9"),)), False
         await shows(pilot, app, "web-9")
         assert OFFLINE_MESSAGE not in screen(app)
