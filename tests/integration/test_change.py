@@ -80,7 +80,7 @@ def test_three_instances_become_five_and_a_dead_one_is_replaced(
     five = begin(first, servers.urls[:5])
     with Watch(cluster.nodes.values()) as watch:
         take(cluster, five, watch)
-        assert "generation 3 may not begin yet: node c runs generation 2 for" in told(cluster)
+        assert "generation 3 may not begin yet: node c has run generation 2 for" in told(cluster)
         take(cluster, end(five), watch)
         assert told(cluster) == "generation 4 may begin"
         servers.kill(0)

@@ -20,12 +20,12 @@ pytestmark = pytest.mark.xdist_group("control")
 NOBODY = 65_534
 ASK = """
 import os, sys
-from leader.api.transport import ask
+from leader.api.transport import send_request
 from leader.clock import now_ns
 os.setgroups([])
 os.setgid(int(sys.argv[1]))
 os.setuid(int(sys.argv[1]))
-print(ask(sys.argv[2], sys.argv[3], now_ns() + 10 * 10**9, b"{}")[1].decode())
+print(send_request(sys.argv[2], sys.argv[3], now_ns() + 10 * 10**9, b"{}")[1].decode())
 """
 """Asks the socket at its second word, as another user."""
 

@@ -98,7 +98,7 @@ def test_a_node_whose_first_check_fails_never_leads_and_says_why(
         node = cluster.nodes["a"]
         try:
             node.start()
-            assert "fitness" in node.reason() or reason in node.reason()
+            assert "health check" in node.reason() or reason in node.reason()
             until(lambda: reason in node.reason(), "it says why")
             assert "this node leads" not in node.log()
         finally:

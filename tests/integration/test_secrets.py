@@ -241,7 +241,9 @@ async def test_nothing_that_python_prints_of_a_connection_has_the_password() -> 
             printed = traceback.format_exception(error.value)
             printed += [repr(task) for task in asyncio.all_tasks()]
             ours = [
-                each for each in gc.get_objects() if type(each).__module__.startswith(("leader.", "redis."))
+                each
+                for each in gc.get_objects()
+                if str(type(each).__module__).startswith(("leader.", "redis."))
             ]
             printed += [repr(each) for each in ours]
             listening.cancel()

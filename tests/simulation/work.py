@@ -114,7 +114,7 @@ class Work:
                 agent.member,
                 has_jobs=lambda: bool(self._jobs.get(election)),
                 is_shutting_down=lambda: agent.leaving is not None,
-                wait_until=agent.until,
+                wait_until=agent.wait_until,
                 hand_over=hand_over,
             )
         finally:

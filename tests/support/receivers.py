@@ -10,8 +10,8 @@ from tests.support.agents import Cluster, Node
 
 HASTY = """
 from leader.agent import notifications
-from leader.protocol import trouble
-trouble.MINUTE_NS, notifications.NOTIFICATION_TIMEOUT_S = {minute_ns}, 2
+from leader.protocol import notification_policy
+notification_policy.MINUTE_NS, notifications.NOTIFICATION_TIMEOUT_S = {minute_ns}, 2
 from leader.__main__ import main
 main()
 """

@@ -7,9 +7,9 @@ from pathlib import Path
 
 SEEN = """
 import json, sys
-from leader.agent.service import Service
+from leader.agent.service import AgentService
 from leader.cli.main import main
-Service.run = lambda self: 0
+AgentService.run = lambda self: 0
 print(json.dumps([main(["agent", "--config", sys.argv[1]]), sorted(sys.modules)]))
 """
 MINIMAL = """cluster = "test"

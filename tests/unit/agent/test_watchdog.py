@@ -43,7 +43,7 @@ class Device:
         self.fails = ""
         self.cannot_stop = False
 
-    def complaint(self) -> str:
+    def check_access(self) -> str:
         """Nothing that can be seen from outside."""
         return ""
 
@@ -66,7 +66,7 @@ class Device:
         self.is_open = self.cannot_stop
         return not self.cannot_stop
 
-    def hand_on(self) -> str:
+    def make_inheritable(self) -> str:
         """The descriptor."""
         return "7"
 

@@ -27,7 +27,7 @@ def sound(name: str, **more: object) -> RedisProbeResult:
         "server": "Redis 7.2.4",
         "process": f"{name}:x",
         "connect_ns": NS_PER_MS,
-        "beats_ns": (NS_PER_MS,),
+        "heartbeats_ns": (NS_PER_MS,),
         "clocks": (ClockSample(0, 1), ClockSample(0, 1)),
     }
     return RedisProbeResult(name, f"redis://{name}:6379/0", "default", **(values | more))
@@ -81,8 +81,8 @@ def test_nothing_is_found_in_what_is_sound() -> None:
             "nothing else that sets the clock",
         ),
         ({"connect_ns": 1200 * NS_PER_MS}, "instance-slow", "quorum.lease to 12s or more on every node"),
-        ({"beats_ns": (NS_PER_MS, 600 * NS_PER_MS)}, "instance-slow", "quorum.lease to 12s or more"),
-        ({"certificate_ends_ms": NOW_MS + 3 * DAY_MS}, "instance-certificate", "renew it there"),
+        ({"heartbeats_ns": (NS_PER_MS, 600 * NS_PER_MS)}, "instance-slow", "quorum.lease to 12s or more"),
+        ({"certificate_expiry_ms": NOW_MS + 3 * DAY_MS}, "instance-certificate", "renew it there"),
         ({"server": "Redis 5.0.14"}, "instance-old", "install a later version"),
         ({"info": {"latest_fork_usec": "1500000"}}, "instance-fork", "turn saving off there"),
         ({"info": {"rdb_last_bgsave_status": "err"}}, "instance-persistence", "free space there"),

@@ -8,7 +8,7 @@ from pathlib import Path
 from leader.manual.pages import CHAPTERS
 
 API = Path(__file__).parents[3] / "leader" / "server"
-NAMES = {"election": "NAME", "node": "NODE", "job": "JOB"}
+NAMES = {"action": "what", "election": "NAME", "node": "NODE", "job": "JOB"}
 OF_JOBS = "/v1/jobs/JOB/what"
 """One pattern for several paths: `claim`, `run` and `end`."""
 
