@@ -10,17 +10,15 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 
 from leader.cron.dialects import CronDialect
+from leader.cron.guard_coverage import HARMLESS, IncompleteGuard, find_incomplete_guards
 from leader.cron.guarded_lines import (
     COMMANDS,
     GUARDS,
-    HARMLESS,
     SHELLS,
     CallResolver,
     GuardArguments,
-    IncompleteGuard,
     LeaderInvocation,
     ShellScript,
-    find_incomplete_guards,
     parse_script,
 )
 from leader.cron.shell_parser import ShellSyntaxError, SourceMappedText, TextEdit, parse
@@ -213,7 +211,8 @@ class ParsedCrontab:
             entry, None, stray_percents=stray_percents, character_fixes=character_fixes, lacks_user=lacks_user
         )
         if line.shell == ONCE_SHELL:
-            line = replace(line, job=self.host.resolve_line(text.text, entry.settings))
+            settings = {_as_argument(name): _as_argument(value) for name, value in entry.settings.items()}
+            line = replace(line, job=self.host.resolve_line(_as_argument(text.text), settings))
         if line.interpreter not in SHELLS:
             return line
         is_dash = self.host.sh_is_dash if line.interpreter == "sh" else line.interpreter == "dash"
@@ -242,6 +241,11 @@ class ParsedCrontab:
         if not entry.user or self.host.is_user(entry.user):
             return not entry.user
         return not USER.fullmatch(entry.user) or self.host.has_program(entry.user, self.path(entry))
+
+
+def _as_argument(text: str) -> str:
+    """Return crontab text as a program receives it in the current locale: cut at NUL, and decoded again."""
+    return os.fsdecode(text.partition("\0")[0].encode(errors="surrogateescape"))
 
 
 def _shell_text(

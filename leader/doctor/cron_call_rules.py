@@ -5,13 +5,13 @@ from collections.abc import Iterator
 from difflib import get_close_matches
 
 from leader.cron.dialects import shortest_period_ms
+from leader.cron.guard_coverage import IncompleteGuard
 from leader.cron.guarded_lines import (
     COMMANDS,
     GUARDS,
     OTHER_COMMANDS,
     USER_CHANGERS,
     WRAPPING_COMMANDS,
-    IncompleteGuard,
     LeaderInvocation,
     ShellScript,
 )
@@ -34,10 +34,10 @@ def check_percent(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     """Report unescaped % characters that truncate a command."""
     for line in crontab.guarded:
         if line.stray_percents:
-            what = "the command has a % with no backslash before it"
-            why = "cron ends the command there, and passes the rest to its standard input"
+            summary = "the command has a % with no backslash before it"
+            impact = "cron ends the command there, and passes the rest to its standard input"
             edits = tuple(TextEdit(at, at, "\\") for at in line.stray_percents)
-            yield CrontabProblem(CRITICAL, "crontab-percent", line.entry.number, what, why, edits=edits)
+            yield CrontabProblem(CRITICAL, "crontab-percent", line.entry.number, summary, impact, edits=edits)
 
 
 def check_syntax(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
@@ -45,17 +45,22 @@ def check_syntax(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     for line in crontab.guarded:
         head = SETTINGS_OF_COMPOUND.match(line.entry.line, line.entry.start)
         if head and line.shell == ONCE_SHELL:
-            what = "shell syntax follows a variable assignment, where a program is expected"
+            summary = "shell syntax follows a variable assignment, where a program is expected"
             edit = TextEdit(head.end(), head.end(), ";")
             yield CrontabProblem(
-                CRITICAL, "crontab-syntax", line.entry.number, what, "so the job does not run", edits=(edit,)
+                CRITICAL,
+                "crontab-syntax",
+                line.entry.number,
+                summary,
+                "so the job does not run",
+                edits=(edit,),
             )
         elif line.syntax_error:
-            what, why = f"the shell cannot read the command: {line.syntax_error}", "so none of it runs"
+            summary, impact = f"the shell cannot read the command: {line.syntax_error}", "so none of it runs"
             is_started = re.search(r"\bleader (?:once|run)\b.* -- ", line.entry.line)
             remedy = "give the whole line to -c, in quotes: leader once JOB -c 'LINE'" if is_started else ""
             remedy = remedy or "fix the syntax error"
-            yield CrontabProblem(CRITICAL, "crontab-syntax", line.entry.number, what, why, remedy)
+            yield CrontabProblem(CRITICAL, "crontab-syntax", line.entry.number, summary, impact, remedy)
 
 
 def check_executable(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
@@ -68,12 +73,12 @@ def check_executable(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             if _is_missing(call.program, line, crontab)
         ]
         if missing:
-            what = f"cron does not find {missing[0][1].text} (its PATH is {crontab.path(line.entry)})"
-            why = "the shell exits with 127 on every node, so the job runs nowhere"
+            summary = f"cron does not find {missing[0][1].text} (its PATH is {crontab.path(line.entry)})"
+            impact = "the shell exits with 127 on every node, so the job runs nowhere"
             edits = [text.replace_range(word.start, word.end, program) for text, word in missing if program]
             remedy = "" if program else "call leader by its full path"
             yield CrontabProblem(
-                CRITICAL, "crontab-not-found", line.entry.number, what, why, remedy, tuple(edits)
+                CRITICAL, "crontab-not-found", line.entry.number, summary, impact, remedy, tuple(edits)
             )
 
 
@@ -94,10 +99,16 @@ def check_subcommand(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
                 edits = [
                     script.text.replace_range(call.command.start, call.command.end, name) for name in near
                 ]
-                what, why = f"leader has no command {call.name!r}", "so the job runs on no node"
+                summary, impact = f"leader has no command {call.name!r}", "so the job runs on no node"
                 remedy = "" if near else "see leader --help"
                 yield CrontabProblem(
-                    CRITICAL, "crontab-unknown-command", line.entry.number, what, why, remedy, tuple(edits)
+                    CRITICAL,
+                    "crontab-unknown-command",
+                    line.entry.number,
+                    summary,
+                    impact,
+                    remedy,
+                    tuple(edits),
                 )
 
 
@@ -111,14 +122,14 @@ def check_arguments(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
                     call.name in WRAPPING_COMMANDS and not call.dashes and "no command" in call.parsed.error
                 )
                 code = "crontab-no-command" if is_bare else "crontab-refused"
-                what = f"leader {call.name} refuses this call: {call.parsed.error}"
+                summary = f"leader {call.name} refuses this call: {call.parsed.error}"
                 edits = _in_quotes(script, call) if call.parsed.needs_shell else ()
                 edits = _insert_dashes(script, call, crontab) if is_bare else edits
                 remedy = "fix the arguments"
                 if edits:
                     remedy = instead if call.name == "once" else ""
                 yield CrontabProblem(
-                    CRITICAL, code, line.entry.number, what, "so the job runs on no node", remedy, edits
+                    CRITICAL, code, line.entry.number, summary, "so the job runs on no node", remedy, edits
                 )
 
 
@@ -141,9 +152,14 @@ def check_once_line(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
         if line.job and line.job.shell and not crontab.host.has_program(line.job.shell, ""):
             error = f"LEADER_SHELL is {line.job.shell!r}, and there is no such program"
         if error:
-            what, why = f"leader-once refuses this line: {error}", "so the job runs on no node"
+            summary, impact = f"leader-once refuses this line: {error}", "so the job runs on no node"
             yield CrontabProblem(
-                CRITICAL, "crontab-refused", line.entry.number, what, why, "fix the line or its variables"
+                CRITICAL,
+                "crontab-refused",
+                line.entry.number,
+                summary,
+                impact,
+                "fix the line or its variables",
             )
 
 
@@ -152,11 +168,13 @@ def check_run_timeout(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     for line in crontab.calling:
         for script, call in line.calls if line.entry.schedule else ():
             if call.name == "run" and not call.parsed.error and "--timeout" not in call.parsed.values:
-                what = "leader run has no --timeout"
-                why = "on a node that does not lead it waits forever, and each scheduled run adds a process"
+                summary = "leader run has no --timeout"
+                impact = (
+                    "on a node that does not lead it waits forever, and each scheduled run adds a process"
+                )
                 edit = script.text.insert_after(call.command.end, " --timeout 10s")
                 yield CrontabProblem(
-                    WARNING, "crontab-run-unbounded", line.entry.number, what, why, edits=(edit,)
+                    WARNING, "crontab-run-unbounded", line.entry.number, summary, impact, edits=(edit,)
                 )
 
 
@@ -175,13 +193,13 @@ def check_guard_coverage(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             remedy = instead
         if is_leader_check and (guard.is_next or _is_split(guard)):
             operator = "the &> of other shells" if _is_split(guard) else operator
-            what = f"leader {name} is followed by {operator}, not by &&"
-            why = "what follows runs on every node, whoever leads"
-            yield CrontabProblem(CRITICAL, "crontab-guard-not-joined", number, what, why, remedy, edits)
+            summary = f"leader {name} is followed by {operator}, not by &&"
+            impact = "what follows runs on every node, whoever leads"
+            yield CrontabProblem(CRITICAL, "crontab-guard-not-joined", number, summary, impact, remedy, edits)
         else:
-            what = f"leader {name}{' &&' * is_leader_check} guards the line only up to the {operator}"
-            why = f"what follows the {operator} also runs on nodes that do not lead"
-            yield CrontabProblem(CRITICAL, "crontab-guard-ends", number, what, why, remedy, edits)
+            summary = f"leader {name}{' &&' * is_leader_check} guards the line only up to the {operator}"
+            impact = f"what follows the {operator} also runs on nodes that do not lead"
+            yield CrontabProblem(CRITICAL, "crontab-guard-ends", number, summary, impact, remedy, edits)
 
 
 def _suggest_once_shell(crontab: ParsedCrontab) -> str:
@@ -273,13 +291,13 @@ def check_gap(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             if period_ms is None or call.parsed.error or call.gap_ms < period_ms:
                 continue
             words = call.option_words("--gap")
-            what = (
+            summary = (
                 f"--gap {value} is not less than the schedule's shortest period, {format_duration(period_ms)}"
             )
-            why = "the job cannot start again for that long, so scheduled runs are skipped"
+            impact = "the job cannot start again for that long, so scheduled runs are skipped"
             shorter = f"--gap {format_duration(period_ms * 3 // 4)}"
             edit = script.text.replace_range(words[0].start, words[-1].end, shorter)
-            yield CrontabProblem(CRITICAL, "crontab-gap", line.entry.number, what, why, edits=(edit,))
+            yield CrontabProblem(CRITICAL, "crontab-gap", line.entry.number, summary, impact, edits=(edit,))
 
 
 def check_election(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
@@ -290,9 +308,9 @@ def check_election(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             requested.append((ONCE_SHELL, line.job.values["--election"]))
         for program, election in requested:
             if election not in crontab.elections and not set("$`") & set(election):
-                what, why = f"there is no election {election!r}", f"{program} exits 2 on every node"
+                summary, impact = f"there is no election {election!r}", f"{program} exits 2 on every node"
                 remedy = f"use one of these instead: {', '.join(sorted(crontab.elections))}"
-                yield CrontabProblem(CRITICAL, "crontab-election", line.entry.number, what, why, remedy)
+                yield CrontabProblem(CRITICAL, "crontab-election", line.entry.number, summary, impact, remedy)
 
 
 def check_job_permission(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
@@ -302,9 +320,12 @@ def check_job_permission(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
         is_other = any(name in line.entry.line.split() for name in USER_CHANGERS)
         is_once = line.shell == ONCE_SHELL or any(call.name == "once" for _, call in line.calls)
         if is_once and user and not is_other and not crontab.host.may_claim(user):
-            what, why = f"the user {user} may not run jobs under leader once", "so the job runs on no node"
+            summary, impact = (
+                f"the user {user} may not run jobs under leader once",
+                "so the job runs on no node",
+            )
             remedy = f'allow it in leader.toml on every node: [jobs] users = ["{user}"]'
-            yield CrontabProblem(CRITICAL, "crontab-user-refused", line.entry.number, what, why, remedy)
+            yield CrontabProblem(CRITICAL, "crontab-user-refused", line.entry.number, summary, impact, remedy)
 
 
 def check_socket(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
@@ -318,15 +339,15 @@ def check_socket(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             and "LEADER_" not in line.entry.line
             and "--socket" not in line.entry.line
         ):
-            what = f"the agent listens at {crontab.host.socket}, but cron jobs connect to {client_socket}"
-            why = (
+            summary = f"the agent listens at {crontab.host.socket}, but cron jobs connect to {client_socket}"
+            impact = (
                 "cron does not have the environment that the agent was started in, so the job runs on no node"
             )
             setting = f"LEADER_SOCKET={crontab.host.socket}"
             remedy = f"put this above line {line.entry.number}: {setting}"
             if not takes_settings:
                 remedy = f"write it at the start of each line: {setting} COMMAND"
-            yield CrontabProblem(CRITICAL, "crontab-socket", line.entry.number, what, why, remedy)
+            yield CrontabProblem(CRITICAL, "crontab-socket", line.entry.number, summary, impact, remedy)
             return
 
 

@@ -35,8 +35,10 @@ def check_file_name(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
         good = "".join(character if character in NAME_CHARACTERS - {"."} else "-" for character in path.name)
         can_be_named = cron.files.fullmatch(good)
         remedy = f"rename it: {path.with_name(good)}" if can_be_named else "use the crontab of a user"
-        what = f"{cron.name} reads no file of this name in cron.d"
-        yield CrontabProblem(CRITICAL, "crontab-ignored-name", 0, what, "so no job in it ever starts", remedy)
+        summary = f"{cron.name} reads no file of this name in cron.d"
+        yield CrontabProblem(
+            CRITICAL, "crontab-ignored-name", 0, summary, "so no job in it ever starts", remedy
+        )
 
 
 def check_permissions(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
@@ -46,13 +48,13 @@ def check_permissions(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
         return
     is_installed = path.parent == PurePath("/etc/cron.d")
     mode = stat.S_IMODE(crontab.file.st_mode)
-    why = f"{cron.name} ignores such a file in /etc/cron.d"
+    impact = f"{cron.name} ignores such a file in /etc/cron.d"
     if mode & cron.forbidden_mode:
         severity, remedy = CRITICAL if is_installed else WARNING, f"chmod 644 {crontab.name}"
-        yield CrontabProblem(severity, "crontab-permissions", 0, f"its mode is {mode:o}", why, remedy)
+        yield CrontabProblem(severity, "crontab-permissions", 0, f"its mode is {mode:o}", impact, remedy)
     elif crontab.file.st_uid != 0 and is_installed:
         yield CrontabProblem(
-            CRITICAL, "crontab-permissions", 0, "root does not own it", why, f"chown root {crontab.name}"
+            CRITICAL, "crontab-permissions", 0, "root does not own it", impact, f"chown root {crontab.name}"
         )
 
 
@@ -60,12 +62,12 @@ def check_final_newline(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     """Report a missing newline at the end of the file."""
     last = crontab.text.rpartition("\n")[2].strip(" \t")
     if last and last[0] != "#" and crontab.host.cron.needs_final_newline:
-        what, remedy = "the last line has no newline at its end", "add a newline at the end of the file"
+        summary, remedy = "the last line has no newline at its end", "add a newline at the end of the file"
         yield CrontabProblem(
             CRITICAL,
             "crontab-no-newline",
             crontab.text.count("\n") + 1,
-            what,
+            summary,
             f"{crontab.error_impact} for that",
             remedy,
         )
@@ -75,18 +77,18 @@ def check_length(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     """Report files and commands that exceed cron's length limits."""
     cron, count = crontab.host.cron, crontab.text.count("\n")
     if 0 < cron.max_lines < count:
-        what = f"the file has {count} lines, more than {cron.max_lines}"
+        summary = f"the file has {count} lines, more than {cron.max_lines}"
         remedy = "spread them over several files"
         yield CrontabProblem(
-            CRITICAL, "crontab-too-long", cron.max_lines + 1, what, crontab.error_impact, remedy
+            CRITICAL, "crontab-too-long", cron.max_lines + 1, summary, crontab.error_impact, remedy
         )
     for line in crontab.lines:
         length = len(line.entry.line[line.entry.start :].encode(errors="replace"))
         if 0 < cron.max_command_bytes < length:
-            what = f"the command has {length} bytes, more than {cron.max_command_bytes}"
+            summary = f"the command has {length} bytes, more than {cron.max_command_bytes}"
             remedy = "put the command into a script, and call that"
             yield CrontabProblem(
-                CRITICAL, "crontab-too-long", line.entry.number, what, crontab.error_impact, remedy
+                CRITICAL, "crontab-too-long", line.entry.number, summary, crontab.error_impact, remedy
             )
 
 
@@ -104,12 +106,12 @@ def check_invalid_lines(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             if invalid.is_schedule
             else "crontab-unreadable"
         )
-        what = f"{crontab.host.cron.name} cannot read this line: {invalid.reason}"
+        summary = f"{crontab.host.cron.name} cannot read this line: {invalid.reason}"
         yield CrontabProblem(
             CRITICAL,
             code,
             invalid.number,
-            what,
+            summary,
             crontab.error_impact,
             "" if pasted else _syntax_hint(invalid.line),
             pasted,
@@ -140,13 +142,23 @@ def check_schedule(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
         part = next(((word, half.group()) for word, half in halves if half and half.group() != word), None)
         schedule = line.entry.schedule
         if schedule and schedule.is_empty:
-            what, remedy = "its schedule never matches", "write the earlier day or hour first, as in mon-fri"
-            yield CrontabProblem(CRITICAL, "crontab-never", number, what, "so the job never starts", remedy)
-        elif part and "~" not in part[0]:
-            what = f"{crontab.host.cron.name} reads {part[1]!r} of {part[0]!r}"
-            why = "it ignores what follows"
+            summary, remedy = (
+                "its schedule never matches",
+                "write the earlier day or hour first, as in mon-fri",
+            )
             yield CrontabProblem(
-                WARNING, "crontab-schedule", number, what, why, f"write {part[1]}, or use different syntax"
+                CRITICAL, "crontab-never", number, summary, "so the job never starts", remedy
+            )
+        elif part and "~" not in part[0]:
+            summary = f"{crontab.host.cron.name} reads {part[1]!r} of {part[0]!r}"
+            impact = "it ignores what follows"
+            yield CrontabProblem(
+                WARNING,
+                "crontab-schedule",
+                number,
+                summary,
+                impact,
+                f"write {part[1]}, or use different syntax",
             )
 
 
@@ -155,9 +167,9 @@ def check_sixth_field(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     for line in crontab.guarded:
         first = line.entry.line[line.entry.start :].partition(" ")[0]
         if re.fullmatch(r"\?|\d+(?:[,/-]\d+)*", first):
-            what = f"the command begins with {first!r}, as if a schedule had six fields"
-            why, remedy = "the shell looks for a program of that name", "leave out the seconds or the year"
-            yield CrontabProblem(CRITICAL, "crontab-schedule", line.entry.number, what, why, remedy)
+            summary = f"the command begins with {first!r}, as if a schedule had six fields"
+            impact, remedy = "the shell looks for a program of that name", "leave out the seconds or the year"
+            yield CrontabProblem(CRITICAL, "crontab-schedule", line.entry.number, summary, impact, remedy)
 
 
 def check_characters(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
@@ -165,10 +177,10 @@ def check_characters(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     for line in crontab.guarded:
         if line.character_fixes:
             first = line.character_fixes[0]
-            what = f"{line.entry.line[first.start : first.end]!r} appears where {first.text!r} belongs"
-            why = "it comes from a web page or a word processor, and means something else to the shell"
+            summary = f"{line.entry.line[first.start : first.end]!r} appears where {first.text!r} belongs"
+            impact = "it comes from a web page or a word processor, and means something else to the shell"
             yield CrontabProblem(
-                CRITICAL, "crontab-character", line.entry.number, what, why, edits=line.character_fixes
+                CRITICAL, "crontab-character", line.entry.number, summary, impact, edits=line.character_fixes
             )
 
 
@@ -177,17 +189,19 @@ def check_user(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     for line in crontab.lines if crontab.has_users else ():
         entry = line.entry
         if line.lacks_user:
-            what, why = (
+            summary, impact = (
                 "the user field is missing",
                 f"cron takes the next word for a user, and {crontab.error_impact}",
             )
             edit = TextEdit(entry.start, entry.start, "root ")
-            yield CrontabProblem(CRITICAL, "crontab-user-missing", entry.number, what, why, edits=(edit,))
+            yield CrontabProblem(
+                CRITICAL, "crontab-user-missing", entry.number, summary, impact, edits=(edit,)
+            )
         elif not crontab.host.is_user(entry.user):
-            what, why = f"this machine has no user {entry.user!r}", crontab.error_impact
+            summary, impact = f"this machine has no user {entry.user!r}", crontab.error_impact
             edit = TextEdit(entry.user_at, entry.user_at + len(entry.user), "root")
             yield CrontabProblem(
-                CRITICAL, "crontab-user-unknown", entry.number, what, why, "add the user, or ", (edit,)
+                CRITICAL, "crontab-user-unknown", entry.number, summary, impact, "add the user, or ", (edit,)
             )
 
 
@@ -196,10 +210,12 @@ def check_extra_user(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     for line in crontab.calling if not crontab.has_users else ():
         script, call = line.calls[0]
         if [crontab.host.is_user(word.text) for word in call.before] == [True] and not call.is_executed:
-            what = f"the user {call.before[0].text} precedes the command"
-            why = "a user's own crontab has no user field, so the shell looks for a command of that name"
+            summary = f"the user {call.before[0].text} precedes the command"
+            impact = "a user's own crontab has no user field, so the shell looks for a command of that name"
             edit = script.text.replace_range(call.before[0].start, call.program.start, "")
-            yield CrontabProblem(CRITICAL, "crontab-user-extra", line.entry.number, what, why, edits=(edit,))
+            yield CrontabProblem(
+                CRITICAL, "crontab-user-extra", line.entry.number, summary, impact, edits=(edit,)
+            )
 
 
 def check_shell(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
@@ -210,22 +226,24 @@ def check_shell(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             continue
         is_once = setting.value.rpartition("/")[2] == ONCE_SHELL
         if is_once and not host.cron.supports_shell:
-            what = f"{host.cron.name} does not start every line with the program that SHELL= names"
-            why, remedy = (
+            summary = f"{host.cron.name} does not start every line with the program that SHELL= names"
+            impact, remedy = (
                 "some lines would run on every node",
                 "guard each line on its own: leader once JOB -c 'LINE'",
             )
-            yield CrontabProblem(CRITICAL, "crontab-shell-unfit", setting.number, what, why, remedy)
+            yield CrontabProblem(CRITICAL, "crontab-shell-unfit", setting.number, summary, impact, remedy)
         elif not setting.value.startswith("/") or not host.has_program(setting.value, ""):
             name = (setting.value.split() or [""])[0].rpartition("/")[2]
             paths = [f"{folder}/{name}" for folder in reversed(USUAL_PATH.split(":"))]
             paths += [host.once_shell] if name == ONCE_SHELL else []
             path = next((path for path in paths if name and host.has_program(path, "")), "")
-            why = "cron treats everything after the = as a program's path, and runs no line if it is missing"
+            impact = (
+                "cron treats everything after the = as a program's path, and runs no line if it is missing"
+            )
             remedy = "" if path else "install it on every node first, or name another one by its full path"
             edits = (TextEdit(0, len(setting.line), f"SHELL={path}"),) if path else ()
-            what = f"there is no program {setting.value!r}"
-            yield CrontabProblem(CRITICAL, "crontab-shell", setting.number, what, why, remedy, edits)
+            summary = f"there is no program {setting.value!r}"
+            yield CrontabProblem(CRITICAL, "crontab-shell", setting.number, summary, impact, remedy, edits)
 
 
 def check_per_machine_jobs(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
@@ -235,12 +253,12 @@ def check_per_machine_jobs(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             line.entry.line, line.entry.start
         )
         if line.shell == ONCE_SHELL and (is_meant or crontab.name == "/etc/crontab"):
-            what = f"{'this line' if is_meant else 'everything in /etc/crontab'} is meant for every node"
-            why = "below SHELL=…/leader-once it runs on only one node, and the others skip it silently"
+            summary = f"{'this line' if is_meant else 'everything in /etc/crontab'} is meant for every node"
+            impact = "below SHELL=…/leader-once it runs on only one node, and the others skip it silently"
             remedy = (
                 "keep lines for every node and lines for one node in two files, such as /etc/cron.d/cluster"
             )
-            yield CrontabProblem(CRITICAL, "crontab-every-node", line.entry.number, what, why, remedy)
+            yield CrontabProblem(CRITICAL, "crontab-every-node", line.entry.number, summary, impact, remedy)
 
 
 def check_variables(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
@@ -249,17 +267,17 @@ def check_variables(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     for setting in crontab.crontab.settings:
         if setting.name == "PATH" and "$" in setting.value and cron.supports_variables:
             path = setting.value.replace("${PATH}", USUAL_PATH).replace("$PATH", USUAL_PATH)
-            why = "cron expands no variables there, so those directories are not searched"
+            impact = "cron expands no variables there, so those directories are not searched"
             remedy = "list the directories in full" if "$" in path else ""
             edits = () if "$" in path else (TextEdit(0, len(setting.line), f"PATH={path}"),)
             yield CrontabProblem(
-                WARNING, "crontab-path-unexpanded", setting.number, "PATH has a $", why, remedy, edits
+                WARNING, "crontab-path-unexpanded", setting.number, "PATH has a $", impact, remedy, edits
             )
         if setting.name == "CRON_TZ" and not cron.supports_time_zone:
-            why = f"{cron.name} keeps the machine's own time zone, so jobs may start at unintended times"
+            impact = f"{cron.name} keeps the machine's own time zone, so jobs may start at unintended times"
             remedy = f"delete line {setting.number}, and write the times in the zone of the machine"
             yield CrontabProblem(
-                WARNING, "crontab-zone-ignored", setting.number, "CRON_TZ does nothing here", why, remedy
+                WARNING, "crontab-zone-ignored", setting.number, "CRON_TZ does nothing here", impact, remedy
             )
 
 
@@ -269,15 +287,15 @@ def check_once_variables(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     is_used = any(line.shell == ONCE_SHELL for line in crontab.lines)
     for setting in crontab.crontab.settings:
         if setting.name == "LEADER_JOB" and is_used:
-            why = "it names a single line: from here it would make all lines below one job"
+            impact = "it names a single line: from here it would make all lines below one job"
             where = "the line that it names"
         elif setting.name.startswith("LEADER_") and not cron.supports_variables:
-            why, where = f"{cron.name} does not pass it on to the lines below", "each line"
+            impact, where = f"{cron.name} does not pass it on to the lines below", "each line"
         else:
             continue
-        what = f"{setting.name} does nothing here"
+        summary = f"{setting.name} does nothing here"
         remedy = f"write it at the start of {where}: {setting.name}={setting.value} COMMAND"
-        yield CrontabProblem(WARNING, "crontab-setting-ignored", setting.number, what, why, remedy)
+        yield CrontabProblem(WARNING, "crontab-setting-ignored", setting.number, summary, impact, remedy)
 
 
 def check_variable_position(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
@@ -286,14 +304,14 @@ def check_variable_position(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
         found = _late_setting(line.script) if line.script and line.shell == ONCE_SHELL else None
         if line.script and found:
             setting, following = found
-            what = f"{setting.text.partition('=')[0]} comes after the line's first command"
-            why, start = "leader-once reads only variables set before it", line.entry.start
+            summary = f"{setting.text.partition('=')[0]} comes after the line's first command"
+            impact, start = "leader-once reads only variables set before it", line.entry.start
             edits = (
                 TextEdit(start, start, f"{setting.raw}; "),
                 line.script.text.replace_range(setting.start, following.start, ""),
             )
             yield CrontabProblem(
-                WARNING, "crontab-setting-ignored", line.entry.number, what, why, edits=edits
+                WARNING, "crontab-setting-ignored", line.entry.number, summary, impact, edits=edits
             )
 
 

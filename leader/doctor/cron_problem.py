@@ -14,8 +14,8 @@ class CrontabProblem:
     severity: FindingSeverity
     code: str
     number: int
-    what: str
-    why: str
+    summary: str
+    impact: str
     remedy: str = ""
     edits: tuple[TextEdit, ...] = ()
 

@@ -1,0 +1,98 @@
+"""Read and decode a crontab file, and infer its format and owner from its path."""
+
+import codecs
+import os
+import sys
+from collections.abc import Collection
+from dataclasses import replace
+from pathlib import Path
+
+from leader.cron.dialects import ANACRON
+from leader.cron.host import MAX_CRONTAB_BYTES
+from leader.cron.parser import CronHost, ParsedCrontab
+from leader.cron.syntax import parse_crontab
+from leader.errors import UsageError
+
+STDIN = "-"
+UTF16_MARKS = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
+
+
+def read_crontab(path: str) -> tuple[bytes, os.stat_result | None]:
+    """Return the content and status of a file; standard input (`-`) has no status.
+
+    Raises:
+        UsageError: the file is unreadable or too large.
+    """
+    try:
+        with sys.stdin.buffer if path == STDIN else Path(path).open("rb") as file:
+            content = file.read(MAX_CRONTAB_BYTES + 1)
+            status = None if path == STDIN else os.fstat(file.fileno())
+    except (OSError, ValueError) as error:
+        reason = error.strerror if isinstance(error, OSError) and error.strerror else str(error)
+        raise UsageError(f"the crontab {path} cannot be read ({reason}): specify a readable file") from None
+    if len(content) > MAX_CRONTAB_BYTES:
+        raise UsageError(
+            f"{path} has more than {MAX_CRONTAB_BYTES // 1_000_000} MB, too large for a crontab: "
+            "specify another file"
+        )
+    return content, status
+
+
+def decode_crontab(content: bytes) -> str:
+    """Return the text that the author intended, without a byte-order mark and with LF line endings.
+
+    Invalid UTF-8 is preserved, so a line gets the same job name as in `leader-once`.
+    """
+    if content.startswith(UTF16_MARKS):
+        content = content.decode("utf-16", errors="replace").encode()
+    content = content.removeprefix(codecs.BOM_UTF8)
+    line_ending = b"\r" if has_cr_line_endings(content) else b"\r\n"
+    return content.replace(line_ending, b"\n").decode(errors="surrogateescape")
+
+
+def has_cr_line_endings(content: bytes) -> bool:
+    """Return whether lone CR characters separate the lines."""
+    return b"\r" in content.replace(b"\r\n", b"") and b"\n" not in content.rstrip()
+
+
+def load_crontab(
+    name: str,
+    text: str,
+    host: CronHost,
+    elections: Collection[str] = (),
+    status: os.stat_result | None = None,
+) -> ParsedCrontab:
+    """Parse a crontab in the format that its name implies."""
+    if name.endswith("anacrontab"):
+        host = replace(host, cron=ANACRON)
+    has_users = _has_users(name, text, host)
+    return ParsedCrontab(
+        name, text, has_users, host, elections, "" if has_users else _owner(name, host), status
+    )
+
+
+def _has_users(name: str, text: str, host: CronHost) -> bool:
+    """Guess whether the crontab has a user column, from its path or else from its entries."""
+    path = Path(name)
+    if path.parent.name == "cron.d" or name == "/etc/crontab":
+        return True
+    if name == "stdin" or _is_spooled(path):
+        return False
+    for entry in parse_crontab(text, host.cron, has_users=True).entries:
+        after = entry.line[entry.start :]
+        is_program = after[:1] == "-" or host.has_program(
+            entry.user, entry.settings.get("PATH", host.cron.path)
+        )
+        if host.is_user(entry.user) and not is_program:
+            return True
+    return False
+
+
+def _is_spooled(path: Path) -> bool:
+    """Return whether the path is in cron's spool directory of per-user crontabs."""
+    return "crontabs" in path.parts or path.parent == Path("/var/spool/cron")
+
+
+def _owner(name: str, host: CronHost) -> str:
+    path = Path(name)
+    return path.name if _is_spooled(path) and host.is_user(path.name) else ""
