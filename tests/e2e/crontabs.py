@@ -22,7 +22,7 @@ MINUTE_MS = 60_000
 TO_START_MS = 8_000
 """So long before their first minute begins, daemons are started."""
 
-SCRIPT = """
+MOUNTS = """
 set -e
 machine=$1
 {opening}
@@ -34,7 +34,6 @@ mount --bind "$machine/cron.d" /etc/cron.d
 : > "$machine/crontab"
 mount --bind "$machine/crontab" /etc/crontab
 mount --bind "$machine/group" /etc/group
-exec cron -f -L 0
 """
 """The system's own crontabs must not run."""
 
@@ -81,9 +80,13 @@ class Machine:
         lines[lines.index(found)] = f"{found},{user}" if found[-1] != ":" else f"{found}{user}"
         (self.directory / "group").write_text("\n".join([*lines, ""]))
 
+    def mount_script(self, *readable: Path) -> str:
+        """Return the shell script that mounts the machine in `$1`, with these paths open to all users."""
+        return MOUNTS.format(opening=opening([*self._needed, *readable], self.directory))
+
     def start(self, clock: Mapping[str, str]) -> None:
-        """Run the daemon, with what gives it its clock."""
-        script = SCRIPT.format(opening=opening(self._needed, self.directory))
+        """Run the daemon with the environment that sets its clock."""
+        script = f"{self.mount_script()}exec cron -f -L 0"
         with (self.directory / "log").open("wb") as log:
             self._cron = subprocess.Popen(
                 ["unshare", "--mount", "sh", "-c", script, "sh", str(self.directory)],
