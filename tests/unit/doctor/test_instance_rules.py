@@ -110,8 +110,8 @@ def test_a_clock_that_differs_from_all_others_is_this_machines() -> None:
 
 def test_the_shortest_safe_lease_leaves_time_for_a_connection_and_two_beats() -> None:
     """Ten times the longer of both, as an agent waits for a tenth of it."""
-    assert min_lease_ms(sound("r1", connect_ns=30 * NS_PER_MS, beats_ns=(9 * NS_PER_MS,))) == 300
-    assert min_lease_ms(sound("r1", connect_ns=10 * NS_PER_MS, beats_ns=(9 * NS_PER_MS,))) == 180
+    assert min_lease_ms(sound("r1", connect_ns=30 * NS_PER_MS, heartbeats_ns=(9 * NS_PER_MS,))) == 300
+    assert min_lease_ms(sound("r1", connect_ns=10 * NS_PER_MS, heartbeats_ns=(9 * NS_PER_MS,))) == 180
 
 
 def test_where_no_instance_answers_nothing_is_said_to_be_measured() -> None:
