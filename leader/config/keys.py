@@ -67,6 +67,14 @@ NODE = ConfigKeyDoc(
     variable="LEADER_NODE",
 )
 
+OBSERVER = ConfigKeyDoc(
+    "observer",
+    "true or false",
+    "false",
+    "Whether this node never leads: its priority is 0 in every election.",
+    "true",
+)
+
 QUORUM = (
     ConfigKeyDoc(
         "instances",
@@ -319,7 +327,7 @@ API = (
 
 SECTIONS = (
     ConfigSectionDoc("", "", (CLUSTER,), is_on=True),
-    ConfigSectionDoc("node", "This machine.", (NODE,), is_on=True),
+    ConfigSectionDoc("node", "This machine.", (NODE, OBSERVER), is_on=True),
     ConfigSectionDoc(
         "quorum",
         "The Redis (6.2 or later) or Valkey servers, each independent: without replicas, Redis Cluster, "

@@ -11,6 +11,7 @@ import socket
 import tomllib
 import unicodedata
 from collections.abc import Mapping
+from dataclasses import replace
 
 from leader.clock import SECOND_MS
 from leader.config import rules
@@ -135,6 +136,9 @@ def from_document(
     quorum = read_quorum(table.table("quorum"), diagnostics)
     node_config = _node(table.table("node"), diagnostics, node)
     elections = _elections(table.table("elections"), diagnostics, quorum.lease_ms)
+    if node_config.observer:
+        elections = {name: replace(election, priority=0) for name, election in elections.items()}
+        diagnostics.origins.update({f"elections.{name}.priority": "node.observer" for name in elections})
     fitness = _fitness(table.table("fitness"))
     watchdog = read_watchdog(table.table("watchdog"), diagnostics, quorum.held_lease_ms)
     api = _api(table.table("api"))
@@ -218,15 +222,16 @@ def _cluster(table: ConfigTable, diagnostics: ConfigDiagnostics) -> str:
 def _node(table: ConfigTable, diagnostics: ConfigDiagnostics, option: str | None) -> NodeConfig:
     """Take the node name from `--node`, the environment, the file or the host name, in that order."""
     given = table.take("name", rules.name, "", "LEADER_NODE")
+    observer = table.take("observer", rules.flag, NodeConfig(given).observer)
     table.reject_unknown_keys()
     if option is not None:
         diagnostics.origins["node.name"] = "--node"
-        return NodeConfig(_checked_name(option, "--node", diagnostics))
+        return NodeConfig(_checked_name(option, "--node", diagnostics), observer)
     if given or "node.name" in diagnostics.origins:
-        return NodeConfig(given)
+        return NodeConfig(given, observer)
     diagnostics.origins["node.name"] = "the host name"
     return NodeConfig(
-        _checked_name(socket.gethostname(), "node.name, by default the host name,", diagnostics)
+        _checked_name(socket.gethostname(), "node.name, by default the host name,", diagnostics), observer
     )
 
 

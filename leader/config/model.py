@@ -133,9 +133,10 @@ def fingerprint_of(instances: Iterable[InstanceConfig]) -> str:
 
 @dataclass(frozen=True, slots=True)
 class NodeConfig:
-    """The [node] section: this machine's identity."""
+    """The [node] section: this machine's identity and role."""
 
     name: str
+    observer: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -68,7 +68,7 @@ def render(config: Config) -> str:
 def _lines(config: Config) -> Iterator[str]:
     quorum, api = config.quorum, config.api
     yield from _entries(config, "", {"cluster": config.cluster})
-    yield from _table(config, "node", {"name": config.node.name})
+    yield from _table(config, "node", {"name": config.node.name, "observer": config.node.observer or None})
     yield from ("", "[quorum]", f"# fingerprint {quorum.fingerprint}, majority {quorum.majority}")
     settings = {"lease": format_duration(quorum.lease_ms), "generation": quorum.generation}
     names = {"username": quorum.username or None, "password_file": quorum.password_file or None}
