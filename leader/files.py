@@ -55,7 +55,7 @@ def open_regular_file(path: Path, flags: int, mode: int = MODE) -> int:
     raise OSError(errno.ELOOP, "it is a link, or not a regular file", str(path))
 
 
-def replace(path: Path, text: str, *, durably: bool) -> None:
+def replace(path: Path, text: str, *, durably: bool, mode: int = MODE) -> None:
     """Replace a file's content atomically, syncing it to disk if `durably` is set.
 
     Raises:
@@ -64,7 +64,7 @@ def replace(path: Path, text: str, *, durably: bool) -> None:
     new = path.with_suffix(".new")
     with contextlib.suppress(FileNotFoundError):
         new.unlink()  # left by a killed process
-    descriptor = open_regular_file(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL)
+    descriptor = open_regular_file(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode)
     with os.fdopen(descriptor, "w", encoding="utf-8") as file:
         file.write(text)
         file.flush()

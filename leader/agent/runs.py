@@ -101,6 +101,10 @@ class JobCoordinator:
     ) -> None:
         self._run_cache = RunCache()
         self.ledger = JobRunLedger(self._run_cache)
+        self.call_listeners: list[Callable[[ClaimRequest], None]] = []
+        """Callbacks for each call of `once` that arrives, before it is decided."""
+        self.refresh_listeners: list[Callable[[], None]] = []
+        """Callbacks for each periodic refresh, which also follows a server's loss of data."""
         self._quorum = quorum
         self._cluster = cluster
         self._guards = guards
@@ -169,6 +173,8 @@ class JobCoordinator:
 
     async def claim(self, request: ClaimRequest) -> TickClaimer | None:
         """Try to claim a tick and return the decided claim, or None if the agent stops first."""
+        for listener in self.call_listeners:
+            listener(request)
         now = clock.now_ns()
         tick = TickClaimer(request, self._quorum.voters, self._quorum.lease_ms, now, self._run_cache)
         event = self._claims[tick] = asyncio.Event()
@@ -301,6 +307,8 @@ class JobCoordinator:
         while True:
             now, recreated = clock.now_ns(), self._cluster.recreated_records()
             if now - refreshed_at > REFRESH_INTERVAL_NS or recreated - handled:
+                for listener in self.refresh_listeners:
+                    listener()
                 responding = await self.refresh()
                 refreshed_at = now if self._quorum.voters.spare_votes(responding) >= 0 else 0
                 handled = frozenset(item for item in recreated if item in handled or item[0] in responding)

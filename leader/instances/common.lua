@@ -1,4 +1,4 @@
--- Helpers that are prepended to both scripts when they are loaded.
+-- Helpers that are prepended to all scripts when they are loaded.
 
 -- Lua's numbers are doubles: never print one as a float.
 local function text(number)

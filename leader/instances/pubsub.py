@@ -141,14 +141,19 @@ class PubSubListener:
         on_notice: Callable[[PublishedRecord], None],
         on_run: Callable[[RunRecord], None],
         on_announcement: Callable[[HandoverAnnouncement], None],
+        on_shared_record: MessageHandler,
     ) -> None:
-        """Pass messages to the callbacks until cancelled, reconnecting with backoff."""
+        """Pass messages to the callbacks until cancelled, reconnecting with backoff.
+
+        `on_shared_record` also gets an empty message after each connect, since it may have missed some.
+        """
         handlers: dict[str, MessageHandler] = {
             self._caller.channel: lambda payload: on_notice(decode_notice(json.loads(payload))),
             self._caller.jobs_channel: lambda payload: on_run(jobs_wire.decode_run(json.loads(payload))),
             self._caller.successors_channel: lambda payload: on_announcement(
                 decode_announcement(json.loads(payload))
             ),
+            self._caller.shared_record_channel: on_shared_record,
         }
         while True:
             try:
@@ -180,6 +185,7 @@ class PubSubListener:
                         raise InvalidResponse("no subscription")
             self.problem = None
             self._backoff_s = _MIN_BACKOFF_S
+            handlers[self._caller.shared_record_channel]("")
             with contextlib.suppress(RedisError):  # only a refusal to subscribe is reported
                 await self._subscription.run()
         finally:

@@ -94,6 +94,16 @@ class RedisClientIdentity:
         return f"leader:{self.cluster}:jobs"
 
     @property
+    def shared_record_keys(self) -> tuple[str, str]:
+        """The keys of the shared records' stamps and values."""
+        return f"leader:{self.cluster}:record-stamps", f"leader:{self.cluster}:records"
+
+    @property
+    def shared_record_channel(self) -> str:
+        """The channel for changes of shared records."""
+        return f"{self.channel}:records"
+
+    @property
     def successors_channel(self) -> str:
         """The channel for successor announcements."""
         return f"{self.channel}:heirs"

@@ -1,0 +1,92 @@
+"""Shared records: small JSON values that every agent and every Redis server keeps a copy of.
+
+The newest version of a record wins, so copies converge in any order of delivery. This is not consensus: two
+nodes can write at once, and no election depends on a record.
+
+Records never expire, so a wrong clock deletes nothing. A full table evicts its oldest record, pinned ones
+last. To delete a value, overwrite it; a node that was off would bring back a record that is merely missing.
+"""
+
+import hashlib
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Any, Generic, NamedTuple, TypeVar
+
+Value = TypeVar("Value")
+
+MAX_KEY_CHARS = 256
+VERSION_DIGITS, CHECKSUM_DIGITS = 16, 10
+STAMP_DIGITS = VERSION_DIGITS + CHECKSUM_DIGITS + 1
+
+
+@dataclass(frozen=True)
+class RecordSchema(Generic[Value]):
+    """The name, limits and JSON format of one table of shared records.
+
+    `decode` gets untrusted JSON and raises ValueError, TypeError or LookupError if it is invalid. Invalid
+    records are deleted, so an incompatible format needs a new table name. With `merge`, concurrent writes are
+    combined instead of lost; it must be commutative and idempotent.
+    """
+
+    name: str
+    max_records: int
+    max_chars: int
+    encode: Callable[[Value], object]
+    decode: Callable[[Any], Value]
+    merge: Callable[[Value, Value], Value] | None = None
+    is_pinned: Callable[[Value], bool] | None = None
+
+
+class SharedRecord(NamedTuple):
+    """One version of a record. `path` is `table/key` and `text` is JSON.
+
+    `stamp` consists of the version, a checksum that also breaks ties, and 1 if the record is pinned. It has a
+    fixed number of digits, so the greater string is the newer record.
+    """
+
+    path: str
+    stamp: str
+    text: str
+
+    @classmethod
+    def create(cls, path: str, version: int, text: str, *, pinned: bool) -> "SharedRecord":
+        """Build a record with its stamp."""
+        checksum = int.from_bytes(hashlib.blake2b(f"{path} {text}".encode(), digest_size=4).digest())
+        version = min(version, 10**VERSION_DIGITS - 1)
+        return cls(path, f"{version:0{VERSION_DIGITS}}{checksum:0{CHECKSUM_DIGITS}}{pinned:d}", text)
+
+    @classmethod
+    def from_line(cls, line: str) -> "SharedRecord":
+        """Split a file line or Pub/Sub message, without validating it."""
+        return cls(*[*line.split(" ", 2), "", ""][:3])
+
+    @property
+    def version(self) -> int:
+        """The writer's Unix time in milliseconds, or one more than the version that it replaced."""
+        return int(self.stamp[:VERSION_DIGITS])
+
+    @property
+    def is_pinned(self) -> bool:
+        """Whether all unpinned records are evicted before this one."""
+        return self.stamp.endswith("1")
+
+    def is_intact(self) -> bool:
+        """Return whether the record is well-formed and matches its checksum."""
+        line = "".join(self)
+        if not (line.isascii() and line.isprintable() and is_stamp(self.stamp)):
+            return False
+        if " " in self.path or len(self.path) > MAX_KEY_CHARS:
+            return False
+        return self == self.create(self.path, self.version, self.text, pinned=self.is_pinned)
+
+
+def is_stamp(text: str) -> bool:
+    """Return whether a string has the form of a record's stamp."""
+    return len(text) == STAMP_DIGITS and text.isascii() and text.isdecimal()
+
+
+class RecordRequest(NamedTuple):
+    """One operation of `records.lua`: `read`, `write` or `delete`."""
+
+    operation: str
+    record: SharedRecord
