@@ -43,6 +43,7 @@ from leader.agent.notices import (
 )
 from leader.agent.notifications import NotificationSender
 from leader.agent.pause import PauseStore
+from leader.agent.record_store import SharedRecordStore
 from leader.agent.run_reports import JobRequestWorker
 from leader.agent.runs import ClusterStateCallbacks, JobCoordinator, JobQuorum
 from leader.agent.scheduling import HeartbeatSchedule
@@ -104,6 +105,13 @@ class Agent:
             "LEADER_CLUSTER": config.cluster,
             "LEADER_SOCKET": str(socket),
         }
+        self.records = SharedRecordStore(
+            directories.state / f"records-{config.cluster}.log",
+            instances,
+            config.quorum.voters(),
+            self._lease_ns,
+            self._responding_instances,
+        )
         self.hooks = HookRunner(config.elections, environment)
         self.driver = self._make_driver(directories, socket)
         self._history_file = HistoryFile(directories.state)
@@ -136,6 +144,7 @@ class Agent:
         context = self._make_worker_context(addresses)
         self.workers |= {instance.name: InstanceWorker(instance, context) for instance in instances}
         self._jobs = self._make_jobs(instances, context)
+        self._jobs.refresh_listeners.append(self.records.request_sync)
         self._notifications = NotificationSender(config.jobs.on_trouble, environment, self._jobs.led_jobs)
         self._controller = self._make_controller(PauseStore(directories.state))
         self._watchdog = self._make_watchdog()
@@ -292,12 +301,14 @@ class Agent:
                         partial(self._record_batcher.put, worker.name),
                         self._jobs.on_published_run,
                         partial(self._handovers.on_announcement, self.driver.electors),
+                        partial(self.records.on_message, worker.name),
                     ),
                     name=f"notices {worker.name}",
                 )
                 for worker in workers
             ]
             tasks.append(group.create_task(self._jobs.run(), name="jobs"))
+            tasks.append(group.create_task(self.records.run(), name="records"))
             tasks.append(group.create_task(self.driver.run_timers(), name="time"))
             tasks.append(group.create_task(self.hooks.run(), name="hooks"))
             tasks.append(group.create_task(self._notifications.run(), name="notifications"))
