@@ -21,14 +21,18 @@ from leader.protocol.calls import (
     QuorumConfiguration,
     ReleaseLease,
 )
+from leader.protocol.cron_policy import CronPolicy
+from leader.protocol.cron_readiness import CronReport
 from leader.protocol.electorate import QuorumTracker
 from leader.protocol.events import (
     NS_PER_MS,
     CallUnanswered,
     CandidateNode,
+    ChosenByOperator,
     ClaimBlockReason,
     ClaimFailed,
     ClaimsUnblocked,
+    CronObserved,
     ElectorEffect,
     ElectorEvent,
     EligibilityChanged,
@@ -147,6 +151,7 @@ class Elector:
             if settings.preempt
             else None
         )
+        self.cron_policy = CronPolicy(settings.election, self.lease_ns)
         self._claim_at: Instant | None = None
         self._block_reason: ClaimBlockReason | None = None
         self._unreleasable: set[LeaseHolder] = set()
@@ -174,6 +179,17 @@ class Elector:
         if self.tenure is None or not self.tenure.leads(now):
             return 0
         return (self.tenure.deadline or now) - now
+
+    def cron_report(self, now: Instant) -> CronReport:
+        """Return this node's cron readiness, for the registry."""
+        return self.cron_policy.report(self._leading_term(now), self.role_since, now)
+
+    def cron_handover_at(self, now: Instant) -> Instant | None:
+        """Return the time from which a `CronObserved` event may end this leadership, if any."""
+        return self.cron_policy.handover_at(self.role_since) if self.leads(now) else None
+
+    def _leading_term(self, now: Instant) -> int:
+        return self.tenure.holder.term if self.tenure is not None and self.tenure.leads(now) else 0
 
     def disk_fails(self, now: Instant) -> bool:
         """Return whether saving a term fails or outlasts a heartbeat, which blocks claims (rule R9)."""
@@ -290,6 +306,10 @@ class Elector:
                 self._on_eligibility(event, now)
             case StepDownRequested():
                 self._on_step_down(event, now)
+            case CronObserved():
+                self._on_cron_observed(event, now)
+            case ChosenByOperator():
+                self.cron_policy.on_chosen(now)
             case JobsEnded():
                 self._on_jobs_ended(event.term, now)
             case _:
@@ -441,7 +461,13 @@ class Elector:
         if opens is None or opens > now:
             return opens
         settings = self.settings
-        wait = self.quorum_tracker.claim_delay_ns(settings.election, settings.node, settings.priority, opens)
+        wait = self.quorum_tracker.claim_delay_ns(
+            settings.election,
+            settings.node,
+            settings.priority,
+            opens,
+            ranks_last=self.cron_policy.ranks_last(now),
+        )
         cooldown_until = opens if settings.node in self.quorum_tracker.successors() else self._cooldown_until
         return max(opens + wait, self._backoff_until, cooldown_until)
 
@@ -590,8 +616,19 @@ class Elector:
                 self._cooldown_until = now + self.lease_ns
             self._yield(event.reason, event.cause, now, event.successor)
 
+    def _on_cron_observed(self, event: CronObserved, now: Instant) -> None:
+        """Hand over if this node's cron cannot start the jobs, without a cooldown in case that fails."""
+        term = self._leading_term(now)
+        self.cron_policy.observe(event, term, now)
+        if term and (successor := self.cron_policy.begin_handover(term, self.role_since, now)):
+            reason = event.state.describe(self.settings.node, self.settings.election)
+            self._yield(reason, LeadershipEndCause.UNFIT, now, successor)
+
     def _on_registry(self, candidates: tuple[CandidateNode, ...], now: Instant) -> None:
         self.quorum_tracker.record_candidates(candidates, now)
+        self.cron_policy.update_candidates(candidates, now)
+        if self.cron_policy.successors.has_pending_attempt:
+            self.cron_policy.successors.evaluate_attempt(self.quorum_tracker.current_holder(now), now)
         if self._preemption is not None:
             self._preemption.update_candidates(candidates, now)
 

@@ -51,8 +51,8 @@ class QuorumTracker:
         self.first_seen: dict[tuple[str, str], Instant] = {}
         """When each incarnation of another node was first seen, and so began watching records."""
         self._own_wall_ms = 0
-        self._higher_ranked: dict[int, list[CandidateNode]] = {}
-        """Cache of the candidates that outrank this node, keyed by this node's priority."""
+        self._higher_ranked: dict[tuple[int, bool], list[CandidateNode]] = {}
+        """Cache of the candidates that outrank this node, keyed by this node's priority and `ranks_last`."""
 
     # Updates.
 
@@ -232,8 +232,13 @@ class QuorumTracker:
         newest = max((term for term, _ in released), default=0)
         return {successor for term, successor in released if successor and term == newest}
 
-    def claim_delay_ns(self, election: str, node: str, priority: int, opens: Instant) -> int:
-        """Return the delay before claiming: a step per better rank, plus 0.1 lease for a successor."""
+    def claim_delay_ns(
+        self, election: str, node: str, priority: int, opens: Instant, *, ranks_last: bool = False
+    ) -> int:
+        """Return the delay before claiming: a step per better rank, plus 0.1 lease for a successor.
+
+        A node that ranks last adds another 0.1 lease, since a step is too short to lose the race reliably.
+        """
         successors = self.successors()
         if node in successors:
             return 0
@@ -241,9 +246,11 @@ class QuorumTracker:
             tracker.record for tracker in self.trackers.values() if tracker.is_takeable(self.watch_ms, opens)
         ]
         gone = {record.holder.node for record in expired if record and record.holder}
-        if priority not in self._higher_ranked:
-            self._higher_ranked[priority] = ranked_before(election, node, priority, self.candidates)
-        before = self._higher_ranked[priority]
+        if (priority, ranks_last) not in self._higher_ranked:
+            self._higher_ranked[priority, ranks_last] = ranked_before(
+                election, node, priority, self.candidates, ranks_last=ranks_last
+            )
+        before = self._higher_ranked[priority, ranks_last]
 
         def rivals() -> Iterator[CandidateNode]:
             live = (rival for rival in before if is_live(rival, opens, self.lease_ns))
@@ -252,6 +259,8 @@ class QuorumTracker:
         round_trip_ns = self.round_trip_ns()
         rank = sum(1 for _ in islice(rivals(), max_rank(round_trip_ns)))
         wait = rank_wait_ns(rank, round_trip_ns, self.lease_ns)
+        if ranks_last and not all(rival.ranks_last for rival in rivals()):
+            wait += self.lease_ns // 10
         return wait + (self.lease_ns // 10 if successors else self._head_start_ns(rivals(), opens))
 
     def _head_start_ns(self, rivals: Iterable[CandidateNode], opens: Instant) -> int:

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from leader.protocol.calls import LeaseCall, LeaseCallResult, LeaseHolder, LeaseRecord, QuorumConfiguration
+from leader.protocol.cron_readiness import CronReport, CronState
 
 Instant = int
 """A moment on this host's suspend-proof monotonic clock, nanoseconds. Never leaves the machine."""
@@ -92,6 +93,7 @@ class LeadershipEndCause(StrEnum):
     """A higher-priority candidate was available."""
     PAUSED = "paused"
     UNFIT = "unfit"
+    """A health check failed, or the node was not cron-ready."""
     UNGUARDED = "unguarded"
     """The required watchdog is unavailable."""
     OBSERVES = "observes"
@@ -128,6 +130,13 @@ class CandidateNode:
     """The node's configuration generation, or 0 if unknown."""
     leaves: bool = False
     """Whether the node is waiting for a successor so that it can restart."""
+    cron: CronReport | None = None
+    """None for an older agent, which does not follow cron."""
+
+    @property
+    def ranks_last(self) -> bool:
+        """Whether the node ranks last because it is not cron-ready."""
+        return self.cron is not None and self.cron.ranks_last
 
 
 @dataclass(frozen=True, slots=True)
@@ -159,6 +168,24 @@ class StepDownRequested:
 
 
 @dataclass(frozen=True, slots=True)
+class CronObserved:
+    """The local node's current cron state, and the work that a hand-over would disturb.
+
+    Only this event starts a hand-over to a cron-ready node, so that decision never rests on old facts.
+    """
+
+    state: CronState
+    has_hooks: bool = False
+    has_guard: bool = False
+    has_external_jobs: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class ChosenByOperator:
+    """An operator named this node as the successor although it is not cron-ready."""
+
+
+@dataclass(frozen=True, slots=True)
 class JobsEnded:
     """No process that this leadership started is left running."""
 
@@ -178,6 +205,8 @@ ElectorEvent = (
     | NodeRegistryRead
     | EligibilityChanged
     | StepDownRequested
+    | CronObserved
+    | ChosenByOperator
     | JobsEnded
 )
 

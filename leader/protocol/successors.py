@@ -19,9 +19,13 @@ MAX_RANK_WAIT_NS = 1000 * NS_PER_MS
 
 
 @lru_cache(maxsize=4096)
-def rank_key(election: str, node: str, priority: int) -> tuple[int, bytes]:
-    """Return a candidate's sort key: priority first, then a hash of election and node."""
-    return (-priority, sha256(f"{election}\0{node}".encode()).digest())
+def rank_key(election: str, node: str, priority: int, *, ranks_last: bool = False) -> tuple[bool, int, bytes]:
+    """Return a candidate's sort key: cron readiness, then priority, then a hash of election and node."""
+    return (ranks_last, -priority, sha256(f"{election}\0{node}".encode()).digest())
+
+
+def _candidate_key(election: str, candidate: CandidateNode) -> tuple[bool, int, bytes]:
+    return rank_key(election, candidate.node, candidate.priority, ranks_last=candidate.ranks_last)
 
 
 def is_live(candidate: CandidateNode, now: Instant, lease_ns: int) -> bool:
@@ -35,11 +39,11 @@ def live_candidates(candidates: Iterable[CandidateNode], now: Instant, lease_ns:
 
 
 def ranked_before(
-    election: str, node: str, priority: int, rivals: Iterable[CandidateNode]
+    election: str, node: str, priority: int, rivals: Iterable[CandidateNode], *, ranks_last: bool = False
 ) -> list[CandidateNode]:
     """Return the rivals that outrank this node; their number is its rank."""
-    mine = rank_key(election, node, priority)
-    return [rival for rival in rivals if rank_key(election, rival.node, rival.priority) < mine]
+    mine = rank_key(election, node, priority, ranks_last=ranks_last)
+    return [rival for rival in rivals if _candidate_key(election, rival) < mine]
 
 
 def best_candidate(election: str, rivals: Iterable[CandidateNode]) -> str | None:
@@ -47,7 +51,7 @@ def best_candidate(election: str, rivals: Iterable[CandidateNode]) -> str | None
     eligible = [rival for rival in rivals if rival.sees_majority]
     if not eligible:
         return None
-    return min(eligible, key=lambda rival: rank_key(election, rival.node, rival.priority)).node
+    return min(eligible, key=lambda rival: _candidate_key(election, rival)).node
 
 
 def step_ns(round_trip_ns: int) -> int:
@@ -92,8 +96,7 @@ class SuccessorSelector:
 
     def best(self) -> SuccessorChoice:
         """Choose the best-ranked eligible node, preferring those that could lead immediately."""
-        eligible = [candidate for candidate in self.candidates if not self.ineligibility_reason(candidate)]
-        node = best_candidate(self.election, self.ready(self.lease_ns) or eligible)
+        node = best_candidate(self.election, self.ready(self.lease_ns) or self._eligible())
         return (
             SuccessorChoice(node)
             if node
@@ -107,13 +110,17 @@ class SuccessorSelector:
         """
         ready = [
             candidate
-            for candidate in self.candidates
-            if not self.ineligibility_reason(candidate)
-            and self.now - self.first_seen[candidate.node, candidate.incarnation] >= watch_ns
+            for candidate in self._eligible()
+            if self.now - self.first_seen[candidate.node, candidate.incarnation] >= watch_ns
         ]
         return [other for other in ready if not other.leaves] or [
             other for other in ready if other.node > self.node
         ]
+
+    def _eligible(self) -> list[CandidateNode]:
+        """Return the nodes that can lead; those that are not cron-ready only if there are no others."""
+        eligible = [candidate for candidate in self.candidates if not self.ineligibility_reason(candidate)]
+        return [candidate for candidate in eligible if not candidate.ranks_last] or eligible
 
     def named(self, node: str) -> SuccessorChoice:
         """Choose the given node, or explain why it cannot lead."""
@@ -199,6 +206,11 @@ class PreemptionPolicy:
         return self._delay_ns << min(self._failures, MAX_DOUBLINGS)
 
     @property
+    def is_backing_off(self) -> bool:
+        """Whether the last preemption failed."""
+        return self._failures > 0
+
+    @property
     def has_pending_attempt(self) -> bool:
         """Whether the outcome of a preemption is still unknown."""
         return self._attempt is not None
@@ -209,7 +221,7 @@ class PreemptionPolicy:
 
     def _better(self, candidates: Iterable[CandidateNode], now: Instant) -> list[CandidateNode]:
         alive = live_candidates(candidates, now, self._lease_ns)
-        return [c for c in alive if c.sees_majority and c.priority > self._priority]
+        return [c for c in alive if c.sees_majority and c.priority > self._priority and not c.ranks_last]
 
     def _streak(self, candidate: CandidateNode, now: Instant) -> EligibilityStreak:
         known = self._streaks.get(candidate.node)
@@ -225,6 +237,10 @@ class PreemptionPolicy:
         """Return the node to hand over to now, if any, given the candidates of the last update."""
         if not self._streaks or now - led_since < self.current_delay_ns:
             return None
+        return self.best_stable(candidates, now)
+
+    def best_stable(self, candidates: Iterable[CandidateNode], now: Instant) -> str | None:
+        """Return the best of the nodes that have been eligible for the whole delay, if any."""
         stable = [c for c in self._better(candidates, now) if self._is_stable(c.node, now)]
         return best_candidate(self._election, stable)
 

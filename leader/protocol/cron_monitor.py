@@ -1,0 +1,127 @@
+"""Detection of a node's own cron state from its inventory and from the calls that cron makes.
+
+Cron can run and still start nothing, for example when it hangs or an account has expired. Followers check for
+that too, so that leadership does not move to a second silent cron.
+"""
+
+from dataclasses import dataclass, field
+
+from leader.protocol.cron_readiness import CronState
+from leader.protocol.events import NS_PER_MS, Instant
+from leader.protocol.inventory import GuardKind, NodeInventory
+from leader.protocol.schedule import HOUR_MS, MINUTE_MS
+
+CALL_TIMEOUT_MS = 15_000
+"""How late cron's first call may be. `leader-once` on the other nodes waits twice as long."""
+MAX_SILENCE_NS = HOUR_MS * NS_PER_MS
+"""How long a missed call counts. The next job may be days away, and cron may be repaired before then."""
+EXTERNAL_JOB_TTL_NS = 8 * 24 * HOUR_MS * NS_PER_MS
+"""How long a job from outside the crontabs counts as recent: enough for a weekly timer."""
+MAX_OBSERVATION_GAP_NS = 10_000 * NS_PER_MS
+"""After a longer gap between observations, the agent was stalled and may have missed calls."""
+EARLY_CALL_NS = 1000 * NS_PER_MS
+MAX_EXTERNAL_JOBS, MAX_KNOWN_JOBS = 20, 2000
+
+
+@dataclass(slots=True)
+class CronEvidence:
+    """The observations of one election that survive a restart of the agent."""
+
+    silent_at: Instant | None = None
+    """When cron last failed to call, unless it has called since."""
+    external_jobs: dict[str, Instant] = field(default_factory=dict)
+    """The last start of each job that ran here and was never in the inventory, oldest first."""
+
+
+class CronMonitor:
+    """Determine this node's cron state for one election. Call `observe` every few seconds."""
+
+    def __init__(self, election: str, evidence: CronEvidence, now: Instant) -> None:
+        self.evidence = evidence
+        self._election = election
+        self._node = NodeInventory("")
+        self._known_jobs: set[str] = set()
+        self._observed_at = now
+        self._expects_calls_after = now
+        """A line that was due before this time is no evidence of a silent cron."""
+        self._running_at: Instant | None = None
+        self._checked_minute_ms = 0
+
+    def on_call(self, job: str, now: Instant) -> None:
+        """Record a call of `once` that was not made by hand, whatever its outcome."""
+        self._expects_calls_after = now + EARLY_CALL_NS
+        if job in self._known_jobs:
+            self.evidence.silent_at = None
+
+    def on_job_started(self, job: str, now: Instant) -> None:
+        """Record that such a call started its job on this node."""
+        if job not in self._known_jobs:
+            jobs = self.evidence.external_jobs
+            jobs.pop(job, None)
+            jobs[job] = now
+            if len(jobs) > MAX_EXTERNAL_JOBS:
+                del jobs[next(iter(jobs))]
+
+    def on_job_running(self, now: Instant) -> None:
+        """Record that a job is still running, for which some crons skip its line."""
+        self._running_at = now
+
+    def on_cron_restarted(self, now: Instant) -> None:
+        """Record a new cron process, which skips the minute in which it starts."""
+        self._expects_calls_after = max(self._expects_calls_after, now)
+
+    def has_external_jobs(self, now: Instant) -> bool:
+        """Return whether this node recently ran a job that a timer or a script called."""
+        return any(now - at < EXTERNAL_JOB_TTL_NS for at in self.evidence.external_jobs.values())
+
+    def observe(self, node: NodeInventory, now: Instant, wall_ms: int) -> CronState:
+        """Return the current state, given this node's inventory and wall clock."""
+        if node.inventory is not self._node.inventory:
+            self._record_jobs({line.job for line in node.lines(self._election)})
+        self._node = node
+        state = _inventory_state(node, self._election)
+        if state is not CronState.READY or now - self._observed_at > MAX_OBSERVATION_GAP_NS:
+            self._expects_calls_after = max(self._expects_calls_after, now)
+        self._observed_at = now
+        self._check_last_minute(now, wall_ms)
+        silent_at = self.evidence.silent_at
+        is_silent = silent_at is not None and now - silent_at < MAX_SILENCE_NS
+        return CronState.SILENT if is_silent and state is CronState.READY else state
+
+    def _record_jobs(self, jobs: set[str]) -> None:
+        """Add the inventory's jobs to the known ones. Cron may have called a new line before the scan."""
+        self._known_jobs = jobs | self._known_jobs if len(self._known_jobs) < MAX_KNOWN_JOBS else jobs
+        for job in jobs & self.evidence.external_jobs.keys():
+            del self.evidence.external_jobs[job]
+
+    def _check_last_minute(self, now: Instant, wall_ms: int) -> None:
+        """Mark cron as silent if a line was surely due at the last minute whose timeout has passed."""
+        minute_ms = (wall_ms - CALL_TIMEOUT_MS) // MINUTE_MS * MINUTE_MS
+        due_at = now - (wall_ms - minute_ms) * NS_PER_MS
+        if minute_ms == self._checked_minute_ms or due_at <= self._expects_calls_after:
+            return
+        self._checked_minute_ms = minute_ms
+        was_running = self._running_at is not None and due_at - self._running_at < MAX_OBSERVATION_GAP_NS
+        if any(
+            minute_ms in self._node.surely_due_times(line, minute_ms - 1, minute_ms, is_running=was_running)
+            for line in self._node.lines(self._election)
+            if line.guard is not GuardKind.IS_LEADER  # it reads a file instead of calling the agent
+        ):
+            self.evidence.silent_at = now
+
+
+def next_call_timeout(now: Instant, wall_ms: int) -> Instant:
+    """Return the next time at which a missing call can be detected."""
+    return now + (MINUTE_MS - (wall_ms - CALL_TIMEOUT_MS) % MINUTE_MS) * NS_PER_MS
+
+
+def _inventory_state(node: NodeInventory, election: str) -> CronState:
+    match node.has_lines(election), node.status.cron_running:
+        case False, _:
+            return CronState.NO_LINES
+        case True, False:
+            return CronState.NO_DAEMON
+        case True, True:
+            return CronState.READY
+        case _:
+            return CronState.UNKNOWN

@@ -1,0 +1,164 @@
+"""The rules by which leadership goes to a node whose cron can start the jobs.
+
+1. A candidate that is known not to be cron-ready ranks last, and no leader is preempted for it. Each node
+   decides this for itself and publishes it, so all nodes use the same order.
+2. A leader that stays not cron-ready for a grace period hands over to a node that has been ready for 30 s.
+3. Where that could do harm, it keeps leading and publishes a `HandoverBlocker`, which raises an alert.
+
+No rule makes a node ineligible, so none leaves an election without a leader, and safety depends on none.
+Leadership cannot circle: rule 2 moves it only to a ready node, and rule 1 keeps preemption from moving it
+back. An older agent does not know rule 1, which is why it blocks rule 2.
+"""
+
+from dataclasses import dataclass
+
+from leader.protocol.cron_readiness import CronReport, CronState, HandoverBlocker
+from leader.protocol.events import NS_PER_MS, CandidateNode, CronObserved, Instant
+from leader.protocol.successors import PreemptionPolicy, is_live
+
+GRACE_NS = 9000 * NS_PER_MS
+"""Outlasts an outage of 5 s whose end is noticed up to 4 s late."""
+MIN_READY_MS = 30_000
+SILENT_HANDOVER_INTERVAL_NS = 600_000 * NS_PER_MS
+"""Silence is indirect evidence, and its cause may be the same on every node."""
+RANK_HOLD_NS = 60_000 * NS_PER_MS
+"""How long a node still ranks last without a better node, whose cron or agent may only be restarting."""
+
+
+@dataclass(slots=True)
+class CronHandoverMemory:
+    """The policy's state that survives a restart of the agent."""
+
+    pinned_term: int = 0
+    """The term for which an operator chose this node although it was not ready."""
+    silent_term: int = 0
+    """The last term that any node gave up because its cron was silent."""
+    silent_limit_until: Instant = 0
+
+
+class CronPolicy:
+    """Decide whether this node ranks last in an election, and whether it must hand over."""
+
+    def __init__(self, election: str, lease_ns: int) -> None:
+        self.memory = CronHandoverMemory()
+        self.successors = PreemptionPolicy(election, 0, MIN_READY_MS, lease_ns)
+        """Tracks how long other nodes have been ready, and backs off if they fail to take over."""
+        self._lease_ns = lease_ns
+        self._observed = CronObserved(CronState.UNKNOWN)
+        self._fault_since: Instant = 0
+        self._candidates: tuple[CandidateNode, ...] = ()
+        self._ready: list[CandidateNode] = []
+        self._better_node_at: Instant | None = None
+        self._chosen_at: Instant | None = None
+        self._own_silent_term = 0
+
+    # Inputs.
+
+    def observe(self, observed: CronObserved, term: int, now: Instant) -> None:
+        """Record this node's state. `term` is that of its leadership, or 0."""
+        if observed.state.is_fault and not self._observed.state.is_fault:
+            self._fault_since = now
+        self._observed = observed
+        if term and self._chosen_at is not None and now - self._chosen_at < self._lease_ns + GRACE_NS:
+            self.memory.pinned_term, self._chosen_at = term, None
+        if observed.state is CronState.READY:
+            self.memory.pinned_term = 0
+        self._update_rank(now)
+
+    def update_candidates(self, candidates: tuple[CandidateNode, ...], now: Instant) -> None:
+        """Record the other nodes' reports."""
+        self._candidates = candidates
+        self._ready = [c for c in candidates if c.cron and c.cron.state is CronState.READY]
+        self.successors.update_candidates(self._ready, now)
+        for other in candidates:
+            if other.cron and other.cron.silent_term > self.memory.silent_term:
+                self._limit_silent_handovers(other.cron.silent_term, other.seen_at)
+        self._update_rank(now)
+
+    def on_chosen(self, now: Instant) -> None:
+        """Record that an operator has just named this node as the successor."""
+        self._chosen_at = now
+
+    # Rule 1.
+
+    def ranks_last(self, now: Instant) -> bool:
+        """Return whether this node is not cron-ready, while another candidate is or may be."""
+        seen_at = self._better_node_at
+        hold_ns = max(RANK_HOLD_NS, 2 * self._lease_ns)
+        return self._observed.state.is_fault and seen_at is not None and now - seen_at < hold_ns
+
+    def _update_rank(self, now: Instant) -> None:
+        if self._has_fault() and any(
+            is_live(other, now, self._lease_ns) and not (other.cron and other.cron.state.is_fault)
+            for other in self._candidates
+        ):
+            self._better_node_at = now
+
+    def _has_fault(self) -> bool:
+        """Return whether this node is not cron-ready in an election that is known to have cron jobs."""
+        state = self._observed.state
+        return state.is_fault and (
+            state.has_lines or any(other.cron and other.cron.state.has_lines for other in self._candidates)
+        )
+
+    # Rules 2 and 3.
+
+    def handover_at(self, led_since: Instant) -> Instant | None:
+        """Return when a leader's hand-over is due, or None if it needs none.
+
+        A new leader first waits to learn of an operator's choice, or of its predecessor's silent cron.
+        """
+        if not self._has_fault():
+            return None
+        if self._observed.state is CronState.SILENT:
+            return led_since + max(GRACE_NS, self._lease_ns)
+        return max(led_since, self._fault_since) + GRACE_NS
+
+    def begin_handover(self, term: int, led_since: Instant, now: Instant) -> str | None:
+        """Return the node to hand over to now, if any, and record the attempt."""
+        if not self._is_due(led_since, now) or self._blocker(term, led_since, now):
+            return None
+        successor = self._successor(led_since, now)
+        assert successor is not None
+        self.successors.begin_attempt(successor, term, now)
+        if self._observed.state is CronState.SILENT:
+            self._own_silent_term = term
+            self._limit_silent_handovers(term, now)
+        return successor
+
+    def report(self, term: int, led_since: Instant, now: Instant) -> CronReport:
+        """Return this node's report for the registry. `term` is that of its leadership, or 0."""
+        return CronReport(
+            self._observed.state,
+            self.ranks_last(now),
+            self._blocker(term, led_since, now) if term and self._is_due(led_since, now) else None,
+            self._own_silent_term if now < self.memory.silent_limit_until else 0,
+        )
+
+    def _is_due(self, led_since: Instant, now: Instant) -> bool:
+        due_at = self.handover_at(led_since)
+        return due_at is not None and now >= due_at
+
+    def _blocker(self, term: int, led_since: Instant, now: Instant) -> HandoverBlocker | None:
+        observed, is_silent = self._observed, self._observed.state is CronState.SILENT
+        alive = (c for c in self._candidates if c.priority > 0 and now - c.seen_at < self._lease_ns)
+        conditions = {
+            HandoverBlocker.OPERATOR: term == self.memory.pinned_term,
+            HandoverBlocker.HOOKS: observed.has_hooks,
+            HandoverBlocker.GUARD: observed.has_guard,
+            HandoverBlocker.EXTERNAL_JOBS: observed.has_external_jobs,
+            HandoverBlocker.OLDER_NODE: any(other.cron is None for other in alive),
+            HandoverBlocker.NO_SUCCESSOR: self._successor(led_since, now) is None,
+            HandoverBlocker.RATE_LIMIT: is_silent and now < self.memory.silent_limit_until,
+        }
+        return next((blocker for blocker, applies in conditions.items() if applies), None)
+
+    def _successor(self, led_since: Instant, now: Instant) -> str | None:
+        """Choose a successor. After a failed attempt, this node must first lead for the backoff delay."""
+        if self.successors.is_backing_off:
+            return self.successors.choose(self._ready, led_since, now)
+        return self.successors.best_stable(self._ready, now)
+
+    def _limit_silent_handovers(self, term: int, since: Instant) -> None:
+        self.memory.silent_term = term
+        self.memory.silent_limit_until = since + SILENT_HANDOVER_INTERVAL_NS
