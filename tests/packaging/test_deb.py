@@ -155,8 +155,7 @@ def test_environment_is_of_one_python_and_leaves_the_systems_alone(node: Machine
     """The package depends on that version; a crontab's PYTHONPATH does not reach the command."""
     depends = node.do("dpkg-query --show --showformat '${Depends}' leader")
     python = node.do("python3 -c 'import sys; print(\"%d.%d\" % sys.version_info[:2])'")
-    assert f"python3 (>= {python})" in depends
-    assert f"python3 (<< {python.split('.')[0]}.{int(python.split('.')[1]) + 1})" in depends
+    assert depends.startswith(f"python{python}, ")
     assert node.run("python3 -c 'import leader'").code != 0
     node.write("/srv/evil/leader/__init__.py", "raise SystemExit('evil')")
     assert node.do("PYTHONPATH=/srv/evil leader --version").startswith("leader ")

@@ -4,12 +4,15 @@ import re
 import runpy
 from pathlib import Path
 
+import pytest
+
 from tests.support.node import PROJECT
 
 
-def test_links_of_the_installed_guide_lead_on(tmp_path: Path) -> None:
+def test_links_of_the_installed_guide_resolve(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """From the README to every page and example; the changelog has its place by the distribution's rules."""
-    runpy.run_path(str(PROJECT / "packaging" / "build.py"))["add_guide"](tmp_path)
+    monkeypatch.syspath_prepend(PROJECT / "packaging")
+    runpy.run_path(str(PROJECT / "packaging" / "contents.py"))["add_guide"](tmp_path)
     pages = sorted(tmp_path.rglob("*.md"))
     assert tmp_path / "leader" / "manual" / "guide" / "crontab.md" in pages
     assert (tmp_path / "examples" / "prometheus" / "alerts.yml").is_file()

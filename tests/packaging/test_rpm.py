@@ -31,7 +31,7 @@ def test_rpm_is_whole_and_says_what_it_needs(rpm: Path) -> None:
         text=True,
         check=True,
     ).stdout.strip()
-    assert f"python(abi) = {python}" in query(rpm, "--requires").splitlines()
+    assert f"/usr/bin/python{python}" in query(rpm, "--requires").splitlines()
     files = query(rpm, "--list").splitlines()
     assert {
         "/usr/bin/leader",

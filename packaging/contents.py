@@ -1,0 +1,119 @@
+"""Stages everything outside the virtual environment: command links, units and documentation."""
+
+import gzip
+import shutil
+import sys
+from datetime import UTC, datetime
+from email.parser import HeaderParser
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from common import PACKAGING, PREFIX, maintainer, run, source_date
+from version import PROJECT, build_version
+
+COMMANDS = ("leader", "leader-once")
+UNIT_SUFFIXES = (".service", ".path", ".timer")
+ZSH_DIRECTORIES = {"deb": "vendor-completions", "rpm": "site-functions"}
+GUIDE = (
+    *("README.md", "leader/*.md", "leader/manual/**/*.md", "leader/manual/pictures/*.svg"),
+    *("leader/manual/schemas/*.json", "examples/**/*", "packaging/systemd/**/*"),
+    *("tests/benchmarks/RESULTS.md", "tests/benchmarks/results.svg"),
+)
+"""Documentation included in the package."""
+COPYRIGHT = """\
+leader is distributed under the MIT licence:
+
+{licence}
+/{prefix} also contains the following Python packages. Their licences are in their .dist-info
+directories; the Apache licence is also in /usr/share/common-licenses/Apache-2.0.
+
+{packages}
+"""
+
+
+def add_files(root: Path, packages: Path, kind: str) -> None:
+    """Stage the command, the units, manual pages, completions and documents."""
+    (root / "etc/leader").mkdir(parents=True)
+    (root / "usr/bin").mkdir(parents=True)
+    for name in COMMANDS:
+        (root / "usr/bin" / name).symlink_to(f"../lib/leader/bin/{name}")
+    shutil.copy(PACKAGING / "systemd/hold", root / PREFIX / "hold")
+    for unit in (PACKAGING / "systemd").iterdir():
+        if unit.suffix in UNIT_SUFFIXES:
+            copy(unit, root / "usr/lib/systemd/system")
+    documents = root / "usr/share/doc/leader"
+    add_guide(documents)
+    for file in (PACKAGING / "systemd/drop-ins").iterdir():
+        copy(file, documents / "examples/systemd")
+    run(sys.executable, "-m", "leader", "config", "init", "--config", documents / "examples/leader.toml")
+    (documents / "copyright").write_text(copyright_of(packages))
+    with TemporaryDirectory() as scratch:
+        add_pages(root, kind, Path(scratch))
+    if kind == "deb":
+        write_compressed(documents / "changelog.gz", (PROJECT / "CHANGELOG.md").read_text())
+        write_compressed(documents / "changelog.Debian.gz", debian_changelog())
+        copy(PACKAGING / "package/deb/lintian-overrides", root / "usr/share/lintian/overrides", "leader")
+    else:
+        copy(PROJECT / "CHANGELOG.md", documents)
+
+
+def add_guide(documents: Path) -> None:
+    """Copy the README, manual and examples, keeping their layout so that links work."""
+    for file in {file for pattern in GUIDE for file in PROJECT.glob(pattern) if file.is_file()}:
+        if "__pycache__" not in file.parts:
+            copy(file, documents / file.relative_to(PROJECT).parent)
+
+
+def add_pages(root: Path, kind: str, scratch: Path) -> None:
+    """Generate and stage the manual pages and shell completions."""
+    written = {target: scratch / target for target in ("man", "completions")}
+    for target, folder in written.items():
+        run(sys.executable, "-m", "leader.manual", target, folder)
+    for page in written["man"].iterdir():
+        folder = root / f"usr/share/man/man{page.suffix[1:]}"
+        folder.mkdir(parents=True, exist_ok=True)
+        write_compressed(folder / f"{page.name}.gz", page.read_text())
+    share = root / "usr/share"
+    for name in COMMANDS:  # bash and fish look for a file of the command's name
+        copy(written["completions"] / "leader.bash", share / "bash-completion/completions", name)
+        copy(written["completions"] / "leader.fish", share / "fish/vendor_completions.d", f"{name}.fish")
+    copy(written["completions"] / "_leader", share / "zsh" / ZSH_DIRECTORIES[kind])
+
+
+def copy(file: Path, folder: Path, name: str = "") -> None:
+    """Copy a file, creating the target directory."""
+    folder.mkdir(parents=True, exist_ok=True)
+    shutil.copyfile(file, folder / (name or file.name))
+
+
+def write_compressed(path: Path, text: str) -> None:
+    """Write a reproducible gzip file."""
+    path.write_bytes(gzip.compress(text.encode(), mtime=0))
+
+
+def copyright_of(packages: Path) -> str:
+    """Return the copyright file, which also lists the licences of the dependencies."""
+    listed = (metadata(folder) for folder in sorted(packages.glob("*.dist-info")))
+    lines = [f"{name} {version}: {licence}" for name, version, licence in listed if name != "leader"]
+    return COPYRIGHT.format(
+        licence=(PROJECT / "LICENSE").read_text(), prefix=PREFIX, packages="\n".join(lines)
+    )
+
+
+def metadata(folder: Path) -> tuple[str, str, str]:
+    """Return the name, version and licence of an installed Python package."""
+    headers = HeaderParser().parsestr((folder / "METADATA").read_text(encoding="utf-8"))
+    classified = [
+        line.split("::")[-1].strip() for line in headers.get_all("Classifier", []) if "License" in line
+    ]
+    licence = (
+        headers["License-Expression"] or ", ".join(classified) or headers["License"] or "see its .dist-info"
+    )
+    return headers["Name"], headers["Version"], licence
+
+
+def debian_changelog() -> str:
+    """Return the mandatory Debian changelog entry, which refers to changelog.gz."""
+    when = datetime.fromtimestamp(source_date(), UTC).strftime("%a, %d %b %Y %H:%M:%S +0000")
+    entry = "  * See changelog.gz in this directory."
+    return f"leader ({build_version()}-1) unstable; urgency=medium\n\n{entry}\n\n -- {maintainer()}  {when}\n"

@@ -1,0 +1,55 @@
+# packaging/formats.py fills in the placeholders.
+# The staged files are final: do not strip or compile them, or rewrite their interpreter lines.
+%global __os_install_post %{nil}
+%global debug_package %{nil}
+%global _build_id_links none
+# For reproducible builds.
+%global _buildhost localhost
+%global source_date_epoch_from_changelog 0
+%global use_source_date_epoch_as_buildtime 1
+
+Name: leader
+Version: @version@
+Release: 1
+Summary: Runs each cron job on one machine of a cluster
+License: MIT
+Packager: @maintainer@
+# The bundled Python packages are private, and must not satisfy other packages' dependencies.
+AutoReqProv: no
+# The package that provides this file is python3 on some distributions and python3.N on others.
+Requires: /usr/bin/python@python@
+Requires: glibc >= @glibc@, cronie, grep, openssl, procps-ng, shadow-utils, util-linux
+Requires: (valkey or redis >= 6.2 or redis6 >= 6.2)
+
+%description
+Every machine has the same crontab, and only the leader runs its jobs:
+"leader is-leader && job". An agent on each machine competes for a lease on
+a majority of three or five Redis servers.
+
+It can also run a command only while this machine leads (leader run), or once
+per scheduled run in the whole cluster (leader once).
+
+%install
+mkdir -p "%{buildroot}"
+cp -a "@root@/." "%{buildroot}"
+
+%posttrans
+@posttrans@
+
+%preun
+@preun@
+
+%postun
+@postun@
+
+%files
+%defattr(-,root,root,-)
+%dir /etc/leader
+/usr/bin/*
+/usr/lib/leader
+/usr/lib/systemd/system/*
+/usr/share/bash-completion/completions/*
+/usr/share/doc/leader
+/usr/share/fish/vendor_completions.d/*
+/usr/share/man/man*/*
+/usr/share/zsh/site-functions/*
