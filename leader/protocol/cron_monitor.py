@@ -47,15 +47,12 @@ class CronMonitor:
         self._running_at: Instant | None = None
         self._checked_minute_ms = 0
 
-    def on_call(self, job: str, now: Instant) -> None:
+    def on_call(self, job: str, now: Instant, *, leads: bool) -> None:
         """Record a call of `once` that was not made by hand, whatever its outcome."""
         self._expects_calls_after = now + EARLY_CALL_NS
         if job in self._known_jobs:
             self.evidence.silent_at = None
-
-    def on_job_started(self, job: str, now: Instant) -> None:
-        """Record that such a call started its job on this node."""
-        if job not in self._known_jobs:
+        elif leads:
             jobs = self.evidence.external_jobs
             jobs.pop(job, None)
             jobs[job] = now

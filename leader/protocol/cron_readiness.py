@@ -7,6 +7,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import StrEnum
 
+MAX_DESCRIBED_FAULTS = 3
+
 
 class CronState(StrEnum):
     """A node's ability to start one election's jobs from cron."""
@@ -101,3 +103,9 @@ def cron_faults(node: str, reports: Mapping[str, CronReport]) -> list[CronFault]
         for election, report in reports.items()
         if report.state.is_fault and (report.state.has_lines or report.ranks_last or report.blocker)
     ]
+
+
+def describe_cron_faults(node: str, reports: Mapping[str, CronReport]) -> str:
+    """Summarize a node's most urgent faults in one line, or return "" if it has none."""
+    faults = sorted(cron_faults(node, reports), key=lambda fault: fault.blocker is None)
+    return "; ".join(list(dict.fromkeys(fault.message for fault in faults))[:MAX_DESCRIBED_FAULTS])

@@ -124,8 +124,8 @@ class VitalsView:
 class NodeView:
     """One registered node; `roles` maps election to role.
 
-    `reason` explains why it is paused or unhealthy. `ahead_s` is how far its wall clock is ahead of most
-    instances, or None if not reported. That and `vitals` date from when the node was last seen.
+    `reason` explains why it is paused, unhealthy or not cron-ready. `ahead_s` is how far its wall clock is
+    ahead of most instances, or None if not reported. That and `vitals` date from when the node was last seen.
     """
 
     name: str

@@ -1,0 +1,36 @@
+"""Rules for candidates whose cron cannot start an election's jobs, based on their registry entries."""
+
+from collections.abc import Iterable, Iterator
+
+from leader.doctor import DoctorFinding, FindingSeverity
+from leader.instances.node_entry import NodeEntry
+from leader.protocol.cron_readiness import CronState, cron_faults
+
+REMEDIES = {
+    CronState.NO_LINES: "install the other nodes' crontab on {node}",
+    CronState.NO_DAEMON: "start cron on {node}",
+    CronState.SILENT: "on {node}, read cron's log, check that the job's account has not expired, and restart cron",
+}
+
+
+def check_cron_readiness(entries: Iterable[NodeEntry]) -> Iterator[DoctorFinding]:
+    """Report the live nodes that are not cron-ready."""
+    for entry in entries:
+        for fault in cron_faults(entry.node, entry.readiness or {}):
+            remedy = REMEDIES[fault.state].format(node=fault.node)
+            if fault.blocker is not None:
+                yield DoctorFinding(
+                    FindingSeverity.CRITICAL,
+                    "leader-cron-not-ready",
+                    fault.message,
+                    "only the leader starts jobs, so no cron job of this election runs",
+                    f"{remedy}; or run `leader step-down {fault.election}` there",
+                )
+            else:
+                yield DoctorFinding(
+                    FindingSeverity.WARNING if fault.state.has_lines else FindingSeverity.INFO,
+                    "node-cron-not-ready",
+                    fault.message,
+                    f"it cannot run the jobs, so other nodes are preferred as leader of {fault.election}",
+                    remedy if fault.state.has_lines else f"{remedy}, unless it is not meant to run jobs",
+                )
