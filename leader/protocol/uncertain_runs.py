@@ -1,0 +1,157 @@
+"""Find the runs of `leader is-leader && job` that may not have happened because no node led.
+
+Such a line leaves no record, so the only evidence is the lease. `LeaderlessPeriodTracker` keeps the last time
+at which an election certainly had a leader, and `find_uncertain_runs` compares each period without one with
+the inventory. All times are by the local wall clock. No election decision depends on this module.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, fields, replace
+from typing import Any, Self
+
+from leader.protocol.handover import is_leader_lines
+from leader.protocol.inventory import NodeInventory
+
+MAX_CALL_DELAY_MS = 2_500
+"""How far into the minute cron may call a guard. Debian's cron wakes between one and two seconds into it."""
+
+
+@dataclass(frozen=True, slots=True)
+class LastKnownLeader:
+    """The newest known leadership of an election, and until when it certainly lasted."""
+
+    term: int
+    node: str
+    until_ms: int
+    has_ended: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class LeaderlessPeriod:
+    """The time between the last sign of one leader and the start of the next, whose term is `term`."""
+
+    since_ms: int
+    until_ms: int
+    previous: str
+    successor: str
+    term: int
+
+
+@dataclass(frozen=True, slots=True)
+class UncertainRun:
+    """A crontab line and the first time at which it was due in a leaderless period."""
+
+    job: str
+    location: str
+    due_ms: int
+
+
+@dataclass(frozen=True, slots=True)
+class UncertainRunReport:
+    """The lines that were due in one leaderless period, for display. Times are in ISO 8601."""
+
+    election: str
+    since: str
+    until: str
+    previous: str
+    successor: str
+    jobs: tuple[str, ...]
+    message: str
+
+    @classmethod
+    def from_json(cls, values: Mapping[str, Any]) -> Self:
+        """Decode a report; raise KeyError or TypeError if it is malformed."""
+        texts = {field.name: str(values[field.name]) for field in fields(cls) if field.name != "jobs"}
+        return cls(jobs=tuple(map(str, values["jobs"])), **texts)
+
+
+class LeaderlessPeriodTracker:
+    """Derive the leaderless periods of one election from one node's observations of the lease."""
+
+    def __init__(self, node: str, lease_ms: int, saved: LastKnownLeader | None = None) -> None:
+        """Start with the last leader that this node knew before a restart, if any."""
+        self.last = saved
+        self._node = node
+        self._lease_ms = lease_ms
+        self._is_restored = saved is not None
+        """Whether `last` is still the saved one, which may have led for much longer."""
+        self._was_disconnected = False
+        self._unconfirmed_ms = 0
+
+    def on_disconnected(self) -> None:
+        """Note that other nodes may lead unobserved, because this one is cut off or was frozen."""
+        self._was_disconnected = True
+
+    def on_leading(self, term: int, at_ms: int, *, was_down: bool = False) -> LeaderlessPeriod | None:
+        """Note that this node leads, and return the period that this ends, if any.
+
+        `was_down` means that it resumed its term after a crash, during which `is-leader` had no answer.
+        """
+        last = self.last
+        self._advance(LastKnownLeader(term, self._node, at_ms))
+        if last is None or (last.term == term and not was_down):
+            return None
+        return LeaderlessPeriod(last.until_ms, at_ms, last.node, self._node, term)
+
+    def on_other_leader(self, term: int, node: str, renewed_ms: int) -> LeaderlessPeriod | None:
+        """Note the holder that a majority names, and return the period that this ends, if any."""
+        last, is_observed = self.last, not (self._is_restored or self._was_disconnected)
+        if last is not None and term <= last.term:
+            self.on_renewal(term, renewed_ms)
+            return None
+        self._advance(LastKnownLeader(term, node, renewed_ms))
+        if last is None or not is_observed:
+            return None
+        return LeaderlessPeriod(min(last.until_ms, renewed_ms), renewed_ms, last.node, node, term)
+
+    def on_renewal(self, term: int, at_ms: int) -> None:
+        """Note that a record of another node's term changed.
+
+        After a silence only a second change proves a leader: the first may be a dead leader's record that
+        was read for the first time, or a request that a hung server executed late.
+        """
+        last = self.last
+        if last is None or last.term != term or last.has_ended or at_ms <= last.until_ms:
+            return
+        if self._is_restored or at_ms - last.until_ms > self._lease_ms:
+            if at_ms - self._unconfirmed_ms > self._lease_ms:
+                self._unconfirmed_ms = at_ms
+            if at_ms - self._unconfirmed_ms < self._lease_ms // 4:
+                return
+        self._advance(replace(last, until_ms=at_ms))
+
+    def on_end(self, term: int, at_ms: int) -> None:
+        """Note that a term was released or lost.
+
+        A leader stops renewing when it stops answering yes, and releases only after its jobs and hooks
+        (rule R4). So it led until its next renewal was overdue, at most.
+        """
+        last = self.last
+        if last is None or last.term != term or last.has_ended:
+            return
+        if not self._is_restored:
+            at_ms = min(at_ms, last.until_ms + self._lease_ms // 2)
+        elif last.node == self._node:
+            at_ms = last.until_ms
+        self.last = replace(last, until_ms=at_ms, has_ended=True)
+
+    def on_released_at_start(self, term: int, node: str, at_ms: int) -> None:
+        """Note a release from before this agent started. Its time is unknown, so assume the latest."""
+        if self.last is not None and term > self.last.term and node != self._node:
+            self._advance(LastKnownLeader(term, node, at_ms, has_ended=True))
+
+    def _advance(self, leader: LastKnownLeader) -> None:
+        self.last = leader
+        self._is_restored = self._was_disconnected = False
+
+
+def find_uncertain_runs(
+    node: NodeInventory, election: str, since_ms: int, until_ms: int
+) -> list[UncertainRun]:
+    """Return the `is-leader` lines that cron may have called in a period, earliest first."""
+    runs = []
+    for line in is_leader_lines(node, election):
+        due_ms = next(node.surely_due_times(line, since_ms - MAX_CALL_DELAY_MS, until_ms), None)
+        if due_ms is not None:
+            runs.append(UncertainRun(line.job, line.location, due_ms))
+    return sorted(runs, key=lambda run: run.due_ms)
