@@ -6,7 +6,7 @@
 # received. Anybody who knows it can write there: give the file mode 0640 and the group leader. Teams accepts at most
 # 28 kB, so the card has the first 50 lines.
 set -eu
-python3 -c '
+message=$(python3 -c '
 import json, os
 
 lines = [os.environ["LEADER_SUMMARY"], *os.environ["LEADER_TEXT"].splitlines()[:50]]
@@ -17,4 +17,5 @@ card = {
 }
 kind = "application/vnd.microsoft.card.adaptive"
 print(json.dumps({"type": "message", "attachments": [{"contentType": kind, "content": card}]}))
-' | curl -fsS -K "$1" -H "Content-Type: application/json" --data-binary @-
+')
+printf '%s\n' "$message" | curl -fsS -K "$1" -H "Content-Type: application/json" --data-binary @-

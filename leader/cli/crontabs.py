@@ -18,7 +18,9 @@ import typer
 from leader.cli.app import build, format_usage_error
 from leader.cli.control import parse_duration_option
 from leader.cli.host_facts import listener_credentials
+from leader.clock import wall_ms
 from leader.config.model import Config
+from leader.cron.clock_change import skipped_minutes
 from leader.cron.guarded_lines import GuardArguments
 from leader.cron.host import local_host
 from leader.cron.parser import CronHost
@@ -62,6 +64,7 @@ def doctor_host(config: Config | None = None, socket: str = "") -> CronHost:
         may_claim=lambda user: config is None or _may_claim(user, config, uid),
         socket=path if pid and is_alone else "",
         jobs={},
+        skipped_minutes=skipped_minutes(wall_ms() // 1000),
     )
 
 

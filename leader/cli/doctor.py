@@ -17,7 +17,7 @@ import typer
 from leader import __version__
 from leader.cli.config import as_service_user
 from leader.cli.control import SocketOption, make_client, parse_duration_option
-from leader.cli.crontabs import check_crontabs as examine_crontabs
+from leader.cli.crontabs import check_crontabs
 from leader.cli.host_facts import collect_agent_facts, collect_host_facts, listener_credentials
 from leader.cli.output import show, show_json
 from leader.clock import MILLISECOND_NS, wall_ms
@@ -98,7 +98,7 @@ TimeoutOption = Annotated[str, typer.Option("--timeout", help="The timeout for e
 
 
 def doctor(
-    crontabs: CrontabOption = [],  # noqa: B006  what typer takes as "none"
+    crontabs: CrontabOption = [],  # noqa: B006  typer's default for a list
     more_crontabs: CrontabArguments = [],  # noqa: B006
     config: ConfigOption = "",
     socket: SocketOption = "",
@@ -118,14 +118,14 @@ def doctor(
     paths = (*crontabs, *more_crontabs) or find_crontabs()
     checked = [f"crontab {path}" for path in paths]
     if crontabs and not is_node(config, socket):
-        found = examine_crontabs(paths, None, socket)
+        found = check_crontabs(paths, None, socket)
         print_findings(found, checked, as_json=as_json)
         raise typer.Exit(int(needs_attention(found)))
     loaded, found = check_configuration(config)
     if loaded is not None and sys.stderr.isatty():
         seconds = math.ceil(loaded.quorum.held_lease_ms * WATCHED_LEASES / 1000)
         print(f"Watching the Redis servers and the other nodes for {seconds} s …", file=sys.stderr)
-    found += examine_crontabs(paths, loaded, socket)
+    found += check_crontabs(paths, loaded, socket)
     checked = ["the agent", "this machine", *checked]
     if loaded is not None:
         findings, cluster_facts = asyncio.run(check_cluster(loaded, timeout_ms))
@@ -165,42 +165,44 @@ def check_configuration(path: str) -> tuple[Config | None, list[DoctorFinding]]:
 
 
 def _invalid_configuration(problem: str, *, is_root: bool) -> DoctorFinding:
-    why = f"no agent of {describe_current_user()} starts with it, and the Redis servers cannot be checked"
+    impact = f"no agent of {describe_current_user()} starts with it, and the Redis servers cannot be checked"
     remedy = "correct it: leader config check"
     if not is_root:
         remedy += "; if only root or the agent's user may read a file, run this as one of them"
-    return DoctorFinding(FindingSeverity.CRITICAL, "configuration-broken", problem, why, remedy)
+    return DoctorFinding(FindingSeverity.CRITICAL, "configuration-broken", problem, impact, remedy)
 
 
 def _warning(warning: str) -> DoctorFinding:
-    what, _, remedy = warning.partition("; ")
-    why = "anyone with the password or key has this agent's access to the Redis servers"
-    return DoctorFinding(FindingSeverity.WARNING, "configuration-exposed", what, why, remedy)
+    summary, _, remedy = warning.partition("; ")
+    impact = "anyone with the password or key has this agent's access to the Redis servers"
+    return DoctorFinding(FindingSeverity.WARNING, "configuration-exposed", summary, impact, remedy)
 
 
 def _note(note: str) -> DoctorFinding:
-    why = "it is allowed, but rarely intended"
+    impact = "it is allowed, but rarely intended"
     return DoctorFinding(
-        FindingSeverity.INFO, "configuration-note", note, why, "change it, unless it is intended"
+        FindingSeverity.INFO, "configuration-note", note, impact, "change it, unless it is intended"
     )
 
 
 async def check_cluster(config: Config, timeout_ms: int) -> tuple[list[DoctorFinding], list[str]]:
     """Check the Redis servers and the other nodes; return the findings and a summary of the checks."""
     probes = make_probes(config)
-    found = await asyncio.gather(*(one.examine(timeout_ms * MILLISECOND_NS) for one in probes))
-    cluster_facts = collect_cluster_facts(config, found)
+    results = await asyncio.gather(*(probe.examine(timeout_ms * MILLISECOND_NS) for probe in probes))
+    cluster_facts = collect_cluster_facts(config, results)
     is_misspelt = bool(nodes.find_misspelt_hosts(cluster_facts))
-    quorum = instances.QuorumProbeResults(found, config.configuration(), config.quorum.voters(), is_misspelt)
+    quorum = instances.QuorumProbeResults(
+        results, config.configuration(), config.quorum.voters(), is_misspelt
+    )
     others = [node for node in cluster_facts.latest() if node != config.node.name]
     checked = [
-        f"{len(found)} Redis servers ({instances.describe_latency(quorum)})",
+        f"{len(results)} Redis servers ({instances.describe_latency(quorum)})",
         f"other nodes: {', '.join(others) or 'none'}",
     ]
     return [*instances.check_instances(quorum, wall_ms()), *nodes.check_nodes(cluster_facts)], checked
 
 
-def collect_cluster_facts(config: Config, found: Sequence[RedisProbeResult]) -> nodes.ClusterFacts:
+def collect_cluster_facts(config: Config, results: Sequence[RedisProbeResult]) -> nodes.ClusterFacts:
     """Collect facts about the other nodes from the Redis servers' registries."""
     addresses = {instance.name: instance.canonical_name for instance in config.quorum.all_instances}
     return nodes.ClusterFacts(
@@ -209,21 +211,21 @@ def collect_cluster_facts(config: Config, found: Sequence[RedisProbeResult]) -> 
         lease_ms=config.quorum.held_lease_ms,
         generation=config.quorum.generation,
         elections=tuple(config.elections),
-        processes={addresses[one.name]: one.process for one in found},
-        registry_samples=[[_observations(sample) for sample in one.registry_samples] for one in found],
+        processes={addresses[probe.name]: probe.process for probe in results},
+        registry_samples=[[_observations(sample) for sample in probe.registry_samples] for probe in results],
         cluster=config.cluster,
-        other_clusters={name for one in found for name in one.other_clusters},
+        other_clusters={name for probe in results for name in probe.other_clusters},
         unresolved=[
-            addresses[one.name]
-            for one in found
-            if one.problem and one.problem.kind is RedisProblemKind.NAME_NOT_FOUND
+            addresses[probe.name]
+            for probe in results
+            if probe.problem and probe.problem.kind is RedisProblemKind.NAME_NOT_FOUND
         ],
     )
 
 
 def _observations(sample: Iterable[NodeRegistration]) -> list[nodes.NodeObservation]:
-    read = ((decode(one.node, one.text), one.age_ms) for one in sample)
-    return [nodes.NodeObservation(entry, age_ms) for entry, age_ms in read if entry]
+    entries = ((decode(registration.node, registration.text), registration.age_ms) for registration in sample)
+    return [nodes.NodeObservation(entry, age_ms) for entry, age_ms in entries if entry]
 
 
 def check_local_node(config: Config | None, socket: str, timeout: str) -> list[DoctorFinding]:

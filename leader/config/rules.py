@@ -50,10 +50,18 @@ def absolute_path(value: object) -> str:
     return value
 
 
+def _quotes_hint(value: object) -> str:
+    """Return the end of an error message for a number or boolean that was written as a string."""
+    is_quoted = isinstance(value, str) and (
+        value in ("true", "false") or value.replace(".", "", 1).isdecimal()
+    )
+    return ", without quotes" if is_quoted else ""
+
+
 def flag(value: object) -> bool:
     """Validate a boolean."""
     if not isinstance(value, bool):
-        raise ValueError("must be true or false")
+        raise ValueError(f"must be true or false{_quotes_hint(value)}")
     return value
 
 
@@ -62,7 +70,7 @@ def integer(minimum: int, maximum: int) -> Callable[[object], int]:
 
     def parse(value: object) -> int:
         if not isinstance(value, int) or isinstance(value, bool) or not minimum <= value <= maximum:
-            raise ValueError(f"must be a whole number from {minimum} to {maximum}")
+            raise ValueError(f"must be a whole number from {minimum} to {maximum}{_quotes_hint(value)}")
         return value
 
     return parse
@@ -96,7 +104,7 @@ def texts(value: object) -> tuple[str, ...]:
 def positive(value: object) -> float:
     """Validate a finite number greater than zero."""
     if isinstance(value, bool) or not isinstance(value, int | float) or not 0 < value < float("inf"):
-        raise ValueError("must be a number greater than 0")
+        raise ValueError(f"must be a number greater than 0{_quotes_hint(value)}")
     return float(value)
 
 

@@ -2,12 +2,13 @@
 
 import codecs
 import os
+import re
 import sys
 from collections.abc import Collection
 from dataclasses import replace
 from pathlib import Path
 
-from leader.cron.dialects import ANACRON
+from leader.cron.dialects import ANACRON, CronDialect
 from leader.cron.host import MAX_CRONTAB_BYTES
 from leader.cron.parser import CronHost, ParsedCrontab
 from leader.cron.syntax import parse_crontab
@@ -15,6 +16,15 @@ from leader.errors import UsageError
 
 STDIN = "-"
 UTF16_MARKS = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
+BACKUP_NAME = re.compile(
+    r"^[.#]|~$|\.(?:bak|backup|old|orig|save|swp|tmp|off|disabled?|dpkg-\w+|ucf-\w+|rpm\w+)(?:[\d._-]*)$"
+)
+
+
+def is_backup(path: str, cron: CronDialect) -> bool:
+    """Return whether cron ignores a file name that marks a backup or a deliberately disabled file."""
+    name = Path(path).name
+    return not cron.files.fullmatch(name) and BACKUP_NAME.search(name) is not None
 
 
 def read_crontab(path: str) -> tuple[bytes, os.stat_result | None]:

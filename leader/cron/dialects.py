@@ -60,6 +60,12 @@ class CronDialect:
     """Whether ranges such as `fri-mon` wrap around, and a single number may have a step."""
     supports_shell: bool = True
     """Whether each line is started by the program that SHELL= names above it."""
+    starts_overlapping_runs: bool = True
+    """Whether a line is started while its previous run is still running."""
+    catches_up_summer_time: bool = False
+    """Whether fixed-time runs in the hour that summer time skips are all started after the change."""
+    spool_mode: int = 0
+    """The permissions that a user's crontab must have; 0 if they are not checked."""
 
 
 DEBIAN = CronDialect(
@@ -73,6 +79,8 @@ DEBIAN = CronDialect(
     allows_empty_commands=True,
     supports_time_zone=False,
     ignores_field_suffix=True,
+    catches_up_summer_time=True,
+    spool_mode=0o600,
 )
 LSB_DEBIAN = replace(
     DEBIAN,
@@ -84,6 +92,7 @@ CRONIE = CronDialect(
     files=re.compile(r"(?![.#]).*(?<!~)(?<!\.rpmsave)(?<!\.rpmorig)(?<!\.rpmnew)"),
     forbidden_mode=0o7133,
     supports_random=True,
+    catches_up_summer_time=True,
 )
 BUSYBOX = CronDialect(
     "BusyBox's crond",
@@ -94,6 +103,7 @@ BUSYBOX = CronDialect(
     supports_variables=False,
     supports_time_zone=False,
     wraps_ranges=True,
+    starts_overlapping_runs=False,
 )
 OLD_BUSYBOX = replace(BUSYBOX, name="BusyBox's crond before 1.23", supports_shell=False)
 SYSTEMD = CronDialect("systemd-cron", ignored_on_error="", needs_final_newline=False, supports_shell=False)
@@ -106,8 +116,8 @@ OTHER = CronDialect("this machine's cron", ignored_on_error="", needs_final_newl
 def detect_cron() -> CronDialect:
     """Detect this machine's cron; default to Debian's, the strictest."""
     for program in PROGRAMS:
-        if known := _identify(Path(program)):
-            return known
+        if dialect := _identify(Path(program)):
+            return dialect
     is_generated = any((Path(folder) / GENERATOR).exists() for folder in GENERATORS)
     return SYSTEMD if is_generated else DEBIAN
 
@@ -241,28 +251,28 @@ def shortest_period_ms(schedule: CronSchedule | None) -> int | None:
         return None
     times = schedule.minutes
     within = [later - earlier for earlier, later in pairwise(times)]
-    over_night = _days_between(schedule) * DAY + times[0] - times[-1]
-    return min([*within, over_night]) * MINUTE_MS
+    overnight = _days_between(schedule) * DAY + times[0] - times[-1]
+    return min([*within, overnight]) * MINUTE_MS
 
 
-def schedules_overlap(one: CronSchedule | None, other: CronSchedule | None, gap_ms: int) -> bool:
+def schedules_overlap(schedule: CronSchedule | None, other: CronSchedule | None, gap_ms: int) -> bool:
     """Return whether two schedules can fire less than the gap apart on the same day."""
-    if one is None or other is None or one.is_random or other.is_random:
+    if schedule is None or other is None or schedule.is_random or other.is_random:
         return False
-    is_any_day = one.matches_either_day or other.matches_either_day
+    is_any_day = schedule.matches_either_day or other.matches_either_day
     if not is_any_day and not (
-        one.days_of_month & other.days_of_month and one.days_of_week & other.days_of_week
+        schedule.days_of_month & other.days_of_month and schedule.days_of_week & other.days_of_week
     ):
         return False
-    reach = min((gap_ms - 1) // MINUTE_MS, DAY)
-    near = _bits(one)
-    for minutes in range(1, reach + 1):
-        near |= _bits(one) << minutes | _bits(one) >> minutes
-    return bool(one.months & other.months and near & _bits(other))
+    gap_minutes = min((gap_ms - 1) // MINUTE_MS, DAY)
+    window = _minute_mask(schedule)
+    for minutes in range(1, gap_minutes + 1):
+        window |= _minute_mask(schedule) << minutes | _minute_mask(schedule) >> minutes
+    return bool(schedule.months & other.months and window & _minute_mask(other))
 
 
 @lru_cache(maxsize=4096)
-def _bits(schedule: CronSchedule) -> int:
+def _minute_mask(schedule: CronSchedule) -> int:
     """Return a bit mask of the minutes of the day at which the schedule fires."""
     return sum(1 << minute for minute in schedule.minutes)
 
@@ -288,18 +298,18 @@ def _values(word: str, field: ScheduleField, cron: CronDialect) -> frozenset[int
     """
     if cron.supports_random and "~" in word:
         return frozenset(range(field.low, field.high + 1))
-    chosen: set[int] = set()
-    at = 0
-    while part := PART.match(word, at):
+    selected: set[int] = set()
+    offset = 0
+    while part := PART.match(word, offset):
         values = _part(part, field, cron)
         if values is None:
             break
-        chosen.update(values)
-        at = part.end() + 1
-        if word[at - 1 : at] != ",":
+        selected.update(values)
+        offset = part.end() + 1
+        if word[offset - 1 : offset] != ",":
             after_star = part["all"] and not part["slash"]
-            if at > len(word) or cron.ignores_field_suffix or (after_star and not cron.wraps_ranges):
-                return frozenset(chosen)
+            if offset > len(word) or cron.ignores_field_suffix or (after_star and not cron.wraps_ranges):
+                return frozenset(selected)
             break
     raise CronSyntaxError(f"{word!r} is not a valid {field.name}" if word else f"the {field.name} is missing")
 
@@ -332,7 +342,7 @@ def _wrapped_range(first: int, last: int, step: int, field: ScheduleField) -> It
     """Expand a range as BusyBox does: it wraps around, and a step of 0 gives only the first value."""
     size = field.high - field.low + 1
     count = (last - first) % size + 1
-    return [(first - field.low + more) % size + field.low for more in range(0, count, step or count)]
+    return [(first - field.low + distance) % size + field.low for distance in range(0, count, step or count)]
 
 
 def _number(text: str, field: ScheduleField | None = None) -> int | None:

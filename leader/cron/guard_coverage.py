@@ -30,7 +30,7 @@ class IncompleteGuard:
 
     script: ShellScript
     call: LeaderInvocation
-    step: ShellPipeline
+    pipeline: ShellPipeline
     later: tuple[ShellPipeline, ...]
     """The pipelines after the guard in the same list."""
 
@@ -43,73 +43,77 @@ class IncompleteGuard:
 
 def find_incomplete_guards(script: ShellScript) -> Iterator[IncompleteGuard]:
     """Yield each guard that is followed by a command that runs on every node."""
-    on_leader, on_follower = _ShellSimulator(leads=True), _ShellSimulator(leads=False)
+    on_leader, on_follower = _ShellSimulator(is_leader=True), _ShellSimulator(is_leader=False)
     on_leader.script(script)
     on_follower.script(script)
-    yield from _in_script(script, on_leader.ran & on_follower.ran)
+    yield from _in_script(script, on_leader.executed & on_follower.executed)
 
 
-def _in_script(script: ShellScript, ran: set[int]) -> Iterator[IncompleteGuard]:
+def _in_script(script: ShellScript, executed: set[int]) -> Iterator[IncompleteGuard]:
     if not script.stops_on_error:
-        yield from _in_command_list(script, script.tree, ran)
+        yield from _in_command_list(script, script.tree, executed)
     for inner in script.nested.values():
-        yield from _in_script(inner, ran)
+        yield from _in_script(inner, executed)
 
 
-def _in_command_list(script: ShellScript, commands: CommandList, ran: set[int]) -> Iterator[IncompleteGuard]:
+def _in_command_list(
+    script: ShellScript, commands: CommandList, executed: set[int]
+) -> Iterator[IncompleteGuard]:
     """Yield the first incomplete guard of each command list."""
-    steps = commands.pipelines
-    for compound in (part for step in steps for part in step.parts if isinstance(part, CompoundCommand)):
-        for each in compound.lists:
-            yield from _in_command_list(script, each, ran)
+    pipelines = commands.pipelines
+    for compound in (
+        part for pipeline in pipelines for part in pipeline.parts if isinstance(part, CompoundCommand)
+    ):
+        for body in compound.lists:
+            yield from _in_command_list(script, body, executed)
     are_unguarded = [
-        any(_has_unguarded_effect(script, simple, ran) for simple in _simple_commands(step.parts))
-        for step in steps
+        any(_has_unguarded_effect(script, simple, executed) for simple in _simple_commands(pipeline.parts))
+        for pipeline in pipelines
     ]
-    last = max((at for at, is_unguarded in enumerate(are_unguarded) if is_unguarded), default=-1)
-    for at, step in enumerate(steps):
-        for call, piped in _guards(script, step):
+    last = max((index for index, is_unguarded in enumerate(are_unguarded) if is_unguarded), default=-1)
+    for index, pipeline in enumerate(pipelines):
+        for call, piped in _guards(script, pipeline):
             if any(
-                _has_unguarded_effect(script, simple, ran, is_piped=call.name != "is-leader")
+                _has_unguarded_effect(script, simple, executed, is_piped=call.name != "is-leader")
                 for simple in piped
             ):
-                first, operator = at + 1, "|"
-            elif last > at:
-                first = are_unguarded.index(True, at + 1)
-                operator = steps[first - 1].operator
+                first, operator = index + 1, "|"
+            elif last > index:
+                first = are_unguarded.index(True, index + 1)
+                operator = pipelines[first - 1].operator
             else:
                 continue
-            later = tuple(steps[at + 1 :])
+            later = tuple(pipelines[index + 1 :])
             if not any(
                 "$?" in word.raw
                 for other in later
-                for one in _simple_commands(other.parts)
-                for word in one.words
+                for command in _simple_commands(other.parts)
+                for word in command.words
             ):
-                yield IncompleteGuard(script, call, step, later, operator, is_next=first == at + 1)
+                yield IncompleteGuard(script, call, pipeline, later, operator, is_next=first == index + 1)
             return  # a line that uses $? checks the result itself
 
 
 def _guards(
-    script: ShellScript, step: ShellPipeline
+    script: ShellScript, pipeline: ShellPipeline
 ) -> Iterator[tuple[LeaderInvocation, list[SimpleCommand]]]:
     """Yield the guards in a pipeline, each with the commands that read its output.
 
     A leadership check followed by `||` is inverted on purpose, so it is skipped.
     """
-    for at, part in enumerate(step.parts):
+    for index, part in enumerate(pipeline.parts):
         call = script.calls.get(id(part))
-        is_inverted = step.operator == "||" and call and call.name not in ("run", "once")
+        is_inverted = pipeline.operator == "||" and call and call.name not in ("run", "once")
         if call and call.name in GUARDS and call.is_executed and not is_inverted:
-            yield call, _simple_commands(step.parts[at + 1 :])
+            yield call, _simple_commands(pipeline.parts[index + 1 :])
 
 
 def _has_unguarded_effect(
-    script: ShellScript, simple: SimpleCommand, ran: set[int], *, is_piped: bool = False
+    script: ShellScript, simple: SimpleCommand, executed: set[int], *, is_piped: bool = False
 ) -> bool:
     """Return whether a command runs on all nodes and has an effect."""
     programs = [word for word in simple.words if "=" not in word.text]
-    if id(simple) not in ran or id(simple) in script.calls or not programs:
+    if id(simple) not in executed or id(simple) in script.calls or not programs:
         return False
     is_silent = program_name(programs[0]) in FILTERS or any(word.text == "-E" for word in programs)
     return programs[0].text not in HARMLESS and not (is_piped and is_silent)
@@ -125,14 +129,14 @@ def _simple_commands(parts: Sequence[SimpleCommand | CompoundCommand]) -> list[S
 
 
 class _ShellSimulator:
-    """Simulate a shell line on a leader or a follower, collecting in `ran` the commands that may run.
+    """Simulate a shell line on a leader or a follower, collecting in `executed` the commands that may run.
 
     Each method returns the set of possible exit codes, with 1 representing any failure.
     """
 
-    def __init__(self, *, leads: bool) -> None:
-        self._leads = leads
-        self.ran: set[int] = set()
+    def __init__(self, *, is_leader: bool) -> None:
+        self._is_leader = is_leader
+        self.executed: set[int] = set()
 
     def script(self, script: ShellScript) -> frozenset[int]:
         """Simulate a line in its own shell, so that `exit` ends only this line."""
@@ -140,32 +144,32 @@ class _ShellSimulator:
 
     def _command_list(self, script: ShellScript, commands: CommandList) -> frozenset[int]:
         codes, operator = OK, ";"
-        for step in commands.pipelines:
+        for pipeline in commands.pipelines:
             if operator not in ("&&", "||"):
-                codes = self._step(script, step)
-            elif (wanted := OK if operator == "&&" else FAILED) <= codes:
-                codes = (codes - wanted) | self._step(script, step)
-            operator = step.operator
+                codes = self._pipeline(script, pipeline)
+            elif (required := OK if operator == "&&" else FAILED) <= codes:
+                codes = (codes - required) | self._pipeline(script, pipeline)
+            operator = pipeline.operator
             if operator == "&":
                 codes = OK
             if not codes and operator not in ("&&", "||"):
                 return NEVER
         return codes
 
-    def _step(self, script: ShellScript, step: ShellPipeline) -> frozenset[int]:
+    def _pipeline(self, script: ShellScript, pipeline: ShellPipeline) -> frozenset[int]:
         codes = NEVER
-        for part in step.parts:
+        for part in pipeline.parts:
             codes = self._part(script, part)
-        if len(step.parts) > 1:
+        if len(pipeline.parts) > 1:
             codes = codes or EITHER  # each runs in a shell of its own
-        return frozenset(1 - code for code in codes) if step.is_negated else codes
+        return frozenset(1 - code for code in codes) if pipeline.is_negated else codes
 
     def _part(self, script: ShellScript, part: SimpleCommand | CompoundCommand) -> frozenset[int]:
         if isinstance(part, SimpleCommand):
             return self._simple(script, part)
         if part.kind == "if":
             return self._if(script, part.lists)
-        codes = [self._command_list(script, each) for each in part.lists]
+        codes = [self._command_list(script, body) for body in part.lists]
         if part.kind == "{":
             return codes[0]
         return codes[0] or EITHER if part.kind == "(" else EITHER
@@ -177,26 +181,26 @@ class _ShellSimulator:
         if len(lists) == 1:
             return self._command_list(script, lists[0])
         condition = self._command_list(script, lists[0])
-        yes = self._command_list(script, lists[1]) if condition >= OK else NEVER
-        return yes | (self._if(script, lists[2:]) if condition >= FAILED else NEVER)
+        then_codes = self._command_list(script, lists[1]) if condition >= OK else NEVER
+        return then_codes | (self._if(script, lists[2:]) if condition >= FAILED else NEVER)
 
     def _simple(self, script: ShellScript, simple: SimpleCommand) -> frozenset[int]:
-        self.ran.add(id(simple))
-        call, inside = script.calls.get(id(simple)), script.nested.get(id(simple))
+        self.executed.add(id(simple))
+        call, nested = script.calls.get(id(simple)), script.nested.get(id(simple))
         if call:
-            return self._call(call, inside)
-        if inside:
-            return self.script(inside)
+            return self._call(call, nested)
+        if nested:
+            return self.script(nested)
         programs = [word for word in simple.words if "=" not in word.text]
         return KNOWN_EXIT_CODES.get(program_name(programs[0]), EITHER) if programs else OK
 
-    def _call(self, call: LeaderInvocation, inside: ShellScript | None) -> frozenset[int]:
+    def _call(self, call: LeaderInvocation, nested: ShellScript | None) -> frozenset[int]:
         if call.parsed.error or not call.is_known:
             return FAILED
         values = call.parsed.values
-        if call.name not in GUARDS or self._leads or "--any" in values:
-            if inside:
-                self.script(inside)
+        if call.name not in GUARDS or self._is_leader or "--any" in values:
+            if nested:
+                self.script(nested)
             return OK if call.name in ("is-leader", "wait") and "--any" not in values else EITHER
         if call.name == "once":
             return OK if values.get("--skipped-exit", "0") == "0" else FAILED

@@ -111,30 +111,34 @@ class LeaderInvocation:
     @property
     def own_arguments(self) -> tuple[ShellToken, ...]:
         """The arguments before `--`."""
-        return self.arguments[: self._dashes]
+        return self.arguments[: self._dashes_index]
 
     @property
     def dashes(self) -> ShellToken | None:
         """The `--` before the wrapped command, if any."""
-        return next(iter(self.arguments[self._dashes :]), None)
+        return next(iter(self.arguments[self._dashes_index :]), None)
 
     @property
     def wrapped_command(self) -> tuple[ShellToken, ...]:
         """The wrapped command after `--`."""
-        return self.arguments[self._dashes + 1 :]
+        return self.arguments[self._dashes_index + 1 :]
 
     def option_words(self, option: str) -> tuple[ShellToken, ...]:
         """Return the one or two words that hold an option and its value."""
-        at = next(at for at, word in enumerate(self.own_arguments) if word.text.partition("=")[0] == option)
+        index = next(
+            index for index, word in enumerate(self.own_arguments) if word.text.partition("=")[0] == option
+        )
         return (
-            self.own_arguments[at : at + 1]
-            if "=" in self.own_arguments[at].text
-            else self.own_arguments[at : at + 2]
+            self.own_arguments[index : index + 1]
+            if "=" in self.own_arguments[index].text
+            else self.own_arguments[index : index + 2]
         )
 
     @cached_property
-    def _dashes(self) -> int:
-        return next((at for at, word in enumerate(self.arguments) if word.text == "--"), len(self.arguments))
+    def _dashes_index(self) -> int:
+        return next(
+            (index for index, word in enumerate(self.arguments) if word.text == "--"), len(self.arguments)
+        )
 
 
 @dataclass
@@ -146,6 +150,8 @@ class ShellScript:
     quote: str = ""
     """The quote character around this line, if it is nested in another."""
     stops_on_error: bool = False
+    shell: str = ""
+    """The name of the shell that was given this nested line, if the command names one."""
     unparsed: list[tuple[str, str]] = field(default_factory=list)
     """Nested lines that could not be parsed, as (shell name or "", line)."""
     calls: dict[int, LeaderInvocation] = field(default_factory=dict)
@@ -159,6 +165,12 @@ class ShellScript:
                 yield self, self.calls[id(simple)]
             if id(simple) in self.nested:
                 yield from self.nested[id(simple)].all_calls()
+
+    def all_scripts(self) -> Iterator["ShellScript"]:
+        """Yield this script and every script nested in it."""
+        yield self
+        for inner in self.nested.values():
+            yield from inner.all_scripts()
 
     def all_unparsed(self) -> Iterator[tuple[str, str]]:
         """Yield the shell name and text of every nested line that could not be parsed."""
@@ -180,13 +192,13 @@ def parse_script(text: SourceMappedText, resolve: CallResolver, *, is_dash: bool
 
 def simple_commands(tree: CommandList) -> Iterator[tuple[SimpleCommand, int]]:
     """Yield all simple commands recursively, each with the end offset of its command list."""
-    for step in tree.pipelines:
-        for part in step.parts:
+    for pipeline in tree.pipelines:
+        for part in pipeline.parts:
             if isinstance(part, SimpleCommand):
                 yield part, tree.end
             else:
-                for each in part.lists:
-                    yield from simple_commands(each)
+                for body in part.lists:
+                    yield from simple_commands(body)
 
 
 def program_name(word: ShellToken) -> str:
@@ -194,67 +206,90 @@ def program_name(word: ShellToken) -> str:
     return word.text.rpartition("/")[2]
 
 
+def command_name(command: SimpleCommand) -> str:
+    """Return the name of a command's program; empty if it has only assignments and redirections."""
+    return next((program_name(word) for word in command.words if not ASSIGNMENT.match(word.raw)), "")
+
+
+def _shell_name(words: list[ShellToken]) -> str:
+    return next((name for name in map(program_name, words) if name in SHELLS), "")
+
+
 def _parse_nested(script: ShellScript, resolve: CallResolver, *, is_dash: bool, depth: int) -> None:
     for simple, end in simple_commands(script.tree):
-        call = _call(simple.words, end, resolve)
+        call = _find_call(simple.words, end, resolve)
         if call:
             script.calls[id(simple)] = call
         inner = None
         if call and call.wrapped_command:
-            alone = ShellPipeline([SimpleCommand(list(call.wrapped_command))], is_negated=False, pipes=[])
-            inner = ShellScript(script.text, CommandList([alone], call.wrapped_command[-1].end), script.quote)
-        elif line := _line_in(simple.words, call):
-            inner = _quoted(script.text, line, simple.words, is_dash=is_dash)
+            wrapped = ShellPipeline([SimpleCommand(list(call.wrapped_command))], is_negated=False, pipes=[])
+            inner = ShellScript(
+                script.text, CommandList([wrapped], call.wrapped_command[-1].end), script.quote
+            )
+        elif line := _shell_line_argument(simple.words, call):
+            inner = _parse_quoted(script.text, line, simple.words, is_dash=is_dash)
             if inner is None and not line.is_expanded:
-                shells = [program_name(word) for word in simple.words if program_name(word) in SHELLS]
-                script.unparsed.append(((*shells, "")[0], line.text))
+                script.unparsed.append((_shell_name(simple.words), line.text))
         if inner and depth < MAX_DEPTH:
             script.nested[id(simple)] = inner
             _parse_nested(inner, resolve, is_dash=is_dash, depth=depth + 1)
 
 
-def _call(words: list[ShellToken], end: int, resolve: CallResolver) -> LeaderInvocation | None:
+def _find_call(words: list[ShellToken], end: int, resolve: CallResolver) -> LeaderInvocation | None:
     """Find a `leader` call; an unknown subcommand counts only if `leader` is clearly the program."""
-    named = [at for at, word in enumerate(words[:-1]) if program_name(word) == "leader"]
-    program = next((at for at, word in enumerate(words) if "=" not in word.text), 0)
-    at = next((at for at in named if words[at + 1].text in COMMANDS), program if program in named else None)
-    if at is None or not words[at + 1].text[:1].isalpha() or words[at + 1].text in OTHER_COMMANDS:
+    candidates = [index for index, word in enumerate(words[:-1]) if program_name(word) == "leader"]
+    program = next((index for index, word in enumerate(words) if "=" not in word.text), 0)
+    index = next(
+        (index for index in candidates if words[index + 1].text in COMMANDS),
+        program if program in candidates else None,
+    )
+    if index is None or not words[index + 1].text[:1].isalpha() or words[index + 1].text in OTHER_COMMANDS:
         return None
-    call = LeaderInvocation(tuple(words[:at]), words[at], words[at + 1], tuple(words[at + 2 :]), end)
+    call = LeaderInvocation(
+        tuple(words[:index]), words[index], words[index + 1], tuple(words[index + 2 :]), end
+    )
     if not call.is_known:
         return call
     parsed = resolve(call.name, [word.text for word in call.arguments])
     first = [word for word in call.wrapped_command[:1] if not ASSIGNMENT.match(word.raw)]
-    is_plain = not any(word.is_expanded for word in (*call.own_arguments, *first))
+    is_literal = not any(word.is_expanded for word in (*call.own_arguments, *first))
     return replace(
-        call, parsed=parsed if is_plain and call.is_executed else replace(parsed, error="", needs_shell=False)
+        call,
+        parsed=parsed if is_literal and call.is_executed else replace(parsed, error="", needs_shell=False),
     )
 
 
-def _line_in(words: list[ShellToken], call: LeaderInvocation | None) -> ShellToken | None:
+def _shell_line_argument(words: list[ShellToken], call: LeaderInvocation | None) -> ShellToken | None:
     """Return the argument of -c if it is a shell line."""
     if call:
         words = list(call.own_arguments) if call.name == "once" else []
         return next((line for word, line in pairwise(words) if word.text == "-c"), None)
-    at = next(
-        (at for at, word in enumerate(words) if program_name(word) in SHELLS | SHELL_LAUNCHERS), len(words)
+    index = next(
+        (index for index, word in enumerate(words) if program_name(word) in SHELLS | SHELL_LAUNCHERS),
+        len(words),
     )
-    for before, word, line in zip(words[at:], words[at + 1 :], words[at + 2 :], strict=False):
+    for before, word, line in zip(words[index:], words[index + 1 :], words[index + 2 :], strict=False):
         if word.text[:1] == "-" and word.text[:2] != "--":
             if "c" in word.text:
                 return line
-        elif program_name(words[at]) in SHELLS and before.text[-1:] != "o":
+        elif program_name(words[index]) in SHELLS and before.text[-1:] != "o":
             return None  # a script's name; the word after -o is an option name
     return None
 
 
-def _quoted(
+def _parse_quoted(
     text: SourceMappedText, line: ShellToken, words: list[ShellToken], *, is_dash: bool
 ) -> ShellScript | None:
     """Parse a quoted word as a nested shell line; return None on a syntax error."""
-    within = unquote(text, line.start, line.end)
-    stops = any(word.text[:1] == "-" and "e" in word.text for word in words if word.end <= line.start)
+    unquoted = unquote(text, line.start, line.end)
+    stops_on_error = any(
+        word.text[:1] == "-" and "e" in word.text for word in words if word.end <= line.start
+    )
+    shell = _shell_name(words)
+    is_dash = is_dash if shell in ("", "sh") else shell == "dash"
     try:
-        return ShellScript(within, parse(within.text, is_dash=is_dash), line.raw[:1], stops)
+        return ShellScript(
+            unquoted, parse(unquoted.text, is_dash=is_dash), line.raw[:1], stops_on_error, shell
+        )
     except ShellSyntaxError:
         return None

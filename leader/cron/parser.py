@@ -27,6 +27,7 @@ from leader.cron.syntax import (
     CrontabContents,
     parse_crontab,
 )
+from leader.jobs.line_name import leading_assignments
 
 USER = re.compile(r"[a-z_][a-z0-9_.-]*+", re.IGNORECASE)
 ARGUMENT_START = re.compile(r"-|\d*[<>]|[&|;]")
@@ -84,12 +85,18 @@ class CronHost:
     socket: str = ""
     """The socket of this machine's agent, if exactly one is running."""
     sh_is_dash: bool = True
+    skipped_minutes: range = range(0)
+    """The minutes of the day that the next change to summer time skips."""
+
+    def is_dash(self, shell: str) -> bool:
+        """Return whether the shell with this name is dash."""
+        return self.sh_is_dash if shell == "sh" else shell == "dash"
 
     @cached_property
     def once_shell(self) -> str:
         """The full path of `leader-once`: where packages put it, or beside `leader`."""
-        usual, beside = f"/usr/bin/{ONCE_SHELL}", f"{self.program.rpartition('/')[0]}/{ONCE_SHELL}"
-        return beside if self.has_program(beside, "") and not self.has_program(usual, "") else usual
+        packaged, sibling = f"/usr/bin/{ONCE_SHELL}", f"{self.program.rpartition('/')[0]}/{ONCE_SHELL}"
+        return sibling if self.has_program(sibling, "") and not self.has_program(packaged, "") else packaged
 
     jobs: JobIndex | None = None
     """The jobs of all crontabs checked so far; None to check each crontab separately."""
@@ -139,6 +146,17 @@ class CrontabLine:
         names = {call.name for _, call in self.calls if call.name in GUARDS or not call.is_known}
         is_intended = self.shell == ONCE_SHELL or MENTIONS_GUARD.search(self.entry.line, self.entry.start)
         return bool(names) or bool(is_intended) or (not self.script and "leader" in self.entry.line)
+
+    @cached_property
+    def once_jobs(self) -> list[GuardArguments]:
+        """The arguments of the valid jobs that `leader-once` or `leader once` runs for this line."""
+        jobs = [self.job] if self.job else [call.parsed for _, call in self.calls if call.name == "once"]
+        return [job for job in jobs if not job.error]
+
+    @cached_property
+    def assignments(self) -> dict[str, str]:
+        """The variables that are set before the line's first command."""
+        return leading_assignments(self.script.text.text.encode(errors="replace")) if self.script else {}
 
     @cached_property
     def keeps_path(self) -> bool:
@@ -211,11 +229,15 @@ class ParsedCrontab:
             entry, None, stray_percents=stray_percents, character_fixes=character_fixes, lacks_user=lacks_user
         )
         if line.shell == ONCE_SHELL:
-            settings = {_as_argument(name): _as_argument(value) for name, value in entry.settings.items()}
+            settings = {
+                _as_argument(name): _as_argument(value)
+                for name, value in entry.settings.items()
+                if name.isidentifier()
+            }
             line = replace(line, job=self.host.resolve_line(_as_argument(text.text), settings))
         if line.interpreter not in SHELLS:
             return line
-        is_dash = self.host.sh_is_dash if line.interpreter == "sh" else line.interpreter == "dash"
+        is_dash = self.host.is_dash(line.interpreter)
         try:
             script = parse_script(text, self.host.resolve_call, is_dash=is_dash)
             errors = (
@@ -254,9 +276,9 @@ def _shell_text(
     """Return the intended shell text, the fixes for pasted characters, and the offsets of stray % signs."""
     line, start, end = entry.line, entry.start, entry.end
     percents = list(PERCENT.finditer(line, start, end)) if cron.percent_ends_command else []
-    bare = tuple(percent.start() for percent in percents if percent.group() == "%")
-    if bare and not _is_literal_percent(line[start : bare[0]], line[bare[0] + 1 : end]):
-        end, bare = bare[0], ()
+    unescaped = tuple(percent.start() for percent in percents if percent.group() == "%")
+    if unescaped and not _is_literal_percent(line[start : unescaped[0]], line[unescaped[0] + 1 : end]):
+        end, unescaped = unescaped[0], ()
     character_fixes = tuple(_character_fixes(line, start, end))
     edits = {edit.start: edit for edit in character_fixes}
     edits |= {
@@ -265,14 +287,14 @@ def _shell_text(
         if percent.group() == r"\%" and percent.end() <= end
     }
     if not edits:
-        return SourceMappedText(line[start:end], range(start, end)), character_fixes, bare
-    characters, offsets, at = [], [], start
-    while at < end:
-        edit = edits.get(at)
-        characters.append(edit.text if edit else line[at])
-        offsets += [at] * len(characters[-1])
-        at = edit.end if edit else at + 1
-    return SourceMappedText("".join(characters), offsets), character_fixes, bare
+        return SourceMappedText(line[start:end], range(start, end)), character_fixes, unescaped
+    characters, offsets, offset = [], [], start
+    while offset < end:
+        edit = edits.get(offset)
+        characters.append(edit.text if edit else line[offset])
+        offsets += [offset] * len(characters[-1])
+        offset = edit.end if edit else offset + 1
+    return SourceMappedText("".join(characters), offsets), character_fixes, unescaped
 
 
 def _is_literal_percent(before: str, after: str) -> bool:
@@ -291,5 +313,5 @@ def _character_fixes(line: str, start: int, end: int) -> Iterable[TextEdit]:
     if not PASTED_CHARACTER.search(line, start, end):
         return
     plain = QUOTED.sub(lambda quoted: " " * len(quoted.group()), line[:end])
-    for found in PASTED_CHARACTER.finditer(plain, start):
-        yield TextEdit(found.start(), found.end(), PASTED_CHARACTERS[found.group()])
+    for match in PASTED_CHARACTER.finditer(plain, start):
+        yield TextEdit(match.start(), match.end(), PASTED_CHARACTERS[match.group()])

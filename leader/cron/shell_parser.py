@@ -47,9 +47,9 @@ class SourceMappedText:
         """Return an edit of the original line that replaces this range with `text`."""
         return TextEdit(self.offsets[start], self.offsets[end - 1] + 1, text)
 
-    def insert_after(self, at: int, text: str) -> TextEdit:
+    def insert_after(self, offset: int, text: str) -> TextEdit:
         """Return an edit of the original line that inserts `text` after the character at `at - 1`."""
-        offset = self.offsets[at - 1] + 1
+        offset = self.offsets[offset - 1] + 1
         return TextEdit(offset, offset, text)
 
 
@@ -122,129 +122,131 @@ def parse(text: str, *, is_dash: bool) -> CommandList:
         ShellSyntaxError: the line is invalid or uses unsupported syntax.
     """
     parser = _ShellParser(list(_tokenize(text, is_dash=is_dash)))
-    found = parser.command_list(0)
+    node = parser.command_list(0)
     if parser.next:
-        raise ShellSyntaxError(f"{parser.next!r} closes nothing")
-    return found
+        raise ShellSyntaxError(f"unexpected {parser.next!r}")
+    return node
 
 
 def unquote(text: SourceMappedText, start: int = 0, end: int | None = None) -> SourceMappedText:
     """Remove shell quoting from a range of text, keeping the source offsets."""
     characters, offsets = [], []
-    at, quote, end = start, "", len(text.text) if end is None else end
-    while at < end:
-        sign, following = text.text[at], text.text[at + 1 : min(at + 2, end)]
-        if sign in "\"'" and quote in ("", sign):
-            quote = "" if quote else sign
+    offset, quote, end = start, "", len(text.text) if end is None else end
+    while offset < end:
+        character, following = text.text[offset], text.text[offset + 1 : min(offset + 2, end)]
+        if character in "\"'" and quote in ("", character):
+            quote = "" if quote else character
         else:
-            if sign == "\\" and following and (not quote or (quote == '"' and following in '$`"\\')):
-                at += 1
-            characters.append(text.text[at])
-            offsets.append(text.offsets[at])
-        at += 1
+            if character == "\\" and following and (not quote or (quote == '"' and following in '$`"\\')):
+                offset += 1
+            characters.append(text.text[offset])
+            offsets.append(text.offsets[offset])
+        offset += 1
     return SourceMappedText("".join(characters), offsets)
 
 
 def _tokenize(text: str, *, is_dash: bool) -> Iterator[ShellToken]:
     """Yield the words, operators and redirections before any comment."""
-    at = 0
-    while (at := _offset_after(WHITESPACE, text, at)) < len(text) and text[at] != "#":
-        sign = (None if is_dash else BOTH_STREAMS.match(text, at)) or OPERATOR.match(text, at)
-        if sign:
-            end, kind = sign.end(), "redirect" if sign["redirect"] else "operator"
+    offset = 0
+    while (offset := _offset_after(WHITESPACE, text, offset)) < len(text) and text[offset] != "#":
+        operator = (None if is_dash else BOTH_STREAMS.match(text, offset)) or OPERATOR.match(text, offset)
+        if operator:
+            end, kind = operator.end(), "redirect" if operator["redirect"] else "operator"
         else:
-            end, kind = at, "word"
+            end, kind = offset, "word"
             while end < len(text) and text[end] not in ENDS_WORD:
-                end = _piece_end(text, end, 0)
-        yield ShellToken(text[at:end], at, end, kind)
-        at = end
+                end = _segment_end(text, end, 0)
+        yield ShellToken(text[offset:end], offset, end, kind)
+        offset = end
 
 
-def _piece_end(text: str, at: int, depth: int) -> int:
+def _segment_end(text: str, offset: int, depth: int) -> int:
     """Return the end offset of the quoted, expanded or plain word segment that starts at `at`."""
     if depth > MAX_DEPTH:
         raise ShellSyntaxError("it is nested too deeply")
-    sign, two = text[at], text[at : at + 2]
-    if sign == '"':
-        return _closed_end(text, at + 1, '"', IN_QUOTES, depth)
-    if two == "$(":
-        return _closed_end(text, at + 2, ")", IN_BRACKETS, depth)
-    if sign == "'" or two == "${":
-        end = text.find("'" if sign == "'" else "}", at + 1) + 1
-    elif sign == "`":
-        end = _offset_after(BACKTICKS, text, at)
+    character, prefix = text[offset], text[offset : offset + 2]
+    if character == '"':
+        return _closed_end(text, offset + 1, '"', IN_QUOTES, depth)
+    if prefix == "$(":
+        return _closed_end(text, offset + 2, ")", IN_BRACKETS, depth)
+    if character == "'" or prefix == "${":
+        end = text.find("'" if character == "'" else "}", offset + 1) + 1
+    elif character == "`":
+        end = _offset_after(BACKTICKS, text, offset)
     else:
-        return at + 2 if sign == "\\" else max(at + 1, _offset_after(PLAIN, text, at))
-    if end <= at:
-        raise ShellSyntaxError(f"{sign} is not closed")
+        return offset + 2 if character == "\\" else max(offset + 1, _offset_after(PLAIN, text, offset))
+    if end <= offset:
+        raise ShellSyntaxError(f"{character} is not closed")
     return end
 
 
-def _closed_end(text: str, at: int, closer: str, plain: re.Pattern[str], depth: int) -> int:
+def _closed_end(text: str, offset: int, closer: str, plain: re.Pattern[str], depth: int) -> int:
     """Return the end offset of a quoted or bracketed segment, including nested ones."""
-    while text[at : at + 1] != closer:
-        if at >= len(text):
+    while text[offset : offset + 1] != closer:
+        if offset >= len(text):
             raise ShellSyntaxError(f"{closer} is missing")
-        if text[at] == "(" and closer == ")":
-            at = _closed_end(text, at + 1, closer, plain, depth + 1) if depth < MAX_DEPTH else len(text)
+        if text[offset] == "(" and closer == ")":
+            offset = (
+                _closed_end(text, offset + 1, closer, plain, depth + 1) if depth < MAX_DEPTH else len(text)
+            )
         else:
-            further = _offset_after(plain, text, at)
-            at = further if further > at else _piece_end(text, at, depth + 1)
-    return at + 1
+            plain_end = _offset_after(plain, text, offset)
+            offset = plain_end if plain_end > offset else _segment_end(text, offset, depth + 1)
+    return offset + 1
 
 
-def _offset_after(pattern: re.Pattern[str], text: str, at: int) -> int:
-    found = pattern.match(text, at)
-    return found.end() if found else at
+def _offset_after(pattern: re.Pattern[str], text: str, offset: int) -> int:
+    match = pattern.match(text, offset)
+    return match.end() if match else offset
 
 
 class _ShellParser:
     """A recursive descent parser over shell tokens."""
 
     def __init__(self, words: list[ShellToken]) -> None:
-        self._words = words
-        self._at = 0
+        self._tokens = words
+        self._position = 0
 
     @property
     def next(self) -> str:
         """Peek at the next token as written; it is empty at the end."""
-        return self._words[self._at].raw if self._at < len(self._words) else ""
+        return self._tokens[self._position].raw if self._position < len(self._tokens) else ""
 
     @property
     def _kind(self) -> str:
-        return self._words[self._at].kind if self._at < len(self._words) else ""
+        return self._tokens[self._position].kind if self._position < len(self._tokens) else ""
 
     def take(self, *expected: str) -> ShellToken:
         """Consume the next token, which must be one of `expected` if any are given."""
         if not self.next or (expected and self.next not in expected):
-            raise ShellSyntaxError(f"{self.next!r} appears where {' or '.join(expected) or 'a word'} belongs")
-        self._at += 1
-        return self._words[self._at - 1]
+            raise ShellSyntaxError(f"expected {' or '.join(expected) or 'a word'}, found {self.next!r}")
+        self._position += 1
+        return self._tokens[self._position - 1]
 
-    def _skip(self, *signs: str) -> None:
-        while self.next and self.next in signs:
-            self._at += 1
+    def _skip(self, *tokens: str) -> None:
+        while self.next and self.next in tokens:
+            self._position += 1
 
     def command_list(self, depth: int) -> CommandList:
         """Parse a command list up to its closing token."""
         if depth > MAX_DEPTH:
             raise ShellSyntaxError("it is nested too deeply")
-        found = CommandList()
+        node = CommandList()
         self._skip("\n")
         while self.next not in CLOSERS:
-            step = self._step(depth)
-            found.pipelines.append(step)
-            found.end = self._words[self._at - 1].end
+            pipeline = self._pipeline(depth)
+            node.pipelines.append(pipeline)
+            node.end = self._tokens[self._position - 1].end
             if self.next not in ("&&", "||", ";", "&", "\n"):
                 break
             operator = self.take()
-            step.operator, step.start = operator.raw, operator.start
+            pipeline.operator, pipeline.start = operator.raw, operator.start
             self._skip("\n")
-        if not found.pipelines or found.pipelines[-1].operator in ("&&", "||"):
-            raise ShellSyntaxError(f"{self.next!r} stands where a command belongs")
-        return found
+        if not node.pipelines or node.pipelines[-1].operator in ("&&", "||"):
+            raise ShellSyntaxError(f"expected a command, found {self.next!r}")
+        return node
 
-    def _step(self, depth: int) -> ShellPipeline:
+    def _pipeline(self, depth: int) -> ShellPipeline:
         is_negated = self.next == "!"
         self._skip("!")
         parts, pipes = [self._command(depth)], list[int]()
@@ -258,27 +260,27 @@ class _ShellParser:
         kind = self.next
         if kind not in ("{", "(", "if", "while", "until", "for", "case"):
             return self._simple()
-        found = CompoundCommand(self.take().raw)
+        node = CompoundCommand(self.take().raw)
         if kind == "for":
             self._loop_head()
         if kind == "case":
-            self._cases(found, depth)
+            self._cases(node, depth)
         elif kind in ("{", "("):
-            found.lists.append(self.command_list(depth + 1))
+            node.lists.append(self.command_list(depth + 1))
             self.take("}" if kind == "{" else ")")
         else:
-            self._lists(found, depth)
+            self._lists(node, depth)
         while self._kind == "redirect":
-            self._redirect(found.redirects)
-        return found
+            self._redirect(node.redirects)
+        return node
 
-    def _lists(self, found: CompoundCommand, depth: int) -> None:
+    def _lists(self, node: CompoundCommand, depth: int) -> None:
         """Parse the command lists and keywords of an `if` or a loop."""
-        if found.kind != "for":
-            found.lists.append(self.command_list(depth + 1))
-        word = self.take("then" if found.kind == "if" else "do").raw
+        if node.kind != "for":
+            node.lists.append(self.command_list(depth + 1))
+        word = self.take("then" if node.kind == "if" else "do").raw
         while word not in ("fi", "done"):
-            found.lists.append(self.command_list(depth + 1))
+            node.lists.append(self.command_list(depth + 1))
             ends = {"then": ("elif", "else", "fi"), "elif": ("then",), "else": ("fi",), "do": ("done",)}
             word = self.take(*ends[word]).raw
 
@@ -289,7 +291,7 @@ class _ShellParser:
                 self.take()
         self._skip(";", "\n")
 
-    def _cases(self, found: CompoundCommand, depth: int) -> None:
+    def _cases(self, node: CompoundCommand, depth: int) -> None:
         self.take()
         self._skip("\n")
         self.take("in")
@@ -300,26 +302,26 @@ class _ShellParser:
                 pass
             self._skip("\n")
             if self.next not in (";;", "esac"):
-                found.lists.append(self.command_list(depth + 1))
+                node.lists.append(self.command_list(depth + 1))
             self._skip(";;", "\n")
         self.take("esac")
 
     def _simple(self) -> SimpleCommand:
-        found = SimpleCommand()
+        node = SimpleCommand()
         while self._kind in ("word", "redirect"):
             if self._kind == "redirect":
-                self._redirect(found.redirects)
+                self._redirect(node.redirects)
                 continue
-            found.words.append(self.take())
-            if found.words[0].raw == "[[":
-                while found.words[-1].raw != "]]":
-                    found.words.append(self.take())
-        if self.next == "(" or not (found.words or found.redirects):
-            raise ShellSyntaxError(f"{self.next!r} stands where a command belongs")
-        return found
+            node.words.append(self.take())
+            if node.words[0].raw == "[[":
+                while node.words[-1].raw != "]]":
+                    node.words.append(self.take())
+        if self.next == "(" or not (node.words or node.redirects):
+            raise ShellSyntaxError(f"expected a command, found {self.next!r}")
+        return node
 
-    def _redirect(self, into: list[str]) -> None:
-        sign = self.take().raw
+    def _redirect(self, redirects: list[str]) -> None:
+        operator = self.take().raw
         if self._kind != "word":
-            raise ShellSyntaxError(f"nothing stands behind {sign}")
-        into.append(sign + self.take().text)
+            raise ShellSyntaxError(f"expected a word after {operator}")
+        redirects.append(operator + self.take().text)

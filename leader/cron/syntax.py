@@ -73,31 +73,31 @@ class CrontabContents:
 
 def parse_crontab(text: str, cron: CronDialect, *, has_users: bool) -> CrontabContents:
     """Classify the lines of a crontab, skipping blank lines and comments."""
-    found = list(_lines(text, cron, has_users=has_users))
+    lines = list(_lines(text, cron, has_users=has_users))
     return CrontabContents(
-        tuple(line for line in found if isinstance(line, CronEntry)),
-        tuple(line for line in found if isinstance(line, CrontabVariable)),
-        tuple(line for line in found if isinstance(line, InvalidCrontabLine)),
+        tuple(line for line in lines if isinstance(line, CronEntry)),
+        tuple(line for line in lines if isinstance(line, CrontabVariable)),
+        tuple(line for line in lines if isinstance(line, InvalidCrontabLine)),
     )
 
 
 def _lines(
     text: str, cron: CronDialect, *, has_users: bool
 ) -> Iterator[CronEntry | CrontabVariable | InvalidCrontabLine]:
-    in_force: dict[str, str] = {}
+    variables: dict[str, str] = {}
     for number, line in _numbered(text, cron):
-        begin = len(line) - len(line.lstrip(" \t"))
-        if begin == len(line) or line[begin] == "#":
+        indent = len(line) - len(line.lstrip(" \t"))
+        if indent == len(line) or line[indent] == "#":
             continue
-        if setting := _setting(number, line, begin, cron):
-            in_force = {**in_force, setting.name: setting.value}
+        if setting := _setting(number, line, indent, cron):
+            variables = {**variables, setting.name: setting.value}
             yield setting
             continue
         try:
-            yield _entry(number, line, begin, in_force, cron, has_user=has_users)
-        except CronSyntaxError as why:
-            is_schedule = line[begin] in "@*0123456789"
-            yield InvalidCrontabLine(number, line, str(why), is_schedule)
+            yield _entry(number, line, indent, variables, cron, has_user=has_users)
+        except CronSyntaxError as error:
+            is_schedule = line[indent] in "@*0123456789"
+            yield InvalidCrontabLine(number, line, str(error), is_schedule)
 
 
 def _numbered(text: str, cron: CronDialect) -> Iterator[tuple[int, str]]:
@@ -111,13 +111,13 @@ def _numbered(text: str, cron: CronDialect) -> Iterator[tuple[int, str]]:
         continued, first = "", 0
 
 
-def _setting(number: int, line: str, begin: int, cron: CronDialect) -> CrontabVariable | None:
+def _setting(number: int, line: str, indent: int, cron: CronDialect) -> CrontabVariable | None:
     """Parse a variable assignment; return None if the line is not one."""
-    form = SETTING if cron.supports_variables else PLAIN_SETTING
-    found = form.fullmatch(line, begin)
-    if found is None:
+    pattern = SETTING if cron.supports_variables else PLAIN_SETTING
+    match = pattern.fullmatch(line, indent)
+    if match is None:
         return None
-    groups = found.groupdict()
+    groups = match.groupdict()
     name = groups.get("name1") or groups.get("name2") or groups["name3"] or ""
     value = groups.get("value1") or groups.get("value2") or (groups["value3"] or "").rstrip(" \t\r\f\v")
     is_quoted = groups["value3"] is None
@@ -127,19 +127,21 @@ def _setting(number: int, line: str, begin: int, cron: CronDialect) -> CrontabVa
 
 
 def _entry(
-    number: int, line: str, begin: int, settings: Mapping[str, str], cron: CronDialect, *, has_user: bool
+    number: int, line: str, indent: int, settings: Mapping[str, str], cron: CronDialect, *, has_user: bool
 ) -> CronEntry:
     """Parse a line as a schedule, an optional user and a command.
 
     Raises:
         CronSyntaxError: the line is not a valid entry.
     """
-    at = begin + (cron.supports_random and line[begin] == "-")  # cronie: a leading - disables logging
-    words = 1 if line.startswith("@", at) else len(FIELDS)
-    start = at
+    schedule_start = indent + (
+        cron.supports_random and line[indent] == "-"
+    )  # cronie: a leading - disables logging
+    words = 1 if line.startswith("@", schedule_start) else len(FIELDS)
+    start = schedule_start
     for _ in range(words):
-        start = found.end() if (found := WORD.match(line, start)) else start
-    schedule = parse_schedule(line[at:start].rstrip(" \t"), cron)
+        start = match.end() if (match := WORD.match(line, start)) else start
+    schedule = parse_schedule(line[schedule_start:start].rstrip(" \t"), cron)
     user_at = start
     user = WORD.match(line, start) if has_user else None
     start = user.end() if user else start

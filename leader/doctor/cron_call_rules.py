@@ -4,7 +4,6 @@ import re
 from collections.abc import Iterator
 from difflib import get_close_matches
 
-from leader.cron.dialects import shortest_period_ms
 from leader.cron.guard_coverage import IncompleteGuard
 from leader.cron.guarded_lines import (
     COMMANDS,
@@ -17,12 +16,9 @@ from leader.cron.guarded_lines import (
 )
 from leader.cron.parser import ONCE_SHELL, CrontabLine, ParsedCrontab
 from leader.cron.shell_parser import ShellToken, SourceMappedText, TextEdit
-from leader.doctor import FindingSeverity
-from leader.doctor.cron_problem import CrontabProblem
-from leader.durations import format_duration
+from leader.doctor.cron_problem import CRITICAL, WARNING, CrontabProblem
 from leader.paths import choose_client_socket
 
-CRITICAL, WARNING = FindingSeverity.CRITICAL, FindingSeverity.WARNING
 SETTINGS_OF_COMPOUND = re.compile(
     r"(?:LEADER_\w+=[\w./-]+[ \t]+)*LEADER_\w+=[\w./-]+"
     r"(?=[ \t]+(?:(?:if|for|while|until|case|!|\{|\[\[)[ \t]|\())"
@@ -36,17 +32,17 @@ def check_percent(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
         if line.stray_percents:
             summary = "the command has a % with no backslash before it"
             impact = "cron ends the command there, and passes the rest to its standard input"
-            edits = tuple(TextEdit(at, at, "\\") for at in line.stray_percents)
+            edits = tuple(TextEdit(index, index, "\\") for index in line.stray_percents)
             yield CrontabProblem(CRITICAL, "crontab-percent", line.entry.number, summary, impact, edits=edits)
 
 
 def check_syntax(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     """Report shell syntax errors."""
     for line in crontab.guarded:
-        head = SETTINGS_OF_COMPOUND.match(line.entry.line, line.entry.start)
-        if head and line.shell == ONCE_SHELL:
+        settings = SETTINGS_OF_COMPOUND.match(line.entry.line, line.entry.start)
+        if settings and line.shell == ONCE_SHELL:
             summary = "shell syntax follows a variable assignment, where a program is expected"
-            edit = TextEdit(head.end(), head.end(), ";")
+            edit = TextEdit(settings.end(), settings.end(), ";")
             yield CrontabProblem(
                 CRITICAL,
                 "crontab-syntax",
@@ -57,8 +53,8 @@ def check_syntax(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             )
         elif line.syntax_error:
             summary, impact = f"the shell cannot read the command: {line.syntax_error}", "so none of it runs"
-            is_started = re.search(r"\bleader (?:once|run)\b.* -- ", line.entry.line)
-            remedy = "give the whole line to -c, in quotes: leader once JOB -c 'LINE'" if is_started else ""
+            is_wrapped = re.search(r"\bleader (?:once|run)\b.* -- ", line.entry.line)
+            remedy = "give the whole line to -c, in quotes: leader once JOB -c 'LINE'" if is_wrapped else ""
             remedy = remedy or "fix the syntax error"
             yield CrontabProblem(CRITICAL, "crontab-syntax", line.entry.number, summary, impact, remedy)
 
@@ -95,12 +91,12 @@ def check_subcommand(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     for line in crontab.calling:
         for script, call in line.calls:
             if not call.is_known:
-                near = get_close_matches(call.name, (*COMMANDS, *OTHER_COMMANDS), 1)
+                similar = get_close_matches(call.name, (*COMMANDS, *OTHER_COMMANDS), 1)
                 edits = [
-                    script.text.replace_range(call.command.start, call.command.end, name) for name in near
+                    script.text.replace_range(call.command.start, call.command.end, name) for name in similar
                 ]
                 summary, impact = f"leader has no command {call.name!r}", "so the job runs on no node"
-                remedy = "" if near else "see leader --help"
+                remedy = "" if similar else "see leader --help"
                 yield CrontabProblem(
                     CRITICAL,
                     "crontab-unknown-command",
@@ -114,20 +110,20 @@ def check_subcommand(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
 
 def check_arguments(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     """Report calls with options or names that `leader` rejects."""
-    instead = _suggest_once_shell(crontab)
+    alternative = _suggest_once_shell(crontab)
     for line in crontab.calling:
         for script, call in line.calls:
             if call.parsed.error:
-                is_bare = (
+                lacks_dashes = (
                     call.name in WRAPPING_COMMANDS and not call.dashes and "no command" in call.parsed.error
                 )
-                code = "crontab-no-command" if is_bare else "crontab-refused"
+                code = "crontab-no-command" if lacks_dashes else "crontab-refused"
                 summary = f"leader {call.name} refuses this call: {call.parsed.error}"
-                edits = _in_quotes(script, call) if call.parsed.needs_shell else ()
-                edits = _insert_dashes(script, call, crontab) if is_bare else edits
+                edits = _wrap_in_shell(script, call) if call.parsed.needs_shell else ()
+                edits = _insert_dashes(script, call, crontab) if lacks_dashes else edits
                 remedy = "fix the arguments"
                 if edits:
-                    remedy = instead if call.name == "once" else ""
+                    remedy = alternative if call.name == "once" else ""
                 yield CrontabProblem(
                     CRITICAL, code, line.entry.number, summary, "so the job runs on no node", remedy, edits
                 )
@@ -138,9 +134,12 @@ def _insert_dashes(
 ) -> tuple[TextEdit, ...]:
     """Suggest inserting `--` at the first position that makes the call valid."""
     words = [word.text for word in call.own_arguments]
-    for at, word in enumerate(call.own_arguments):
+    for index, word in enumerate(call.own_arguments):
         is_name = word.text[:1] == "-" or word.text in crontab.elections
-        if not is_name and not crontab.host.resolve_call(call.name, [*words[:at], "--", *words[at:]]).error:
+        if (
+            not is_name
+            and not crontab.host.resolve_call(call.name, [*words[:index], "--", *words[index:]]).error
+        ):
             return (script.text.replace_range(word.start, word.start, "-- "),)
     return ()
 
@@ -180,25 +179,30 @@ def check_run_timeout(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
 
 def check_guard_coverage(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     """Report commands that follow a guard but run on every node."""
-    instead = _suggest_once_shell(crontab)
+    alternative = _suggest_once_shell(crontab)
     for number, guard in (
         (line.entry.number, guard) for line in crontab.calling for guard in line.incomplete_guards
     ):
         name, operator = guard.call.name, guard.operator.replace("\n", "end of the line")
         is_leader_check = name in ("is-leader", "wait")
-        edits = _joined(guard) if is_leader_check else _in_quotes(guard.script, guard.call)
+        pipefail = name == "once" and operator == "|" and crontab.host.has_program("/bin/bash", "")
+        edits = (
+            _join_to_guard(guard)
+            if is_leader_check
+            else _wrap_in_shell(guard.script, guard.call, pipefail=pipefail)
+        )
         place = "braces" if is_leader_check else "the quotes after -c"
         remedy = "" if edits else f"put all leader-only commands into {place}"
         if edits and name == "once":
-            remedy = instead
-        if is_leader_check and (guard.is_next or _is_split(guard)):
-            operator = "the &> of other shells" if _is_split(guard) else operator
+            remedy = alternative
+        if is_leader_check and (guard.is_next or _ends_at_bash_redirect(guard)):
+            operator = "the &> of other shells" if _ends_at_bash_redirect(guard) else operator
             summary = f"leader {name} is followed by {operator}, not by &&"
-            impact = "what follows runs on every node, whoever leads"
+            impact = "the next command runs on every node"
             yield CrontabProblem(CRITICAL, "crontab-guard-not-joined", number, summary, impact, remedy, edits)
         else:
             summary = f"leader {name}{' &&' * is_leader_check} guards the line only up to the {operator}"
-            impact = f"what follows the {operator} also runs on nodes that do not lead"
+            impact = f"the command after the {operator} also runs on nodes that do not lead"
             yield CrontabProblem(CRITICAL, "crontab-guard-ends", number, summary, impact, remedy, edits)
 
 
@@ -215,89 +219,73 @@ def _suggest_once_shell(crontab: ParsedCrontab) -> str:
     return f"put these lines into a file of their own below SHELL={shell}, without leader once JOB --; or "
 
 
-def _joined(guard: IncompleteGuard) -> tuple[TextEdit, ...]:
+def _join_to_guard(guard: IncompleteGuard) -> tuple[TextEdit, ...]:
     """Return edits that attach the remaining commands to the guard with `&&`, in braces if needed."""
-    text, step = guard.script.text, guard.step
+    text, pipeline = guard.script.text, guard.pipeline
     if guard.operator == "|":
-        return (_and(text, step.pipes[0], "|"),)
-    if _is_split(guard):
-        return (text.replace_range(step.start, step.start + 1, ""),)
-    edits = [] if step.operator == "&&" else [_and(text, step.start, step.operator)]
+        return (_replace_with_and(text, pipeline.pipes[0], "|"),)
+    if _ends_at_bash_redirect(guard):
+        return (text.replace_range(pipeline.start, pipeline.start + 1, ""),)
+    edits = [] if pipeline.operator == "&&" else [_replace_with_and(text, pipeline.start, pipeline.operator)]
     last = guard.later[-1]
     if last.operator == "&" or any(other.operator != "&&" for other in guard.later[:-1]):
         is_closed = last.operator in (";", "&")
         end = last.start + 1 if is_closed else guard.call.end
         edits += [
-            text.insert_after(step.start + len(step.operator), " {"),
+            text.insert_after(pipeline.start + len(pipeline.operator), " {"),
             text.insert_after(end, " }" if is_closed else "; }"),
         ]
     return tuple(edits)
 
 
-def _is_split(guard: IncompleteGuard) -> bool:
+def _ends_at_bash_redirect(guard: IncompleteGuard) -> bool:
     """Return whether the guard ends at `&>`, which dash reads as `&` and a redirection."""
-    return guard.script.text.text.startswith("&>", guard.step.start)
+    return guard.script.text.text.startswith("&>", guard.pipeline.start)
 
 
-def _and(text: SourceMappedText, at: int, old: str) -> TextEdit:
-    return text.replace_range(at, at + len(old), "&&" if text.text[at - 1].isspace() else " &&")
+def _replace_with_and(text: SourceMappedText, index: int, old: str) -> TextEdit:
+    return text.replace_range(index, index + len(old), "&&" if text.text[index - 1].isspace() else " &&")
 
 
-def _in_quotes(script: ShellScript, call: LeaderInvocation) -> tuple[TextEdit, ...]:
+def _wrap_in_shell(
+    script: ShellScript, call: LeaderInvocation, *, pipefail: bool = False
+) -> tuple[TextEdit, ...]:
     """Return edits that move the rest of the command list into a shell started by the guard."""
     if script.quote == "'":
         return ()
     if not call.dashes or not call.wrapped_command:
-        return _into_quotes(script.text, call)
-    text, begin = script.text, call.wrapped_command[0].start
+        return _extend_quotes(script.text, call)
+    text, start = script.text, call.wrapped_command[0].start
     opening = "-c '" if call.name == "once" else "-- sh -c '"
-    if call.parsed.needs_shell and call.wrapped_command[0].raw[:1] in {
-        "'",
-        '"',
-    }:  # it is a whole line already
+    if pipefail:
+        opening = "-- /bin/bash -o pipefail -c '"
+    is_quoted_line = call.parsed.needs_shell and call.wrapped_command[0].raw.startswith(("'", '"'))
+    if is_quoted_line:
         return (
-            (text.replace_range(call.dashes.start, begin, opening[:-1]),)
+            (text.replace_range(call.dashes.start, start, opening[:-1]),)
             if len(call.wrapped_command) == 1
             else ()
         )
-    quotes = [at for at in range(begin, call.end) if text.text[at] == "'"]
+    quotes = [index for index in range(start, call.end) if text.text[index] == "'"]
     return (
-        text.replace_range(call.dashes.start, begin, opening),
-        *(text.replace_range(at, at + 1, "'\\''") for at in quotes),
+        text.replace_range(call.dashes.start, start, opening),
+        *(text.replace_range(index, index + 1, "'\\''") for index in quotes),
         text.insert_after(call.end, "'"),
     )
 
 
-def _into_quotes(text: SourceMappedText, call: LeaderInvocation) -> tuple[TextEdit, ...]:
+def _extend_quotes(text: SourceMappedText, call: LeaderInvocation) -> tuple[TextEdit, ...]:
     """Return edits that extend the single-quoted -c argument to the end of the command list."""
     option, line = call.own_arguments[-2:] if len(call.own_arguments) > 1 else (call.program, call.program)
     if option.text != "-c" or not re.fullmatch("'[^']+'", line.raw):
         return ()
     end = line.end
-    quotes = [at for at in range(end, call.end) if text.text[at] == "'"]
+    quotes = [index for index in range(end, call.end) if text.text[index] == "'"]
     return (
         text.replace_range(end - 1, end, ""),
-        *(text.replace_range(at, at + 1, "'\\''") for at in quotes),
+        *(text.replace_range(index, index + 1, "'\\''") for index in quotes),
         text.insert_after(call.end, "'"),
     )
-
-
-def check_gap(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
-    """Report `leader once` calls whose gap is not shorter than the schedule's period."""
-    for line in crontab.calling:
-        period_ms = shortest_period_ms(line.entry.schedule)
-        for script, call in line.calls:
-            value = call.parsed.values.get("--gap", "") if call.name == "once" else ""
-            if period_ms is None or call.parsed.error or call.gap_ms < period_ms:
-                continue
-            words = call.option_words("--gap")
-            summary = (
-                f"--gap {value} is not less than the schedule's shortest period, {format_duration(period_ms)}"
-            )
-            impact = "the job cannot start again for that long, so scheduled runs are skipped"
-            shorter = f"--gap {format_duration(period_ms * 3 // 4)}"
-            edit = script.text.replace_range(words[0].start, words[-1].end, shorter)
-            yield CrontabProblem(CRITICAL, "crontab-gap", line.entry.number, summary, impact, edits=(edit,))
 
 
 def check_election(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
@@ -317,9 +305,9 @@ def check_job_permission(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     """Report users who lack permission to run jobs with `leader once`."""
     for line in crontab.guarded:
         user = line.entry.user or crontab.owner
-        is_other = any(name in line.entry.line.split() for name in USER_CHANGERS)
+        changes_user = any(name in line.entry.line.split() for name in USER_CHANGERS)
         is_once = line.shell == ONCE_SHELL or any(call.name == "once" for _, call in line.calls)
-        if is_once and user and not is_other and not crontab.host.may_claim(user):
+        if is_once and user and not changes_user and not crontab.host.may_claim(user):
             summary, impact = (
                 f"the user {user} may not run jobs under leader once",
                 "so the job runs on no node",
@@ -330,9 +318,9 @@ def check_job_permission(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
 
 def check_socket(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     """Report lines that will not find the running agent's socket."""
-    takes_settings = crontab.host.cron.supports_variables
+    supports_variables = crontab.host.cron.supports_variables
     for line in crontab.lines if crontab.host.socket else ():
-        client_socket = choose_client_socket(line.entry.settings if takes_settings else {})
+        client_socket = choose_client_socket(line.entry.settings if supports_variables else {})
         if (
             (line.calls or line.shell == ONCE_SHELL)
             and client_socket != crontab.host.socket
@@ -345,22 +333,22 @@ def check_socket(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             )
             setting = f"LEADER_SOCKET={crontab.host.socket}"
             remedy = f"put this above line {line.entry.number}: {setting}"
-            if not takes_settings:
+            if not supports_variables:
                 remedy = f"write it at the start of each line: {setting} COMMAND"
             yield CrontabProblem(CRITICAL, "crontab-socket", line.entry.number, summary, impact, remedy)
             return
 
 
 RULES = (
-    *(
-        check_percent,
-        check_syntax,
-        check_executable,
-        check_subcommand,
-        check_arguments,
-        check_once_line,
-        check_run_timeout,
-        check_guard_coverage,
-    ),
-    *(check_gap, check_election, check_job_permission, check_socket),
+    check_percent,
+    check_syntax,
+    check_executable,
+    check_subcommand,
+    check_arguments,
+    check_once_line,
+    check_run_timeout,
+    check_guard_coverage,
+    check_election,
+    check_job_permission,
+    check_socket,
 )

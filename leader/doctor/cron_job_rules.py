@@ -1,87 +1,112 @@
-"""Rules for the timing, identity and output of crontab jobs."""
+"""Rules for the identity, placement and output of crontab jobs."""
 
+import re
 from collections.abc import Iterator
+from dataclasses import replace
 
 from leader.cron.dialects import schedules_overlap
-from leader.cron.guarded_lines import GUARDS, ShellScript, program_name
-from leader.cron.parser import CrontabLine, JobIndex, ParsedCrontab
+from leader.cron.guarded_lines import GUARDS, ShellScript, command_name, program_name, simple_commands
+from leader.cron.parser import ONCE_SHELL, CrontabLine, JobIndex, ParsedCrontab
 from leader.cron.shell_parser import CommandList, SimpleCommand, TextEdit
-from leader.doctor import FindingSeverity
-from leader.doctor.cron_problem import CrontabProblem
+from leader.cron.syntax import CronEntry
+from leader.doctor.cron_problem import CRITICAL, INFO, WARNING, CrontabProblem, format_line_numbers
 
-WARNING, INFO = FindingSeverity.WARNING, FindingSeverity.INFO
-SILENT = {
+SILENT_COMMANDS = {
+    *("", "set", "export", "sleep", "umask", ".", "source", "[["),
     *("true", ":", "exit", "false", "cd", "mail", "mailx", "sendmail", "logger", "systemd-cat", "test", "["),
 }
 DEFAULT_GAP_MS = 45_000
+RELEASE_PATH = re.compile(r"/(?:releases?|deploys?|deployments|revisions)/(?:v?\d[\w.-]*|[0-9a-f]{7,40}\b)")
+PER_MACHINE_PROGRAMS = {"run-parts", "anacron", "logrotate", "apt-get", "unattended-upgrade"}
+TEXT_COMMANDS = {"echo", "printf", "logger", "mail", "mailx", "grep", "cd", "ssh"}
+"""Programs that do not run their arguments on this machine."""
+HOSTNAME = re.compile(r"(?<![\w.-])hostname(?![\w./=-])")
 
 
-def check_reboot_jobs(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
-    """Report `@reboot` jobs that do not wait for leadership."""
-    for line in crontab.calling:
-        names = [call.name for _, call in line.calls if call.name in GUARDS]
-        waits = "sleep" in line.entry.line or {"run", "wait"} & set(names)
-        if line.entry.schedule is None and names and not waits:
-            summary, impact = (
-                f"leader {names[0]} at @reboot",
-                "no node leads when it has just booted, so the job runs nowhere",
-            )
-            remedy = "use leader run -- COMMAND, which waits to lead"
-            yield CrontabProblem(WARNING, "crontab-reboot", line.entry.number, summary, impact, remedy)
+def check_per_machine_jobs(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+    """Report per-machine jobs below SHELL=leader-once."""
+    impact = "below SHELL=…/leader-once it runs on only one node, and the others skip it silently"
+    remedy = "keep lines for every node and lines for one node in two files, such as /etc/cron.d/cluster"
+    for line in crontab.lines:
+        if line.shell != ONCE_SHELL:
+            continue
+        if line.entry.schedule is None or _maintains_machine(line):
+            severity, summary = CRITICAL, "this line is meant for every node"
+        elif crontab.name == "/etc/crontab":
+            severity, summary = CRITICAL, "everything in /etc/crontab is meant for every node"
+        elif HOSTNAME.search(line.entry.line, line.entry.start):
+            severity, summary = INFO, "this line uses the host name, so it may be meant for every node"
+        else:
+            continue
+        yield CrontabProblem(severity, "crontab-every-node", line.entry.number, summary, impact, remedy)
 
 
-def check_random_minutes(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
-    """Report guarded jobs that may start in a different minute on each node."""
+def _maintains_machine(line: CrontabLine) -> bool:
+    return line.script is not None and any(
+        PER_MACHINE_PROGRAMS.intersection(map(program_name, command.words))
+        for script in line.script.all_scripts()
+        for command, _ in simple_commands(script.tree)
+        if command_name(command) not in TEXT_COMMANDS
+    )
+
+
+def check_job_names(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+    """Report job names that change with each deploy or look like an option."""
     for line in crontab.guarded:
-        is_random = "~" in line.entry.line[: line.entry.user_at]
-        is_late = crontab.host.cron.supports_random and line.entry.settings.get("RANDOM_DELAY", "0") != "0"
-        if is_random or is_late:
-            summary = "a ~ in the schedule" if is_random else "RANDOM_DELAY applies to this line"
-            impact = "cronie picks a different minute on each node, so a scheduled run may find no leader"
-            if is_random and not crontab.host.cron.supports_random:
-                impact = f"{crontab.host.cron.name} reads only the number before it; {impact}"
-            yield CrontabProblem(
-                WARNING,
-                "crontab-minutes",
-                line.entry.number,
-                summary,
-                impact,
-                "use the same minute on all nodes",
-            )
+        if not line.job:
+            continue
+        name = line.assignments.get("LEADER_JOB", "")
+        if name.startswith("-"):
+            summary = f"the job name {name} starts with a dash"
+            impact = f"commands such as `leader jobs {name}` read it as an option"
+            remedy = "start the name with a letter or a digit"
+        elif not name and (release := RELEASE_PATH.search(line.entry.line, line.entry.start)):
+            summary = f"the generated job name depends on the release path {release[0]}"
+            impact = "each deploy creates a new job, and nodes on different releases do not share its runs"
+            remedy = "name it at the start of the line: LEADER_JOB=NAME COMMAND"
+        else:
+            continue
+        yield CrontabProblem(WARNING, "crontab-job-name", line.entry.number, summary, impact, remedy)
 
 
 def check_duplicate_jobs(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
-    """Report simultaneous lines that share a job name; the same line may appear in several files."""
-    known: JobIndex = {} if crontab.host.jobs is None else crontab.host.jobs
+    """Report simultaneous lines that share a job name, except exact copies in another file."""
+    index: JobIndex = {} if crontab.host.jobs is None else crontab.host.jobs
     for line in crontab.lines:
-        for key, gap_ms, edits in _jobs(line):
-            before = known.setdefault(key, [])
-            others = [
-                f"line {entry.number}" if name == crontab.name else f"{name}, line {entry.number}"
-                for name, entry, gap in before
-                if (
-                    entry.number != line.entry.number
-                    if name == crontab.name
-                    else entry.line != line.entry.line
-                )
-                and schedules_overlap(entry.schedule, line.entry.schedule, max(gap, gap_ms))
-            ]
-            before.append((crontab.name, line.entry, gap_ms))
-            if others:
-                summary = f"this is the same job as in {others[0]}, at the same time"
+        entry = replace(line.entry, user=line.entry.user or crontab.owner)
+        for key, gap_ms, edits in _jobs(line, entry.user):
+            earlier = index.setdefault(key, [])
+            conflicts = (
+                f"line {other.number}" if name == crontab.name else f"{name}, line {other.number}"
+                for name, other, other_gap_ms in earlier
+                if (other.number != entry.number if name == crontab.name else not _is_copy(entry, other))
+                and schedules_overlap(other.schedule, entry.schedule, max(other_gap_ms, gap_ms))
+            )
+            if location := next(conflicts, ""):
+                summary = f"this is the same job as in {location}, at the same time"
                 impact = "only one of the two runs each time"
-                remedy = "" if edits else "name it at the start of the line: LEADER_JOB=NAME COMMAND"
-                yield CrontabProblem(
-                    WARNING, "crontab-same-job", line.entry.number, summary, impact, remedy, edits
+                remedy = (
+                    "" if edits else "give it its own name at the start of the line: LEADER_JOB=NAME COMMAND"
                 )
+                yield CrontabProblem(
+                    WARNING, "crontab-same-job", entry.number, summary, impact, remedy, edits
+                )
+            earlier.append((crontab.name, entry, gap_ms))
 
 
-def _jobs(line: CrontabLine) -> Iterator[tuple[tuple[str, ...], int, tuple[TextEdit, ...]]]:
-    """Yield the identity and gap of each job in a line, with edits that would rename the job."""
+def _is_copy(entry: CronEntry, other: CronEntry) -> bool:
+    return (entry.line, entry.user, entry.settings) == (other.line, other.user, other.settings)
+
+
+def _jobs(line: CrontabLine, user: str) -> Iterator[tuple[tuple[str, ...], int, tuple[TextEdit, ...]]]:
+    """Yield the identity and gap of each job in a line, with edits that would rename the job.
+
+    The user is part of a generated name only: all users share an explicit name.
+    """
     if line.job:
-        if line.job.error:
-            return
-        yield (*line.job.names, line.job.values.get("--election", ""), line.entry.user), DEFAULT_GAP_MS, ()
+        if not line.job.error:
+            key = (*line.job.names, line.job.values["--election"])
+            yield key if line.assignments.get("LEADER_JOB") else (*key, user), DEFAULT_GAP_MS, ()
         return
     for script, call in line.calls:
         if call.name == "once" and call.parsed.names:
@@ -96,7 +121,7 @@ def check_unguarded(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     others = [line for line in crontab.lines if not line.is_guarded]
     if not others:
         return
-    summary = f"{_numbers(others)} without is-leader, run or once"
+    summary = f"{format_line_numbers(others)} without is-leader, run or once"
     remedy = "leave them if they belong on every node; else put leader is-leader && before the command"
     if len(others) > 1 and crontab.host.cron.supports_shell:
         remedy += f", or all of them into a file of their own below SHELL={crontab.host.once_shell}"
@@ -109,45 +134,39 @@ def check_mailed_output(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     """Report the lines whose output cron sends by mail."""
     mailing = [
         line
-        for line in crontab.calling
-        if line.script and line.entry.settings.get("MAILTO") != "" and _prints(line.script, line.script.tree)
+        for line in crontab.lines
+        if (line.calls or line.job)
+        and line.script
+        and line.entry.settings.get("MAILTO") != ""
+        and _has_output(line.script, line.script.tree)
     ]
     if mailing:
         number = mailing[0].entry.number
         summary, impact = (
-            f"cron mails the output of {_numbers(mailing)}",
+            f"cron mails the output of {format_line_numbers(mailing)}",
             "without a mail system on each node it is lost",
         )
-        remedy = f'redirect it (>>FILE, | logger), or put this above line {number}: MAILTO=""'
+        remedy = f'redirect it (>>FILE 2>&1), or put this above line {number}: MAILTO=""'
         yield CrontabProblem(INFO, "crontab-mailed", number, summary, impact, remedy)
 
 
-def _numbers(lines: list[CrontabLine]) -> str:
-    numbers = ", ".join(str(line.entry.number) for line in lines)
-    return f"line {numbers}" if len(lines) == 1 else f"lines {numbers}"
-
-
-def _prints(script: ShellScript, commands: CommandList) -> bool:
+def _has_output(script: ShellScript, commands: CommandList) -> bool:
     """Return whether any command's output goes to cron without redirection."""
-    for step in commands.pipelines:
-        last = step.parts[-1]
+    for pipeline in commands.pipelines:
+        last = pipeline.parts[-1]
         if any(redirect.startswith((">", "1>", "&>")) for redirect in last.redirects):
             continue
         if not isinstance(last, SimpleCommand):
-            if any(_prints(script, each) for each in last.lists):
+            if any(_has_output(script, body) for body in last.lists):
                 return True
             continue
-        inside, call = script.nested.get(id(last)), script.calls.get(id(last))
-        if inside:
-            if _prints(inside, inside.tree):
+        nested, call = script.nested.get(id(last)), script.calls.get(id(last))
+        if nested:
+            if _has_output(nested, nested.tree):
                 return True
-        elif (
-            last.words
-            and (call is None or call.name not in GUARDS)
-            and program_name(last.words[0]) not in SILENT
-        ):
+        elif (call is None or call.name not in GUARDS) and command_name(last) not in SILENT_COMMANDS:
             return True
     return False
 
 
-RULES = (check_reboot_jobs, check_random_minutes, check_duplicate_jobs, check_unguarded, check_mailed_output)
+RULES = (check_per_machine_jobs, check_job_names, check_duplicate_jobs, check_unguarded, check_mailed_output)

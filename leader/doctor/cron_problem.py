@@ -1,10 +1,14 @@
-"""The result type of the crontab rules."""
+"""The result type of the crontab rules, and helpers for their messages."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass
 
+from leader.cron.parser import CrontabLine
 from leader.cron.shell_parser import TextEdit
 from leader.doctor import FindingSeverity
+
+CRITICAL, WARNING, INFO = FindingSeverity.CRITICAL, FindingSeverity.WARNING, FindingSeverity.INFO
+USUAL_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 
 @dataclass(frozen=True)
@@ -22,9 +26,15 @@ class CrontabProblem:
 
 def apply_edits(line: str, edits: Iterable[TextEdit]) -> str:
     """Apply edits to a line, skipping any that overlaps an earlier one."""
-    pieces, at = [], 0
+    pieces, offset = [], 0
     for edit in sorted(set(edits), key=lambda edit: (edit.start, edit.end > edit.start, -edit.end)):
-        if edit.start >= at:
-            pieces += [line[at : edit.start], edit.text]
-            at = edit.end
-    return "".join([*pieces, line[at:]])
+        if edit.start >= offset:
+            pieces += [line[offset : edit.start], edit.text]
+            offset = edit.end
+    return "".join([*pieces, line[offset:]])
+
+
+def format_line_numbers(lines: list[CrontabLine]) -> str:
+    """Return a phrase such as `lines 2, 5`."""
+    numbers = ", ".join(str(line.entry.number) for line in lines)
+    return f"line {numbers}" if len(lines) == 1 else f"lines {numbers}"

@@ -3,14 +3,32 @@
 import os
 from collections.abc import Collection
 
-from leader.cron.crontab_file import STDIN, decode_crontab, load_crontab, read_crontab
+from leader.cron.crontab_file import STDIN, decode_crontab, is_backup, load_crontab, read_crontab
 from leader.cron.parser import CronHost, ParsedCrontab
 from leader.cron.shell_parser import TextEdit
-from leader.doctor import DoctorFinding, FindingSeverity, cron_call_rules, cron_file_rules, cron_job_rules
+from leader.doctor import (
+    DoctorFinding,
+    FindingSeverity,
+    cron_call_rules,
+    cron_file_rules,
+    cron_job_rules,
+    cron_result_rules,
+    cron_shell_rules,
+    cron_timing_rules,
+    cron_variable_rules,
+)
 from leader.doctor.cron_encoding import check_encoding
 from leader.doctor.cron_problem import CrontabProblem, apply_edits
 
-RULES = (*cron_file_rules.RULES, *cron_call_rules.RULES, *cron_job_rules.RULES)
+RULES = (
+    *cron_file_rules.RULES,
+    *cron_shell_rules.RULES,
+    *cron_variable_rules.RULES,
+    *cron_call_rules.RULES,
+    *cron_timing_rules.RULES,
+    *cron_result_rules.RULES,
+    *cron_job_rules.RULES,
+)
 """In the order in which their findings are reported."""
 
 
@@ -41,7 +59,11 @@ def critical_problems(crontab: ParsedCrontab, content: bytes = b"") -> list[tupl
 
     Unlike findings, these quote no command, so they may leave the machine. `content` is the undecoded file.
     """
-    problems = _problems(crontab, content) if crontab.uses_leader else []
+    problems = (
+        _problems(crontab, content)
+        if crontab.uses_leader and not is_backup(crontab.name, crontab.host.cron)
+        else []
+    )
     return sorted(
         (problem.number, problem.code) for problem in problems if problem.severity is FindingSeverity.CRITICAL
     )

@@ -33,9 +33,9 @@ def check_clocks(probes: Sequence[RedisProbeResult]) -> Iterator[DoctorFinding]:
     for probe in probes:
         if not probe.clocks:
             continue
-        away, slack = skews[probe.name] - typical, probe.clocks[-1].uncertainty_ms
-        if abs(away) - slack > MAX_SKEW_MS:
-            yield _skewed("instance-clock", f"Redis server {probe.name}", away, "the others")
+        skew_ms, uncertainty_ms = skews[probe.name] - typical, probe.clocks[-1].uncertainty_ms
+        if abs(skew_ms) - uncertainty_ms > MAX_SKEW_MS:
+            yield _skewed("instance-clock", f"Redis server {probe.name}", skew_ms, "the others")
         first, last = probe.clocks[0], probe.clocks[-1]
         jump = last.ahead_ms - first.ahead_ms
         if abs(jump) > JUMP_MS + first.uncertainty_ms + last.uncertainty_ms:
@@ -108,25 +108,25 @@ def describe_latency(quorum: QuorumProbeResults) -> str:
 
 def check_instances(quorum: QuorumProbeResults, wall_ms: int) -> list[DoctorFinding]:
     """Check the Redis servers; `wall_ms` is the current wall-clock time."""
-    found: list[DoctorFinding] = []
+    findings: list[DoctorFinding] = []
     for probe in quorum.probes:
-        found += [*_vote(probe, quorum), *_configuration(probe, quorum), *_speed(probe, quorum)]
-        found += [
+        findings += [*_vote(probe, quorum), *_configuration(probe, quorum), *_speed(probe, quorum)]
+        findings += [
             *_version(probe),
             *_memory(probe),
             *_persistence(probe, quorum),
             *_replicas_and_clients(probe),
         ]
-        found += _certificate(probe, wall_ms)
-    return [*found, *_duplicates(quorum), *check_clocks(quorum.probes)]
+        findings += _certificate(probe, wall_ms)
+    return [*findings, *_duplicates(quorum), *check_clocks(quorum.probes)]
 
 
 def _vote(probe: RedisProbeResult, quorum: QuorumProbeResults) -> Iterator[DoctorFinding]:
     """Report why a server cannot vote, or which permissions its user lacks."""
-    bad = FindingSeverity.WARNING if quorum.spare >= 0 else FindingSeverity.CRITICAL
+    severity = FindingSeverity.WARNING if quorum.spare >= 0 else FindingSeverity.CRITICAL
     if probe.missing:
         yield DoctorFinding(
-            bad if probe.problem else FindingSeverity.WARNING,
+            severity if probe.problem else FindingSeverity.WARNING,
             "instance-rights",
             f"Redis server {probe.name} denies user {probe.user} permissions that an agent needs",
             _quorum_impact(quorum) if probe.problem else "requests from the agent or its jobs fail there",
@@ -134,8 +134,10 @@ def _vote(probe: RedisProbeResult, quorum: QuorumProbeResults) -> Iterator[Docto
             "or CONFIG REWRITE)",
         )
     if probe.problem and not (probe.missing and probe.problem.kind is RedisProblemKind.NO_PERMISSION):
-        what, _, remedy = probe.problem.message.partition("; ")
-        yield DoctorFinding(bad, f"instance-{probe.problem.kind}", what, _quorum_impact(quorum), remedy)
+        summary, _, remedy = probe.problem.message.partition("; ")
+        yield DoctorFinding(
+            severity, f"instance-{probe.problem.kind}", summary, _quorum_impact(quorum), remedy
+        )
 
 
 def _quorum_impact(quorum: QuorumProbeResults) -> str:
@@ -152,7 +154,7 @@ def _configuration(probe: RedisProbeResult, quorum: QuorumProbeResults) -> Itera
         return
     if quorum.is_misspelt and replace(stored, fingerprint=own.fingerprint) == own:
         return
-    what = (
+    summary = (
         f"the lease is {format_duration(stored.lease_ms)} there and {format_duration(own.lease_ms)} here"
         if stored.lease_ms != own.lease_ms
         else "the list of Redis servers differs"
@@ -163,7 +165,7 @@ def _configuration(probe: RedisProbeResult, quorum: QuorumProbeResults) -> Itera
         FindingSeverity.CRITICAL,
         "instance-other-configuration",
         f"Redis server {probe.name} stores a different configuration from this node's, "
-        f"written by node {probe.configured_by}: {what}",
+        f"written by node {probe.configured_by}: {summary}",
         "nodes that differ in it cannot share a quorum: this node does not lead while the other is active",
         f"compare the [quorum] of {probe.configured_by} and this node and make them the same; for a planned "
         "change use [quorum.previous], in two steps: see `leader quorum`",
@@ -186,8 +188,8 @@ def _speed(probe: RedisProbeResult, quorum: QuorumProbeResults) -> Iterator[Doct
 
 
 def _version(probe: RedisProbeResult) -> Iterator[DoctorFinding]:
-    found = re.match(r"Redis (\d+)\.(\d+)", probe.server)
-    if found and (int(found[1]), int(found[2])) < MIN_VERSION:
+    match = re.match(r"Redis (\d+)\.(\d+)", probe.server)
+    if match and (int(match[1]), int(match[2])) < MIN_VERSION:
         yield DoctorFinding(
             FindingSeverity.WARNING,
             "instance-old",

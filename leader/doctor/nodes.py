@@ -44,16 +44,16 @@ class ClusterFacts:
 
     def latest(self) -> dict[str, NodeObservation]:
         """Return each node's most recent entry."""
-        found: dict[str, NodeObservation] = {}
+        by_node: dict[str, NodeObservation] = {}
         for observation in (
             observation
-            for glances in self.registry_samples
-            for observation in (glances[-1] if glances else ())
+            for samples in self.registry_samples
+            for observation in (samples[-1] if samples else ())
         ):
-            known = found.get(observation.entry.node)
+            known = by_node.get(observation.entry.node)
             if known is None or observation.age_ms < known.age_ms:
-                found[observation.entry.node] = observation
-        return dict(sorted(found.items()))
+                by_node[observation.entry.node] = observation
+        return dict(sorted(by_node.items()))
 
     def live(self) -> dict[str, NodeObservation]:
         """Return the most recent entries of the live nodes."""
@@ -65,28 +65,28 @@ class ClusterFacts:
 
 def find_misspelt_hosts(facts: ClusterFacts) -> dict[str, list[str]]:
     """Map each live node to the addresses that it lists instead of this node's unresolvable ones."""
-    found = {}
+    by_node = {}
     for node, observation in facts.live().items():
-        more = sorted(set(observation.entry.processes) - set(facts.processes))
-        if node != facts.node and 0 < len(more) <= len(facts.unresolved):
-            found[node] = more
-    return found
+        unlisted = sorted(set(observation.entry.processes) - set(facts.processes))
+        if node != facts.node and 0 < len(unlisted) <= len(facts.unresolved):
+            by_node[node] = unlisted
+    return by_node
 
 
 def check_nodes(facts: ClusterFacts) -> list[DoctorFinding]:
     """Check the nodes of this cluster."""
-    found, live = [*_wrong_cluster(facts), *_misspelt(facts), *_clock_skew(facts)], facts.live()
+    findings, live = [*_wrong_cluster(facts), *_misspelt(facts), *_clock_skew(facts)], facts.live()
     for node, observation in facts.latest().items():
-        found += _duplicate_names(node, facts)
+        findings += _duplicate_names(node, facts)
         if node == facts.node:
             continue
         if node not in live:
-            found.append(_gone(node, observation))
+            findings.append(_gone(node, observation))
         elif _is_unknown(observation.entry, facts):
-            found.append(_unknown(node))
+            findings.append(_unknown(node))
         else:
-            found += [*_servers(observation.entry, facts), *_state(observation.entry, facts)]
-    return found
+            findings += [*_servers(observation.entry, facts), *_state(observation.entry, facts)]
+    return findings
 
 
 def _wrong_cluster(facts: ClusterFacts) -> Iterator[DoctorFinding]:
@@ -105,12 +105,12 @@ def _wrong_cluster(facts: ClusterFacts) -> Iterator[DoctorFinding]:
 def _misspelt(facts: ClusterFacts) -> Iterator[DoctorFinding]:
     """Report a mistyped host name once, instead of each of its consequences."""
     if others := find_misspelt_hosts(facts):
-        wanted = sorted({address for more in others.values() for address in more})
+        expected = sorted({address for unlisted in others.values() for address in unlisted})
         yield DoctorFinding(
             FindingSeverity.CRITICAL,
             "node-other-list",
             f"this node lists {', '.join(sorted(facts.unresolved))}, which does not resolve, where "
-            f"{', '.join(others)} use {', '.join(wanted)} instead",
+            f"{', '.join(others)} use {', '.join(expected)} instead",
             "so its list differs from theirs, and it does not vote with them",
             "correct the host name in quorum.instances here, and reload the agent",
         )
@@ -118,13 +118,13 @@ def _misspelt(facts: ClusterFacts) -> Iterator[DoctorFinding]:
 
 def _clock_skew(facts: ClusterFacts) -> Iterator[DoctorFinding]:
     """Report clock skew that makes live nodes start a scheduled run far apart."""
-    if apart := describe_clock_skew(
+    if skew := describe_clock_skew(
         {node: observation.entry.ahead_s for node, observation in facts.live().items()}
     ):
         yield DoctorFinding(
             FindingSeverity.WARNING,
             "node-clocks",
-            apart,
+            skew,
             "leases are safe, but crontabs start jobs at different times, so runs can be lost or repeated",
             "synchronise both: install and start chrony or systemd-timesyncd on each",
         )
@@ -132,10 +132,10 @@ def _clock_skew(facts: ClusterFacts) -> Iterator[DoctorFinding]:
 
 def _duplicate_names(node: str, facts: ClusterFacts) -> Iterator[DoctorFinding]:
     """Report two agents with the same name: their entries alternate, unlike after a restart."""
-    for glances in facts.registry_samples:
-        seen = [s.entry.incarnation for sample in glances for s in sample if s.entry.node == node]
-        in_turn = [incarnation for incarnation, _ in groupby(seen)]
-        if len(in_turn) > len(set(in_turn)):
+    for samples in facts.registry_samples:
+        seen = [s.entry.incarnation for sample in samples for s in sample if s.entry.node == node]
+        sequence = [incarnation for incarnation, _ in groupby(seen)]
+        if len(sequence) > len(set(sequence)):
             yield DoctorFinding(
                 FindingSeverity.CRITICAL,
                 "node-twin",
@@ -174,14 +174,14 @@ def _unknown(node: str) -> DoctorFinding:
 
 def _servers(entry: NodeEntry, facts: ClusterFacts) -> Iterator[DoctorFinding]:
     """Compare a node's generation, server list and reached server processes with this node's."""
-    more = sorted(set(entry.processes) - set(facts.processes))
+    unlisted = sorted(set(entry.processes) - set(facts.processes))
     if entry.generation != facts.generation:
         yield _other_generation(entry, facts)
-    elif more and entry.node not in find_misspelt_hosts(facts):
+    elif unlisted and entry.node not in find_misspelt_hosts(facts):
         yield DoctorFinding(
             FindingSeverity.CRITICAL,
             "node-other-list",
-            f"node {entry.node} uses Redis servers that this node does not list: {', '.join(more)}",
+            f"node {entry.node} uses Redis servers that this node does not list: {', '.join(unlisted)}",
             "two lists may have two majorities, and so two leaders; agents refuse to vote with both",
             f"make quorum.instances the same on {entry.node} and here, in any order",
         )
@@ -199,19 +199,21 @@ def _servers(entry: NodeEntry, facts: ClusterFacts) -> Iterator[DoctorFinding]:
 
 
 def _other_generation(entry: NodeEntry, facts: ClusterFacts) -> DoctorFinding:
-    what = f"node {entry.node} runs generation {entry.generation} of the quorum, and this node's file says "
+    summary = (
+        f"node {entry.node} runs generation {entry.generation} of the quorum, and this node's file says "
+    )
     if abs(entry.generation - facts.generation) == 1:
         return DoctorFinding(
             FindingSeverity.INFO,
             "node-step",
-            f"{what}{facts.generation}",
+            f"{summary}{facts.generation}",
             "the quorum is being changed, and the next step may not begin before every node runs this one",
             "update the file on the node that is behind, then run `systemctl reload leader`",
         )
     return DoctorFinding(
         FindingSeverity.CRITICAL,
         "node-other-generation",
-        f"{what}{facts.generation}",
+        f"{summary}{facts.generation}",
         "two steps of a change need not share a Redis server, so both could have a leader",
         f"stop the agent of {entry.node} or this one, whichever is wrong, and give it the file of the others",
     )

@@ -34,22 +34,22 @@ def check_agent(facts: AgentFacts, version: str, config: Config | None) -> list[
     if facts.view is None:
         return [_absent(facts)]
     view = facts.view
-    found = [
+    findings = [
         *_version(view, version),
         *_leaderless(view),
         *_jobs(view),
         *_ineligibility(view),
         *_incidents(facts.history),
     ]
-    return found if config is None else [*found, *_configuration(facts, facts.view, config)]
+    return findings if config is None else [*findings, *_configuration(facts, facts.view, config)]
 
 
 def _absent(facts: AgentFacts) -> DoctorFinding:
-    what, _, remedy = facts.error.partition(": ")
+    summary, _, remedy = facts.error.partition(": ")
     return DoctorFinding(
         FindingSeverity.WARNING,
         "agent-absent",
-        f"no agent answers on this node: {what}",
+        f"no agent answers on this node: {summary}",
         "without one this node does not lead, and `leader is-leader` exits 3: guarded jobs do not run",
         f"{remedy or _START}; if it has ended, its log says why",
     )
@@ -92,17 +92,17 @@ def _differences(view: AgentView, config: Config) -> Iterator[str]:
             ", ".join(sorted(instance.name for instance in config.quorum.all_instances)),
         ),
         "priorities": (
-            _priorities({one.election: one.priority for one in view.elections}),
-            _priorities({name: one.priority for name, one in config.elections.items()}),
+            _priorities({election.election: election.priority for election in view.elections}),
+            _priorities({name: election.priority for name, election in config.elections.items()}),
         ),
     }
-    for what, (running, written) in pairs.items():
-        if running != written:
-            yield f"{what} {running} there, {written} in the file"
+    for setting, (running, configured) in pairs.items():
+        if running != configured:
+            yield f"{setting} {running} there, {configured} in the file"
 
 
-def _priorities(of: dict[str, int]) -> str:
-    return ", ".join(f"{name} {priority}" for name, priority in sorted(of.items()))
+def _priorities(priorities: dict[str, int]) -> str:
+    return ", ".join(f"{name} {priority}" for name, priority in sorted(priorities.items()))
 
 
 def _leaderless(view: AgentView) -> Iterator[DoctorFinding]:

@@ -10,6 +10,7 @@ import pwd
 import stat
 
 from leader import clock
+from leader.durations import parse_duration_ms
 from leader.errors import LeaderError, Refused, UsageError
 from leader.jobs.line_name import is_once_call, job_name_for_line, leading_assignments
 from leader.jobs.once import UNDECIDED, exit_code_for, once, parse_overlap
@@ -25,7 +26,14 @@ USAGE = (
 )
 WAIT = "30s"
 """The claim timeout; independent of the lease, so that all nodes tolerate the same clock skew."""
-FROM_CRONTAB = ("LEADER_ELECTION", "LEADER_OVERLAP", "LEADER_SHELL", "LEADER_RUNTIME_DIR", "LEADER_SOCKET")
+FROM_CRONTAB = (
+    "LEADER_ELECTION",
+    "LEADER_MAX_RUN",
+    "LEADER_OVERLAP",
+    "LEADER_SHELL",
+    "LEADER_RUNTIME_DIR",
+    "LEADER_SOCKET",
+)
 """Variables inherited from the crontab. LEADER_JOB is excluded: it would merge all lines into one job."""
 RATE_LIMIT_DIR = "/tmp/leader-once-{}"  # noqa: S108 - checked to be this user's own
 """The directory that records when each error was last reported."""
@@ -75,8 +83,25 @@ def args_for_line(line: bytes) -> ParsedArguments:
         "--overlap": may_overlap,
         "--socket": client_socket({**os.environ, **settings}),
     }
+    if settings["LEADER_MAX_RUN"]:
+        args.values["--max-run"] = validate_max_run(settings["LEADER_MAX_RUN"])
     args.command = shell_argv(os.fsdecode(line), resolve_shell(settings["LEADER_SHELL"]))
     return args
+
+
+def validate_max_run(text: str) -> str:
+    """Validate and return the value of LEADER_MAX_RUN.
+
+    Raises:
+        UsageError: it is not a duration, or it is zero, which would stop every run at once.
+    """
+    try:
+        milliseconds = parse_duration_ms(text)
+    except ValueError as error:
+        raise UsageError(f"LEADER_MAX_RUN: {error}") from None
+    if not milliseconds:
+        raise UsageError('LEADER_MAX_RUN must be longer than 0: for no limit, write LEADER_MAX_RUN=""')
+    return text
 
 
 def current_user() -> str:

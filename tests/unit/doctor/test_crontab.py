@@ -99,7 +99,7 @@ def test_the_corrected_line_of_a_remedy_mends_it(case: Case) -> None:
     mended = check_text(case.name, with_remedy(case.broken, finding), case.elections, case.host)
     assert f"crontab-{case.code}" not in {each.code for each in mended}
     before = check_text(case.name, case.broken, case.elections, case.host)
-    assert {each.code for each in mended} <= {each.code for each in before}
+    assert {each.code for each in mended} - {"crontab-mailed"} <= {each.code for each in before}
 
 
 def test_how_bad_a_finding_is_follows_what_it_does() -> None:

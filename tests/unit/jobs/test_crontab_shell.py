@@ -51,6 +51,8 @@ def test_notes_of_another_user_keep_nothing_from_being_told(
     ("line", "told"),
     [
         ("LEADER_OVERLAP=never true", "use allow or skip"),
+        ("LEADER_MAX_RUN=soon true", "LEADER_MAX_RUN: "),
+        ("LEADER_MAX_RUN=0s true", "longer than 0"),
         ("LEADER_SHELL=bash true", "use the full path"),
         ("LEADER_SHELL=/usr/bin/leader-once true", "use the full path"),
         ("LEADER_SHELL=/bin/no-shell true", "which is not executable: install it"),
@@ -87,3 +89,12 @@ def test_a_name_in_the_environment_counts_for_nothing(monkeypatch: pytest.Monkey
     ]
     assert [word.positionals[0][:2] for word in words] == ["a-", "b-", "c"]
     assert [word.values["--overlap"] for word in words] == ["skip", "skip", "allow"]
+
+
+def test_a_line_overrides_the_time_limit_of_the_crontab(monkeypatch: pytest.MonkeyPatch) -> None:
+    """An empty value removes the limit."""
+    monkeypatch.setenv("SHELL", "/usr/bin/leader-once")
+    monkeypatch.setenv("LEADER_MAX_RUN", "4m")
+    lines = (b"./a", b"LEADER_MAX_RUN=1s ./a", b'LEADER_MAX_RUN="" ./a')
+    limits = [crontab_shell.args_for_line(line).milliseconds("--max-run") for line in lines]
+    assert limits == [240_000, 1_000, None]

@@ -1,0 +1,117 @@
+"""Rules for jobs whose recorded exit code does not show whether they succeeded."""
+
+import re
+from collections.abc import Iterator
+from itertools import takewhile
+
+from leader.cron.guarded_lines import (
+    ShellScript,
+    command_name,
+    program_name,
+    simple_commands,
+)
+from leader.cron.parser import CrontabLine, ParsedCrontab
+from leader.cron.shell_parser import (
+    CommandList,
+    CompoundCommand,
+    ShellPipeline,
+    SimpleCommand,
+    TextEdit,
+)
+from leader.doctor.cron_problem import (
+    INFO,
+    WARNING,
+    CrontabProblem,
+)
+
+TEXT_SOURCES = {"", "echo", "printf", "date", "yes", "true", "hostname", "leader"}
+"""Programs before a pipe whose exit code is not the job's result."""
+TESTS = {"[", "[[", "test"}
+DATE_COMMAND = re.compile(r"[(`/ ](?:date|cal)\b")
+LEADING_SETTINGS = re.compile(r"(?:LEADER_\w+=[\w./-]*;?[ \t]+)*")
+
+
+def check_pipes(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+    """Report pipelines that hide the failure of a job."""
+    for line in crontab.guarded:
+        options = line.entry.line + line.entry.settings.get("SHELLOPTS", "")
+        if "pipefail" in options or "PIPESTATUS" in options:
+            continue
+        for script in _recorded_scripts(line):
+            if program := next(_piped_programs(script.tree), ""):
+                summary = f"a pipe hides the exit code of {program}"
+                impact = "if it fails, the run is still recorded as done, and no alert is sent"
+                edits = _enable_pipefail(line) if script is line.script else ()
+                remedy = "" if edits else "run the pipeline with bash -o pipefail -c 'LINE'"
+                yield CrontabProblem(
+                    WARNING, "crontab-pipe", line.entry.number, summary, impact, remedy, edits
+                )
+
+
+def _piped_programs(commands: CommandList) -> Iterator[str]:
+    """Yield the programs whose exit code a pipe discards; a final grep fails when they print nothing."""
+    for pipeline in commands.pipelines:
+        *sources, last = pipeline.parts
+        if isinstance(last, CompoundCommand):
+            for body in last.lists:
+                yield from _piped_programs(body)
+        elif command_name(last) == "grep":
+            continue
+        for command, _ in simple_commands(CommandList([ShellPipeline(sources, is_negated=False, pipes=[])])):
+            if command_name(command) not in TEXT_SOURCES:
+                yield command_name(command)
+
+
+def _enable_pipefail(line: CrontabLine) -> tuple[TextEdit, ...]:
+    """Return an edit that enables pipefail after the line's settings, which must stay in front."""
+    settings = LEADING_SETTINGS.match(line.entry.line, line.entry.start)
+    if settings is None or "LEADER_" in line.entry.line[settings.end() :]:
+        return ()
+    shell = "" if line.interpreter in ("bash", "ksh", "zsh") else "LEADER_SHELL=/bin/bash; "
+    return (TextEdit(settings.end(), settings.end(), f"{shell}set -o pipefail; "),)
+
+
+def check_conditions(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+    """Report `TEST && job`, which fails whenever the test is false, as a date test regularly is."""
+    for line in crontab.guarded:
+        for script in _recorded_scripts(line):
+            tests = list(_final_tests(script.tree))
+            date_tests = [test for test in tests if any(DATE_COMMAND.search(word.raw) for word in test.words)]
+            if not tests:
+                continue
+            edits: list[TextEdit] = []
+            for test in date_tests or tests:
+                start = next(word.start for word in test.words if program_name(word) in TESTS)
+                offset = script.text.offsets[start]
+                edits += [
+                    TextEdit(offset, offset, "{ " if start == test.words[0].start else "; { "),
+                    script.text.insert_after(test.words[-1].end, " || exit 0; }"),
+                ]
+            summary = "the job exits with 1 whenever its test is false"
+            impact = "such a run is recorded as failed, and raises an alert"
+            severity = WARNING if date_tests else INFO
+            yield CrontabProblem(
+                severity, "crontab-condition", line.entry.number, summary, impact, edits=tuple(edits)
+            )
+
+
+def _final_tests(commands: CommandList) -> Iterator[SimpleCommand]:
+    """Yield the tests that are joined to the last command by nothing but &&."""
+    for pipeline in takewhile(lambda pipeline: pipeline.operator == "&&", reversed(commands.pipelines[:-1])):
+        match pipeline.parts:
+            case [SimpleCommand() as command] if command_name(command) in TESTS and not pipeline.is_negated:
+                yield command
+
+
+def _recorded_scripts(line: CrontabLine) -> Iterator[ShellScript]:
+    """Yield the scripts that run inside a job whose exit code is recorded."""
+    if line.script and line.job:
+        yield from line.script.all_scripts()
+    elif line.script:
+        for script in line.script.all_scripts():
+            for command_id, call in script.calls.items():
+                if call.name == "once" and command_id in script.nested:
+                    yield from script.nested[command_id].all_scripts()
+
+
+RULES = (check_pipes, check_conditions)

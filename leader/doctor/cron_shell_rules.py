@@ -1,0 +1,165 @@
+"""Rules for `SHELL=` lines, and for commands that need another shell than the one that runs them."""
+
+import re
+from bisect import bisect
+from collections.abc import Iterator
+from itertools import pairwise
+
+from leader.cron.guarded_lines import (
+    ShellScript,
+    command_name,
+    simple_commands,
+)
+from leader.cron.parser import ONCE_SHELL, CrontabLine, ParsedCrontab
+from leader.cron.shell_parser import (
+    TextEdit,
+)
+from leader.cron.syntax import CrontabVariable
+from leader.doctor.cron_problem import (
+    CRITICAL,
+    USUAL_PATH,
+    WARNING,
+    CrontabProblem,
+    format_line_numbers,
+)
+
+BASH_BUILTINS = {"source", "[[", "pushd", "popd", "shopt", "declare", "let", "disown", "mapfile"}
+BASH_EXPANSION = re.compile(r"\$\{?(?:RANDOM|PIPESTATUS)\b|\$\{\w+(?:[/^,\[]|:\d)[^{}]*\}")
+BASH_OPERATOR = re.compile(r"&>>?|<<<|(?<!\$)\{[\w./-]{0,80}(?:,|\.\.)[\w.,/-]{0,80}\}")
+QUOTED_OR_ESCAPED = re.compile(r"""(?P<double>"(?:[^"\\]|\\.)*+")|'[^']*'|\\.""")
+
+
+def check_shell(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+    """Report a SHELL that does not exist, or a leader-once SHELL that will not run every line below it."""
+    host = crontab.host
+    for setting in crontab.crontab.settings:
+        if setting.name != "SHELL":
+            continue
+        is_once = _shell_name(setting) == ONCE_SHELL
+        if is_once and not host.cron.supports_shell:
+            summary = f"{host.cron.name} does not start every line with the program that SHELL= names"
+            impact, remedy = (
+                "some lines would run on every node",
+                "guard each line on its own: leader once JOB -c 'LINE'",
+            )
+            yield CrontabProblem(CRITICAL, "crontab-shell-unfit", setting.number, summary, impact, remedy)
+        elif not setting.value.startswith("/") or not host.has_program(setting.value, ""):
+            name = (setting.value.split() or [""])[0].rpartition("/")[2]
+            paths = [f"{folder}/{name}" for folder in reversed(USUAL_PATH.split(":"))]
+            paths += [host.once_shell] if name == ONCE_SHELL else []
+            path = next((path for path in paths if name and host.has_program(path, "")), "")
+            impact = (
+                "cron treats everything after the = as a program's path, and runs no line if it is missing"
+            )
+            remedy = "" if path else "install it on every node first, or name another one by its full path"
+            edits = (TextEdit(0, len(setting.line), f"SHELL={path}"),) if path else ()
+            summary = f"there is no program {setting.value!r}"
+            yield CrontabProblem(CRITICAL, "crontab-shell", setting.number, summary, impact, remedy, edits)
+
+
+def check_guard_scope(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+    """Report a SHELL=leader-once that a later SHELL= overrides, or that comes after all jobs."""
+    sections = _shell_sections(crontab)
+    is_used = any(line.shell == ONCE_SHELL for line in crontab.lines)
+    guard, is_overridden = None, False
+    for setting, lines in sections:
+        unguarded = [line for line in lines if not line.is_guarded]
+        if _shell_name(setting) == ONCE_SHELL:
+            guard, severity = setting, WARNING if lines else CRITICAL
+        elif guard and unguarded:
+            summary = f"SHELL={setting.value} overrides the guard in line {guard.number}"
+            impact = f"every node runs {format_line_numbers(unguarded)}"
+            remedy = f"{_keep_shell_remedy(crontab, setting)}; move jobs for every node to another file"
+            yield CrontabProblem(
+                severity, "crontab-shell-overridden", setting.number, summary, impact, remedy
+            )
+            is_overridden = True
+    if guard and not (is_used or is_overridden) and len(crontab.guarded) < len(crontab.lines):
+        summary = f"SHELL={guard.value} guards no line"
+        impact = "it applies only to the lines below it, so the jobs above it run on every node"
+        remedy = "move it above the jobs that must run on one node, or delete it"
+        yield CrontabProblem(CRITICAL, "crontab-shell-unused", guard.number, summary, impact, remedy)
+
+
+def check_replaced_shell(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+    """Report a SHELL= that has no effect because SHELL=leader-once follows it."""
+    for (setting, own_lines), (guard, lines) in pairwise(_shell_sections(crontab)):
+        if own_lines or _shell_name(setting) in ("sh", "dash", ONCE_SHELL):
+            continue
+        changed = [line for line in lines if line.job and not line.job.error and line.interpreter == "sh"]
+        if changed:
+            summary = f"the guard in line {guard.number} replaces SHELL={setting.value}"
+            impact = f"/bin/sh runs {format_line_numbers(changed)} instead"
+            remedy = _keep_shell_remedy(crontab, setting)
+            yield CrontabProblem(WARNING, "crontab-shell-replaced", setting.number, summary, impact, remedy)
+
+
+def _shell_sections(crontab: ParsedCrontab) -> list[tuple[CrontabVariable, list[CrontabLine]]]:
+    """Return each SHELL= setting with the lines that it applies to."""
+    settings = [setting for setting in crontab.crontab.settings if setting.name == "SHELL"]
+    sections = [(setting, list[CrontabLine]()) for setting in settings]
+    for line in crontab.lines:
+        if count := bisect(settings, line.entry.number, key=lambda setting: setting.number):
+            sections[count - 1][1].append(line)
+    return sections
+
+
+def _shell_name(setting: CrontabVariable) -> str:
+    return setting.value.rpartition("/")[2]
+
+
+def _keep_shell_remedy(crontab: ParsedCrontab, setting: CrontabVariable) -> str:
+    if crontab.host.cron.supports_variables:
+        return f"change line {setting.number} to LEADER_SHELL={setting.value}"
+    return f"delete line {setting.number}, and start each command with LEADER_SHELL={setting.value}"
+
+
+def check_bash_syntax(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+    """Report bash syntax in guarded commands that dash runs."""
+    for line in crontab.guarded:
+        for script, shell in _scripts_with_shells(line):
+            syntax = next(_bash_syntax(script), "") if crontab.host.is_dash(shell) else ""
+            if not syntax:
+                continue
+            impact = "the command fails or does something else"
+            if syntax.startswith("&>"):
+                impact = "dash starts the command in the background, so its failure counts as success"
+            summary = f"{syntax} is bash syntax, but dash runs this command"
+            remedy = _bash_remedy(crontab, line) if script is line.script else "run it with bash -c 'LINE'"
+            yield CrontabProblem(WARNING, "crontab-bash-syntax", line.entry.number, summary, impact, remedy)
+
+
+def _bash_remedy(crontab: ParsedCrontab, line: CrontabLine) -> str:
+    if line.shell == ONCE_SHELL and not crontab.host.cron.supports_variables:
+        return "start the command with: LEADER_SHELL=/bin/bash;"
+    variable = "LEADER_SHELL" if line.shell == ONCE_SHELL else "SHELL"
+    return f"put this above line {line.entry.number}: {variable}=/bin/bash"
+
+
+def _scripts_with_shells(line: CrontabLine) -> Iterator[tuple[ShellScript, str]]:
+    """Yield the line and its nested lines, each with the name of its shell; empty if that is unknown."""
+    if line.script:
+        yield line.script, line.interpreter
+        for script in line.script.all_scripts():
+            for command_id, inner in script.nested.items():
+                if inner.quote and inner.text is not script.text:
+                    yield inner, line.interpreter if command_id in script.calls else inner.shell
+
+
+def _bash_syntax(script: ShellScript) -> Iterator[str]:
+    """Yield the constructs that dash lacks, ignoring comments and quoted text."""
+    text = script.text.text[: script.tree.end]
+    yield from BASH_OPERATOR.findall(QUOTED_OR_ESCAPED.sub(" ", text))
+    if script.quote != '"':  # else the outer shell expands them
+        yield from BASH_EXPANSION.findall(QUOTED_OR_ESCAPED.sub(r" \g<double>", text))
+    for command, _ in simple_commands(script.tree):
+        name, words = command_name(command), {word.text for word in command.words}
+        if name in BASH_BUILTINS & words:
+            yield name
+        elif name in ("[", "test") and "==" in words:
+            yield "=="
+        elif name == "set" and "pipefail" in words:
+            yield "pipefail"
+
+
+RULES = (check_shell, check_guard_scope, check_replaced_shell, check_bash_syntax)

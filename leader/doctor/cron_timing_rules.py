@@ -1,0 +1,131 @@
+"""Rules for jobs that the nodes start at different times, or too close together."""
+
+import re
+from collections.abc import Iterator
+
+from leader.cron.dialects import shortest_period_ms
+from leader.cron.guarded_lines import (
+    GUARDS,
+)
+from leader.cron.parser import ParsedCrontab
+from leader.doctor.cron_problem import (
+    CRITICAL,
+    INFO,
+    WARNING,
+    CrontabProblem,
+    format_line_numbers,
+)
+from leader.durations import format_duration
+
+RANDOM_SOURCE = re.compile(r"\b(?:S?RANDOM|u?random|s?rand|randint|shuf|jot)\b|\$\$")
+
+
+def check_reboot_jobs(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+    """Report `@reboot` jobs that do not wait for leadership."""
+    for line in crontab.calling:
+        names = [call.name for _, call in line.calls if call.name in GUARDS]
+        waits = "sleep" in line.entry.line or {"run", "wait"} & set(names)
+        if line.entry.schedule is None and names and not waits:
+            summary, impact = (
+                f"leader {names[0]} at @reboot",
+                "no node leads when it has just booted, so the job runs nowhere",
+            )
+            remedy = "use leader run -- COMMAND, which waits to lead"
+            yield CrontabProblem(WARNING, "crontab-reboot", line.entry.number, summary, impact, remedy)
+
+
+def check_random_minutes(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+    """Report guarded jobs that may start in a different minute on each node."""
+    for line in crontab.guarded:
+        is_random = "~" in line.entry.line[: line.entry.user_at]
+        has_random_delay = (
+            crontab.host.cron.supports_random and line.entry.settings.get("RANDOM_DELAY", "0") != "0"
+        )
+        if is_random or has_random_delay:
+            summary = "a ~ in the schedule" if is_random else "RANDOM_DELAY applies to this line"
+            impact = "cronie picks a different minute on each node, so a scheduled run may find no leader"
+            if is_random and not crontab.host.cron.supports_random:
+                impact = f"{crontab.host.cron.name} reads only the number before it; {impact}"
+            yield CrontabProblem(
+                WARNING,
+                "crontab-minutes",
+                line.entry.number,
+                summary,
+                impact,
+                "use the same minute on all nodes",
+            )
+
+
+def check_random_sleep(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+    """Report a random delay before the line's first guard."""
+    for line in crontab.calling:
+        guards = [
+            script.text.offsets[call.program.start] for script, call in line.calls if call.name in GUARDS
+        ]
+        prefix = line.entry.line[line.entry.start : min(guards, default=0)]
+        if line.entry.schedule and not line.job and "sleep" in prefix and RANDOM_SOURCE.search(prefix):
+            summary = "a random sleep comes before the guard"
+            impact = "the nodes call at different times, so a run can be repeated, lost or reported as missed"
+            remedy = "sleep after the guard: leader once JOB -- bash -c 'sleep …; COMMAND'"
+            yield CrontabProblem(WARNING, "crontab-minutes", line.entry.number, summary, impact, remedy)
+
+
+def check_summer_time(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+    """Report runs of one job that cron starts together when summer time begins."""
+    skipped = crontab.host.skipped_minutes
+    for line in crontab.guarded if skipped and crontab.host.cron.catches_up_summer_time else ():
+        is_fixed_time = not any(field.startswith(("*", "@")) for field in line.entry.line.split()[:2])
+        if not (line.once_jobs and line.entry.schedule and is_fixed_time):
+            continue
+        count = sum(skipped.start <= minute <= skipped.stop for minute in line.entry.schedule.minutes)
+        if count > 1:
+            summary = f"cron starts {count} runs of this job together if it is due when summer time begins"
+            impact = "calls within the gap count as one run"
+            remedy = "if every run is needed, give each its own line and job name, or run the nodes in UTC"
+            yield CrontabProblem(INFO, "crontab-summer-time", line.entry.number, summary, impact, remedy)
+
+
+def check_overlap(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+    """Report jobs that allow overlapping runs under a cron that never starts them."""
+    cron = crontab.host.cron
+    lines = [
+        line
+        for line in crontab.guarded
+        if any(job.values.get("--overlap") != "skip" for job in line.once_jobs)
+    ]
+    if lines and not cron.starts_overlapping_runs:
+        summary = f"{cron.name} does not start a line that is still running"
+        impact = "if a run lasts longer than its period, the other nodes report the next one as missed"
+        remedy = (
+            f"in {format_line_numbers(lines)}, start the command with LEADER_OVERLAP=skip, "
+            "or pass --overlap skip to leader once"
+        )
+        yield CrontabProblem(INFO, "crontab-overlap", lines[0].entry.number, summary, impact, remedy)
+
+
+def check_gap(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+    """Report `leader once` calls whose gap is not shorter than the schedule's period."""
+    for line in crontab.calling:
+        period_ms = shortest_period_ms(line.entry.schedule)
+        for script, call in line.calls:
+            value = call.parsed.values.get("--gap", "") if call.name == "once" else ""
+            if period_ms is None or call.parsed.error or call.gap_ms < period_ms:
+                continue
+            words = call.option_words("--gap")
+            summary = (
+                f"--gap {value} is not less than the schedule's shortest period, {format_duration(period_ms)}"
+            )
+            impact = "the job cannot start again for that long, so scheduled runs are skipped"
+            shorter = f"--gap {format_duration(period_ms * 3 // 4)}"
+            edit = script.text.replace_range(words[0].start, words[-1].end, shorter)
+            yield CrontabProblem(CRITICAL, "crontab-gap", line.entry.number, summary, impact, edits=(edit,))
+
+
+RULES = (
+    check_gap,
+    check_reboot_jobs,
+    check_random_minutes,
+    check_random_sleep,
+    check_summer_time,
+    check_overlap,
+)

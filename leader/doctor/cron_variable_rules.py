@@ -1,0 +1,144 @@
+"""Rules for crontab variables that are mistyped, misplaced or ignored."""
+
+import re
+from collections.abc import Iterator
+from difflib import get_close_matches
+from itertools import pairwise
+
+from leader.config.keys import VARIABLES
+from leader.cron.guarded_lines import (
+    ASSIGNMENT,
+    ShellScript,
+    simple_commands,
+)
+from leader.cron.parser import ONCE_SHELL, ParsedCrontab
+from leader.cron.shell_parser import (
+    ShellToken,
+    TextEdit,
+)
+from leader.doctor.cron_problem import (
+    USUAL_PATH,
+    WARNING,
+    CrontabProblem,
+)
+from leader.jobs.crontab_shell import FROM_CRONTAB
+
+ONCE_VARIABLES = ("LEADER_JOB", "LEADER_MAX_RUN", "LEADER_OVERLAP", "LEADER_SHELL")
+"""Variables that only leader-once reads."""
+ONCE_OPTIONS = {"LEADER_MAX_RUN": "--max-run", "LEADER_OVERLAP": "--overlap"}
+CRONTAB_VARIABLES = ("LEADER_JOB", *FROM_CRONTAB)
+KNOWN_VARIABLES = {
+    *CRONTAB_VARIABLES,
+    *VARIABLES,
+    "LEADER_CONFIG",
+    "LEADER_STATE_DIR",
+    "LEADER_TERM",
+    "LEADER_TRACEBACK",
+}
+VARIABLE_REFERENCE = re.compile(r"\$\{?(\w+)")
+MIN_SIMILARITY = 0.85
+"""High enough that the shared prefix alone is no match."""
+
+
+def check_variables(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+    """Report variables that cron ignores or misreads."""
+    cron = crontab.host.cron
+    for setting in crontab.crontab.settings:
+        if setting.name == "PATH" and "$" in setting.value and cron.supports_variables:
+            path = setting.value.replace("${PATH}", USUAL_PATH).replace("$PATH", USUAL_PATH)
+            impact = "cron expands no variables there, so those directories are not searched"
+            remedy = "list the directories in full" if "$" in path else ""
+            edits = () if "$" in path else (TextEdit(0, len(setting.line), f"PATH={path}"),)
+            yield CrontabProblem(
+                WARNING, "crontab-path-unexpanded", setting.number, "PATH has a $", impact, remedy, edits
+            )
+        if setting.name == "CRON_TZ" and not cron.supports_time_zone:
+            impact = f"{cron.name} keeps the machine's own time zone, so jobs may start at unintended times"
+            remedy = f"delete line {setting.number}, and write the times in the zone of the machine"
+            yield CrontabProblem(
+                WARNING, "crontab-zone-ignored", setting.number, "CRON_TZ does nothing here", impact, remedy
+            )
+
+
+def check_once_variables(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+    """Report leader-once variables that never reach it or that belong on a single line."""
+    cron = crontab.host.cron
+    is_used = any(line.shell == ONCE_SHELL for line in crontab.lines)
+    for setting in crontab.crontab.settings:
+        if setting.name == "LEADER_JOB" and is_used:
+            impact = "it names a single line: from here it would make all lines below one job"
+            position = "the line that it names"
+        elif setting.name.startswith("LEADER_") and not cron.supports_variables:
+            impact, position = f"{cron.name} does not pass it on to the lines below", "each line"
+        else:
+            continue
+        summary = f"{setting.name} does nothing here"
+        remedy = f"write it at the start of {position}: {setting.name}={setting.value} COMMAND"
+        yield CrontabProblem(WARNING, "crontab-setting-ignored", setting.number, summary, impact, remedy)
+
+
+def check_variable_position(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+    """Report leader-once variables that are not at the start of their line."""
+    for line in crontab.lines:
+        misplaced = _late_setting(line.script) if line.script and line.shell == ONCE_SHELL else None
+        if line.script and misplaced:
+            setting, following = misplaced
+            summary = f"{setting.text.partition('=')[0]} comes after the line's first command"
+            impact, start = "leader-once reads only variables set before it", line.entry.start
+            edits = (
+                TextEdit(start, start, f"{setting.raw}; "),
+                line.script.text.replace_range(setting.start, following.start, ""),
+            )
+            yield CrontabProblem(
+                WARNING, "crontab-setting-ignored", line.entry.number, summary, impact, edits=edits
+            )
+
+
+def _late_setting(script: ShellScript) -> tuple[ShellToken, ShellToken] | None:
+    """Return the first leader-once variable set before a later command, and the word after it."""
+    has_command = False
+    for simple, _ in simple_commands(script.tree):
+        for word, following in pairwise(simple.words):
+            if not ASSIGNMENT.match(word.raw):
+                break
+            if has_command and word.raw.partition("=")[0] in ONCE_VARIABLES:
+                return word, following
+        has_command = has_command or any(not ASSIGNMENT.match(word.raw) for word in simple.words)
+    return None
+
+
+def check_variable_names(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+    """Report unknown LEADER_ variables and near misses, unless the crontab itself reads them."""
+    known = KNOWN_VARIABLES | set(VARIABLE_REFERENCE.findall(crontab.text))
+    names = [(setting.number, setting.name) for setting in crontab.crontab.settings]
+    names += [(line.entry.number, name) for line in crontab.guarded for name in line.assignments]
+    for number, name in names:
+        if name in known:
+            continue
+        similar = get_close_matches(name.upper(), CRONTAB_VARIABLES, 1, MIN_SIMILARITY)
+        if similar or name.startswith("LEADER_"):
+            summary, impact = f"{name} is not a setting of leader", "it is ignored"
+            remedy = f"write {similar[0]}" if similar else f"use one of {', '.join(CRONTAB_VARIABLES)}"
+            yield CrontabProblem(WARNING, "crontab-setting-unknown", number, summary, impact, remedy)
+
+
+def check_variables_without_shell(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+    """Report leader-once variables that apply only to lines with another guard."""
+    others = [line for line in crontab.calling if not line.job and ONCE_SHELL not in line.entry.line]
+    names = [(line.entry.number, name) for line in others for name in line.assignments]
+    if others and ONCE_SHELL not in crontab.text:
+        names += [(setting.number, setting.name) for setting in crontab.crontab.settings]
+    for number, name in names:
+        if name in ONCE_OPTIONS:
+            summary, impact = f"{name} does nothing here", "only leader-once reads it"
+            remedy = f"pass {ONCE_OPTIONS[name]} to leader once instead"
+            yield CrontabProblem(WARNING, "crontab-setting-ignored", number, summary, impact, remedy)
+
+
+RULES = (
+    check_variables,
+    check_variables_without_shell,
+    check_once_variables,
+    check_variable_position,
+    check_variable_names,
+)

@@ -1,0 +1,212 @@
+"""Crontabs that cron accepts, but whose jobs are repeated, lost or recorded wrongly."""
+
+import json
+import subprocess
+import sys
+import time
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from leader.cron.clock_change import skipped_minutes
+from leader.cron.crontab_file import load_crontab
+from leader.cron.dialects import BUSYBOX
+from leader.cron.parser import CronHost
+from leader.cron.resolve import resolve_line
+from leader.doctor.crontab import check_file, check_text, critical_problems
+from tests.unit.doctor.crontab_cases import EVERY, HOST, ONCE
+
+BASH = "SHELL=/bin/bash\n"
+JOB = EVERY + "job\n"
+GUARDED = ONCE + EVERY
+MONTH_END = r'[ "$(date -d 2027-01-29 +\%d)" = 01 ]'
+
+
+def diagnose(text: str, host: CronHost = HOST, name: str = "stdin") -> str:
+    """Summarise the findings, except the notes on mail and unguarded lines."""
+    return ", ".join(
+        f"{finding.severity} {finding.code.removeprefix('crontab-')}"
+        for finding in check_text(name, text + "\n", (), host)
+        if finding.code not in ("crontab-mailed", "crontab-unguarded")
+    )
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        (ONCE + BASH + JOB, "critical shell-overridden"),
+        (ONCE + JOB + BASH + JOB, "warning shell-overridden"),
+        (JOB + ONCE, "critical shell-unused"),
+        (BASH + ONCE + JOB, "warning shell-replaced"),
+        (GUARDED + "source /etc/profile && job", "warning bash-syntax"),
+        (GUARDED + "job &>> /dev/null", "warning bash-syntax"),
+        (GUARDED + "job /srv/{a,b}", "warning bash-syntax"),
+        (GUARDED + 'job "${HOME//a/b}"', "warning bash-syntax"),
+        (GUARDED + "set -o pipefail; job | gzip", "warning bash-syntax"),
+        (EVERY + "leader once a -c 'source x; job'", "warning bash-syntax"),
+        (BASH + EVERY + "leader once a -- sh -c 'source x; job'", "warning bash-syntax"),
+        (GUARDED + "cd /srv && job | mail team", "warning pipe"),
+        (GUARDED + "(job; job) 2>&1 | logger", "warning pipe"),
+        (EVERY + "leader once a -- sh -c 'job | gzip'", "warning pipe"),
+        (GUARDED + MONTH_END + " && job", "warning condition"),
+        (GUARDED + "test -x /srv/job && /srv/job", "info condition"),
+        (BASH + EVERY + r"sleep $((RANDOM \% 600)); leader once a -- job", "warning minutes"),
+        (EVERY + "perl -e 'sleep int(rand(3600))' && leader once a -- job", "warning minutes"),
+        (EVERY + "sleep $(shuf -i 1-600 -n 1) && leader is-leader && job", "warning minutes"),
+        (GUARDED + "/srv/releases/20270101/job", "warning job-name"),
+        (GUARDED + "LEADER_JOB=-v job", "warning job-name"),
+        (GUARDED + "LEADER_JOB=a job\n" + EVERY + "leader once a -- job", "warning same-job"),
+        (GUARDED + 'echo "report from $(hostname)"', "info every-node"),
+        (GUARDED + "nice sh -c '/usr/sbin/logrotate x'", "critical every-node"),
+        ("LEADER_OVERLAPP=skip\n" + ONCE + JOB, "warning setting-unknown"),
+        (GUARDED + "LEADER_TIMEOUT=4m job", "warning setting-unknown"),
+        (GUARDED + "leadr_job=a job", "warning setting-unknown"),
+        (GUARDED + "cd /srv && LEADER_MAX_RUN=4m job", "warning setting-ignored"),
+        ("LEADER_MAX_RUN=4m\n" + EVERY + "leader once a -- job", "warning setting-ignored"),
+        (GUARDED + "LEADER_MAX_RUN=soon job", "critical refused"),
+    ],
+)
+def test_pitfall_is_reported(text: str, expected: str) -> None:
+    """Each has exactly one finding."""
+    assert diagnose(text) == expected
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        ONCE,
+        BASH + JOB + ONCE + JOB,
+        ONCE + JOB + BASH + EVERY + "leader is-leader && job",
+        ONCE + "LEADER_" + BASH + EVERY + "source x && job &>/dev/null",
+        BASH + EVERY + "leader once a -c 'source x; job'",
+        GUARDED + "bash -c 'source x; job &>/dev/null'",
+        GUARDED + "job source '&> $RANDOM' \"{a,b}\" ${A:-1} {} # &>",
+        GUARDED + "echo 'VACUUM' | psql",
+        GUARDED + "job | grep -q OK",
+        EVERY + "leader once a -- job | logger",
+        EVERY + "leader is-leader && job | mail team",
+        EVERY + MONTH_END + " && leader once a -- job",
+        GUARDED + f"if {MONTH_END}; then job; fi",
+        GUARDED + "sleep $(shuf -i 1-60 -n 1); job",
+        EVERY + "sleep 30; leader once a -- job --random",
+        GUARDED + "LEADER_JOB=a /srv/releases/20270101/job",
+        GUARDED + "echo logrotate is done # apt-get",
+        "LEADER_BIN=/usr/bin\nHEADER=1\n" + GUARDED + "LEADER_MAX_RUN=4m $LEADER_BIN/job",
+    ],
+)
+def test_similar_correct_crontab_passes(text: str) -> None:
+    """The rules do not match on appearance alone."""
+    assert diagnose(text) == ""
+
+
+@pytest.mark.parametrize("prefix", ["", "LEADER_JOB=a ", "LEADER_JOB=a; cd / && "])
+@pytest.mark.parametrize(
+    ("command", "exit_code"),
+    [
+        ("false | cat", 1),
+        (MONTH_END + " && false", 0),
+        (MONTH_END.replace("= 01", "= 29") + " && false | cat", 1),
+    ],
+)
+def test_suggested_line_has_the_right_exit_code(prefix: str, command: str, exit_code: int) -> None:
+    """A real shell runs the suggestion, which keeps the job's name and needs no further fix."""
+    findings = check_text("stdin", GUARDED + prefix + command + "\n", (), HOST)
+    fixed = findings[0].remedy.removeprefix("write line 2 as: " + EVERY)
+    assert diagnose(GUARDED + fixed) == ""
+    job = resolve_line(fixed, {})
+    assert job
+    assert (job.names == ("a",)) == bool(prefix)
+    assert subprocess.call([job.shell, "-c", fixed.replace(r"\%", "%")]) == exit_code
+
+
+def test_equal_lines_with_different_variables_conflict() -> None:
+    """Variables are not part of the job name, so one application's runs would be lost."""
+    host = replace(HOST, jobs={})
+    results = [diagnose(f"APP={app}\n{GUARDED}root job", host, f"/etc/cron.d/{app}") for app in "ab"]
+    assert results == ["", "warning same-job"]
+
+
+@pytest.mark.parametrize(("command", "expected"), [("LEADER_JOB=a job", "warning same-job"), ("job", "")])
+def test_users_share_only_explicit_names(command: str, expected: str) -> None:
+    """This holds within a system crontab and between users' crontabs."""
+    assert diagnose(f"{GUARDED}root {command}\n{EVERY}www-data {command}", name="/etc/cron.d/a") == expected
+    host = replace(HOST, jobs={})
+    assert diagnose(GUARDED + command, host, "/var/spool/cron/crontabs/root") == ""
+    assert diagnose(GUARDED + command, host, "/var/spool/cron/crontabs/www-data") == expected
+
+
+@pytest.mark.parametrize(
+    ("zone", "schedule", "is_merged"),
+    [
+        ("CET-1CEST,M3.5.0,M10.5.0/3", "0 2,3", True),
+        ("CET-1CEST,M3.5.0,M10.5.0/3", "30 2,3", False),
+        ("CET-1CEST,M3.5.0,M10.5.0/3", "0 *", False),
+        ("GMT0BST,M3.5.0/1,M10.5.0", "0 2,3", False),
+        ("GMT0BST,M3.5.0/1,M10.5.0", "0,30 1", True),
+        ("UTC0", "0 2,3", False),
+    ],
+)
+def test_summer_time_note_follows_the_zone(zone: str, schedule: str, *, is_merged: bool) -> None:
+    """Only fixed times in the skipped hour and at its end coincide."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("TZ", zone)
+        time.tzset()
+        host = replace(HOST, skipped_minutes=skipped_minutes(1_800_000_017))
+    time.tzset()
+    assert diagnose(f"{ONCE}{schedule} * * * job", host) == "info summer-time" * is_merged
+
+
+def test_busybox_is_advised_to_skip_overlaps() -> None:
+    """Otherwise followers report runs as missed that the leader's cron never started."""
+    host = replace(HOST, cron=BUSYBOX)
+    assert diagnose(ONCE + JOB, host) == "info overlap"
+    assert diagnose(GUARDED + "LEADER_OVERLAP=skip job", host) == ""
+
+
+def test_mail_note_includes_lines_below_the_shell() -> None:
+    """Their output is lost like that of any other line."""
+    (finding,) = check_text("stdin", ONCE + JOB + EVERY + "job >log\n" + EVERY + "job 2\n", (), HOST)
+    assert finding.what.endswith("lines 2, 4")
+
+
+def test_cr_line_endings_are_named(tmp_path: Path) -> None:
+    """They are the only finding, and the suggested command repairs the file."""
+    path, text = tmp_path / "my jobs", GUARDED + "job >log\n"
+    path.write_text(text.replace("\n", "\r"))
+    (finding,) = check_file(str(path), (), HOST)
+    subprocess.run(["/bin/sh", "-c", finding.remedy.partition(": ")[2]], check=True)
+    assert path.read_bytes() == text.encode()
+
+
+@pytest.mark.parametrize(("mode", "codes"), [(0o600, []), (0o644, ["crontab-permissions"])])
+def test_spooled_crontab_must_be_private(tmp_path: Path, mode: int, codes: list[str]) -> None:
+    """A crontab that was copied into the spool directory usually is not."""
+    path = tmp_path / "var/spool/cron/crontabs/root"
+    path.parent.mkdir(parents=True)
+    path.write_text(GUARDED + "job >log\n")
+    path.chmod(mode)
+    assert [finding.code for finding in check_file(str(path), (), HOST)] == codes
+
+
+@pytest.mark.parametrize(
+    ("name", "expected"), [("jobs", []), ("jobs.cron", [(0, "crontab-ignored-name")]), ("jobs.dpkg-old", [])]
+)
+def test_critical_problems_omit_warnings_and_backups(name: str, expected: list[tuple[int, str]]) -> None:
+    """Neither should change the result of `leader health`."""
+    crontab = load_crontab(f"/etc/cron.d/{name}", GUARDED + "root job | gzip\n", HOST)
+    assert critical_problems(crontab) == expected
+
+
+def test_any_bytes_are_checked_in_an_ascii_locale() -> None:
+    """UTF-8, Latin-1 and NUL appear in variables and commands."""
+    text = "A=Grüße\nB=\0\n=x\n" + GUARDED + "echo Grüße\n" + EVERY
+    process = subprocess.run(
+        [sys.executable, "-m", "leader", "doctor", "--json", "--crontab", "-"],
+        input=text.encode() + "grüße | gzip\n".encode("latin-1"),
+        env={"LC_ALL": "C", "PYTHONUTF8": "0", "PYTHONCOERCECLOCALE": "0"},
+        capture_output=True,
+        check=False,
+    )
+    assert process.stderr == b""
+    assert "crontab-pipe" in {finding["code"] for finding in json.loads(process.stdout)["findings"]}
