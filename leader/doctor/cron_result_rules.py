@@ -7,7 +7,6 @@ from itertools import takewhile
 from leader.cron.guarded_lines import (
     ShellScript,
     command_name,
-    program_name,
     simple_commands,
 )
 from leader.cron.parser import CrontabLine, ParsedCrontab
@@ -77,22 +76,25 @@ def check_conditions(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
         for script in _recorded_scripts(line):
             tests = list(_final_tests(script.tree))
             date_tests = [test for test in tests if any(DATE_COMMAND.search(word.raw) for word in test.words)]
-            if not tests:
-                continue
-            edits: list[TextEdit] = []
-            for test in date_tests or tests:
-                start = next(word.start for word in test.words if program_name(word) in TESTS)
-                offset = script.text.offsets[start]
-                edits += [
-                    TextEdit(offset, offset, "{ " if start == test.words[0].start else "; { "),
-                    script.text.insert_after(test.words[-1].end, " || exit 0; }"),
-                ]
-            summary = "the job exits with 1 whenever its test is false"
+            number, summary = line.entry.number, "the job exits with 1 whenever its test is false"
             impact = "such a run is recorded as failed, and raises an alert"
-            severity = WARNING if date_tests else INFO
-            yield CrontabProblem(
-                severity, "crontab-condition", line.entry.number, summary, impact, edits=tuple(edits)
-            )
+            if date_tests:
+                edits = tuple(edit for test in date_tests for edit in _exit_if_false(script, test))
+                yield CrontabProblem(WARNING, "crontab-condition", number, summary, impact, edits=edits)
+            elif tests:
+                remedy = "if that is not a failure, write: TEST || exit 0; COMMAND"
+                yield CrontabProblem(INFO, "crontab-condition", number, summary, impact, remedy)
+
+
+def _exit_if_false(script: ShellScript, test: SimpleCommand) -> tuple[TextEdit, ...]:
+    """Return edits that make a false test exit with 0, without hiding the failure of an earlier command."""
+    text, first = script.text, script.tree.pipelines[0]
+    if first.parts[0] is test:
+        return (text.replace_range(first.start, first.start + len("&&"), "|| exit 0;"),)
+    start, end = test.words[0].start, test.words[-1].end
+    return text.replace_range(start, start + 1, "{ " + text.text[start]), text.insert_after(
+        end, " || exit 0; }"
+    )
 
 
 def _final_tests(commands: CommandList) -> Iterator[SimpleCommand]:
