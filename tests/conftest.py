@@ -37,6 +37,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 def pytest_configure(config: pytest.Config) -> None:
     """Register the plugins that report skips and statistics."""
+    os.environ["LEADER_CRON_ROOT"] = "none"  # also for agents that wider fixtures start
     config.stash[SKIPPED] = {}
     config.pluginmanager.register(SkipAccount(config), "skip-account")
     config.pluginmanager.register(Figures(), "figures")
@@ -117,10 +118,11 @@ def computing_gives_way(request: pytest.FixtureRequest) -> Iterator[None]:
 
 @pytest.fixture(autouse=True)
 def no_settings_of_the_caller(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Remove inherited `LEADER_*` variables, except `LEADER_TEST_*`."""
+    """Remove inherited `LEADER_*` variables, except `LEADER_TEST_*`, and disable crontab scans."""
     for variable in os.environ:
         if variable.startswith("LEADER_") and not variable.startswith("LEADER_TEST_"):
             monkeypatch.delenv(variable)
+    monkeypatch.setenv("LEADER_CRON_ROOT", "none")
 
 
 class Figures:

@@ -18,6 +18,7 @@ from leader.clock import SECOND_NS
 from leader.config.model import Config
 from leader.instances.instance import RedisInstance
 from leader.instances.node_entry import (
+    FEATURES,
     NodeEntry,
     PublishedLeadershipEnd,
     decode,
@@ -258,6 +259,7 @@ class NodeEntryBuilder:
             ended=self.own_ends(),
             ahead_s=self._ahead_s(),
             leaves=self.successor_waiter.is_waiting,
+            features=FEATURES,
         )
 
     def _ahead_s(self) -> int | None:

@@ -15,7 +15,14 @@ from leader.config.load import from_document, load
 from leader.errors import AlreadyRunning, UsageError
 from leader.instances.factory import make_instances
 from leader.jobs.options import parse_arguments
-from leader.paths import agent_runtime_directory, agent_socket, agent_state_directory, client_socket
+from leader.paths import (
+    CRON_ROOT_VARIABLE,
+    NO_CRON_ROOT,
+    agent_runtime_directory,
+    agent_socket,
+    agent_state_directory,
+    client_socket,
+)
 
 LOG_STYLES = ("text", "json")
 DEV_LEASE = "2s"
@@ -75,6 +82,7 @@ def run_dev(node: str, socket: str) -> int:
     from leader.instances.dev import join_dev_quorum  # noqa: PLC0415 - servers of one's own, to try things
 
     directory = Path(os.environ.get("XDG_RUNTIME_DIR") or tempfile.gettempdir(), f"leader-dev-{os.geteuid()}")
+    os.environ[CRON_ROOT_VARIABLE] = NO_CRON_ROOT
     quorum = join_dev_quorum(directory)
     try:
         paths = dev_paths(directory / f"node-{node or FIRST_NODE}", socket, first=not node)

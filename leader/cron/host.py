@@ -4,6 +4,7 @@ import contextlib
 import pwd
 import re
 import shutil
+import stat
 import sys
 from functools import lru_cache
 from pathlib import Path
@@ -14,11 +15,12 @@ from leader.cron.resolve import (
     resolve_call,
     resolve_line,
 )
+from leader.paths import CRON_D, CRON_SPOOLS
 
 MAX_CRONTAB_BYTES = 2_000_000
 """About 20,000 lines, twice the limit of Debian's cron."""
 FILES = ("etc/crontab", "etc/anacrontab")
-DIRECTORIES = ("etc/cron.d", "var/spool/cron/crontabs", "var/spool/cron", "etc/crontabs")
+DIRECTORIES = tuple(directory.lstrip("/") for directory in (CRON_D, *CRON_SPOOLS))
 MENTIONS_LEADER = re.compile(rb"^[ \t]*[^#\s].*\bleader(?:-once)?(?:\s|$)", re.MULTILINE)
 
 
@@ -36,6 +38,8 @@ def find_crontabs(root: Path = Path("/")) -> list[str]:
 def _mentions_leader(file: Path) -> bool:
     """Return whether the file mentions `leader` outside comment lines."""
     try:
+        if not file.is_file():
+            return False
         with file.open("rb") as opened:
             return MENTIONS_LEADER.search(opened.read(MAX_CRONTAB_BYTES)) is not None
     except OSError:
@@ -54,8 +58,16 @@ def local_host() -> CronHost:
 
 @lru_cache
 def _has_program(program: str, path: str) -> bool:
-    with contextlib.suppress(ValueError):
-        return shutil.which(program, path=path) is not None
+    """Return whether a program may be executable for a crontab's user, who need not be the current one."""
+    for directory in [""] if "/" in program else filter(None, path.split(":")):
+        try:
+            mode = Path(directory, program).stat().st_mode
+        except PermissionError:
+            return True
+        except (OSError, ValueError):
+            continue
+        if stat.S_ISREG(mode) and mode & (stat.S_IXUSR | stat.S_IXGRP | stat.S_IXOTH):
+            return True
     return False
 
 

@@ -8,6 +8,7 @@ from pathlib import Path
 from leader.api.client import Client
 from leader.durations import format_duration
 from leader.errors import AgentUnreachable
+from leader.paths import CRON_ROOT_VARIABLE, NO_CRON_ROOT
 from leader.protocol.snapshot import LeadershipStatus
 
 CLUSTER = "demo"
@@ -57,6 +58,7 @@ class DemoNode:
         """Start the agent in process group `group`; it takes a fraction of a second to respond."""
         environment = clean_environment()
         environment["LEADER_RUNTIME_DIR"] = str(self.directory)
+        environment[CRON_ROOT_VARIABLE] = NO_CRON_ROOT
         environment["LEADER_STATE_DIR"] = str(self.directory / "state")
         command = [sys.executable, "-m", "leader", "agent", "--config", str(self._config)]
         with self._log.open("ab") as log:

@@ -7,6 +7,8 @@ from dataclasses import asdict, dataclass, field
 from itertools import accumulate
 from typing import Any
 
+from leader.instances.inventory_wire import read_cron_status
+from leader.protocol.inventory import CronStatus
 from leader.protocol.snapshot import VitalsView
 from leader.sanitize import is_valid_name, printable
 
@@ -53,6 +55,10 @@ MAX_PRIORITY = 10_000
 MAX_STRING_CHARS = 100
 MAX_PATH_CHARS = 4096
 
+JOB_CONTROL = "job-control"
+FEATURES = (JOB_CONTROL,)
+"""The features of this version that other nodes must check for, because older agents lack them."""
+
 
 @dataclass(frozen=True, slots=True)
 class NodeEntry:
@@ -81,6 +87,8 @@ class NodeEntry:
     ended: tuple[PublishedLeadershipEnd, ...] = ()
     ahead_s: int | None = None
     leaves: bool = False
+    cron: CronStatus | None = None
+    features: tuple[str, ...] = ()
 
 
 def encode(entry: NodeEntry) -> str:
@@ -112,6 +120,8 @@ def decode(node: str, text: str) -> NodeEntry | None:
             ended=read_ends(values.get("ended", ())),
             ahead_s=_optional_signed(values.get("ahead_s")),
             leaves=bool(values.get("leaves", False)),
+            cron=read_cron_status(values.get("cron")),
+            features=tuple(map(_sanitize, values.get("features", ()))),
         )
     except (ValueError, KeyError, TypeError, AttributeError, OverflowError, RecursionError):
         return None

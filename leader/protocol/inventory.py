@@ -4,7 +4,7 @@ Unknown is never evidence: an incomplete or stale inventory, an unrecognised sch
 causes no hand-over and no alert. An inventory holds no command text, because commands can contain secrets.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
 from functools import cached_property
@@ -13,6 +13,9 @@ from leader.protocol.schedule import EVERY_MINUTE, HOUR_MS, MAX_SEARCH_MS, MINUT
 
 CLOCK_CHANGE_MARGIN_MS = 3 * HOUR_MS
 """Cron makes up for or omits runs after a clock change of up to three hours. Source: cron(8)."""
+
+MAX_LINES, MAX_ISSUES = 2000, 50
+SCAN_TIMEOUT_S = 60
 
 LineKey = tuple[str, str, str, str]
 
@@ -23,6 +26,28 @@ class GuardKind(StrEnum):
     IS_LEADER = "is-leader"
     ONCE = "once"
     LEADER_ONCE = "leader-once"
+
+
+class ScanError(StrEnum):
+    """The reason why an inventory is incomplete."""
+
+    UNREADABLE = "unreadable"
+    TOO_LARGE = "too-large"
+    MALFORMED = "malformed"
+    UNRESOLVED = "unresolved"
+    UNKNOWN_SCHEDULER = "unknown-scheduler"
+    FAILED = "scan-failed"
+
+
+@dataclass(frozen=True, slots=True)
+class ScanRequest:
+    """The agent's settings that decide which lines count; the last three say which users may claim jobs."""
+
+    socket: str
+    elections: Sequence[str]
+    users: Sequence[str]
+    group: str
+    agent_uid: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,6 +118,11 @@ class Inventory:
         """Whether no guarded line can be missing."""
         return not self.scan_errors
 
+    @property
+    def has_failed(self) -> bool:
+        """Whether the last scan failed, so that all other fields are older or defaults."""
+        return CrontabIssue(ScanError.FAILED) in self.scan_errors
+
     @cached_property
     def elections(self) -> frozenset[str]:
         """The elections that have a line of a user who may claim jobs."""
@@ -110,7 +140,7 @@ class CronStatus:
     is_stale: bool = False
     """Whether a crontab has changed since the last scan."""
     cron_running: bool | None = None
-    """None if the node cannot tell."""
+    """None if the node cannot tell, or has no guarded lines and so does not look."""
     clock_stepped_ms: int | None = None
     settings_digest: str = ""
     """The digest of its `[jobs]` settings."""

@@ -14,6 +14,7 @@ DAY_MS = 24 * HOUR_MS
 YEAR_MS = 366 * DAY_MS
 MAX_SEARCH_MS = 4 * YEAR_MS
 """How far ahead to look for a next run: enough for 29 February."""
+MIN_MONTH_DAYS = 28
 EPOCH = date(1970, 1, 1)
 
 
@@ -80,7 +81,10 @@ class Schedule:
         while self.minutes and self.hours and local - offset_ms <= until_ms:
             hours = self.hours >> (local % DAY_MS // HOUR_MS)
             minutes = self.minutes >> (local % HOUR_MS // MINUTE_MS)
-            if not hours or not self._matches(EPOCH + timedelta(local // DAY_MS)):
+            day = EPOCH + timedelta(local // DAY_MS)
+            if not (self.months >> day.month) & 1:
+                local += max(1, MIN_MONTH_DAYS + 1 - day.day) * DAY_MS - local % DAY_MS
+            elif not hours or not self._matches(day):
                 local += DAY_MS - local % DAY_MS
             elif not hours & 1 or not minutes:
                 local += max(1, _lowest_bit(hours)) * HOUR_MS - local % HOUR_MS
@@ -92,7 +96,7 @@ class Schedule:
     def _matches(self, day: date) -> bool:
         of_month, of_week = self.days_of_month >> day.day, self.days_of_week >> (day.isoweekday() % 7)
         days = of_month | of_week if self.matches_either_day else of_month & of_week
-        return bool(days & (self.months >> day.month) & 1)
+        return bool(days & 1)
 
 
 EVERY_MINUTE = Schedule()

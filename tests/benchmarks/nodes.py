@@ -90,6 +90,7 @@ class Cluster:
         environment = {key: value for key, value in os.environ.items() if not key.startswith("LEADER_")}
         environment |= {
             "LEADER_RUNTIME_DIR": str(node.runtime),
+            "LEADER_CRON_ROOT": "none",
             "LEADER_STATE_DIR": str(node.state),
         }
         with node.state.with_suffix(".log").open("ab") as log:

@@ -119,6 +119,7 @@ class Node:
         """The environment that says where this node's files are, and little else."""
         return {
             "PATH": os.environ.get("PATH", ""),
+            "LEADER_CRON_ROOT": "none",
             "LEADER_RUNTIME_DIR": str(self.directory),
             "LEADER_STATE_DIR": str(self.state),
         }

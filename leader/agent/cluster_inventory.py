@@ -1,0 +1,123 @@
+"""Publish this node's inventory and collect those of the other nodes.
+
+Registrations carry only a digest, so nodes with the same crontabs fetch nothing and share one inventory.
+"""
+
+import asyncio
+import contextlib
+from collections.abc import Callable, Mapping
+from dataclasses import replace
+from functools import partial
+
+from leader import clock
+from leader.agent.instance_worker import InstanceWorker, responding_workers
+from leader.agent.inventory import LocalInventory
+from leader.agent.membership import NodeRegistry
+from leader.config.model import Config
+from leader.instances.inventory_store import InventoryStore
+from leader.instances.inventory_wire import decode_inventory
+from leader.instances.problems import IneligibleServerError, NoReplyError
+from leader.protocol.inventory import CronStatus, Inventory, NodeInventory
+
+SYNC_INTERVAL_LEASES = 6
+"""How often to restore a lost inventory and to delete unused ones."""
+MAX_CACHED_BYTES = 8_000_000
+"""The limit for other nodes' encoded inventories together. Further ones remain unknown."""
+
+
+class ClusterInventory:
+    """The inventories of all registered nodes."""
+
+    def __init__(
+        self,
+        config: Config,
+        local: LocalInventory,
+        registry: NodeRegistry,
+        workers: Mapping[str, InstanceWorker],
+    ) -> None:
+        self._local = local
+        self._registry = registry
+        self._workers = workers
+        self._stores = {name: InventoryStore(config.cluster) for name in workers}
+        self._lease_ns = config.quorum.held_lease_ms * clock.MILLISECOND_NS
+        self._statuses: dict[str, CronStatus | None] = {}
+        self._nodes = {local.current.node: local.current}
+        self._cache: dict[str, tuple[Inventory | None, int]] = {}
+        """Each inventory in use and its encoded size, by digest; None if this version cannot read it."""
+        self._digests: set[str] = set()
+        self._subscribers: list[Callable[[], None]] = []
+        self._sync_requested = asyncio.Event()
+        self._sync_at = 0
+        self._retry_ns = 0
+        local.subscribe(self._rebuild)
+
+    def nodes(self) -> Mapping[str, NodeInventory]:
+        """Return the inventory of this node and of every registered node, alive or not."""
+        return self._nodes
+
+    def subscribe(self, callback: Callable[[], None]) -> None:
+        """Call `callback` after every change of `nodes`."""
+        self._subscribers.append(callback)
+
+    def on_registry_read(self) -> None:
+        """Apply changed registrations and start a sync if one is due, so that no timer is needed."""
+        own = self._local.current.node
+        statuses = {node: entry.cron for node, (_, entry) in self._registry.nodes().items() if node != own}
+        if statuses != self._statuses:
+            self._statuses = statuses
+            self._rebuild()
+        if self._digests and clock.now_ns() >= self._sync_at:
+            self._sync_requested.set()
+
+    async def run(self) -> None:
+        """Sync with the Redis servers on request, retrying with exponential backoff, until cancelled."""
+        interval_ns = SYNC_INTERVAL_LEASES * self._lease_ns
+        while True:
+            await self._sync_requested.wait()
+            self._sync_requested.clear()
+            self._sync_at = clock.now_ns() + interval_ns
+            for worker in responding_workers(self._workers, clock.now_ns()):
+                with contextlib.suppress(NoReplyError, IneligibleServerError):
+                    await self._sync(worker)
+            published = {store.published for store in self._stores.values()}
+            if published != {self._local.current.status.digest} or self._digests - self._cache.keys():
+                self._retry_ns = min(interval_ns, 2 * self._retry_ns or self._lease_ns // 10)
+                self._sync_at = clock.now_ns() + self._retry_ns
+
+    async def _sync(self, worker: InstanceWorker) -> None:
+        """Publish to one server and fetch from it, in short requests between which heartbeats can pass."""
+        store, timeout_ns = self._stores[worker.name], self._lease_ns // 10
+        if own := self._local.current.status.digest:
+            publish = partial(store.publish, own, self._local.text, self._digests)
+            await worker.instance.run_advisory(publish, timeout_ns)
+        for digest in self._digests - self._cache.keys():
+            if sum(size for _, size in self._cache.values()) >= MAX_CACHED_BYTES:
+                return
+            if text := await worker.instance.run_advisory(partial(store.fetch, digest), timeout_ns):
+                self._cache[digest] = decode_inventory(text), len(text)
+                self._rebuild()
+
+    def _rebuild(self) -> None:
+        own = self._local.current
+        digests = {status.digest for status in (own.status, *self._statuses.values()) if status} - {""}
+        if digests - self._digests:
+            self._retry_ns = 0
+            self._sync_requested.set()
+        self._digests = digests
+        self._cache[own.status.digest] = own.inventory, 0
+        self._cache = {digest: cached for digest, cached in self._cache.items() if digest in digests}
+        others = {node: self._resolve(node, status) for node, status in self._statuses.items()}
+        self._nodes = {own.node: own, **others}
+        for callback in self._subscribers:
+            callback()
+
+    def _resolve(self, node: str, status: CronStatus | None) -> NodeInventory:
+        """Return a node's state. Until its new inventory is fetched, the previous one stays, marked stale."""
+        if status is None or not status.digest:
+            return NodeInventory(node, status or CronStatus())
+        previous = self._nodes.get(node) or NodeInventory(node)
+        inventory, _ = self._cache.get(status.digest, (None, 0))
+        if inventory is not None:
+            return previous.updated(status, inventory)
+        digest, changed_ms = previous.status.digest, previous.status.changed_ms
+        return replace(previous, status=replace(status, digest=digest, changed_ms=changed_ms, is_stale=True))

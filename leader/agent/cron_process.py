@@ -1,0 +1,101 @@
+"""Find and watch this machine's cron daemon.
+
+Only processes of root or this user in this PID namespace count: anyone can name a process `cron`, and a host
+also sees the daemons of its containers.
+"""
+
+import contextlib
+import os
+from collections.abc import Collection, Iterator
+from itertools import pairwise
+
+import psutil
+
+from leader.paths import CRON_SPOOLS
+
+CRON_NAMES = frozenset({"cron", "crond"})
+OTHER_SCHEDULERS = frozenset({"supercronic", "fcron", "go-crond", "yacron", "mcron", "bcron-sched"})
+MAX_PROC_BYTES = 65_536
+
+
+class CronMonitor:
+    """Check whether cron runs. While the daemon lives, a check is one read from /proc."""
+
+    def __init__(self) -> None:
+        self.pid = 0
+        self._start_time = b""
+
+    def is_running(self) -> bool | None:
+        """Return whether a cron daemon runs now, or None if /proc hides other users' processes."""
+        if self._start_time and _start_time(self.pid) == self._start_time:
+            return True
+        self.pid = next((process.pid for process, _ in _cron_daemons()), 0)
+        self._start_time = _start_time(self.pid)
+        if self._start_time:
+            return True
+        return False if _read_proc(1, "comm") else None
+
+
+def has_unknown_scheduler() -> bool:
+    """Return whether a scheduler runs that takes its crontabs from somewhere else."""
+    options = (pair for _, command in _cron_daemons() for pair in pairwise(command))
+    directories = {value.rstrip("/") for option, value in options if option == "-c" and value[:1] != "-"}
+    return bool(directories - set(CRON_SPOOLS)) or any(_processes(OTHER_SCHEDULERS))
+
+
+def cron_time_zone() -> str:
+    """Return cron's `TZ` variable if its environment is readable, or else this process's."""
+    for process, _ in _cron_daemons():
+        with contextlib.suppress(psutil.Error, OSError):
+            return str(process.environ().get("TZ", ""))
+    return os.environ.get("TZ", "")
+
+
+def _cron_daemons() -> Iterator[tuple[psutil.Process, list[str]]]:
+    """Yield the daemons, but not their children, which call themselves CRON or CROND and can outlive them."""
+    for process, command in _processes({*CRON_NAMES, "busybox"}):
+        if any(word.rpartition("/")[2] in CRON_NAMES for word in command[:2]):
+            yield process, command
+
+
+def _processes(names: Collection[str]) -> Iterator[tuple[psutil.Process, list[str]]]:
+    """Yield the processes with these names and their command lines, filtering before psutil reads more."""
+    try:
+        pids = psutil.pids()
+    except (OSError, IndexError):  # /proc is missing or empty
+        return
+    for pid in pids:
+        if os.fsdecode(_read_proc(pid, "comm")).strip() in names and _shares_pid_namespace(pid):
+            with contextlib.suppress(psutil.Error, OSError):
+                process = psutil.Process(pid)
+                if process.uids().real in (0, os.geteuid()):
+                    yield process, process.cmdline()
+
+
+def _shares_pid_namespace(pid: int) -> bool:
+    """Compare PID namespaces, or only their depths for a process that this user may not inspect."""
+    try:
+        return os.path.samefile(f"/proc/{pid}/ns/pid", "/proc/self/ns/pid")  # noqa: PTH121 - two strings
+    except OSError:
+        return _namespace_depth(pid) == _namespace_depth("self")
+
+
+def _namespace_depth(pid: int | str) -> int:
+    return len(_read_proc(pid, "status").partition(b"\nNSpid:")[2].partition(b"\n")[0].split())
+
+
+def _start_time(pid: int) -> bytes:
+    """Return the start time, which exposes a reused pid; empty if the process has ended. See proc(5)."""
+    fields = _read_proc(pid, "stat").rpartition(b")")[2].split()
+    return fields[19] if fields and fields[0] not in b"ZX" else b""
+
+
+def _read_proc(pid: int | str, name: str) -> bytes:
+    try:
+        descriptor = os.open(f"/proc/{pid}/{name}", os.O_RDONLY)
+        try:
+            return os.read(descriptor, MAX_PROC_BYTES)
+        finally:
+            os.close(descriptor)
+    except OSError:
+        return b""

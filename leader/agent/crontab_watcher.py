@@ -1,0 +1,49 @@
+"""Detect changes to crontabs, users and the time zone, using only `stat` while nothing changes."""
+
+import contextlib
+import os
+from dataclasses import dataclass
+from pathlib import Path
+
+from leader.paths import CRON_D, CRON_SPOOLS, SYSTEM_CRONTAB
+
+FILES = (SYSTEM_CRONTAB, "/etc/localtime", "/etc/passwd", "/etc/group")
+MAX_QUICK_PATHS = 200
+
+
+@dataclass(frozen=True, slots=True)
+class CrontabSnapshot:
+    """The versions of the files that an inventory depends on.
+
+    A spool that this user cannot list is still covered: crontab(1) changes the directory too.
+    """
+
+    versions: dict[str, tuple[int, ...] | None]
+    may_block: bool
+    """Whether a check needs a thread: there are many files, or a link may lead to a hung file system."""
+
+    @classmethod
+    def take(cls, root: Path) -> "CrontabSnapshot":
+        """Record the current versions below `root`. This may block."""
+        directories = [root / name.lstrip("/") for name in (CRON_D, *CRON_SPOOLS)]
+        files = [root / name.lstrip("/") for name in FILES]
+        versions = {path: _version(path) for path in map(str, (*directories, *files))}
+        crontabs = files[:1]
+        for directory in directories:
+            with contextlib.suppress(OSError):
+                crontabs += directory.iterdir()
+        versions |= {path: _version(path) for path in map(str, crontabs) if path not in versions}
+        has_links = any(map(os.path.islink, (*directories, *crontabs)))
+        return cls(versions, may_block=has_links or len(versions) > MAX_QUICK_PATHS)
+
+    def is_current(self) -> bool:
+        """Return whether nothing has changed. Directories come first, so a new link is not followed."""
+        return all(_version(path) == version for path, version in self.versions.items())
+
+
+def _version(path: str) -> tuple[int, ...] | None:
+    try:
+        status = os.stat(path)  # noqa: PTH116 - cheaper, and called at every poll
+    except OSError:
+        return None
+    return status.st_ino, status.st_ctime_ns, status.st_size

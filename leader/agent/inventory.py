@@ -1,0 +1,180 @@
+"""Keep this node's inventory and cron status up to date."""
+
+import asyncio
+import json
+import os
+from collections.abc import Callable
+from dataclasses import asdict, replace
+from functools import partial
+from pathlib import Path
+
+from leader import clock
+from leader.agent.cron_process import CronMonitor
+from leader.agent.crontab_watcher import CrontabSnapshot
+from leader.agent.logs import log
+from leader.agent.scan_client import ScanResult, scan
+from leader.agent.scheduling import HeartbeatSchedule, run_in_thread
+from leader.clock import MILLISECOND_NS, MINUTE_NS, SECOND_NS
+from leader.config.model import Config, JobsConfig
+from leader.errors import ConfigurationError
+from leader.instances.inventory_wire import digest_of, encode_inventory
+from leader.paths import CRON_ROOT_VARIABLE, NO_CRON_ROOT
+from leader.protocol.inventory import (
+    CronStatus,
+    CrontabIssue,
+    Inventory,
+    NodeInventory,
+    ScanError,
+    ScanRequest,
+)
+
+POLL_INTERVAL_NS = 4 * SECOND_NS
+RESCAN_INTERVAL_NS = 60 * MINUTE_NS
+"""Covers changes that `stat` cannot see, such as groups in a directory service."""
+RETRY_INTERVAL_NS = 2 * MINUTE_NS
+"""After a failed scan or a critical finding, whose fix (installing a program) may change no crontab."""
+MIN_CLOCK_STEP_NS = 5 * SECOND_NS
+SCAN_FAILED, UNKNOWN_SCHEDULER = CrontabIssue(ScanError.FAILED), CrontabIssue(ScanError.UNKNOWN_SCHEDULER)
+
+
+class LocalInventory:
+    """This node's inventory. `current` is its latest state, and `text` the encoded inventory."""
+
+    def __init__(self, config: Config, socket: Path, heartbeats: HeartbeatSchedule) -> None:
+        """Start with an unknown inventory.
+
+        Raises:
+            ConfigurationError: `LEADER_CRON_ROOT` is not a directory.
+        """
+        self.current = NodeInventory(
+            config.node.name, CronStatus(settings_digest=settings_digest(config.jobs))
+        )
+        self.text = ""
+        self._root = _configured_root()
+        self._request = ScanRequest(
+            str(socket.absolute()), tuple(config.elections), config.jobs.users, config.api.group, os.geteuid()
+        )
+        self._heartbeats = heartbeats
+        self._interval_ns = min(POLL_INTERVAL_NS, max(SECOND_NS, heartbeats.interval_ns))
+        self._cron = CronMonitor()
+        self._subscribers: list[Callable[[], None]] = []
+        self._snapshot: CrontabSnapshot | None = None
+        self._rescan_at = 0
+        self._clock_offset_ns = clock.wall_ns() - clock.monotonic_ns()
+
+    @property
+    def cron_pid(self) -> int | None:
+        """The cron daemon's process ID at the last check, which reveals a restart between two checks."""
+        return self._cron.pid or None
+
+    def subscribe(self, callback: Callable[[], None]) -> None:
+        """Call `callback` after every change of `current`."""
+        self._subscribers.append(callback)
+
+    def check_cron(self) -> bool | None:
+        """Return whether cron runs right now; None if that is unknown or the node has no guarded lines."""
+        running = self._is_cron_running(self.current.inventory)
+        if running != self.current.status.cron_running:
+            if running:
+                self._rescan_at = 0  # the new daemon may have another time zone
+            self._set_status(replace(self.current.status, cron_running=running))
+        return running
+
+    async def run(self) -> None:
+        """Poll until cancelled. Cron and the clock are also watched while a scan is slow."""
+        if self._root is None:
+            return
+        async with asyncio.TaskGroup() as group:
+            refresh = group.create_task(self._refresh(self._root))
+            while True:
+                await self._heartbeats.sleep(self._interval_ns)
+                self._check_clock()
+                self.check_cron()
+                if not refresh.done():
+                    self._mark_stale()
+                elif self._needs_refresh():
+                    refresh = group.create_task(self._refresh(self._root))
+
+    def _needs_refresh(self) -> bool:
+        snapshot, is_due = self._snapshot, clock.now_ns() >= self._rescan_at
+        return is_due or (snapshot is not None and (snapshot.may_block or not snapshot.is_current()))
+
+    async def _refresh(self, root: Path) -> None:
+        """Scan if a file has changed or a rescan is due."""
+        try:
+            if self._snapshot is not None and not await run_in_thread(self._snapshot.is_current):
+                self._mark_stale()
+            elif clock.now_ns() < self._rescan_at and not self.current.status.is_stale:
+                return
+            self._snapshot = await run_in_thread(partial(CrontabSnapshot.take, root))
+            result = await scan(root, self._request)
+        except OSError as error:
+            failed = replace(self.current.inventory or Inventory(), scan_errors=(SCAN_FAILED,))
+            if failed != self.current.inventory:
+                log.warning("the crontabs could not be scanned: %s", str(error) or "the scanner timed out")
+            result = ScanResult(failed, encode_inventory(failed))
+        should_retry = result.inventory.findings or result.inventory.has_failed
+        self._rescan_at = clock.now_ns() + (RETRY_INTERVAL_NS if should_retry else RESCAN_INTERVAL_NS)
+        self._apply(result)
+
+    def _apply(self, result: ScanResult) -> None:
+        running = self._is_cron_running(result.inventory)
+        status = replace(self.current.status, is_stale=False, cron_running=running)
+        if result.text == self.text:
+            self._set_status(status)
+            return
+        # File times date only the first scan: later, a new user or time zone can change old lines.
+        changed_ms = clock.wall_ms() if self.text else min(result.changed_ms, clock.wall_ms())
+        self.text = result.text
+        status = replace(status, digest=digest_of(result.text), changed_ms=changed_ms)
+        self._set(self.current.updated(status, result.inventory))
+        fields = {"guarded_lines": len(result.inventory.lines), "complete": result.inventory.is_complete}
+        log.info("crontabs scanned", extra={"fields": fields})
+
+    def _is_cron_running(self, inventory: Inventory | None) -> bool | None:
+        if inventory is None or not inventory.elections or UNKNOWN_SCHEDULER in inventory.scan_errors:
+            return None
+        return self._cron.is_running()
+
+    def _check_clock(self) -> None:
+        """Record a step of the wall clock. To cron, a suspend looks the same."""
+        before_ns, wall_ns = clock.monotonic_ns(), clock.wall_ns()
+        if clock.monotonic_ns() - before_ns > SECOND_NS:
+            return  # the process was paused between the readings
+        previous_ns, self._clock_offset_ns = self._clock_offset_ns, wall_ns - before_ns
+        if abs(self._clock_offset_ns - previous_ns) >= MIN_CLOCK_STEP_NS:
+            self._set_status(replace(self.current.status, clock_stepped_ms=wall_ns // MILLISECOND_NS))
+
+    def _mark_stale(self) -> None:
+        self._set_status(replace(self.current.status, is_stale=True))
+
+    def _set_status(self, status: CronStatus) -> None:
+        if status != self.current.status:
+            self._set(replace(self.current, status=status))
+
+    def _set(self, current: NodeInventory) -> None:
+        self.current = current
+        for callback in self._subscribers:
+            callback()
+
+
+def settings_digest(jobs: JobsConfig) -> str:
+    """Return a digest of the `[jobs]` settings.
+
+    Defaults are left out, so that a version with a new setting has the same digest. The digest is too short
+    to confirm a guess of a secret in an alert command.
+    """
+    defaults, settings = asdict(JobsConfig()), asdict(replace(jobs, users=tuple(sorted(set(jobs.users)))))
+    changed = {key: value for key, value in settings.items() if value != defaults[key]}
+    return digest_of(json.dumps(changed, sort_keys=True))[:4]
+
+
+def _configured_root() -> Path | None:
+    root = os.environ.get(CRON_ROOT_VARIABLE) or "/"
+    if root == NO_CRON_ROOT:
+        return None
+    if not os.path.isdir(root):  # noqa: PTH112 - False where this user may not look
+        raise ConfigurationError(
+            f"{CRON_ROOT_VARIABLE} is {root!r}, which is not a directory: unset it, or set it to {NO_CRON_ROOT}"
+        )
+    return Path(root).absolute()

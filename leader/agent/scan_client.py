@@ -1,0 +1,84 @@
+"""Run the crontab scanner in another process, so that no crontab can stall or enlarge the agent.
+
+The packaged agent cannot read users' crontabs, so it asks `leader-scan.socket`, which starts a sandboxed
+scanner for each connection. Without that unit, a child process scans the files that the agent may read.
+"""
+
+import asyncio
+import contextlib
+import json
+import os
+import socket
+import sys
+from dataclasses import asdict, dataclass
+from pathlib import Path
+
+from leader.instances.inventory_wire import MAX_INVENTORY_BYTES, decode_inventory
+from leader.protocol.inventory import SCAN_TIMEOUT_S, Inventory, ScanRequest
+
+SCAN_SOCKET = "/run/leader-scan.sock"
+CHUNK_BYTES = 65_536
+
+
+@dataclass(frozen=True, slots=True)
+class ScanResult:
+    """An inventory, its encoded form, and the time of the last change to its files."""
+
+    inventory: Inventory
+    text: str
+    changed_ms: int = 0
+
+
+async def scan(root: Path, request: ScanRequest) -> ScanResult:
+    """Scan the crontabs below `root`.
+
+    Raises:
+        OSError: the scanner could not start, failed or timed out.
+    """
+    if root == Path("/") and os.geteuid() != 0:
+        with contextlib.suppress(OSError), socket.socket(socket.AF_UNIX) as connection:
+            connection.setblocking(False)
+            connection.connect(SCAN_SOCKET)
+            return await _exchange(connection, request)
+    connection, child_end = socket.socketpair()
+    with connection:
+        connection.setblocking(False)
+        with child_end:
+            process = await _start_scanner(root, child_end)
+        try:
+            return await _exchange(connection, request)
+        except (TimeoutError, asyncio.CancelledError):
+            with contextlib.suppress(ProcessLookupError):
+                process.kill()
+            raise
+        finally:
+            connection.close()
+            with contextlib.suppress(TimeoutError):  # a process stuck in the kernel must not delay a stop
+                await asyncio.wait_for(process.wait(), 1)
+
+
+async def _start_scanner(root: Path, connection: socket.socket) -> asyncio.subprocess.Process:
+    try:
+        return await asyncio.create_subprocess_exec(
+            *(sys.executable, "-I" if sys.flags.isolated else "-P", "-Xutf8", "-m", "leader.cli.scan", root),
+            stdin=connection,
+            stdout=connection,
+            stderr=asyncio.subprocess.DEVNULL,  # a traceback could quote a command
+            env={name: value for name, value in os.environ.items() if not name.startswith("LEADER_")},
+            process_group=0,
+        )
+    except RuntimeError as error:  # no thread could be started to wait for the child
+        raise OSError(str(error)) from error
+
+
+async def _exchange(connection: socket.socket, request: ScanRequest) -> ScanResult:
+    loop, reply = asyncio.get_running_loop(), b""
+    async with asyncio.timeout(SCAN_TIMEOUT_S):
+        await loop.sock_sendall(connection, json.dumps(asdict(request)).encode() + b"\n")
+        while len(reply) <= MAX_INVENTORY_BYTES and (chunk := await loop.sock_recv(connection, CHUNK_BYTES)):
+            reply += chunk
+    changed_ms, _, text = reply.decode("ascii", errors="replace").partition("\n")
+    inventory = decode_inventory(text)
+    if inventory is None or not changed_ms.isdecimal():
+        raise OSError("the scanner returned no valid inventory")
+    return ScanResult(inventory, text, int(changed_ms))

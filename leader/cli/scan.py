@@ -1,0 +1,74 @@
+"""The crontab scanner process: `python -m leader.cli.scan [ROOT]`.
+
+It reads one line of JSON, a `ScanRequest`, and writes the time of the last crontab change, a newline and the
+inventory. The agent runs it as a child, or through `leader-scan.socket` with permission to read all crontabs.
+The request therefore names no file to read, and the reply contains no command text.
+"""
+
+import json
+import os
+import pwd
+import resource
+import signal
+import sys
+from dataclasses import replace
+from functools import cache, partial
+from pathlib import Path
+
+from leader.agent.cron_process import cron_time_zone, has_unknown_scheduler
+from leader.cli.crontabs import resolve_any_call, shell_syntax_error
+from leader.cron.dialects import OTHER, SYSTEMD
+from leader.cron.host import local_host
+from leader.cron.scanner import CrontabScanner
+from leader.cron.time_zones import machine_zone
+from leader.doctor.crontab import critical_problems
+from leader.instances.inventory_wire import encode_inventory
+from leader.protocol.inventory import SCAN_TIMEOUT_S, CrontabIssue, ScanError, ScanRequest
+from leader.server.peers import group_id
+
+MAX_REQUEST_CHARS = 1_000_000
+MAX_MEMORY_BYTES = 512 * 2**20
+
+
+def main() -> None:
+    """Answer one scan request."""
+    signal.alarm(SCAN_TIMEOUT_S)  # also if the agent is killed meanwhile
+    if resource.getrlimit(resource.RLIMIT_DATA)[0] == resource.RLIM_INFINITY:
+        resource.setrlimit(resource.RLIMIT_DATA, (MAX_MEMORY_BYTES, MAX_MEMORY_BYTES))
+    try:
+        request = ScanRequest(**json.loads(sys.stdin.readline(MAX_REQUEST_CHARS)))
+    except (ValueError, TypeError):
+        sys.exit("leader: the scan request is invalid: reload the agent if it was just upgraded")
+    sys.stdout.write(scan(Path((*sys.argv[1:], "/")[0]), request))
+
+
+def scan(root: Path, request: ScanRequest) -> str:
+    """Scan the crontabs below `root` and return the reply."""
+    host = replace(
+        local_host(),
+        resolve_call=resolve_any_call,
+        check_syntax=shell_syntax_error,
+        may_claim=cache(partial(_may_claim, request)),
+        socket=request.socket,
+    )
+    zone = machine_zone(root, cron_time_zone())
+    scanner = CrontabScanner(root, host, request.elections, zone, critical_problems)
+    if host.cron in (OTHER, SYSTEMD) or has_unknown_scheduler():
+        scanner.errors.append(CrontabIssue(ScanError.UNKNOWN_SCHEDULER))
+    inventory = scanner.scan()
+    return f"{scanner.changed_ms}\n{encode_inventory(inventory)}"
+
+
+def _may_claim(request: ScanRequest, user: str) -> bool:
+    """Return whether a user may claim jobs. Unknown users pass, because they are reported separately."""
+    try:
+        account = pwd.getpwnam(user)
+    except (KeyError, ValueError):
+        return True
+    if account.pw_uid in (0, request.agent_uid) or user in request.users:
+        return True
+    return group_id(request.group) in os.getgrouplist(user, account.pw_gid)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,134 @@
+"""Convert a parsed crontab line to inventory entries, leaving out its command."""
+
+import os
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+
+from leader.cron.dialects import HOUR, NAMED, CronDialect, shortest_period_ms
+from leader.cron.guarded_lines import ASSIGNMENT, LeaderInvocation, ShellScript, simple_commands
+from leader.cron.parser import ONCE_SHELL, CrontabLine, ParsedCrontab
+from leader.cron.syntax import CronEntry
+from leader.cron.time_zones import named_zone
+from leader.jobs.line_name import job_name_for_line
+from leader.paths import choose_client_socket
+from leader.protocol.gap import DEFAULT_GAP_MS
+from leader.protocol.inventory import GuardedLine, GuardKind
+from leader.protocol.schedule import Schedule, TimeZone
+from leader.sanitize import is_valid_name
+
+
+class UnresolvedGuardError(Exception):
+    """The job, election or socket of a guard cannot be known without running the line."""
+
+
+@dataclass(frozen=True)
+class _Guard:
+    kind: GuardKind
+    job: str
+    election: str
+    socket: str
+    is_unconditional: bool
+    gap_ms: int = DEFAULT_GAP_MS
+
+
+def inventory_lines(
+    crontab: ParsedCrontab, line: CrontabLine, machine_zone: TimeZone
+) -> Iterator[tuple[str, GuardedLine]]:
+    """Yield the socket and the inventory entry of each valid guard in a line.
+
+    Raises:
+        UnresolvedGuardError: a guard depends on shell expansion, or on syntax that is not parsed.
+    """
+    entry, cron, user = line.entry, crontab.host.cron, line.entry.user or crontab.owner
+    zone_name = entry.settings.get("CRON_TZ") if cron.supports_time_zone else None
+    zone = named_zone(zone_name) if zone_name else machine_zone
+    is_delayed = cron.supports_random and entry.settings.get("RANDOM_DELAY", "0") != "0"
+    is_exact = not (is_delayed or line.stray_percents or line.character_fixes)
+    period_ms = shortest_period_ms(entry.schedule) or 0
+    for guard in _guards(line, user, cron):
+        is_literal = is_valid_name(guard.job) and is_valid_name(guard.election)
+        if (
+            zone is None
+            or not is_literal
+            or not guard.socket.startswith("/")
+            or set("$`") & set(guard.socket)
+        ):
+            raise UnresolvedGuardError
+        guarded = GuardedLine(
+            guard.job,
+            guard.election,
+            guard.kind,
+            to_schedule(entry, cron),
+            zone,
+            user,
+            crontab.name,
+            entry.number,
+            may_claim=crontab.host.may_claim(user),
+            is_predictable=is_exact and guard.is_unconditional and period_ms > guard.gap_ms,
+        )
+        yield guard.socket, guarded
+
+
+def to_schedule(entry: CronEntry, cron: CronDialect) -> Schedule:
+    """Express an entry's schedule independently of the cron dialect."""
+    text, parsed = " ".join(entry.line[: entry.user_at].split()).removeprefix("-"), entry.schedule
+    if parsed is None or parsed.is_random or parsed.is_empty:
+        return Schedule(text, minutes=0)
+    has_wildcard = any(field.startswith("*") for field in NAMED.get(text, text).split()[:2])
+    days_of_month, days_of_week = _mask(parsed.days_of_month), _mask(parsed.days_of_week)
+    matches_either_day = parsed.matches_either_day
+    if cron.wraps_ranges:  # BusyBox compares the values of the day fields, and ignores how they are written
+        every = Schedule()
+        matches_either_day = days_of_month != every.days_of_month and days_of_week != every.days_of_week
+    return Schedule(
+        text,
+        _mask(minute % HOUR for minute in parsed.minutes),
+        _mask(minute // HOUR for minute in parsed.minutes),
+        days_of_month,
+        _mask(parsed.months),
+        days_of_week,
+        matches_either_day,
+        adjusts_for_dst=not (has_wildcard or cron.wraps_ranges),
+    )
+
+
+def _mask(values: Iterable[int]) -> int:
+    return sum(1 << value for value in set(values))
+
+
+def _guards(line: CrontabLine, user: str, cron: CronDialect) -> Iterator[_Guard]:
+    """Yield the guards that can reach an agent; one with a usage error cannot."""
+    if line.job is not None:
+        if line.job.error:
+            return
+        election, socket = line.job.values["--election"], line.job.values["--socket"]
+        yield _Guard(GuardKind.LEADER_ONCE, line.job.names[0], election, socket, cron.supports_shell)
+    elif not line.calls:
+        raise UnresolvedGuardError
+    for script, call in line.calls:
+        if call.parsed.error or line.script is None:
+            continue
+        variables = {**(line.entry.settings if cron.supports_variables else {})}
+        variables |= _assignments(line.script) | _assignments(script)
+        socket = choose_client_socket(variables, call.parsed.values.get("--socket"))
+        is_first = line.job is None and _is_first_command(line.script, call)
+        if call.name == "once":
+            gap_ms = call.gap_ms if "--gap" in call.parsed.values else DEFAULT_GAP_MS
+            job = (*call.parsed.names, "")[0]
+            yield _Guard(GuardKind.ONCE, job, call.election, socket, is_first, gap_ms)
+        elif call.name == "is-leader" and line.shell != ONCE_SHELL:
+            election = (*call.parsed.names, "")[0]
+            job = job_name_for_line(user, election, os.fsencode(line.script.text.text))
+            yield _Guard(GuardKind.IS_LEADER, job, election, socket, is_first)
+
+
+def _assignments(script: ShellScript) -> dict[str, str]:
+    """Return the variables that a script assigns, also through `export` and `env`."""
+    words = (word for command, _ in simple_commands(script.tree) for word in command.words)
+    return dict(word.text.split("=", 1) for word in words if ASSIGNMENT.match(word.raw))
+
+
+def _is_first_command(script: ShellScript, call: LeaderInvocation) -> bool:
+    """Return whether the line starts with this call, without a wrapper such as `flock` that may skip it."""
+    is_first = script.calls.get(id(script.tree.pipelines[0].parts[0])) is call
+    return is_first and all(ASSIGNMENT.match(word.raw) for word in call.before)

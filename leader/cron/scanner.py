@@ -1,0 +1,212 @@
+"""Build the inventory from the crontabs that this machine's cron loads.
+
+Any user can write a crontab. Those of users who may not claim jobs are therefore read last, with lower limits
+and a shared timeout, and never make the inventory incomplete.
+"""
+
+import contextlib
+import os
+import pwd
+import signal
+import stat
+from collections.abc import Callable, Collection, Iterable, Iterator
+from dataclasses import dataclass, field
+from pathlib import Path, PurePath
+
+from leader.clock import MILLISECOND_NS
+from leader.cron.crontab_file import decode_crontab, load_crontab
+from leader.cron.dialects import DEBIAN
+from leader.cron.host import MAX_CRONTAB_BYTES
+from leader.cron.inventory_lines import UnresolvedGuardError, inventory_lines
+from leader.cron.parser import CronHost, ParsedCrontab
+from leader.paths import CRON_D, CRON_SPOOLS, SYSTEM_CRONTAB
+from leader.protocol.inventory import MAX_ISSUES, MAX_LINES, CrontabIssue, GuardedLine, Inventory, ScanError
+from leader.protocol.schedule import TimeZone
+
+MAX_CPU_S, MAX_UNPRIVILEGED_CPU_S = 15.0, 1.0
+MAX_UNPRIVILEGED_BYTES, MAX_UNPRIVILEGED_LINES = 65_536, 200
+SPOOL_MODE = 0o600
+
+
+class _CpuLimitError(Exception):
+    """The scan has used up its CPU time."""
+
+
+@dataclass
+class CrontabScanner:
+    """One scan of the crontabs below `root`, for the agent at `host.socket`. It needs the main thread."""
+
+    root: Path
+    host: CronHost
+    elections: Collection[str]
+    zone: TimeZone
+    critical_problems: Callable[[ParsedCrontab, bytes], Iterable[tuple[int, str]]]
+    """Returns the line number and code of the doctor's critical findings."""
+    errors: list[CrontabIssue] = field(default_factory=list)
+    changed_ms: int = 0
+    """The latest change of a file with guarded lines."""
+    _lines: list[GuardedLine] = field(default_factory=list)
+    _findings: list[CrontabIssue] = field(default_factory=list)
+
+    def scan(self) -> Inventory:
+        """Read all crontabs and return the inventory."""
+        names = list(self._crontab_names())
+        self._scan_files([name for name in names if self._is_privileged(name)], MAX_CPU_S)
+        for line in self._lines[MAX_LINES:][:1]:
+            self._add_error(ScanError.TOO_LARGE, line.file, line.number)
+        max_lines = min(MAX_LINES, len(self._lines) + MAX_UNPRIVILEGED_LINES)
+        self._scan_files([name for name in names if not self._is_privileged(name)], MAX_UNPRIVILEGED_CPU_S)
+        return Inventory(
+            tuple(self._lines[:max_lines]),
+            self.zone,
+            tuple(self.errors[:MAX_ISSUES]),
+            tuple(self._findings[:MAX_ISSUES]),
+            skips_running_lines=self.host.cron.wraps_ranges,
+        )
+
+    def _crontab_names(self) -> Iterator[str]:
+        yield SYSTEM_CRONTAB
+        yield from self._list(CRON_D)
+        spools = CRON_SPOOLS[:1] if self.host.cron.name == DEBIAN.name else CRON_SPOOLS
+        for spool in {os.path.realpath(self._path(spool)): spool for spool in spools}.values():
+            yield from (name for name in self._list(spool) if self.host.is_user(_owner(name)))
+
+    def _list(self, directory: str) -> list[str]:
+        try:
+            return sorted(f"{directory}/{file.name}" for file in self._path(directory).iterdir())
+        except (FileNotFoundError, NotADirectoryError):
+            return []
+        except OSError:
+            self.errors.append(CrontabIssue(ScanError.UNREADABLE, directory))
+            return []
+
+    def _scan_files(self, names: Iterable[str], max_cpu_s: float) -> None:
+        name = ""
+        try:
+            with _cpu_limit(max_cpu_s):
+                for name in names:
+                    self._try_file(name)
+        except _CpuLimitError:
+            self._add_error(ScanError.TOO_LARGE, name)
+
+    def _try_file(self, name: str) -> None:
+        try:
+            self._scan_file(name)
+        except (FileNotFoundError, NotADirectoryError):
+            return
+        except OSError:
+            self._add_error(ScanError.UNREADABLE, name)
+        except (ValueError, RecursionError, MemoryError):
+            self._add_error(ScanError.MALFORMED, name)
+
+    def _scan_file(self, name: str) -> None:
+        status = self._path(name).stat()
+        if not stat.S_ISREG(status.st_mode):
+            return  # cron ignores it, and opening a device can have effects
+        max_bytes = MAX_CRONTAB_BYTES if self._is_privileged(name) else MAX_UNPRIVILEGED_BYTES
+        with os.fdopen(os.open(self._path(name), os.O_RDONLY | os.O_NONBLOCK), "rb") as file:
+            content = file.read(max_bytes + 1) or b""
+        if len(content) > max_bytes:
+            self._add_error(ScanError.TOO_LARGE, name, content.count(b"\n") + 1)
+        elif "leader" in (text := decode_crontab(content)):
+            crontab = load_crontab(name, text, self.host, self.elections, status)
+            if crontab.uses_leader:
+                self._add_crontab(crontab, content, status)
+
+    def _add_crontab(self, crontab: ParsedCrontab, content: bytes, status: os.stat_result) -> None:
+        lines, unresolved, of_other_agents = self._resolve(crontab)
+        if of_other_agents and not (lines or unresolved):
+            return
+        if self._has_valid_name(crontab.name) and self._has_valid_permissions(crontab.name, status):
+            malformed = sorted(set(_malformed_lines(crontab, content)))
+            for code, numbers in ((ScanError.MALFORMED, malformed), (ScanError.UNRESOLVED, unresolved)):
+                for number in numbers[:1]:
+                    self._add_error(code, crontab.name, number)
+            if not malformed or self.host.cron.ignored_on_error != DEBIAN.ignored_on_error:
+                self._lines += [line for line in lines if line.number not in malformed]
+            if self._is_privileged(crontab.name):
+                changed_ns = max(status.st_ctime_ns, self._path(crontab.name).lstat().st_ctime_ns)
+                self.changed_ms = max(self.changed_ms, changed_ns // MILLISECOND_NS)
+        self._findings += [
+            CrontabIssue(code, crontab.name, number)
+            for number, code in self.critical_problems(crontab, content)
+            if number not in of_other_agents
+        ]
+
+    def _resolve(self, crontab: ParsedCrontab) -> tuple[list[GuardedLine], list[int], set[int]]:
+        """Return this agent's lines, and the numbers of unresolved lines and of other agents' lines."""
+        lines, unresolved, of_other_agents = [], [], set()
+        own_socket = os.path.realpath(self.host.socket)
+        for line in crontab.guarded:
+            try:
+                for socket, guarded in inventory_lines(crontab, line, self.zone):
+                    if socket == self.host.socket or os.path.realpath(socket) == own_socket:
+                        lines.append(guarded)
+                    elif os.path.lexists(socket):
+                        of_other_agents.add(guarded.number)
+            except (UnresolvedGuardError, ValueError):
+                if self.host.may_claim(line.entry.user or crontab.owner):
+                    unresolved.append(line.entry.number)
+        return [line for line in lines if line.election in self.elections], unresolved, of_other_agents
+
+    def _has_valid_name(self, name: str) -> bool:
+        return bool(_owner(name) or self.host.cron.files.fullmatch(PurePath(name).name))
+
+    def _has_valid_permissions(self, name: str, status: os.stat_result) -> bool:
+        """Return whether cron accepts the file's owner and mode."""
+        cron, owners = self.host.cron, {0, self.root.stat().st_uid}
+        if user := _owner(name):
+            if cron.name == DEBIAN.name and stat.S_IMODE(status.st_mode) != SPOOL_MODE:
+                return False
+            if not cron.wraps_ranges:  # BusyBox accepts only root's files
+                owners.add(pwd.getpwnam(user).pw_uid)
+        return status.st_uid in owners and not status.st_mode & cron.forbidden_mode
+
+    def _add_error(self, code: ScanError, name: str, number: int = 0) -> None:
+        if self._is_privileged(name) and self._has_valid_name(name):
+            self.errors.append(CrontabIssue(code, name, number))
+
+    def _is_privileged(self, name: str) -> bool:
+        return not _owner(name) or self.host.may_claim(_owner(name))
+
+    def _path(self, name: str) -> Path:
+        return self.root / name.lstrip("/")
+
+
+def _owner(name: str) -> str:
+    """Return the user of a per-user crontab, or "" for a system crontab."""
+    directory, _, user = name.rpartition("/")
+    return user if directory in CRON_SPOOLS else ""
+
+
+def _malformed_lines(crontab: ParsedCrontab, content: bytes) -> Iterator[int]:
+    """Yield the numbers of the lines that cron rejects or misreads."""
+    cron, texts = crontab.host.cron, crontab.text.split("\n")
+    saved = content.decode(errors="surrogateescape").split("\n")
+    for number, (text, raw) in enumerate(zip(texts, saved, strict=False), 1):
+        if (text != raw or "\0" in raw) and not raw.startswith("#"):
+            yield number
+    yield from (line.number for line in crontab.crontab.invalid)
+    if cron.needs_final_newline and texts[-1].strip(" \t")[:1] not in ("", "#"):
+        yield len(texts)
+    if 0 < cron.max_lines < len(texts) - 1:
+        yield cron.max_lines + 1
+    for entry in crontab.crontab.entries:
+        is_too_long = 0 < cron.max_command_bytes < len(os.fsencode(entry.line[entry.start :]))
+        if is_too_long or (crontab.has_users and not crontab.host.is_user(entry.user)):
+            yield entry.number
+
+
+@contextlib.contextmanager
+def _cpu_limit(seconds: float) -> Iterator[None]:
+    """Interrupt the block after this much CPU time, which unlike elapsed time does not depend on load."""
+
+    def interrupt(*_: object) -> None:
+        raise _CpuLimitError
+
+    signal.signal(signal.SIGPROF, interrupt)
+    signal.setitimer(signal.ITIMER_PROF, seconds)
+    try:
+        yield
+    finally:
+        signal.setitimer(signal.ITIMER_PROF, 0)

@@ -1,0 +1,59 @@
+"""Expand a time zone to its UTC offsets, using the C library as cron does.
+
+The C library reads the zone from the process environment, so only the scanner process uses this module.
+"""
+
+import calendar
+import contextlib
+import os
+import re
+import time
+from bisect import bisect_left
+from functools import cache
+from pathlib import Path
+
+from leader import clock
+from leader.cron.dialects import MAX_OPTIONS_BYTES
+from leader.files import read_limited
+from leader.protocol.schedule import TimeZone
+
+DAY_S = 24 * 3600
+TZ_OPTION = re.compile(rb"""^[ \t]*TZ=["']?([^\s"']+)""", re.MULTILINE)
+ZONE_NAME = re.compile(r"[\w<][\w+,:<>/-]*(?:\.\d[\w+,:/-]*)*", re.ASCII)
+"""A zone name or POSIX rule, but no path outside the time zone database."""
+
+
+def machine_zone(root: Path, variable: str) -> TimeZone:
+    """Return cron's time zone: its `TZ` variable, else the one in its options file, else the machine's."""
+    with contextlib.suppress(OSError):
+        if option := TZ_OPTION.search(read_limited(root / "etc/default/cron", MAX_OPTIONS_BYTES)):
+            variable = variable or os.fsdecode(option[1])
+    if variable:
+        return _expand(variable, variable)
+    file = os.path.realpath(root / "etc/localtime")
+    return _expand(f":{file}", file.partition("zoneinfo/")[2])
+
+
+def named_zone(name: str) -> TimeZone | None:
+    """Return the zone that `CRON_TZ` names, or None if the value is not a name."""
+    return _expand(name, name) if ZONE_NAME.fullmatch(name) else None
+
+
+@cache
+def _expand(variable: str, name: str) -> TimeZone:
+    """List the offsets from last year to the year after next: whole years, so that nodes agree."""
+    year = time.gmtime(clock.wall_ms() // 1000).tm_year
+    start, end = (calendar.timegm((each, 1, 1, 0, 0, 0)) for each in (year - 1, year + 3))
+    os.environ["TZ"] = variable
+    time.tzset()
+    days = [day for day in range(start, end, DAY_S) if _offset_ms(day) != _offset_ms(day + DAY_S)]
+    changes = tuple((at * 1000, _offset_ms(at)) for at in map(_next_change, days))
+    return TimeZone(name or time.localtime(start).tm_zone or "UTC", _offset_ms(start), changes)
+
+
+def _next_change(day: int) -> int:
+    return day + bisect_left(range(day, day + DAY_S), 1, key=lambda at: _offset_ms(at) != _offset_ms(day))
+
+
+def _offset_ms(unix_s: int) -> int:
+    return time.localtime(unix_s).tm_gmtoff * 1000

@@ -1,0 +1,53 @@
+"""Store inventories on one Redis server, once per digest.
+
+One hash maps digests to inventories. A second lists only the digests, because the ACL has no HKEYS. Values
+never change and each agent restores its own, so no step needs to be atomic.
+"""
+
+from collections.abc import Collection
+
+from leader.instances.connection import RedisConnection, raise_on_error
+from leader.instances.inventory_wire import digest_of
+from leader.instances.wire import require_strings
+
+
+def inventory_keys(cluster: str) -> tuple[str, str]:
+    """Return the keys of the inventories and of their index."""
+    return f"leader:{cluster}:inventories", f"leader:{cluster}:inventory-index"
+
+
+class InventoryStore:
+    """The inventories on one server. Methods raise RedisError, or ValueError for a malformed reply."""
+
+    def __init__(self, cluster: str) -> None:
+        self.published = ""
+        """The digest that this node last found or wrote there."""
+        self._key, self._index_key = inventory_keys(cluster)
+        self._unused: set[str] = set()
+
+    async def publish(
+        self, digest: str, text: str, used: Collection[str], connection: RedisConnection
+    ) -> None:
+        """Write an inventory if it is missing, and delete those that were also unused at the last call."""
+        exists, index = raise_on_error(
+            await connection.execute_pipeline(("HEXISTS", self._key, digest), ("HGETALL", self._index_key))
+        )
+        stored = set(require_strings(index)[::2])
+        unused = stored - {digest, *used}
+        if garbage := unused & self._unused:
+            await connection.execute("HDEL", self._key, *garbage)
+            await connection.execute("HDEL", self._index_key, *garbage)
+        self._unused = unused - garbage
+        if str(exists) != "1" or digest not in stored:
+            await connection.execute("HSET", self._index_key, digest, "")
+            await connection.execute("HSET", self._key, digest, text)
+        self.published = digest
+
+    async def fetch(self, digest: str, connection: RedisConnection) -> str | None:
+        """Return the inventory with this digest. Delete a corrupt one, so that its node writes it again."""
+        text = await connection.execute("HGET", self._key, digest)
+        if isinstance(text, str) and digest_of(text) == digest:
+            return text
+        if text is not None:
+            await connection.execute("HDEL", self._key, digest)
+        return None
