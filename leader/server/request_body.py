@@ -5,7 +5,7 @@ from collections.abc import Mapping
 
 from leader import clock
 from leader.protocol.gap import MAX_GAP_MS
-from leader.sanitize import NAME_RULE, is_valid_name
+from leader.sanitize import NAME_RULE, is_printable, is_valid_name
 
 MAX_DURATION_MS = 2**53
 MAX_TIMESTAMP_NS = 2**63
@@ -61,8 +61,13 @@ class JsonRequestBody:
     def text(self, name: str, max_length: int) -> str:
         """Return a field as one line of printable text, which defaults to empty."""
         value = self._content.get(name, "")
-        if not isinstance(value, str) or len(value) > max_length or not value.isprintable():
+        if not isinstance(value, str) or len(value) > max_length:
             raise BadRequestError(f"{name} must be one line of at most {max_length} characters")
+        if char := next((char for char in value if not is_printable(char)), ""):
+            raise BadRequestError(
+                f"{name} must be one line of printable text: remove U+{ord(char):04X} "
+                f"at position {value.index(char) + 1}"
+            )
         return value.strip()
 
     def has(self, name: str) -> bool:
