@@ -24,9 +24,10 @@ class GuardGreeting:
         self.lease_ms = lease_ms
 
 
-def build_guard_request(election: str) -> bytes:
-    """Encode the request that opens a guard connection."""
-    return build_request("GET", f"/v1/elections/{quote(election)}/guard")
+def build_guard_request(election: str, *, for_claimed_run: bool = False) -> bytes:
+    """Encode the request that opens a guard connection. A drain admits only those of claimed runs."""
+    query = "?claimed" if for_claimed_run else ""
+    return build_request("GET", f"/v1/elections/{quote(election)}/guard{query}")
 
 
 def parse_greeting(received: bytes) -> tuple[GuardGreeting, bytes] | None:
@@ -62,7 +63,7 @@ class GuardConnection:
     It stays open as long as any process holds it. `cluster`, `node` and `lease_ms` come from the agent.
     """
 
-    def __init__(self, path: str, election: str, deadline_ns: int) -> None:
+    def __init__(self, path: str, election: str, deadline_ns: int, *, for_claimed_run: bool = False) -> None:
         """Open a guard connection for an election.
 
         Raises:
@@ -74,7 +75,7 @@ class GuardConnection:
             raise guard_error(path, error) from error
         try:
             connect(self._socket, path, deadline_ns)
-            self._socket.sendall(build_guard_request(election))
+            self._socket.sendall(build_guard_request(election, for_claimed_run=for_claimed_run))
             greeting, self._received = self._read_greeting(deadline_ns)
         except (OSError, ValueError) as error:
             self._socket.close()

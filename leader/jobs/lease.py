@@ -29,7 +29,8 @@ class JobLease:
 
     guard: GuardConnection | None = None
 
-    def __init__(self, path: str, election: str) -> None:
+    def __init__(self, path: str, election: str, *, for_claimed_run: bool = False) -> None:
+        self._for_claimed_run = for_claimed_run
         self.path = path
         self.election = election
         self.term, self.until_ns = 0, 0
@@ -63,7 +64,9 @@ class JobLease:
         Raises:
             AgentUnreachable: the agent times out or accepts no more guards.
         """
-        self.guard = GuardConnection(self.path, self.election, deadline_ns)
+        self.guard = GuardConnection(
+            self.path, self.election, deadline_ns, for_claimed_run=self._for_claimed_run
+        )
         return self.guard
 
     def close_guard(self) -> None:

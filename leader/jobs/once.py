@@ -228,7 +228,7 @@ def create_policy(
     else:
         from leader.jobs.lease import JobLease, wait_to_lead  # noqa: PLC0415 - preloaded by `once`
 
-        lease = JobLease(call.path, call.election)
+        lease = JobLease(call.path, call.election, for_claimed_run=True)
         guard = wait_to_lead(lease, now_ns() + RESTART_TIMEOUT_NS, options.program)
         if guard is None or lease.term != term:
             lease.close_guard()
