@@ -1,31 +1,35 @@
 """The encoding of the cron reports in a node's registry entry."""
 
-from collections.abc import Mapping
+from collections import Counter
+from collections.abc import Iterable, Mapping
 from typing import Any
 
 from leader.protocol.calls import MAX_TERM
 from leader.protocol.cron_readiness import CronReport, CronState, HandoverBlocker
-from leader.sanitize import is_valid_name
+
+OTHER_ELECTIONS = "*"
 
 
 def encode_readiness(reports: Mapping[str, CronReport] | None) -> dict[str, list[object]] | None:
-    """Encode the reports by election as short lists, since a registration's size is limited."""
+    """Encode the reports by election. The most common one is written once, to keep the entry small."""
     if reports is None:
         return None
+    common = CronReport() if not reports else Counter(reports.values()).most_common(1)[0][0]
+    exceptions = {election: report for election, report in reports.items() if report != common}
     return {
         election: [report.state, int(report.ranks_last), report.blocker or "", report.silent_term]
-        for election, report in reports.items()
-        if report != CronReport()
+        for election, report in {OTHER_ELECTIONS: common, **exceptions}.items()
     }
 
 
-def decode_readiness(values: Mapping[str, Any] | None) -> dict[str, CronReport] | None:
-    """Decode the reports by election; return None for an older agent, which publishes none."""
+def decode_readiness(
+    values: Mapping[str, Any] | None, elections: Iterable[str]
+) -> dict[str, CronReport] | None:
+    """Decode the report for each of a node's elections; return None for an older agent, which has none."""
     if values is None:
         return None
-    return {
-        election: _decode_report(fields) for election, fields in values.items() if is_valid_name(election)
-    }
+    common = _decode_report(values.get(OTHER_ELECTIONS, []))
+    return {name: _decode_report(values[name]) if name in values else common for name in elections}
 
 
 def _decode_report(fields: list[Any]) -> CronReport:
