@@ -19,10 +19,12 @@ from leader.agent.history import LeadershipHistory
 from leader.agent.instance_worker import InstanceWorker, responding_workers
 from leader.agent.membership import NodeRegistry, OtherClusterDetector
 from leader.agent.notifications import NotificationSender
+from leader.agent.reload_check import describe_running_quorum
 from leader.agent.runs import JobCoordinator
 from leader.config.model import Config
 from leader.protocol.events import NS_PER_MS, Instant
 from leader.protocol.gap import MAX_CLOCK_LAG_MS
+from leader.protocol.reload_policy import RunningQuorum
 from leader.protocol.runs import RunRecord
 from leader.protocol.snapshot import AgentView, HistoryView, JobView, LeadershipStatus
 from leader.protocol.tick_claim import ClaimRequest, TickClaimer
@@ -133,6 +135,10 @@ class AgentApiBackend:
     def leadership(self, election: str) -> LeadershipStatus:
         """Return this node's leadership status, computed now (rule R6)."""
         return view.leadership(self._driver.electors[election], clock.now_ns())
+
+    def running_quorum(self) -> RunningQuorum:
+        """Return the quorum configuration that a reload is checked against."""
+        return describe_running_quorum(self._config, self.view())
 
     def view(self) -> AgentView:
         """Return a snapshot of elections, Redis servers, nodes and jobs."""

@@ -120,7 +120,7 @@ def describe_conflict(barred: ClaimsBlocked) -> str:
             return (
                 f"Redis server {barred.instance} has a different server list, lease or generation, "
                 "written by node "
-                f"{barred.node}: give all nodes the same [quorum]; a change needs [quorum.previous]"
+                f"{barred.node}: give all nodes the same [quorum]; change it with `leader quorum`"
             )
         case ClaimBlockReason.TWO_SERVERS:
             return f"{barred.instance} is a different Redis server on another node: check its address on both"

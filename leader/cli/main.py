@@ -34,7 +34,7 @@ COMMANDS = {
     "pause": ("leader.cli.control", "Keep this node from leading; survives a restart."),
     "resume": ("leader.cli.control", "Let this node lead again."),
     "doctor": ("leader.cli.doctor", "Show what is wrong, and how to fix it."),
-    "quorum": ("leader.cli.quorum", "Show the progress of a quorum change."),
+    "quorum": ("leader.cli.quorum", "Show or change the Redis servers and the lease."),
     "forget": ("leader.cli.control", "Remove a decommissioned node from the registry."),
     "config": ("leader.cli.config", "Check, show or write the configuration."),
     "demo": ("leader.cli.demo", "Show elections, crashes and failovers on this machine."),

@@ -167,8 +167,10 @@ def _configuration(probe: RedisProbeResult, quorum: QuorumProbeResults) -> Itera
         f"Redis server {probe.name} stores a different configuration from this node's, "
         f"written by node {probe.configured_by}: {summary}",
         "nodes that differ in it cannot share a quorum: this node does not lead while the other is active",
-        f"compare the [quorum] of {probe.configured_by} and this node and make them the same; for a planned "
-        "change use [quorum.previous], in two steps: see `leader quorum`",
+        "this node has missed a change: run `leader quorum --ssh USER@THIS-NODE` on an up-to-date node"
+        if stored.generation > own.generation
+        else f"restore the [quorum] that the servers store (generation {stored.generation}, lease "
+        f"{format_duration(stored.lease_ms)}) and reload; change it with `leader quorum --set` or `--lease`",
     )
 
 
@@ -182,7 +184,7 @@ def _speed(probe: RedisProbeResult, quorum: QuorumProbeResults) -> Iterator[Doct
             "connection took "
             f"{_ms(probe.connect_ns)} ms, the slowest answer {_ms(max(probe.heartbeats_ns, default=0))} ms",
             "requests time out after a tenth of the lease, so votes are missed, and the leader may change",
-            f"raise quorum.lease to {format_duration(needed)} or more on every node, or find what is slow "
+            f"raise the lease to {format_duration(needed)} or more with `leader quorum --lease`, or find what is slow "
             "with: redis-cli --latency",
         )
 

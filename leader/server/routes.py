@@ -59,6 +59,8 @@ def route_read_request(source: ApiSource, parts: list[str], query: str) -> HttpR
             return one_election(source, election)
         case ["", "v1", "status"]:
             return json_response(200, source.view())
+        case ["", "v1", "quorum"]:
+            return json_response(200, source.running_quorum())
         case ["", "v1", "history"]:
             return json_response(200, source.history())
         case ["", "v1", "events"]:

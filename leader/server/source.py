@@ -8,6 +8,7 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
 from typing import Protocol
 
+from leader.protocol.reload_policy import RunningQuorum
 from leader.protocol.runs import RunRecord
 from leader.protocol.snapshot import AgentView, HistoryView, JobView, LeadershipStatus, PauseView
 from leader.protocol.tick_claim import ClaimRequest, TickClaimer
@@ -198,6 +199,9 @@ class ApiSource(Protocol):
 
     def unready_reasons(self) -> list[str]:
         """Return the reasons why the agent is not ready; the list is empty if it is ready."""
+
+    def running_quorum(self) -> RunningQuorum:
+        """Return the quorum configuration that a reload is checked against."""
 
     def alive(self) -> bool:
         """Return whether the agent's loops are running."""
