@@ -26,6 +26,7 @@ from leader.instances.node_entry import (
 )
 from leader.instances.problems import IneligibleServerError, NoReplyError
 from leader.protocol.calls import NodeRegistration
+from leader.protocol.cron_readiness import describe_cron_faults
 from leader.protocol.elector import Elector
 from leader.protocol.events import NS_PER_MS, CandidateNode, Instant, LeadershipEndCause
 from leader.protocol.quorum import lower_median
@@ -115,6 +116,7 @@ class NodeRegistry:
                 reason=entry.reason,
                 generation=entry.generation,
                 leaves=entry.leaves,
+                cron=entry.readiness[election] if entry.readiness else None,
             )
             for node, (seen_at, entry) in self.nodes().items()
             if node != this_node and election in entry.priorities
@@ -132,7 +134,7 @@ class NodeRegistry:
                 priority=dict(entry.priorities),
                 paused=entry.paused,
                 fit=entry.fit,
-                reason=entry.reason,
+                reason=entry.reason or describe_cron_faults(node, entry.readiness or {}),
                 sees_majority=entry.sees_majority,
                 vitals=entry.vitals,
                 ahead_s=entry.ahead_s,
@@ -256,6 +258,7 @@ class NodeEntryBuilder:
             priorities={name: elector.settings.priority for name, elector in self.electors.items()},
             roles={name: str(elector.role(now)) for name, elector in self.electors.items()},
             processes={self.addresses[worker.name]: worker.process for worker in responding},
+            readiness={name: elector.cron_report(now) for name, elector in self.electors.items()},
             ended=self.own_ends(),
             ahead_s=self._ahead_s(),
             leaves=self.successor_waiter.is_waiting,

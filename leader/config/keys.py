@@ -180,6 +180,13 @@ ELECTION = (
         '"30s"',
     ),
     ConfigKeyDoc(
+        "follow_cron",
+        "true or false",
+        "true",
+        "Whether this node ranks last, and hands over if it leads, while its cron cannot start the jobs.",
+        "false",
+    ),
+    ConfigKeyDoc(
         "on_gained",
         COMMANDS,
         "[]",

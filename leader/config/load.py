@@ -264,6 +264,7 @@ def _election(name: str, table: ConfigTable, preempt_delay_ms: int) -> ElectionC
         priority=table.take("priority", rules.integer(0, MAX_PRIORITY), defaults.priority),
         preempt=table.take("preempt", rules.flag, defaults.preempt),
         preempt_delay_ms=table.take("preempt_delay", _PREEMPT_DELAY_RULE, preempt_delay_ms),
+        follow_cron=table.take("follow_cron", rules.flag, defaults.follow_cron),
         on_gained=table.take("on_gained", rules.texts, defaults.on_gained),
         on_lost=table.take("on_lost", rules.texts, defaults.on_lost),
         hook_timeout_ms=table.take("hook_timeout", _DURATION_RULE, defaults.hook_timeout_ms),

@@ -150,6 +150,7 @@ class ElectionConfig:
     on_gained: tuple[str, ...] = ()
     on_lost: tuple[str, ...] = ()
     hook_timeout_ms: int = 10_000
+    follow_cron: bool = True
 
 
 @dataclass(frozen=True, slots=True)

@@ -111,6 +111,7 @@ def _instances(config: Config, table: str, instances: tuple[InstanceConfig, ...]
 def _election(election: ElectionConfig) -> Mapping[str, object]:
     delay = format_duration(election.preempt_delay_ms) if election.preempt else None
     values = {"priority": election.priority, "preempt": election.preempt, "preempt_delay": delay}
+    values["follow_cron"] = election.follow_cron
     if not (election.on_gained or election.on_lost):
         return values
     hooks = {"on_gained": election.on_gained, "on_lost": election.on_lost}

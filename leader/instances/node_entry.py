@@ -8,6 +8,8 @@ from itertools import accumulate
 from typing import Any
 
 from leader.instances.inventory_wire import read_cron_status
+from leader.instances.readiness_wire import decode_readiness, encode_readiness
+from leader.protocol.cron_readiness import CronReport
 from leader.protocol.inventory import CronStatus
 from leader.protocol.snapshot import VitalsView
 from leader.sanitize import is_valid_name, printable
@@ -87,6 +89,8 @@ class NodeEntry:
     ended: tuple[PublishedLeadershipEnd, ...] = ()
     ahead_s: int | None = None
     leaves: bool = False
+    readiness: Mapping[str, CronReport] | None = None
+    """Its cron readiness by election; None for an older agent."""
     cron: CronStatus | None = None
     features: tuple[str, ...] = ()
 
@@ -95,6 +99,7 @@ def encode(entry: NodeEntry) -> str:
     """Serialize an entry as JSON, without the node name, which is its hash key."""
     values = asdict(entry)
     del values["node"]
+    values["readiness"] = encode_readiness(entry.readiness)
     return json.dumps(values, separators=(",", ":"))
 
 
@@ -119,6 +124,7 @@ def decode(node: str, text: str) -> NodeEntry | None:
             processes={printable(a, MAX_PATH_CHARS): _sanitize(p) for a, p in values["processes"].items()},
             ended=read_ends(values.get("ended", ())),
             ahead_s=_optional_signed(values.get("ahead_s")),
+            readiness=decode_readiness(values.get("readiness"), values["priorities"]),
             leaves=bool(values.get("leaves", False)),
             cron=read_cron_status(values.get("cron")),
             features=tuple(map(_sanitize, values.get("features", ()))),
