@@ -17,6 +17,7 @@ from random import SystemRandom
 
 from leader import clock
 from leader.agent.api_backend import AgentApiBackend, AgentComponents
+from leader.agent.cluster_inventory import ClusterInventory
 from leader.agent.control import ControlledComponents, OperatorCommandHandler
 from leader.agent.election_driver import ElectionDriver
 from leader.agent.eligibility import ElectionEligibility
@@ -32,6 +33,7 @@ from leader.agent.instance_worker import (
     RegistryReadRotation,
     responding_workers,
 )
+from leader.agent.inventory import LocalInventory
 from leader.agent.lease_files import LeaseFileWriter
 from leader.agent.logs import log
 from leader.agent.membership import NodeEntryBuilder, NodeRegistry, OtherClusterDetector, SuccessorWaiter
@@ -112,6 +114,7 @@ class Agent:
             self._lease_ns,
             self._responding_instances,
         )
+        self.inventory = LocalInventory(config, socket, self.heartbeats)
         self.hooks = HookRunner(config.elections, environment)
         self.driver = self._make_driver(directories, socket)
         self._history_file = HistoryFile(directories.state)
@@ -143,6 +146,7 @@ class Agent:
         )
         context = self._make_worker_context(addresses)
         self.workers |= {instance.name: InstanceWorker(instance, context) for instance in instances}
+        self.inventories = ClusterInventory(config, self.inventory, self.registry, self.workers)
         self._jobs = self._make_jobs(instances, context)
         self._jobs.refresh_listeners.append(self.records.request_sync)
         self._notifications = NotificationSender(config.jobs.on_trouble, environment, self._jobs.led_jobs)
@@ -163,6 +167,7 @@ class Agent:
                 self.history,
                 self._controller,
                 self._other_clusters,
+                self.inventories,
                 self._notifications,
             )
         )
@@ -175,6 +180,7 @@ class Agent:
             self.driver.electors,
             self.eligibility,
             self.health_checker,
+            self.inventory,
             self.history.own_ends,
             self.workers,
             self.registry,
@@ -311,6 +317,8 @@ class Agent:
             tasks.append(group.create_task(self.records.run(), name="records"))
             tasks.append(group.create_task(self.driver.run_timers(), name="time"))
             tasks.append(group.create_task(self.hooks.run(), name="hooks"))
+            tasks.append(group.create_task(self.inventory.run(), name="inventory"))
+            tasks.append(group.create_task(self.inventories.run(), name="cluster inventory"))
             tasks.append(group.create_task(self._notifications.run(), name="notifications"))
             tasks.append(group.create_task(self.health_checker.run(), name="fitness"))
             tasks.append(group.create_task(self._controller.run(), name="control"))
@@ -400,6 +408,7 @@ class Agent:
 
     def _on_registry(self, instance: str, registrations: Sequence[NodeRegistration]) -> None:
         self.registry.update(instance, registrations, clock.now_ns())
+        self.inventories.on_registry_read()
         node = self.config.node.name
         candidates = {e: self.registry.candidates(e, node) for e in self.driver.electors}
         self.driver.feed_each((election, NodeRegistryRead(seen)) for election, seen in candidates.items())

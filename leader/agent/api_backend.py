@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 
 from leader import __version__, clock
 from leader.agent import view
+from leader.agent.cluster_inventory import ClusterInventory
 from leader.agent.control import OperatorCommandHandler
 from leader.agent.election_driver import ElectionDriver
 from leader.agent.eligibility import ElectionEligibility
@@ -24,6 +25,7 @@ from leader.agent.runs import JobCoordinator
 from leader.config.model import Config
 from leader.protocol.events import NS_PER_MS, Instant
 from leader.protocol.gap import MAX_CLOCK_LAG_MS
+from leader.protocol.inventory import NodeInventory
 from leader.protocol.reload_policy import RunningQuorum
 from leader.protocol.runs import RunRecord
 from leader.protocol.snapshot import AgentView, HistoryView, JobView, LeadershipStatus
@@ -46,6 +48,7 @@ class AgentComponents:
     history: LeadershipHistory
     controller: OperatorCommandHandler
     other_clusters: OtherClusterDetector
+    inventories: ClusterInventory
     notifications: NotificationSender
 
 
@@ -65,6 +68,7 @@ class AgentApiBackend:
         self._history = components.history
         self._controller = components.controller
         self._other_clusters = components.other_clusters
+        self._inventories = components.inventories
         self._notifications = components.notifications
         self._counts = AgentEventCounters(components.event_bus)
 
@@ -165,6 +169,10 @@ class AgentApiBackend:
             other_clusters=self._other_clusters.names,
             untold=self._notifications.problem,
         )
+
+    def inventories(self) -> Mapping[str, NodeInventory]:
+        """Return the inventory of this node and of every registered node."""
+        return self._inventories.nodes()
 
     def history(self) -> HistoryView:
         """Return the past leaderships and incidents that this node recorded."""

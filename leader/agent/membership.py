@@ -12,6 +12,7 @@ from leader import __version__, clock
 from leader.agent.eligibility import ElectionEligibility
 from leader.agent.fitness import HealthChecker
 from leader.agent.instance_worker import InstanceWorker, responding_workers
+from leader.agent.inventory import LocalInventory
 from leader.agent.logs import log
 from leader.agent.scheduling import HeartbeatSchedule
 from leader.clock import SECOND_NS
@@ -212,6 +213,7 @@ class NodeEntryBuilder:
     electors: Mapping[str, Elector]
     eligibility: ElectionEligibility
     health_checker: HealthChecker
+    inventory: LocalInventory
     own_ends: Callable[[], tuple[PublishedLeadershipEnd, ...]]
     workers: Mapping[str, InstanceWorker]
     registry: NodeRegistry
@@ -262,6 +264,7 @@ class NodeEntryBuilder:
             ended=self.own_ends(),
             ahead_s=self._ahead_s(),
             leaves=self.successor_waiter.is_waiting,
+            cron=self.inventory.current.status,
             features=FEATURES,
         )
 

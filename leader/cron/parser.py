@@ -76,8 +76,8 @@ class CronHost:
     """The full path of `leader`; empty if it was not found."""
     cron: CronDialect
     resolve_call: CallResolver
-    resolve_line: Callable[[str, Mapping[str, str]], GuardArguments | None]
-    """Resolves a line under SHELL=leader-once, given its variables; None if the line has its own guard."""
+    resolve_line: Callable[[str, Mapping[str, str], str], GuardArguments | None]
+    """Resolves a line under SHELL=leader-once, given its variables and user; None if it has its own guard."""
     check_syntax: Callable[[str, str], str] = lambda _shell, _line: ""
     """Returns a shell's syntax error for a line, or an empty string."""
     may_claim: Callable[[str], bool] = lambda _user: True
@@ -234,7 +234,9 @@ class ParsedCrontab:
                 for name, value in entry.settings.items()
                 if name.isidentifier()
             }
-            line = replace(line, job=self.host.resolve_line(_as_argument(text.text), settings))
+            environment = settings if self.host.cron.supports_variables else {}
+            job = self.host.resolve_line(_as_argument(text.text), environment, entry.user or self.owner)
+            line = replace(line, job=job)
         if line.interpreter not in SHELLS:
             return line
         is_dash = self.host.is_dash(line.interpreter)

@@ -1,9 +1,8 @@
 """Resolve a guard's arguments to its job name, election and options, with the command's own parser."""
 
-import contextlib
 import errno
 import os
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 
 from leader.api.claims import validate_name
 from leader.cron.guarded_lines import GuardArguments
@@ -41,35 +40,18 @@ def resolve_call(
         return GuardArguments(error=str(why))
 
 
-def resolve_line(line: str, settings: Mapping[str, str]) -> GuardArguments | None:
-    """Resolve a line under SHELL=leader-once; return None if the line has its own guard.
-
-    This is not thread-safe: it temporarily replaces the process environment with `settings`.
-    """
+def resolve_line(line: str, settings: Mapping[str, str], user: str = "") -> GuardArguments | None:
+    """Resolve a user's line under SHELL=leader-once; return None if the line has its own guard."""
     encoded = os.fsencode(line)
     if is_once_call(encoded):
         return None
-    with _environment(settings):
-        try:
-            args = args_for_line(encoded)
-            validate_name(args.positionals[0], "job")
-            validate_name(args.values["--election"], "election")
-        except LeaderError as why:
-            return GuardArguments(error=str(why))
-    return GuardArguments(tuple(args.positionals), args.values, shell=args.command[0])
-
-
-@contextlib.contextmanager
-def _environment(settings: Mapping[str, str]) -> Iterator[None]:
-    """Temporarily replace the environment with the crontab's variables, which `leader-once` reads."""
-    before = dict(os.environ)
     try:
-        os.environ.clear()
-        os.environ.update(settings)
-        yield
-    finally:
-        os.environ.clear()
-        os.environ.update(before)
+        args = args_for_line(encoded, dict(settings), user)
+        validate_name(args.positionals[0], "job")
+        validate_name(args.values["--election"], "election")
+    except LeaderError as why:
+        return GuardArguments(error=str(why))
+    return GuardArguments(tuple(args.positionals), args.values, shell=args.command[0])
 
 
 def _resolve_is_leader(args: list[str]) -> GuardArguments:

@@ -50,7 +50,7 @@ def main(arguments: list[str]) -> int:
         return EXIT_USAGE
     line, args = os.fsencode(arguments[1]), ParsedArguments()
     try:
-        args = args_for_line(line)
+        args = args_for_line(line, dict(os.environ))
         if is_once_call(line):  # on every node: within another call it could miss its own tick
             return exec_or_report(PROGRAM, args.command, {})
         return once(args, PROGRAM)
@@ -65,23 +65,25 @@ def main(arguments: list[str]) -> int:
         return code
 
 
-def args_for_line(line: bytes) -> ParsedArguments:
-    """Translate a crontab line into arguments for `leader once`.
+def args_for_line(line: bytes, environ: dict[str, str], user: str = "") -> ParsedArguments:
+    """Translate a crontab line into arguments for `leader once`; `user` defaults to the current one.
 
     Raises:
         LeaderError: a setting is invalid.
     """
-    settings = {name: os.environ.get(name, "") for name in FROM_CRONTAB}
+    settings = {name: environ.get(name, "") for name in FROM_CRONTAB}
     settings |= leading_assignments(line)
     election = settings["LEADER_ELECTION"] or "default"
     may_overlap = parse_overlap(settings["LEADER_OVERLAP"] or "allow", "LEADER_OVERLAP")
     args = ParsedArguments()
-    args.positionals = [settings.get("LEADER_JOB") or job_name_for_line(current_user(), election, line)]
+    args.positionals = [
+        settings.get("LEADER_JOB") or job_name_for_line(user or current_user(), election, line)
+    ]
     args.values = {
         "--election": election,
         "--wait": WAIT,
         "--overlap": may_overlap,
-        "--socket": client_socket({**os.environ, **settings}),
+        "--socket": client_socket(environ | settings),
     }
     if settings["LEADER_MAX_RUN"]:
         args.values["--max-run"] = validate_max_run(settings["LEADER_MAX_RUN"])

@@ -19,6 +19,7 @@ from leader.server.http import (
     sanitize_header,
     split_path,
 )
+from leader.server.inventory_route import inventory_document
 from leader.server.source import ApiSource
 
 MAX_REFRESH_S = 3600
@@ -63,6 +64,9 @@ def route_read_request(source: ApiSource, parts: list[str], query: str) -> HttpR
             return json_response(200, source.running_quorum())
         case ["", "v1", "history"]:
             return json_response(200, source.history())
+        case ["", "v1", "inventory"]:
+            document = inventory_document(source.about().node, source.inventories(), clock.wall_ms())
+            return json_response(200, document)
         case ["", "v1", "events"]:
             return HttpResponse(200, json_line(snapshot(source)), subscribe=source.subscribe)
         case ["", "v1", "elections", election, "guard"]:

@@ -8,6 +8,7 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
 from typing import Protocol
 
+from leader.protocol.inventory import NodeInventory
 from leader.protocol.reload_policy import RunningQuorum
 from leader.protocol.runs import RunRecord
 from leader.protocol.snapshot import AgentView, HistoryView, JobView, LeadershipStatus, PauseView
@@ -190,6 +191,9 @@ class ApiSource(Protocol):
 
     def view(self) -> AgentView:
         """Return this node's full view of the cluster."""
+
+    def inventories(self) -> Mapping[str, NodeInventory]:
+        """Return the inventory of this node and of every registered node."""
 
     def history(self) -> HistoryView:
         """Return past leaderships and incidents."""

@@ -16,6 +16,7 @@ from pathlib import Path
 
 from leader.api.transport import LeadershipResponse
 from leader.errors import Refused
+from leader.protocol.inventory import NodeInventory
 from leader.protocol.quorum import JointQuorum
 from leader.protocol.runs import RunCache, RunRecord
 from leader.protocol.snapshot import (
@@ -182,6 +183,9 @@ class HandmadeSource:
         return AgentView(
             "prod", self.node, "0.1.0", self.lease_ms, 1, 2, 1, "well", None, "", elections, (), ()
         )
+
+    def inventories(self) -> dict[str, NodeInventory]:
+        return {self.about().node: NodeInventory(self.about().node)}
 
     def history(self) -> HistoryView:
         return self.past

@@ -84,7 +84,7 @@ def test_a_name_in_the_environment_counts_for_nothing(monkeypatch: pytest.Monkey
     monkeypatch.setenv("LEADER_JOB", "all")
     monkeypatch.setenv("LEADER_OVERLAP", "skip")
     words = [
-        crontab_shell.args_for_line(line)
+        crontab_shell.args_for_line(line, dict(os.environ))
         for line in (b"./a", b"./b", b"LEADER_JOB=c LEADER_OVERLAP=allow ./c")
     ]
     assert [word.positionals[0][:2] for word in words] == ["a-", "b-", "c"]
@@ -96,5 +96,5 @@ def test_a_line_overrides_the_time_limit_of_the_crontab(monkeypatch: pytest.Monk
     monkeypatch.setenv("SHELL", "/usr/bin/leader-once")
     monkeypatch.setenv("LEADER_MAX_RUN", "4m")
     lines = (b"./a", b"LEADER_MAX_RUN=1s ./a", b'LEADER_MAX_RUN="" ./a')
-    limits = [crontab_shell.args_for_line(line).milliseconds("--max-run") for line in lines]
+    limits = [crontab_shell.args_for_line(line, dict(os.environ)).milliseconds("--max-run") for line in lines]
     assert limits == [240_000, 1_000, None]
