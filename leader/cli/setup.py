@@ -5,35 +5,32 @@ Each form validates, writes the missing files and starts the services, so an int
 
 import os
 import shutil
-import sys
-from getpass import getpass
+from pathlib import Path
 from typing import Annotated
 
+import psutil
 import typer
 
+from leader.agent.store import TermStore
 from leader.config.model import Config
 from leader.errors import Refused, UsageError
 from leader.instances.problems import RedisProblem
-from leader.setup import files
-from leader.setup.cluster import (
-    PORT,
-    create_cluster,
-    install_files,
-    load_local_config,
-    shared_files,
-)
+from leader.paths import agent_state_directory
+from leader.setup import files, services
+from leader.setup.cluster import PORT, create_cluster, generate_new_secrets, load_local_config, shared_files
+from leader.setup.join import join_cluster
+from leader.setup.prompt import read_password, read_token
 from leader.setup.redis_server import find_local_server, runs_servers
-from leader.setup.servers import UNREACHABLE_ERRORS, check_cluster, check_local_server
-from leader.setup.services import (
-    has_systemd_units,
-    start_services,
-    wait_for_server,
-)
+from leader.setup.servers import UNREACHABLE_ERRORS, check_local_server, query_servers
+from leader.setup.tokens import encode_token, find_token
 
 FIREWALLS = {
     "firewall-cmd": f"firewall-cmd --permanent --add-port={PORT}/tcp && firewall-cmd --reload",
     "ufw": f"ufw allow {PORT}/tcp",
+    "nft": f"add `tcp dport {PORT} accept` to the input chain in nftables.conf, and reload nftables",
+    "iptables": f"iptables -I INPUT -p tcp --dport {PORT} -j ACCEPT, and save the rules",
 }
+"""Front ends come first, because they manage the rules of the others."""
 
 AddressArguments = Annotated[
     list[str] | None,
@@ -43,68 +40,166 @@ TokenOption = Annotated[bool, typer.Option("--token", help="Print the secret joi
 JoinOption = Annotated[
     bool, typer.Option("--join", help="Join a cluster; the token is piped in or prompted for.")
 ]
+ObserverOption = Annotated[
+    bool,
+    typer.Option("--observer", help="With --join: never lead. For a machine that only runs a Redis server."),
+]
+RotateOption = Annotated[
+    bool,
+    typer.Option("--rotate-secrets", help="Replace the password and TLS key; with --join, by the token's."),
+]
 
 
-def setup(addresses: AddressArguments = None, token: TokenOption = False, join: JoinOption = False) -> None:
+def setup(
+    addresses: AddressArguments = None,
+    token: TokenOption = False,
+    join: JoinOption = False,
+    observer: ObserverOption = False,
+    rotate: RotateOption = False,
+) -> None:
     """Make this machine a node of a cluster, and one of its Redis servers if it is listed.
 
     On the first machine, give the addresses of the 1, 3 or 5 machines that will run a Redis server, or the
     URLs of existing servers. On all others, use --join. With neither, it starts the services configured in
-    /etc/leader.
+    /etc/leader. On a member, --join takes only a newer [quorum] from the token.
     """
     if os.geteuid() != 0:
         raise Refused("setup writes to /etc and starts services: run it as root, as in `sudo leader setup`")
+    addresses = " ".join(addresses or ()).replace(",", " ").split()
+    check_usage(addresses, token=token, join=join, observer=observer, rotate=rotate)
+    if token:
+        print(encode_token(shared_files()))
+        return
+    before = files.read_existing()
+    previous = load_local_config() if files.CONFIGURATION in before else None
+    if addresses:
+        create_cluster(addresses, read_password, has_had_leader)
+    elif join:
+        join_cluster(read_token(), observer=observer, rotate=rotate)
+    elif rotate:
+        generate_new_secrets()
+    activate(previous, before, join=join, rotate=rotate)
+
+
+def activate(previous: Config | None, before: files.SetupFiles, *, join: bool, rotate: bool) -> None:
+    """Put the written files into effect. `previous` and `before` are the earlier configuration and files."""
+    config = load_local_config()
+    has_new_secrets = previous is not None and (
+        rotate or files.read_existing().get(files.CERTIFICATE) != before.get(files.CERTIFICATE)
+    )
+    if previous and join:
+        verb = "stays at" if previous.configuration() == config.configuration() else "moves to"
+        print(
+            f"This node is a member already. It {verb} generation {config.quorum.generation} "
+            "and keeps its own settings."
+        )
+    files.grant_service_access()
+    if services.has_systemd_units():
+        # Agents reread the secrets for each new connection. A reload would drop those that still work.
+        reload = not rotate or files.read_existing()[files.CONFIGURATION] != before.get(files.CONFIGURATION)
+        start_services(config, previous, reload=reload, has_new_secrets=has_new_secrets)
+    else:
+        print_supervisor_steps(config, is_member=previous is not None, has_new_secrets=has_new_secrets)
+    if has_new_secrets and not join:
+        print("The secrets are new, so earlier join tokens are outdated.")
+    if not rotate:
+        print_next_steps(config)
+    elif not join:
+        print(
+            "For each other node: leader setup --token | ssh HOST sudo leader setup --join --rotate-secrets"
+        )
+
+
+def check_usage(addresses: list[str], *, token: bool, join: bool, observer: bool, rotate: bool) -> None:
+    """Reject arguments that do not go together, without repeating a secret."""
+    if (join and addresses) or find_token("".join(addresses)):
+        raise UsageError(
+            "run `leader setup --join` without an argument, and paste the token at its prompt or pipe it in: "
+            "an argument shows in `ps` and the shell history"
+        )
     if bool(addresses) + token + join > 1:
         raise UsageError("addresses, --token and --join are for different machines: give one of them")
-    if token:
-        print(files.encode_token(shared_files()))
-        return
-    if addresses:
-        create_cluster(addresses, lambda: read_secret("The servers' password, if they have one: "))
-    if join:
-        token_text = read_secret("Join token (from `leader setup --token` on another node): ")
-        install_files(files.decode_token(token_text), check_cluster)
-    start()
+    if observer and not join:
+        raise UsageError("--observer needs --join: create the cluster on a machine that runs jobs")
+    if rotate and (addresses or token):
+        raise UsageError("give --rotate-secrets alone on one node, then with --join on the others")
 
 
-def read_secret(prompt: str) -> str:
-    """Read a secret from the terminal without echo, or from a pipe."""
-    return getpass(prompt) if sys.stdin.isatty() else sys.stdin.read(files.MAX_TOKEN_BYTES).rstrip("\n")
+def has_had_leader(config: Config) -> bool:
+    """Return whether this machine's agent has ever seen a term in its cluster."""
+    terms = TermStore(Path(agent_state_directory(os.environ, root=True)), config.cluster)
+    return any(map(terms.highest, config.elections))
 
 
-def start() -> None:
-    """Start the configured services and print the next steps."""
-    config = load_local_config()
-    check_local_server(config)
-    files.grant_service_access()
-    own = find_local_server(config)
-    if has_systemd_units():
-        start_services(with_redis=own is not None)
-        print_server_status(config, own[0].name if own else "")
-    else:
-        commands = "`leader redis` and `leader agent`" if own else "`leader agent`"
-        print(f"No systemd service is available: let your supervisor run {commands}.")
-    if runs_servers(config) and not own:
+def start_services(config: Config, previous: Config | None, *, reload: bool, has_new_secrets: bool) -> None:
+    """Bring the systemd services in line with the configuration, and print the state of the servers."""
+    if own := find_local_server(config):
+        services.start_server(config, own[0].name)
+    elif has_new_secrets:  # a server behind NAT, which was enabled by hand
+        services.systemctl(f"try-restart {services.REDIS}")
+    elif previous and find_local_server(previous):  # nodes at the previous step still need its vote
+        services.systemctl(f"disable {services.REDIS}")
+        print(
+            f"Once all nodes have this generation, stop the retired server: systemctl stop {services.REDIS}"
+        )
+    services.start_agent(reload=reload)
+    report_servers(config, has_new_secrets=has_new_secrets)
+
+
+def print_supervisor_steps(config: Config, *, is_member: bool, has_new_secrets: bool) -> None:
+    """Name the commands to run on a machine without the systemd units."""
+    if not has_new_secrets:  # otherwise the old server still has the port
+        check_local_server(config)
+    commands = "`leader redis` and `leader agent`" if find_local_server(config) else "`leader agent`"
+    print(f"No systemd service is available: let your supervisor run {commands}.")
+    if has_new_secrets:
+        print("Restart any that are running.")
+    elif is_member:
+        print("If the agent is running, send it SIGHUP.")
+
+
+def report_servers(config: Config, *, has_new_secrets: bool) -> None:
+    """Print how many Redis servers answer.
+
+    Raises:
+        Refused: all reachable servers reject this node, which is expected only while secrets are rotated.
+    """
+    found = query_servers(config)
+    problems = {name: result for name, result in found.items() if isinstance(result, RedisProblem)}
+    pending = [
+        name for name, problem in problems.items() if has_new_secrets or problem.kind in UNREACHABLE_ERRORS
+    ]
+    rejections = [problem for name, problem in problems.items() if name not in pending]
+    if rejections and len(problems) == len(found):
+        raise Refused(f"no Redis server accepts this node: {rejections[0]}")
+    print(f"{len(found) - len(problems)} of {len(found)} Redis servers answer.")
+    for problem in rejections:
+        print(f"One does not vote: {problem}")
+    if pending:
+        print(f"Not yet: {', '.join(name.removesuffix('/0') for name in pending)}.")
+
+
+def print_next_steps(config: Config) -> None:
+    """Print the remaining manual steps: firewall, other machines, crontab, alerts and cron."""
+    if find_local_server(config):
+        print(f"All nodes must be able to reach TCP port {PORT} of this machine.")
+        if firewall := next(filter(shutil.which, FIREWALLS), None):
+            print(f"If a firewall is on: {FIREWALLS[firewall]}")
+    elif runs_servers(config):
         print(
             "No listed address is this machine's, so it runs no Redis server. If one is routed here anyway "
             "(NAT), run: systemctl enable --now leader-redis"
         )
     print("To join from other machines: `leader setup --token` here, `leader setup --join` there.")
-    print("Then write each job into the crontab of all: * * * * *  leader is-leader && JOB")
-
-
-def print_server_status(config: Config, own: str) -> None:
-    """Print how many Redis servers respond, after giving the local one time to start."""
-    found = wait_for_server(config, own)
-    problems = {name: result for name, result in found.items() if isinstance(result, RedisProblem)}
-    print(f"{len(found) - len(problems)} of {len(found)} Redis servers answer.")
-    for problem in problems.values():
-        if problem.kind not in UNREACHABLE_ERRORS:
-            print(f"One does not vote: {problem}")
-    if unreachable := [
-        name.removesuffix("/0") for name, problem in problems.items() if problem.kind in UNREACHABLE_ERRORS
-    ]:
-        print(f"Not yet: {', '.join(unreachable)}. All nodes connect to the servers, never to each other.")
-    if own:
-        for program in filter(shutil.which, FIREWALLS):
-            print(f"If a firewall is on, let the nodes in: {FIREWALLS[program]}")
+    if config.node.observer:
+        print("This node is an observer: it never leads, and needs no crontab.")
+        return
+    guard = shutil.which("leader-once") or "/usr/bin/leader-once"
+    print(f"Install the same crontab on every node, with this line above the jobs: SHELL={guard}")
+    if not config.jobs.on_trouble:
+        print(f"This node sends no alerts until on_trouble is set under [jobs] in {config.source}.")
+    if not any(process.info["name"] in {"cron", "crond"} for process in psutil.process_iter(["name"])):
+        print(
+            "Warning: no cron is running, so no crontab runs here. Install cron (apt) or cronie (dnf), "
+            "and start it: systemctl enable --now cron (or crond)"
+        )

@@ -1,18 +1,26 @@
 """Create the configuration of a new cluster, or install that of an existing one."""
 
+import re
 from collections.abc import Callable, Sequence
+
+import tomlkit
 
 from leader.config.address import parse_address
 from leader.config.load import from_document, load
 from leader.config.model import Config, InstanceConfig
 from leader.errors import ConfigurationError, Refused, UsageError
-from leader.setup import files
-from leader.setup.servers import check_local_server, check_unused, check_voters
+from leader.protocol.calls import HeartbeatReply
+from leader.setup import files, services
+from leader.setup.addresses import local_addresses
+from leader.setup.quorum_edit import read_step, write_step
+from leader.setup.redis_server import check_server_starts, find_local_server, runs_servers
+from leader.setup.servers import check_local_server, check_unused, check_voters, other_nodes, query_servers
 
 SERVER_COUNTS = (1, 3, 5)
 PORT = 7380
 USER = "agent"
 CONFIG_PATH = f"{files.FOLDER}/{files.CONFIGURATION}"
+CHANGE_ADVICE = "to change them, run `leader quorum --set ADDRESS…`"
 
 
 def load_local_config() -> Config:
@@ -20,17 +28,14 @@ def load_local_config() -> Config:
     if files.CONFIGURATION not in files.read_existing():
         raise ConfigurationError(
             f"{CONFIG_PATH} does not exist: begin with `leader setup ADDRESS…` on one machine, "
-            "and join it from the "
-            "others with `leader setup --join`"
+            "and join it from the others with `leader setup --join`"
         )
     return load(CONFIG_PATH, {})
 
 
 def shared_files() -> files.SetupFiles:
-    """Return the files to include in a join token."""
+    """Return the files to include in a join token. [node] is left out: it describes this machine alone."""
     config = load_local_config()
-    if config.origins.get("node.name") == CONFIG_PATH:
-        raise Refused(f"{CONFIG_PATH} names this node, and a token is for others: remove name under [node]")
     quorum, tls = config.quorum, config.quorum.tls
     named = {quorum.password_file, tls.ca_file, tls.cert_file, tls.key_file, tls.pinned_file, CONFIG_PATH} - {
         ""
@@ -38,30 +43,83 @@ def shared_files() -> files.SetupFiles:
     existing = {f"{files.FOLDER}/{name}": (name, text) for name, text in files.read_existing().items()}
     if missing := named - set(existing):
         raise Refused(f"a join token cannot include {min(missing)}: copy that and {files.FOLDER} by hand")
-    return dict(existing[path] for path in named)
+    shared = dict(existing[path] for path in sorted(named))
+    document = tomlkit.parse(shared[files.CONFIGURATION])
+    document.pop("node", None)
+    return shared | {files.CONFIGURATION: tomlkit.dumps(document)}
 
 
-def create_cluster(addresses: Sequence[str], read_password: Callable[[], str]) -> None:
-    """Write the files of a new cluster, unless they already exist."""
+def create_cluster(
+    addresses: Sequence[str], read_password: Callable[[], str], has_had_leader: Callable[[Config], bool]
+) -> None:
+    """Write the files of a new cluster, or correct the server list of one that no other node has joined."""
     if len(addresses) not in SERVER_COUNTS:
         raise UsageError(
             f"{len(addresses)} is not a supported number of Redis servers: list 1, 3 or 5; with two "
-            "machines, a small third one without jobs is enough"
+            "machines, a small third one is enough, which joins with `leader setup --join --observer`"
         )
     are_external = any("://" in address for address in addresses)
     urls = list(addresses) if are_external else [server_url(address) for address in addresses]
     listed = from_document({"cluster": "new", "quorum": {"instances": urls}}, "leader setup").quorum
     if any(parse_address(url).on_this_machine for url in urls):
         raise UsageError("other machines cannot reach an address such as 127.0.0.1: use a network address")
-    if files.CONFIGURATION in files.read_existing():
-        if load_local_config().quorum.fingerprint != listed.fingerprint:
-            raise Refused(f"{CONFIG_PATH} lists other servers: to change them, see `man leader-quorum`")
-        return
-    if are_external:
+    if not are_external:
+        local = [instance.host for instance in listed.instances if local_addresses(instance.host)]
+        if len(local) > 1:
+            raise UsageError(f"{local[0]} and {local[1]} are both this machine: list each machine once")
+    existing = files.read_existing()
+    if files.CONFIGURATION in existing:
+        own = load_local_config()
+        if own.quorum.fingerprint == listed.fingerprint:
+            return
+        if are_external or not runs_servers(own):
+            raise Refused(f"{CONFIG_PATH} lists other servers: {CHANGE_ADVICE}; {files.LEAVE_ADVICE}")
+        _check_alone(own, len(urls), had_leader=has_had_leader(own))
+        _replace_servers(own, urls)
+    elif are_external:
         install_files(external_server_files(listed.instances, read_password), check_voters)
     else:
         text = files.render_configuration(urls, USER, password=True, certificate=True)
-        install_files({**files.new_secrets(), files.CONFIGURATION: text}, check_unused)
+        install_files({**files.new_secrets(), **existing, files.CONFIGURATION: text}, check_unused)
+
+
+def _check_alone(own: Config, new_count: int, *, had_leader: bool) -> None:
+    """Refuse to start over if another node may have joined, which would leave two clusters.
+
+    Unreachable servers prove nothing. A cluster that has had a leader qualifies only if its single server
+    answers and is replaced by a single one; growing it this way would stop its jobs.
+    """
+    local = find_local_server(own)
+    answering = {name for name, reply in query_servers(own).items() if isinstance(reply, HeartbeatReply)}
+    is_trial = len(own.quorum.all_instances) == len(answering) == new_count == 1
+    if answering - {local[0].name if local else ""} or other_nodes(own):
+        raise Refused(f"{CONFIG_PATH} lists other servers, and another node has joined: {CHANGE_ADVICE}")
+    if own.quorum.generation > 1 or (had_leader and not is_trial):
+        raise Refused(f"{CONFIG_PATH} lists other servers, which have elected a leader: {CHANGE_ADVICE}")
+
+
+def _replace_servers(own: Config, urls: list[str]) -> None:
+    """Start over with another server list. New secrets invalidate the tokens that have the old one."""
+    text = files.read_existing()[files.CONFIGURATION]
+    text = write_step(text, {**read_step(text), "instances": urls})
+    new_files = {**files.new_secrets(), files.CONFIGURATION: text}
+    with files.staged_config(new_files) as config:
+        if local := find_local_server(config):
+            check_server_starts(config)
+        check_unused(config, [local[0].name] if local and find_local_server(own) else [])
+    if services.has_systemd_units():
+        services.systemctl(f"disable --now {services.AGENT} {services.REDIS}")
+    files.write(new_files)
+
+
+def generate_new_secrets() -> None:
+    """Replace this node's password and TLS key."""
+    if not {files.PASSWORD, files.CERTIFICATE} <= set(shared_files()):
+        raise Refused(
+            f"{CONFIG_PATH} lists externally managed servers: change the password there, then in the "
+            "password file of each node"
+        )
+    files.write(files.new_secrets())
 
 
 def install_files(new_files: files.SetupFiles, check: Callable[[Config], None]) -> None:
@@ -75,6 +133,11 @@ def install_files(new_files: files.SetupFiles, check: Callable[[Config], None]) 
 
 def server_url(address: str) -> str:
     """Return the URL of the Redis server that setup runs at this address."""
+    if with_port := re.fullmatch(r"(\[.*\]|[^:]*):\d+", address):
+        raise UsageError(
+            f"leave out the port and write {with_port[1]}: setup's servers always use port {PORT}"
+        )
+    address = address.removeprefix("[").removesuffix("]")
     return f"rediss://[{address}]:{PORT}" if ":" in address else f"rediss://{address}:{PORT}"
 
 

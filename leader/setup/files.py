@@ -1,17 +1,12 @@
-"""Create and write a node's configuration files, and encode them as a join token.
+"""Create, read and write a node's files in /etc/leader."""
 
-The files are identical on all machines. The token contains the quorum's secrets, so it is never passed as an
-argument, where `ps` and the shell history would show it.
-"""
-
-import base64
 import json
 import os
+import re
 import secrets
 import shutil
 import subprocess
 import tempfile
-import zlib
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -19,7 +14,7 @@ from pathlib import Path
 from leader.config.load import load
 from leader.config.model import Config
 from leader.errors import Refused
-from leader.files import read_limited, replace
+from leader.files import read_limited
 
 FOLDER = "/etc/leader"
 CONFIGURATION, PASSWORD, CERTIFICATE = "leader.toml", "password", "server.pem"
@@ -27,17 +22,25 @@ NAMES = (PASSWORD, CERTIFICATE, CONFIGURATION)
 """In write order: the machine counts as a node once the last file exists."""
 GROUP = "leader"
 MAX_FILE_BYTES = 100_000
-MAX_TOKEN_BYTES = 1_000_000
-"""An upper bound on the size of the files, compressed or not."""
+LEAVE_ADVICE = (
+    "to leave that cluster, run `systemctl disable --now leader leader-redis` "
+    f"and move the files out of {FOLDER}"
+)
 
 CONFIG_TEMPLATE = """\
-# Written by `leader setup`. It must be the same on every node.
+# Written by `leader setup`. To change the servers or the lease, use `leader quorum`: do not edit them here.
 cluster = "prod"
 
 [quorum]
 instances = {instances}
 lease = "5s"
 """
+OWN_SERVERS_TEMPLATE = f"""\
+tls = {{pinned_file = "{FOLDER}/{CERTIFICATE}"}}
+
+[jobs]
+"""
+"""Job output may contain secrets, so setup enables it only for its own encrypted servers."""
 OPENSSL = (
     *("openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"),
     *("-days", "36500", "-subj", "/CN=leader", "-config", "/dev/stdin", "-extensions", "own"),
@@ -53,25 +56,24 @@ def render_configuration(urls: Sequence[str], username: str, *, password: bool, 
     text = CONFIG_TEMPLATE.format(instances=json.dumps(urls))
     text += f"username = {json.dumps(username)}\n" if username else ""
     text += f'password_file = "{FOLDER}/{PASSWORD}"\n' if password else ""
-    return text + (f'tls = {{pinned_file = "{FOLDER}/{CERTIFICATE}"}}\n' if certificate else "")
+    return text + (OWN_SERVERS_TEMPLATE if certificate else "")
 
 
 def new_secrets() -> SetupFiles:
-    """Generate a password and a certificate with its key, reusing those of an interrupted setup."""
-    existing = read_existing()
+    """Generate a password and a certificate with its key."""
     if not shutil.which(OPENSSL[0]):
         raise Refused("openssl is not installed, and the TLS certificate needs it: apt install openssl")
     made = subprocess.run(OPENSSL, input=EXTENSIONS, capture_output=True, text=True, check=False)  # noqa: S603
     if made.returncode != 0:
         raise Refused(f"openssl could not create a certificate: {made.stderr.strip() or 'no error output'}")
-    return {PASSWORD: secrets.token_urlsafe(32), CERTIFICATE: made.stdout, **existing}
+    return {PASSWORD: secrets.token_urlsafe(32), CERTIFICATE: made.stdout}
 
 
 def read_existing() -> SetupFiles:
     """Read the setup files that exist on this machine."""
     paths = {name: Path(FOLDER, name) for name in NAMES}
     return {
-        name: read_limited(path, MAX_FILE_BYTES).decode(errors="replace")
+        name: read_limited(path, MAX_FILE_BYTES).decode("utf-8-sig", errors="replace")
         for name, path in paths.items()
         if path.exists()
     }
@@ -85,8 +87,11 @@ def staged_config(files: SetupFiles) -> Iterator[Config]:
         ConfigurationError: the files are invalid.
     """
     with tempfile.TemporaryDirectory(dir="/run") as folder:
+        configuration = files[CONFIGURATION]
+        for name in files:
+            configuration = re.sub(rf"{FOLDER}/{name}(?=[\"'])", f"{folder}/{name}", configuration)
         for name, text in files.items():
-            Path(folder, name).write_text(text.replace(FOLDER, folder) if name == CONFIGURATION else text)
+            Path(folder, name).write_text(configuration if name == CONFIGURATION else text, encoding="utf-8")
         yield load(f"{folder}/{CONFIGURATION}", {})
 
 
@@ -98,20 +103,42 @@ def check_conflicts(files: SetupFiles) -> None:
     """
     for name, text in read_existing().items():
         if text != files.get(name):
-            raise Refused(
-                f"this machine has {FOLDER}/{name} of another cluster: to leave that cluster, run "
-                "`apt purge leader`, install it again and join"
-            )
+            raise Refused(f"this machine has {FOLDER}/{name} of another cluster: {LEAVE_ADVICE}")
 
 
 def write(files: SetupFiles) -> None:
-    """Write each missing file atomically, leaving existing files unchanged."""
+    """Write each changed file atomically. An existing file keeps its owner and mode; a new one is private."""
     existing = read_existing()
-    Path(FOLDER).mkdir(exist_ok=True)
-    os.umask(0o077)
+    with suppress(FileExistsError):
+        Path(FOLDER).mkdir()
+        Path(FOLDER).chmod(0o755)
     for name in NAMES:
-        if name in files and name not in existing:
-            replace(Path(FOLDER, name), files[name], durably=True)
+        if name in files and files[name] != existing.get(name):
+            path = Path(FOLDER, name).resolve()
+            try:
+                _replace(path, files[name])
+            except OSError as error:
+                raise Refused(f"{path} cannot be written: {error.strerror}") from None
+
+
+def _replace(path: Path, text: str) -> None:
+    """Set the permissions before the rename, because a running agent may read the file at any time."""
+    new = path.with_suffix(".new")
+    new.unlink(missing_ok=True)
+    new.touch(0o600)
+    with suppress(FileNotFoundError):
+        os.chown(new, path.stat().st_uid, path.stat().st_gid)
+        shutil.copymode(path, new)
+    with new.open("w", encoding="utf-8") as file:
+        file.write(text)
+        file.flush()
+        os.fsync(file)
+    new.replace(path)
+    directory = os.open(path.parent, os.O_RDONLY)
+    try:
+        os.fsync(directory)
+    finally:
+        os.close(directory)
 
 
 def grant_service_access() -> None:
@@ -121,27 +148,3 @@ def grant_service_access() -> None:
             with suppress(LookupError):  # there is no package, so there is no group
                 shutil.chown(path, group=GROUP)
                 path.chmod(0o640)
-
-
-def encode_token(files: SetupFiles) -> str:
-    """Encode the files as a one-line join token with an integrity check."""
-    return base64.urlsafe_b64encode(zlib.compress(json.dumps(files).encode(), 9)).decode()
-
-
-def decode_token(token: str) -> SetupFiles:
-    """Decode a join token, ignoring whitespace added by a terminal.
-
-    Raises:
-        Refused: the token is invalid or truncated.
-    """
-    packed = zlib.decompressobj()
-    try:
-        text = packed.decompress(base64.urlsafe_b64decode("".join(token.split())), MAX_TOKEN_BYTES)
-        files = json.loads(text) if packed.eof else None
-    except (ValueError, RecursionError, zlib.error):
-        files = None
-    if not isinstance(files, dict) or not {CONFIGURATION} <= set(files) <= set(NAMES):
-        raise Refused(
-            "the join token is invalid or incomplete: copy the whole output of `leader setup --token`"
-        )
-    return files

@@ -1,13 +1,19 @@
-"""Find and configure this machine's own Redis server."""
+"""Find, configure and run this machine's own Redis server."""
 
+import os
 import socket
+import subprocess
+from contextlib import closing
 from hashlib import sha256
-from ipaddress import ip_address
+from threading import Timer
+from typing import NoReturn
 
 from leader.config.model import Config, InstanceConfig
 from leader.errors import ConfigurationError, InstanceError
+from leader.instances.embedded import OwnedProcessGroup
 from leader.instances.error_replies import MINIMAL_ACL
 from leader.instances.executable import find_system_server, server_name
+from leader.setup.addresses import is_own_name, local_addresses
 
 SETTINGS = """\
 port 0
@@ -26,6 +32,10 @@ user default off
 user {user} on #{digest} {rights}
 """
 ALL_INTERFACES = "* -::*"
+LOG_LINES = 5
+TRIAL_TIMEOUT_S = 20
+LOCALE = {"LC_ALL": "C"}
+"""Recent servers exit if the configured locale is not installed."""
 
 
 def find_program() -> tuple[str, str]:
@@ -39,11 +49,73 @@ def find_program() -> tuple[str, str]:
     if program := find_system_server():
         return str(program), server_name(program)
     raise InstanceError(
-        "no Redis or Valkey server was found on this machine: apt install redis-tools, or dnf install valkey"
+        "no Redis (6.2 or later) or Valkey server was found on this machine: apt install redis-tools, or "
+        "dnf install valkey"
     )
 
 
-def render_settings(config: Config) -> str:
+def exec_server(config: Config) -> NoReturn:
+    """Replace this process with the Redis server."""
+    program, name = find_program()
+    instance, address = find_local_server(config) or (config.quorum.instances[0], ALL_INTERFACES)
+    os.dup2(_pipe_from(render_settings(config, address, instance.port)), 0)
+    os.execve(program, [name, "-"], os.environ | LOCALE)  # noqa: S606 - no shell is wanted
+
+
+def check_server_starts(config: Config) -> None:
+    """Start the server briefly on a spare loopback port, to detect faults such as a build without TLS.
+
+    Raises:
+        InstanceError: the server is missing or does not start; the message quotes its log.
+    """
+    program, name = find_program()
+    with socket.create_server(("127.0.0.1", 0)) as spare:
+        settings = render_settings(config, *spare.getsockname())
+    with closing(OwnedProcessGroup()) as group, os.fdopen(_pipe_from(settings)) as stdin:
+        try:
+            server = subprocess.Popen(  # noqa: S603
+                [name, "-"],
+                executable=program,
+                stdin=stdin,
+                stdout=subprocess.PIPE,
+                stderr=subprocess.STDOUT,
+                errors="replace",
+                env=os.environ | LOCALE,
+                cwd="/",
+                process_group=group.id,
+            )
+        except OSError as error:
+            raise InstanceError(f"the Redis server {program} does not start: {error.strerror}") from None
+        log = ""
+        timeout = Timer(TRIAL_TIMEOUT_S, group.close)
+        with server:
+            timeout.start()
+            try:
+                for line in server.stdout or ():
+                    if "ready to accept connections" in line.lower():
+                        return
+                    log += line
+            finally:
+                timeout.cancel()
+                server.kill()
+    advice = " (install one that was built with TLS)" if "tls-port" in log else ""
+    raise InstanceError(f"the Redis server {program} does not start{advice}: {log_tail(log) or 'no output'}")
+
+
+def log_tail(log: str) -> str:
+    """Join the last lines of a log, for an error message."""
+    return " | ".join([line.strip() for line in log.splitlines() if line.strip()][-LOG_LINES:])
+
+
+def _pipe_from(text: str) -> int:
+    """Return a descriptor from which the text can be read, so that the settings need no file."""
+    reading, writing = os.pipe()
+    os.write(writing, text.encode())
+    os.close(writing)
+    return reading
+
+
+def render_settings(config: Config, address: str, port: int) -> str:
     """Render the Redis server's configuration.
 
     Raises:
@@ -56,9 +128,8 @@ def render_settings(config: Config) -> str:
             f"{config.source} lists externally managed servers: `leader redis` needs username, password_file "
             "and tls.pinned_file under [quorum], as `leader setup` writes them"
         )
-    own, address = find_local_server(config) or (listed, ALL_INTERFACES)
     return SETTINGS.format(
-        port=own.port,
+        port=port,
         address=address,
         certificate=quorum.tls.pinned_file,
         user=listed.username,
@@ -73,34 +144,13 @@ def runs_servers(config: Config) -> bool:
 
 
 def find_local_server(config: Config) -> tuple[InstanceConfig, str] | None:
-    """Return the listed Redis server that has a local address, and that address, if any."""
+    """Return this machine's entry in the server list, if any, and the value for Redis's `bind`.
+
+    If only the name matches, the address under which others reach this machine is unknown, so the server
+    listens on all interfaces.
+    """
     listed = config.quorum.all_instances if runs_servers(config) else ()
-    return next(
-        (
-            (instance, address)
-            for instance in listed
-            for address in _addresses(instance)
-            if _is_local(address)
-        ),
-        None,
-    )
-
-
-def _addresses(instance: InstanceConfig) -> list[str]:
-    """Resolve a server's host to its non-loopback addresses; return none if the lookup fails."""
-    try:
-        found = socket.getaddrinfo(instance.host, None, type=socket.SOCK_STREAM)
-    except OSError:
-        return []
-    addresses = [str(socket_address[0]) for *_, socket_address in found]
-    return [address for address in addresses if not ip_address(address).is_loopback]
-
-
-def _is_local(address: str) -> bool:
-    """Return whether this machine can bind to the address."""
-    with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET) as probe:
-        try:
-            probe.bind((address, 0))
-        except OSError:
-            return False
-    return True
+    for instance in listed:
+        if addresses := local_addresses(instance.host):
+            return instance, " ".join(addresses)
+    return next(((instance, ALL_INTERFACES) for instance in listed if is_own_name(instance.host)), None)

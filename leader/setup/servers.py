@@ -2,15 +2,18 @@
 
 import asyncio
 import socket
+from collections.abc import Collection
 from contextlib import suppress
 
 from leader.config.model import Config
 from leader.errors import Refused
+from leader.instances import node_entry
 from leader.instances.error_replies import RedisProblemKind
 from leader.instances.fanout import REQUEST_TIMEOUT_NS, request_all
 from leader.instances.problems import RedisProblem
-from leader.protocol.calls import HeartbeatReply
-from leader.setup.redis_server import find_local_server, find_program
+from leader.protocol.calls import HeartbeatReply, NodeRegistration
+from leader.protocol.reload_policy import RunningQuorum, reload_refusal
+from leader.setup.redis_server import ALL_INTERFACES, check_server_starts, find_local_server
 
 UNREACHABLE_ERRORS = {
     RedisProblemKind.REFUSED,
@@ -24,6 +27,9 @@ UNREACHABLE_ERRORS = {
 DNS_ERRORS = {RedisProblemKind.NAME_NOT_FOUND, RedisProblemKind.RESOLVER_HUNG}
 """The errors for a host name that does not resolve."""
 
+LIVE_LEASES = 3
+"""A node counts as live if it has registered within this many leases."""
+
 
 def query_servers(config: Config) -> dict[str, HeartbeatReply | RedisProblem]:
     """Send a read-only request to each Redis server and return its reply or error."""
@@ -34,35 +40,48 @@ def query_servers(config: Config) -> dict[str, HeartbeatReply | RedisProblem]:
     )
 
 
+def other_nodes(config: Config) -> list[NodeRegistration]:
+    """Return the latest registration of each other node that a reachable Redis server knows."""
+    results = asyncio.run(
+        request_all(config, lambda instance: instance.read_registry(timeout_ns=REQUEST_TIMEOUT_NS))
+    )
+    found = [entry for result in results.values() if not isinstance(result, RedisProblem) for entry in result]
+    found.sort(key=lambda entry: entry.age_ms, reverse=True)
+    return list({entry.node: entry for entry in found if entry.node != config.node.name}.values())
+
+
 def check_local_server(config: Config) -> None:
     """Check that this machine's Redis server, if it has one, is running or can be started.
 
     Raises:
-        InstanceError: neither Redis nor Valkey is installed.
+        InstanceError: the server is missing or does not start.
         Refused: another program uses the port.
     """
     own = find_local_server(config)
     if own is None:
         return
-    find_program()
-    instance, address = own
+    check_server_starts(config)
+    instance, bind = own
+    address = "" if bind == ALL_INTERFACES else bind.split()[0]
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
     with suppress(OSError), socket.create_server((address, instance.port), family=family):
         return
     if not isinstance(query_servers(config)[instance.name], HeartbeatReply):
         raise Refused(
-            f"another program uses port {instance.port} of {address}, which the local Redis server needs: "
-            f"find it with `ss -ltnp sport = :{instance.port}`, and end it"
+            f"another program uses port {instance.port} of {instance.host}, which the local Redis server "
+            f"needs: find it with `ss -ltnp sport = :{instance.port}`, and end it"
         )
 
 
-def check_unused(config: Config) -> None:
-    """Check that no server is running yet at the addresses of a new cluster.
+def check_unused(config: Config, ignored: Collection[str] = ()) -> None:
+    """Check that no server is running yet at the addresses of a new cluster, except the `ignored` ones.
 
     Raises:
         Refused: a server responds, or a host name does not resolve.
     """
     for name, result in query_servers(config).items():
+        if name in ignored:
+            continue
         if isinstance(result, RedisProblem) and result.kind in DNS_ERRORS:
             raise Refused(result.message)
         if isinstance(result, HeartbeatReply) or result.kind not in UNREACHABLE_ERRORS:
@@ -99,14 +118,52 @@ def check_cluster(config: Config) -> None:
             f"this join token is outdated or from another cluster; the servers reject it: {rejections[0]}"
         )
     if not replies and find_local_server(config) is None:
-        raise Refused(f"no server of this token's cluster can be reached from here: {problems[0]}")
+        raise Refused(
+            "no server of this token's cluster can be reached from here, so the token may be outdated, or a "
+            f"firewall is in the way: {problems[0]}"
+        )
     for reply in replies:
         _check_stored_configuration(config, reply)
 
 
+def check_step(own: Config, offered: Config) -> None:
+    """Check that a member may switch to the offered quorum configuration.
+
+    It must be the next step of a change, or else already in force on the servers, as for a node that was off.
+
+    Raises:
+        Refused: the switch would lock this node out, or is too early.
+    """
+    check_cluster(offered)
+    current, new = own.configuration(), offered.configuration()
+    if new.follows(current):
+        generations = {
+            node.node: entry.generation
+            for node in other_nodes(own)
+            if node.age_ms < LIVE_LEASES * current.watched_lease_ms
+            and (entry := node_entry.decode(node.node, node.text))
+        }
+        running = RunningQuorum(own.cluster, own.source, current, usable=True, generations=generations)
+        if refusal := reload_refusal(running, own.cluster, new):
+            raise Refused(refusal)
+    elif not any(
+        isinstance(reply, HeartbeatReply) and reply.configuration == new
+        for reply in query_servers(offered).values()
+    ):
+        raise Refused(
+            f"the token's [quorum] (generation {new.generation}) is neither the next step after this node's "
+            f"(generation {current.generation}) nor in force on the servers: see `leader quorum`"
+        )
+
+
 def _check_stored_configuration(config: Config, reply: HeartbeatReply) -> None:
     stored, own = reply.configuration, config.configuration()
-    if stored and stored != own and (stored.generation > own.generation or not stored.is_adjacent_to(own)):
+    if stored and stored.generation > own.generation:
+        raise Refused(
+            f"this join token or server list is outdated: cluster {config.cluster} is at generation "
+            f"{stored.generation}, so get a new token with `leader setup --token` on {reply.configured_by}"
+        )
+    if stored and stored != own and not stored.is_adjacent_to(own):
         raise Refused(
             f"node {reply.configured_by} has led cluster {config.cluster} there with other servers or "
             "another lease: use the join token from `leader setup --token` on that node"

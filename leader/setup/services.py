@@ -1,18 +1,22 @@
 """Start this machine's systemd services."""
 
 import os
+import shutil
 import subprocess
+from dataclasses import replace
 from time import sleep
 
 from leader.clock import now_ns
 from leader.config.model import Config
 from leader.errors import Refused
+from leader.instances.error_replies import RedisProblemKind
 from leader.instances.problems import RedisProblem
-from leader.protocol.calls import HeartbeatReply
-from leader.setup.servers import query_servers
+from leader.setup.redis_server import log_tail
+from leader.setup.servers import check_local_server, query_servers
 
 SYSTEMD = ("/run/systemd/system", "/usr/lib/systemd/system/leader-redis.service")
-START_TIMEOUT_NS, POLL_INTERVAL_S = 10_000_000_000, 0.2
+START_TIMEOUT_NS, POLL_INTERVAL_S = 30_000_000_000, 0.2
+AGENT, REDIS = "leader", "leader-redis"
 
 
 def has_systemd_units() -> bool:
@@ -20,17 +24,69 @@ def has_systemd_units() -> bool:
     return all(map(os.path.exists, SYSTEMD))
 
 
-def start_services(*, with_redis: bool) -> None:
-    """Enable and start the agent, and optionally the Redis server."""
-    server = ["enable --quiet --now leader-redis"] if with_redis else []
-    for arguments in (*server, "enable --quiet leader", "reload-or-restart leader"):
-        if subprocess.run(["systemctl", *arguments.split()], check=False).returncode:  # noqa: S603, S607
-            raise Refused(f"`systemctl {arguments}` failed: see `journalctl -u 'leader*'`")
+def systemctl(arguments: str) -> None:
+    """Run systemctl. The last argument is a unit.
+
+    Raises:
+        Refused: it failed; the message quotes the unit's log.
+    """
+    done = _run(f"systemctl {arguments}")
+    if done.returncode:
+        reason = done.stderr.partition("\n")[0].rstrip(".")
+        raise Refused(
+            f"`systemctl {arguments}` failed ({reason}): {_describe_log(arguments.rsplit(maxsplit=1)[-1])}"
+        )
 
 
-def wait_for_server(config: Config, own: str) -> dict[str, HeartbeatReply | RedisProblem]:
-    """Poll all Redis servers until `own` replies or the timeout expires; return the last results."""
+def is_active(unit: str) -> bool:
+    """Return whether systemd runs the unit."""
+    return has_systemd_units() and _run(f"systemctl is-active {unit}").returncode == 0
+
+
+def start_agent(*, reload: bool) -> None:
+    """Enable the agent and wait until it has started. With `reload`, a running one rereads its file."""
+    systemctl(f"enable {AGENT}")
+    systemctl(f"{'reload-or-restart' if reload else 'start'} {AGENT}")
+
+
+def start_server(config: Config, name: str) -> None:
+    """Enable and start this machine's Redis server, and wait until it answers.
+
+    A running server is restarted only if it rejects this configuration, because a restart loses its data.
+
+    Raises:
+        LeaderError: the server does not work; the message quotes its log.
+    """
+    if not is_active(REDIS):
+        check_local_server(config)
+    problem = _server_problem(config, name)
+    systemctl(f"enable {REDIS}")
+    systemctl(f"{'restart' if problem and problem.kind is not RedisProblemKind.TIMEOUT else 'start'} {REDIS}")
     deadline = now_ns() + START_TIMEOUT_NS
-    while isinstance((found := query_servers(config)).get(own), RedisProblem) and now_ns() < deadline:
+    while problem := _server_problem(config, name):
+        if not is_active(REDIS):
+            check_local_server(config)
+            raise Refused(f"this machine's Redis server has exited: {_describe_log(REDIS)}")
+        if now_ns() > deadline:
+            raise Refused(f"this machine's Redis server does not answer ({problem}): {_describe_log(REDIS)}")
         sleep(POLL_INTERVAL_S)
-    return found
+
+
+def _server_problem(config: Config, name: str) -> RedisProblem | None:
+    """Query one server alone, so that unreachable ones add no timeout."""
+    listed = tuple(instance for instance in config.quorum.all_instances if instance.name == name)
+    result = query_servers(replace(config, quorum=replace(config.quorum, instances=listed, previous=None)))[
+        name
+    ]
+    return result if isinstance(result, RedisProblem) else None
+
+
+def _describe_log(unit: str) -> str:
+    """Quote the unit's recent output, without systemd's own messages about it."""
+    command = f"journalctl --quiet --output=cat --since=-1min _SYSTEMD_UNIT={unit}.service"
+    tail = log_tail(_run(command).stdout) if shutil.which("journalctl") else ""
+    return f"its log ends with: {tail}" if tail else f"see `journalctl -u {unit}`"
+
+
+def _run(command: str) -> "subprocess.CompletedProcess[str]":
+    return subprocess.run(command.split(), capture_output=True, errors="replace", check=False)  # noqa: S603

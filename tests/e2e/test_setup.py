@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.e2e.released import install_release
 from tests.support.node import PROJECT
 from tests.support.shell import Shell, network, shells
 
@@ -54,8 +55,9 @@ def test_a_wrong_first_call_is_refused(nodes: list[Shell]) -> None:
     for line, told in {
         f"{NOT_ROOT} leader setup {ADDRESS}": "run it as root, as in",
         "leader setup": "begin with `leader setup ADDRESS…` on one machine",
-        f"leader setup --join {ADDRESS}": "are for different machines: give one",
-        f"leader setup {ADDRESS} {NOBODYS}": "list 1, 3 or 5; with two machines",
+        f"leader setup --join {ADDRESS}": "paste the token at its prompt or pipe it in",
+        f"leader setup {ADDRESS}:7380": f"leave out the port and write {ADDRESS}:",
+        f"leader setup {ADDRESS},{NOBODYS}": "list 1, 3 or 5; with two machines",
         "leader setup 10.0.0.256": "must have an IPv4 address of four numbers",
         "leader setup 127.0.0.1": "other machines cannot reach an address such as",
         "leader setup nobody.invalid": "nobody.invalid",
@@ -79,7 +81,6 @@ def test_a_node_takes_no_other_cluster_and_gives_no_token_that_others_cannot_use
     first, second = nodes
     said, code = first.run(f"leader setup {ADDRESS}")
     assert ("let your supervisor run `leader redis` and `leader agent`" in said, code) == (True, 0)
-    refuse(first, f"leader setup {NOBODYS}", "lists other servers: to change them, see")
     token = first.run("leader setup --token").said.strip()
     first.run("leader redis > /run/redis.log 2>&1 &\nleader agent > /run/agent.log 2>&1 &")
     assert first.run("leader wait --any --timeout 30s").code == 0
@@ -90,11 +91,47 @@ def test_a_node_takes_no_other_cluster_and_gives_no_token_that_others_cannot_use
     refuse(second, f"echo {other} | leader setup --join", "there with other servers or another lease")
     refuse(second, f"echo {token[:400]} | leader setup --join", "the join token is invalid")
     assert second.run(f"echo {token} | leader setup --join").code == 0
-    refuse(second, f"echo {other} | leader setup --join", "of another cluster: to leave")
+    refuse(second, f"echo {other} | leader setup --join", "there with other servers or another lease")
+    refuse(second, f"leader setup {NOBODYS}", "and another node has joined: to change them")
 
-    second.run(f"cp /etc/leader/* /run; printf '[node]\\nname = \"web\"\\n' >> {STORED}")
-    refuse(second, "leader setup --token", "names this node, and a token is for others")
+    second.run("cp /etc/leader/* /run")
     second.run(f"sed 's|/etc/leader/server.pem|/run/server.pem|' /run/leader.toml > {STORED}")
     refuse(second, "leader setup --token", "a join token cannot include /run/server.pem")
     second.run(f"grep -v -e tls -e user -e password /run/leader.toml > {STORED}")
     refuse(second, "leader redis", "lists externally managed servers")
+
+
+def test_a_server_that_cannot_start_fails_the_setup(nodes: list[Shell]) -> None:
+    """The message quotes the server's log. Here the certificate file lacks its key."""
+    node = nodes[0]
+    assert "Warning: no cron is running" in node.run(f"leader setup {ADDRESS}").said
+    node.run("sed -i '/BEGIN PRIVATE/,/END PRIVATE/d' /etc/leader/server.pem")
+    refuse(node, "leader setup", "Failed to load private key")
+
+
+def test_own_addresses_are_recognised_under_nonlocal_bind(nodes: list[Shell]) -> None:
+    """Primary, secondary and IPv6 addresses count; neighbours do not, although they can be bound."""
+    own, others = ["10.1.0.1", "10.1.0.2", "fd00::1", "fd00::2"], ["10.1.0.3", "fd00::3", NOBODYS]
+    program = f"from leader.setup.addresses import *; print(*filter(local_addresses, {own + others}))"
+    answer = nodes[0].run(f"""
+        ip link add lan type veth peer name far; ip link set lan up; ip link set far up
+        for n in 1 2; do ip address add 10.1.0.$n/24 dev lan; ip address add fd00::$n/64 dev lan nodad; done
+        for family in ipv4 ipv6; do echo 1 > /proc/sys/net/$family/ip_nonlocal_bind; done
+        PYTHONPATH={PROJECT} {sys.executable} -c "{program}"
+    """)
+    assert answer.said.split() == own
+
+
+@pytest.mark.slow
+@pytest.mark.needs("git")
+def test_tokens_work_between_versions(nodes: list[Shell], tmp_path: Path) -> None:
+    """Each version joins with the other's token, and this one takes over the released version's files."""
+    (released,) = install_release(tmp_path, "c08ba84").command
+    first, second = nodes
+    for creator, joiner in ((released, "leader"), ("leader", released)):
+        assert first.run(f"rm -f /etc/leader/*; {creator} setup {ADDRESS}").code == 0
+        token = first.run(f"{creator} setup --token").said.strip()
+        answer = second.run(f"rm -f /etc/leader/*; echo {token} | {joiner} setup --join")
+        assert answer.code == 0, answer.said
+        for node in nodes:
+            assert "stays at generation 1" in node.run(f"echo {token} | leader setup --join").said

@@ -163,7 +163,7 @@ def test_tokens_of_other_clusters_and_a_second_beginning_change_nothing(pair: li
     second.do(f"leader setup {other}")
     refused(f"echo {token_of(first)} | leader setup --join", "of another cluster: to leave")
     second.do("systemctl stop leader; systemctl mask --runtime leader")
-    assert "failed: see `journalctl -u" in second.run("leader setup").complaint
+    assert "is masked" in second.run("leader setup").complaint
     second.do("systemctl unmask --runtime leader")
     for node in pair:
         anew(node)

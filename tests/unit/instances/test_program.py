@@ -51,6 +51,15 @@ def test_without_a_package_the_path_is_searched(tmp_path: Path, monkeypatch: pyt
         find_server({"PATH": str(tmp_path)})
 
 
+def test_a_server_older_than_6_2_is_skipped(tmp_path: Path) -> None:
+    """A newer one is found later on the PATH, even under the same name."""
+    old, new = (make_program(tmp_path / version / "redis-server") for version in ("6.0.16", "6.2.0"))
+    for program in (old, new):
+        program.write_text(f"#!/bin/sh\necho Redis server v={program.parent.name} sha=00000000:0\n")
+    assert executable.find_system_server(str(old.parent)) is None
+    assert find_server({"PATH": f"{old.parent}:{new.parent}"}) == new
+
+
 @pytest.mark.parametrize("name", ["redis-server", "redis6-server", "redis-check-rdb", "valkey-check-rdb"])
 def test_system_server_is_preferred(name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The bundled server is only the fallback."""

@@ -1,0 +1,45 @@
+"""Decide whether a host name or address refers to this machine."""
+
+import socket
+from ipaddress import ip_address
+
+_ANY_PORT = 9
+
+
+def local_addresses(host: str) -> list[str]:
+    """Return the addresses of `host` that are assigned to this machine, except loopback ones."""
+    return [address for address in _resolve(host) if not _is_loopback(address) and _is_assigned(address)]
+
+
+def is_own_name(host: str) -> bool:
+    """Return whether `host` is the host name, or resolves to loopback as with Debian's 127.0.1.1 line."""
+    return host.lower().rstrip(".") == socket.gethostname().lower() or any(map(_is_loopback, _resolve(host)))
+
+
+def _resolve(host: str) -> list[str]:
+    try:
+        found = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
+    except OSError:
+        return []
+    return list(dict.fromkeys(str(socket_address[0]) for *_, socket_address in found))
+
+
+def _is_loopback(address: str) -> bool:
+    return ip_address(address).is_loopback
+
+
+def _is_assigned(address: str) -> bool:
+    """Ask the kernel for a route from the address to itself. No packet is sent.
+
+    `bind` alone accepts any address under `ip_nonlocal_bind`, and listing the interfaces needs netlink, which
+    the server's systemd unit forbids.
+    """
+    family = socket.AF_INET6 if ":" in address else socket.AF_INET
+    try:
+        with socket.socket(family, socket.SOCK_DGRAM) as probe:
+            if family == socket.AF_INET:  # or the source for a secondary address would be the primary one
+                probe.bind((address, 0))
+            probe.connect((address, _ANY_PORT))
+            return bool(probe.getsockname()[0] == address)
+    except OSError:
+        return False

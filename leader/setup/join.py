@@ -1,0 +1,65 @@
+"""Apply a join token: on a new machine all of it, on a member only the quorum step or new secrets."""
+
+import tomlkit
+
+from leader.config.model import Config
+from leader.errors import Refused
+from leader.setup import files
+from leader.setup.cluster import install_files, load_local_config
+from leader.setup.quorum_edit import read_step, write_step
+from leader.setup.servers import check_cluster, check_local_server, check_step
+
+
+def join_cluster(token: files.SetupFiles, *, observer: bool = False, rotate: bool = False) -> None:
+    """Write the token's files, or update those of a member. `rotate` lets it replace a member's secrets.
+
+    Raises:
+        Refused: the token is outdated or from another cluster; nothing was changed.
+    """
+    existing = files.read_existing()
+    with files.staged_config(token) as offered:
+        if is_member := files.CONFIGURATION in existing:
+            own = load_local_config()
+            _check_same_cluster(own, offered, token, rotate=rotate)
+            text = existing[files.CONFIGURATION]
+            if _supersedes(offered, own):
+                check_step(own, offered)
+                if not rotate:  # the local server still has the old secrets
+                    check_local_server(offered)
+                text = write_step(text, read_step(token[files.CONFIGURATION]))
+        else:
+            text = token[files.CONFIGURATION]
+    updated = {**token, files.CONFIGURATION: _with_observer(text) if observer else text}
+    if is_member:
+        with files.staged_config(updated):  # the node's own settings may not suit a new lease
+            files.write(updated)
+    else:
+        install_files(updated, check_cluster)
+
+
+def _supersedes(offered: Config, own: Config) -> bool:
+    return (
+        offered.quorum.generation >= own.quorum.generation and offered.configuration() != own.configuration()
+    )
+
+
+def _check_same_cluster(own: Config, offered: Config, token: files.SetupFiles, *, rotate: bool) -> None:
+    """Identify a cluster by its certificate or a common server, since setup gives all the same name."""
+    existing = files.read_existing()
+    secrets = set(token) - {files.CONFIGURATION}
+    equal = {name for name in secrets if token[name].rstrip("\n") == existing.get(name, "").rstrip("\n")}
+    servers = {instance.canonical for instance in own.quorum.all_instances}
+    shares_server = any(instance.canonical in servers for instance in offered.quorum.all_instances)
+    if own.cluster != offered.cluster or not (shares_server or files.CERTIFICATE in equal):
+        raise Refused(f"this machine is a node of another cluster: {files.LEAVE_ADVICE}")
+    if equal != secrets and not rotate:
+        raise Refused(
+            "the token's secrets differ from this node's, so one of them is outdated: if the token has the "
+            "new ones, run `leader setup --join --rotate-secrets`"
+        )
+
+
+def _with_observer(text: str) -> str:
+    document = tomlkit.parse(text)
+    document.setdefault("node", {})["observer"] = True
+    return tomlkit.dumps(document)

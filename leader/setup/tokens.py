@@ -1,0 +1,73 @@
+"""Encode a node's files as a join token, and find a token in pasted text.
+
+A token is a JSON object of file names and contents, compressed with zlib and encoded as URL-safe base64. It
+contains the quorum's secrets, so it is never an argument, where `ps` and the shell history would show it.
+"""
+
+import base64
+import json
+import re
+import zlib
+from itertools import islice
+
+from leader.errors import Refused
+from leader.setup.files import CONFIGURATION, NAMES, SetupFiles
+
+MAX_TOKEN_BYTES = 1_000_000
+"""An upper bound on the size of the files, compressed or not."""
+
+_NOISE = re.compile(r"\x1b\[[0-9;]*[A-Za-z~]|\\[nr]|[^A-Za-z0-9_-]")
+"""Terminal escape sequences, escaped line breaks, and all characters outside the token's alphabet."""
+_START = re.compile(r"eN[o-r]")
+"""The zlib header in base64."""
+_MAX_CANDIDATES = 20
+
+_NEW_KEY = re.compile(r"^(?=keep_output\b)", re.MULTILINE)
+_NEW_KEY_PREFIX = "# From leader 0.2 on: "
+"""Version 0.1 rejects unknown keys, so newer ones that setup writes are commented out inside the token."""
+
+
+def encode_token(files: SetupFiles) -> str:
+    """Encode the files as a one-line join token with an integrity check."""
+    compatible = {**files, CONFIGURATION: _NEW_KEY.sub(_NEW_KEY_PREFIX, files[CONFIGURATION])}
+    return base64.urlsafe_b64encode(zlib.compress(json.dumps(compatible).encode(), 9)).decode()
+
+
+def decode_token(text: str) -> SetupFiles:
+    """Decode the join token in `text`.
+
+    Raises:
+        Refused: the token is missing, damaged or truncated.
+    """
+    if files := find_token(text):
+        return files
+    problem = "the join token is invalid or incomplete" if text.strip() else "no join token was given"
+    raise Refused(f"{problem}: copy the whole output of `leader setup --token`")
+
+
+def find_token(text: str) -> SetupFiles | None:
+    """Decode the first complete token in `text`, if any.
+
+    Line breaks, quotes and surrounding words are ignored. That is safe because zlib has a checksum.
+    """
+    letters = _NOISE.sub("", text.replace("\0", ""))  # UTF-16 has a zero byte beside each letter
+    for start in islice(_START.finditer(letters), _MAX_CANDIDATES):
+        if files := _decode_prefix(letters[start.start() :]):
+            return {**files, CONFIGURATION: _restore_new_keys(files[CONFIGURATION])}
+    return None
+
+
+def _restore_new_keys(configuration: str) -> str:
+    return configuration.replace(f"\n{_NEW_KEY_PREFIX}", "\n")
+
+
+def _decode_prefix(letters: str) -> SetupFiles | None:
+    padded = (letters[:-1] if len(letters) % 4 == 1 else letters) + "=="
+    stream = zlib.decompressobj()
+    try:
+        files = json.loads(stream.decompress(base64.urlsafe_b64decode(padded), MAX_TOKEN_BYTES))
+    except (ValueError, RecursionError, zlib.error):
+        return None
+    if not (stream.eof and isinstance(files, dict) and {CONFIGURATION} <= set(files) <= set(NAMES)):
+        return None
+    return files if all(isinstance(content, str) for content in files.values()) else None

@@ -1,0 +1,133 @@
+"""`leader setup` on machines that are nodes already: corrections, repeated joins and new secrets."""
+
+import tomllib
+from pathlib import Path
+
+import pytest
+
+from leader.setup.quorum_edit import read_step, write_step
+from tests.packaging.bare import ADDRESSES, PACKAGE, bare_machines, token_of
+from tests.packaging.machine import SHARED, Machine
+from tests.support.polling import until
+
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.needs("root", "ip", "nsenter", "openssl", "redis-check-rdb", "systemctl", "unshare"),
+    pytest.mark.timeout(400),
+]
+INSTALL = f"apt-get install -q -y {SHARED}/{PACKAGE}"
+CONFIG = "/etc/leader/leader.toml"
+WAIT_FOR_LEADER = "leader wait --any --timeout 50s"
+
+
+def join_command(token: str, options: str = "") -> str:
+    """Return the command that joins with this token."""
+    return f"echo {token.strip()} | leader setup --join {options}"
+
+
+def assert_refused(node: Machine, command: str, message: str) -> None:
+    """Check that the command fails with this message and changes no file."""
+    before = node.run("cat /etc/leader/*").output
+    answer = node.run(command)
+    assert answer.code > 0, answer
+    assert message in answer.complaint
+    assert node.run("cat /etc/leader/*").output == before
+
+
+def edit_step(node: Machine, **changes: object) -> str:
+    """Edit [quorum] in the node's file, and return a token with the result."""
+    text = node.do(f"cat {CONFIG}")
+    node.write("/run/edited", write_step(text, {**read_step(text), **changes}))
+    node.do(f"cat /run/edited > {CONFIG}")
+    return token_of(node)
+
+
+def test_a_mistyped_list_is_corrected_and_a_leaked_token_is_revoked(deb: Path) -> None:
+    """The machines use names, and map their own to 127.0.1.1 as Debian does."""
+    with bare_machines(deb) as nodes:
+        first, second, third = nodes
+        for own, node in enumerate(nodes):
+            hosts = (f"{'127.0.1.1' if n == own else ADDRESSES[n]} web{n + 1}\n" for n in range(3))
+            node.write("/etc/hosts", "127.0.0.1 localhost\n" + "".join(hosts))
+            node.do(INSTALL)
+        first.do("leader setup web1 web2 10.0.9.99")
+        mistyped = token_of(first)
+        assert "1 of 3 Redis servers answer." in first.do("leader setup web1,web2, web3")
+        assert_refused(second, join_command(mistyped), "outdated")
+        leaked = token_of(first)
+        second.do(join_command(leaked))
+        assert "3 of 3 Redis servers answer." in third.do(join_command(leaked, "--observer"))
+        first.do(WAIT_FOR_LEADER)
+        assert "observer" in third.do("leader status --json")
+        assert_refused(first, "leader setup web1", "another node has joined")
+
+        secrets = "sha256sum /etc/leader/password /etc/leader/server.pem"
+        old_secrets = set(first.do(secrets).splitlines())
+        first.do("leader setup --rotate-secrets")
+        token = token_of(first)
+        assert_refused(second, join_command(token), "--join --rotate-secrets")
+        second.do(join_command(token, "--rotate-secrets"))
+        assert "3 of 3 Redis servers answer." in third.do(join_command(token, "--rotate-secrets"))
+        for node in nodes:
+            assert not old_secrets & set(node.do(secrets).splitlines())
+        until(
+            lambda: all("3 of 3" in node.run("leader status").output for node in nodes), "all reconnect", 60
+        )
+        first.do(WAIT_FOR_LEADER)
+        assert_refused(second, join_command(leaked), "outdated")
+
+        second.do("systemctl disable --now leader leader-redis; rm /etc/leader/*")
+        assert_refused(second, join_command(leaked), "the servers reject it")
+        second.do(join_command(token_of(third)))
+        assert ["observer" in node.do(f"cat {CONFIG}") for node in nodes] == [False, False, True]
+
+        for node in nodes:
+            node.do("systemctl stop leader leader-redis")
+        assert_refused(third, "leader setup web3", "have elected a leader")
+
+
+def test_a_member_takes_only_the_quorum_step_from_a_token(deb: Path) -> None:
+    """Older tokens change nothing, the last step waits for live nodes, and a stopped node catches up."""
+    with bare_machines(deb) as nodes:
+        first, second, third = nodes
+        for node in nodes:
+            node.do(INSTALL)
+        first.do(f"leader setup {ADDRESSES[0]}; {WAIT_FOR_LEADER}")
+        original = token_of(first)
+        second.do(join_command(original))
+        third.do(join_command(original, "--observer"))
+        second.do(f"echo 'on_trouble = [\"true\"] # mine' >> {CONFIG}")
+        assert "stays at generation 1" in second.do(join_command(original))
+
+        joint = edit_step(first, generation=2, lease="6s", previous={"lease": "5s"})
+        first.do("leader setup")
+        assert "moves to generation 2" in second.do(join_command(joint))
+        until(lambda: "keeps generation 2" in second.run("leader quorum").output, "step 1 is stored", 60)
+        until(lambda: second.run("leader quorum").output.count(": runs generation 2") == 2, "both reload", 60)
+        final = edit_step(first, generation=3, previous=None)
+        assert_refused(second, join_command(final), "web3 runs generation 1")
+        third.do("systemctl stop leader")
+        until(lambda: second.says(join_command(final)), "web3 no longer counts as live", 60)
+        first.do("leader setup")
+        until(lambda: "keeps generation 3" in second.run("leader quorum").output, "step 2 is stored", 60)
+        assert "moves to generation 3" in third.do(join_command(final))
+        assert "stays at generation 3" in second.do(join_command(original))
+        text = second.do(f"cat {CONFIG}")
+        assert "# mine" in text
+        assert tomllib.loads(text)["jobs"] == {"keep_output": True, "on_trouble": ["true"]}
+
+        third.do(f"{WAIT_FOR_LEADER}; systemctl stop leader; rm /etc/leader/*")
+        assert_refused(third, join_command(original), "is outdated")
+
+
+def test_a_server_that_fails_only_as_a_service_fails_the_setup(deb: Path) -> None:
+    """Here the unit may open no socket. The cause is quoted from the journal."""
+    with bare_machines(deb, ADDRESSES[:1]) as (node,):
+        node.write(
+            "/etc/systemd/system/leader-redis.service.d/override.conf",
+            "[Service]\nStandardOutput=journal\nRestrictAddressFamilies=none\n",
+        )
+        node.do(f"{INSTALL}; systemctl start systemd-journald")
+        answer = node.run(f"leader setup {ADDRESSES[0]}")
+        assert answer.code > 0
+        assert "its log ends with: " in answer.complaint, answer

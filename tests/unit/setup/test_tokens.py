@@ -1,0 +1,50 @@
+"""Join tokens: the format, and the forms in which they are pasted."""
+
+import base64
+import json
+import textwrap
+import tomllib
+import zlib
+
+import pytest
+
+from leader.setup.files import CONFIGURATION, PASSWORD, render_configuration
+from leader.setup.tokens import decode_token, encode_token, find_token
+
+TEXT = render_configuration(["rediss://10.0.0.11:7380"], "agent", password=True, certificate=True)
+
+
+@pytest.mark.parametrize("form", ["{}", "\n```text\n{}\n```", "\u201c{}\u201d", "tokeNo: {} bye", "\ufeff{}"])
+@pytest.mark.parametrize("separator", ["", "\r\n> ", "\u200b", "\x1b[0m", "\\n"])
+def test_a_token_survives_pasting(form: str, separator: str) -> None:
+    """With every length of padding removed, in UTF-8 and UTF-16."""
+    for length in range(6):
+        files = {CONFIGURATION: TEXT, PASSWORD: "Zq7%X!"[:length]}
+        pasted = form.format(separator.join(textwrap.wrap(encode_token(files).rstrip("="), 72)))
+        for encoding in ("utf-8", "utf-16"):
+            assert decode_token(pasted.encode(encoding).decode("latin-1")) == files
+
+
+def test_a_token_with_missing_characters_is_rejected() -> None:
+    """Wherever it is cut, and whichever character is lost."""
+    token = encode_token({CONFIGURATION: TEXT}).rstrip("=")
+    for index in range(len(token)):
+        assert find_token(token[:index]) is None
+        assert find_token(token[:index] + token[index + 1 :]) is None
+
+
+@pytest.mark.parametrize(
+    "content", [[], {CONFIGURATION: 1}, {PASSWORD: ""}, {CONFIGURATION: "", "other": ""}]
+)
+def test_unexpected_content_is_rejected(content: object) -> None:
+    """Only texts under the known file names are accepted."""
+    assert (
+        find_token(base64.urlsafe_b64encode(zlib.compress(json.dumps(content).encode(), 9)).decode()) is None
+    )
+
+
+def test_keep_output_is_hidden_from_older_versions() -> None:
+    """They reject unknown keys."""
+    raw = json.loads(zlib.decompress(base64.urlsafe_b64decode(encode_token({CONFIGURATION: TEXT}))))
+    assert tomllib.loads(TEXT)["jobs"] == {"keep_output": True}
+    assert tomllib.loads(raw[CONFIGURATION])["jobs"] == {}
