@@ -1,0 +1,130 @@
+"""The waiting that precedes a step-down: for a due `is-leader` line and, with `--drain`, for running jobs."""
+
+import asyncio
+import contextlib
+from collections.abc import Callable
+from dataclasses import dataclass, field, replace
+from typing import TypeVar
+
+from leader import clock
+from leader.agent.due_windows import POLL_INTERVAL_S, DueWindowMonitor
+from leader.agent.election_driver import ElectionDriver
+from leader.agent.logs import log
+from leader.agent.runs import JobCoordinator
+from leader.agent.shutdown import ShutdownSignal, drain
+from leader.durations import format_duration
+from leader.errors import Refused
+from leader.protocol.events import NS_PER_MS, Instant
+from leader.protocol.handover import DrainBacklog
+from leader.server.peers import PeerCredentials
+from leader.server.source import RunningWork, StepDownRequest
+
+ResultT = TypeVar("ResultT")
+
+
+def running_work(election: str, driver: ElectionDriver, jobs: JobCoordinator) -> RunningWork:
+    """Return the jobs running on this node under its leadership of an election."""
+    count = driver.guards.count(election)
+    is_reconnecting = count == 0 and not driver.guards.are_gone(election)
+    return RunningWork(election, count, tuple(sorted(set(jobs.running(election).values()))), is_reconnecting)
+
+
+@dataclass(frozen=True, slots=True)
+class PendingStepDown:
+    """One step-down request until its hand-over starts. The node leads normally meanwhile."""
+
+    request: StepDownRequest
+    driver: ElectionDriver
+    jobs: JobCoordinator
+    due_windows: DueWindowMonitor
+    shutdown_signal: ShutdownSignal
+    requested_at: Instant = field(default_factory=clock.now_ns)
+
+    async def wait_for_due_lines(self) -> None:
+        """Wait while an `is-leader` line is due, unless the request is forced or has timed out.
+
+        Raises:
+            Refused: the agent is shutting down.
+        """
+        while self._is_line_due():
+            await self._sleep()
+
+    async def drain(self, peer: PeerCredentials, hand_over: Callable[[], ResultT]) -> ResultT:
+        """Wait for the running jobs and for due lines, then hand over.
+
+        Raises:
+            Refused: the drain timed out, the agent is shutting down, or no successor is left.
+        """
+        election = self.request.election
+        fields = {"fields": {"election": election, "uid": peer.uid, "pid": peer.pid}}
+        await self.jobs.refresh()  # includes runs from before a restart
+        backlog = DrainBacklog(self.jobs.running(election))
+
+        async def wait_until(is_drained: Callable[[], bool]) -> None:
+            while not is_drained() or self._is_line_due():
+                if self._has_timed_out and (work := self._remaining_work(backlog)):
+                    raise self._timeout_error(work)
+                await self._sleep()
+
+        log.info("draining: this node hands over when its running jobs have finished", extra=fields)
+        try:
+            result = await drain(
+                election,
+                self.driver.member,
+                has_jobs=lambda: bool(self._remaining_work(backlog)),
+                is_shutting_down=lambda: self.shutdown_signal.plan is not None,
+                wait_until=wait_until,
+                hand_over=hand_over,
+            )
+        except asyncio.CancelledError:
+            log.warning("the drain is cancelled: the command that requested it has exited", extra=fields)
+            raise
+        if result is None:
+            raise self._shutdown_error()
+        return result
+
+    def _remaining_work(self, backlog: DrainBacklog) -> RunningWork:
+        """Return the work that delays the drain, excluding the command that requested it.
+
+        A later run counts while it starts, and for as long as it holds a guard (`--stop-on-loss`), because
+        the hand-over would stop it.
+        """
+        request, election = self.request, self.request.election
+        work, tenure = running_work(election, self.driver, self.jobs), self.driver.electors[election].tenure
+        jobs = backlog.remaining(self.jobs.running(election)) | self.jobs.starting(election)
+        if tenure is not None and tenure.holder.term == request.within_term:
+            if request.within_job:
+                jobs.discard(request.within_job)
+            else:
+                work = replace(work, guarded=max(0, work.guarded - 1))
+        return replace(work, jobs=tuple(sorted(jobs)))
+
+    @property
+    def _has_timed_out(self) -> bool:
+        return clock.now_ns() - self.requested_at >= self.request.timeout_ms * NS_PER_MS
+
+    def _is_line_due(self) -> bool:
+        may_wait = not (self.request.is_forced or self._has_timed_out)
+        return may_wait and self.due_windows.must_wait(self.request.election)
+
+    async def _sleep(self) -> None:
+        """Sleep for one poll interval: guards, runs and claims end in too many places to signal it."""
+        if self.shutdown_signal.plan is not None:
+            raise self._shutdown_error()
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(POLL_INTERVAL_S):
+                await self.shutdown_signal.wait()
+
+    def _timeout_error(self, work: RunningWork) -> Refused:
+        node = self.driver.electors[work.election].settings.node
+        return Refused(
+            f"after {format_duration(self.request.timeout_ms)} the drain is still waiting for {work}; "
+            f"{node} remains the leader of {work.election}; end it, or use a longer --timeout"
+        )
+
+    def _shutdown_error(self) -> Refused:
+        assert self.shutdown_signal.plan is not None
+        return Refused(
+            f"{self.shutdown_signal.plan.reason}, and no longer waits for jobs of {self.request.election}: "
+            "check the leader with `leader status`, and retry if necessary"
+        )

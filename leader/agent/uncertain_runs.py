@@ -1,0 +1,262 @@
+"""Record the `is-leader` lines that were due while no node led. `protocol/uncertain_runs.py` finds them.
+
+Every node that observed the period keeps a report for `leader history`. Only the new leader publishes the
+event, so that the cluster sends one notification.
+"""
+
+import json
+import logging
+from collections import deque
+from collections.abc import Sequence
+from dataclasses import asdict
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from leader import clock
+from leader.agent.election_driver import ElectionDriver
+from leader.agent.event_bus import AgentEvent, AgentEventBus
+from leader.agent.history_recorder import last_renewal, sees_majority
+from leader.agent.inventory import LocalInventory
+from leader.agent.logs import log
+from leader.agent.scheduling import HeartbeatSchedule, run_in_thread
+from leader.config.model import Config
+from leader.files import MAX_STATE_FILE_BYTES, read_limited, replace
+from leader.protocol.calls import LeaseHolder, LeaseRecord, LeaseState
+from leader.protocol.elector import Elector
+from leader.protocol.events import NS_PER_MS
+from leader.protocol.handover import is_leader_lines
+from leader.protocol.inventory import NodeInventory
+from leader.protocol.schedule import MINUTE_MS
+from leader.protocol.uncertain_runs import (
+    MAX_CALL_DELAY_MS,
+    LastKnownLeader,
+    LeaderlessPeriod,
+    LeaderlessPeriodTracker,
+    UncertainRun,
+    UncertainRunReport,
+    find_uncertain_runs,
+)
+
+FILE = "uncertain-runs.json"
+MAX_REPORTS = 100
+MAX_LISTED_JOBS = 20
+MAX_DESCRIBED_JOBS = 3
+
+
+class UncertainRunRecorder:
+    """Observe the elections, and report the `is-leader` lines that may not have run."""
+
+    def __init__(
+        self,
+        config: Config,
+        directory: Path,
+        driver: ElectionDriver,
+        inventory: LocalInventory,
+        event_bus: AgentEventBus,
+    ) -> None:
+        self._node, self._cluster = config.node.name, config.cluster
+        self._path = directory / FILE
+        self._driver = driver
+        self._inventory = inventory
+        self._event_bus = event_bus
+        leaders, reports = _load(self._path, self._cluster)
+        self._reports = deque(reports, maxlen=MAX_REPORTS)
+        self._trackers = {
+            name: LeaderlessPeriodTracker(self._node, config.quorum.held_lease_ms, leaders.get(name))
+            for name in driver.electors
+        }
+        self._pending: deque[tuple[str, LeaderlessPeriod]] = deque(maxlen=MAX_REPORTS)
+        self._reported_until_ms: dict[str, int] = {}
+        self._checked: dict[str, LastKnownLeader] = {}
+        self._checked_inventory: NodeInventory | None = None
+        self._is_reloaded = False
+        self._save_fails = False
+        event_bus.subscribe(self._on_event)
+
+    def reports(self) -> tuple[UncertainRunReport, ...]:
+        """Return the reports, newest first."""
+        return tuple(reversed(self._reports))
+
+    async def run(self, heartbeats: HeartbeatSchedule, *, is_reloaded: bool) -> None:
+        """Observe the elections at each heartbeat until cancelled. A reload interrupts no leadership."""
+        self._is_reloaded = is_reloaded
+        await self._observe_earlier_releases()
+        saving = None
+        is_dirty = False
+        while True:
+            for election in self._trackers:
+                self._observe(election)
+            if self._inventory.current.is_known:
+                is_dirty |= self._report_pending() | self._is_file_outdated()
+            if is_dirty and (saving is None or saving.done()):  # a slow disk must not pause the observation
+                saving, is_dirty = run_in_thread(partial(self._save, self._encode())), False
+            await heartbeats.sleep(heartbeats.interval_ns)
+
+    def close(self) -> None:
+        """Save the state for the next process, if this node has a line to track."""
+        self._report_pending()
+        if is_leader_lines(self._inventory.current):
+            self._save(self._encode())
+
+    # Observations.
+
+    def on_record(self, election: str, record: LeaseRecord) -> None:
+        """Observe a published record of another node, which dates renewals and releases exactly."""
+        if record.holder is None or record.holder.node == self._node:
+            return
+        tracker = self._trackers[election]
+        observe = tracker.on_end if record.state is LeaseState.RELEASED else tracker.on_renewal
+        observe(record.holder.term, clock.wall_ms())
+
+    def _on_event(self, event: AgentEvent) -> None:
+        match event:
+            case {"event": "gained", "election": str(election), "term": int(term), "resumed": bool(resumed)}:
+                tracker, was_down = self._trackers[election], resumed and not self._is_reloaded
+                self._add(election, tracker.on_leading(term, clock.wall_ms(), was_down=was_down))
+            case {"event": "lost", "election": str(election), "term": int(term)}:
+                self._trackers[election].on_end(term, clock.wall_ms())
+            case {"event": "leader-changed", "election": str(election)}:
+                self._observe(election)
+            case {"event": "frozen" | "suspended"}:
+                for tracker in self._trackers.values():
+                    tracker.on_disconnected()
+
+    async def _observe_earlier_releases(self) -> None:
+        electors = self._driver.electors
+        await self._driver.wait_until(
+            lambda: all(sees_majority(elector, clock.now_ns()) for elector in electors.values())
+        )
+        for election, elector in electors.items():
+            for holder in _released_holders(elector):
+                self._trackers[election].on_released_at_start(holder.term, holder.node, clock.wall_ms())
+
+    def _observe(self, election: str) -> None:
+        elector, tracker = self._driver.electors[election], self._trackers[election]
+        now, now_ms = clock.now_ns(), clock.wall_ms()
+        if elector.tenure is not None and elector.leads(now):
+            self._add(election, tracker.on_leading(elector.tenure.holder.term, now_ms))
+        elif not sees_majority(elector, now):
+            tracker.on_disconnected()
+        elif (holder := elector.quorum_tracker.current_holder(now)) is None:
+            for released in _released_holders(elector):
+                tracker.on_end(released.term, now_ms)
+        elif holder.node != self._node:
+            renewed_ms = now_ms - (now - last_renewal(elector, holder)) // NS_PER_MS
+            self._add(election, tracker.on_other_leader(holder.term, holder.node, renewed_ms))
+
+    def _add(self, election: str, period: LeaderlessPeriod | None) -> None:
+        """Queue a period: evaluating it would slow the hand-over, and the first scan may be pending."""
+        if period is not None:
+            self._pending.append((election, period))
+
+    # Reports.
+
+    def _report_pending(self) -> bool:
+        """Report the queued periods in which a line was due, each run once; return whether there was one."""
+        has_reported = False
+        while self._pending:
+            election, period = self._pending.popleft()
+            since_ms = max(period.since_ms, self._reported_until_ms.get(election, 0) + MAX_CALL_DELAY_MS)
+            if runs := find_uncertain_runs(self._inventory.current, election, since_ms, period.until_ms):
+                self._reported_until_ms[election], has_reported = period.until_ms, True
+                self._report(_build_report(election, period, runs), period.term)
+        return has_reported
+
+    def _report(self, report: UncertainRunReport, term: int) -> None:
+        self._reports.append(report)
+        if report.successor == self._node:
+            self._event_bus.publish(
+                "runs-uncertain",
+                "scheduled jobs may not have run",
+                level=logging.WARNING,
+                election=report.election,
+                term=term,
+                since=report.since,
+                until=report.until,
+                previous=report.previous,
+                jobs=",".join(report.jobs),
+                reason=report.message,
+            )
+
+    # The state file.
+
+    def _is_file_outdated(self) -> bool:
+        """Return whether the term has changed or a line was due, checking the schedules once a minute.
+
+        Between two runs, an older time leads to the same reports after a restart, so nothing is written.
+        """
+        inventory, is_outdated = self._inventory.current, False
+        if inventory is not self._checked_inventory:
+            self._checked_inventory, self._checked = inventory, {}
+        for election, tracker in self._trackers.items():
+            last, checked = tracker.last, self._checked.get(election)
+            if last is None or (checked is not None and _progress(last) == _progress(checked)):
+                continue
+            self._checked[election] = last
+            if checked is None or checked.term != last.term:
+                is_outdated |= bool(is_leader_lines(inventory, election))
+            else:
+                is_outdated |= bool(find_uncertain_runs(inventory, election, checked.until_ms, last.until_ms))
+        return is_outdated
+
+    def _encode(self) -> str:
+        leaders = {name: asdict(tracker.last) for name, tracker in self._trackers.items() if tracker.last}
+        reports = [asdict(report) for report in self._reports]
+        return json.dumps({"cluster": self._cluster, "leaders": leaders, "reports": reports})
+
+    def _save(self, text: str) -> None:
+        try:
+            replace(self._path, text, durably=False)
+        except OSError as error:
+            if not self._save_fails:
+                log.warning(
+                    "%s cannot be saved (%s): free up space, or make it writable", self._path, error.strerror
+                )
+            self._save_fails = True
+        else:
+            self._save_fails = False
+
+
+def _progress(leader: LastKnownLeader) -> tuple[int, int]:
+    """Return the term and the last minute whose calls it certainly answered."""
+    return leader.term, (leader.until_ms - MAX_CALL_DELAY_MS) // MINUTE_MS
+
+
+def _released_holders(elector: Elector) -> list[LeaseHolder]:
+    records = (tracker.record for tracker in elector.quorum_tracker.trackers.values())
+    return [r.holder for r in records if r is not None and r.holder and r.state is LeaseState.RELEASED]
+
+
+def _build_report(
+    election: str, period: LeaderlessPeriod, runs: Sequence[UncertainRun]
+) -> UncertainRunReport:
+    since, until = clock.utc_iso(period.since_ms), clock.utc_iso(period.until_ms)
+    lines = ", ".join(f"{run.job} ({run.location})" for run in runs[:MAX_DESCRIBED_JOBS])
+    if len(runs) > MAX_DESCRIBED_JOBS:
+        lines += f" and {len(runs) - MAX_DESCRIBED_JOBS} more"
+    message = (
+        f"{lines} may not have run: {period.previous} was last seen leading {election} at {since}, and "
+        f"{period.successor} led from {until}"
+    )
+    jobs = tuple(run.job for run in runs[:MAX_LISTED_JOBS])
+    return UncertainRunReport(election, since, until, period.previous, period.successor, jobs, message)
+
+
+def _load(path: Path, cluster: str) -> tuple[dict[str, LastKnownLeader], list[UncertainRunReport]]:
+    """Return the saved leaders and reports, or nothing if the file is damaged or of another cluster."""
+    try:
+        saved = json.loads(read_limited(path, MAX_STATE_FILE_BYTES))
+        if saved["cluster"] == cluster:
+            leaders = {name: _decode_leader(values) for name, values in saved["leaders"].items()}
+            return leaders, [UncertainRunReport.from_json(values) for values in saved["reports"]]
+    except FileNotFoundError:
+        pass
+    except (OSError, ValueError, KeyError, TypeError, AttributeError, OverflowError, RecursionError) as error:
+        log.warning("%s cannot be read and is ignored (%s)", path, error)
+    return {}, []
+
+
+def _decode_leader(values: dict[str, Any]) -> LastKnownLeader:
+    until_ms = min(max(0, int(values["until_ms"])), clock.wall_ms())
+    return LastKnownLeader(int(values["term"]), str(values["node"]), until_ms, bool(values["has_ended"]))
