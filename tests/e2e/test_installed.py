@@ -53,6 +53,18 @@ def test_it_works_in_a_path_with_blanks_and_behind_links(programs: Path, tmp_pat
         assert "no agent has a socket at" in complaint
 
 
+def test_crontab_shell_works_in_a_path_with_spaces(programs: Path, tmp_path: Path) -> None:
+    """Directly and through a link, `leader-once` receives the line unchanged."""
+    link = tmp_path / "leader-once"
+    link.symlink_to(programs / "leader-once")
+    leases = tmp_path / "leader.sock.leases"
+    leases.mkdir()
+    write(leases, good_words())
+    environment = {"LEADER_SOCKET": str(tmp_path / "leader.sock"), "PATH": str(programs)}
+    for command in (programs / "leader-once", link):
+        assert said(command, "-c", "leader is-leader && echo 'a  b'", **environment) == (0, "a  b\n", "")
+
+
 def test_the_process_is_called_by_its_name(programs: Path, tmp_path: Path) -> None:
     """`pgrep -x leader`, `ps -C leader` and `killall leader` find what runs in Python, too."""
     place = str(tmp_path / "s")
