@@ -12,7 +12,7 @@ from common import PACKAGING, PREFIX, maintainer, run, source_date
 from version import PROJECT, build_version
 
 COMMANDS = ("leader", "leader-once")
-UNIT_SUFFIXES = (".service", ".path", ".timer")
+UNIT_SUFFIXES = (".service", ".socket")
 ZSH_DIRECTORIES = {"deb": "vendor-completions", "rpm": "site-functions"}
 GUIDE = (
     *("README.md", "leader/*.md", "leader/manual/**/*.md", "leader/manual/pictures/*.svg"),

@@ -41,6 +41,7 @@ agent_pid() {
 reload_agent() {
     if has_systemd; then
         systemctl --quiet is-active leader.service || return 0
+        systemctl start leader-scan.socket || true # a reload does not start the units in Wants=
         control_units reload leader.service ||
             echo "leader: the agent still runs the previous version; fix the errors from 'leader config check', then: systemctl reload leader" >&2
     elif pid=$(agent_pid); then
@@ -54,8 +55,8 @@ start_services() {
     for link in leader-redis.service leader.service /etc/systemd/system/*.wants/leader-contend@*.service; do
         unit=${link##*/}
         case $unit in *'*'*) continue ;; esac
-        # Starting an active unit starts the units that it wants, such as the crontab scanner.
-        if systemctl --quiet is-enabled "$unit" || systemctl --quiet is-active "$unit"; then
+        ! systemctl --quiet is-active "$unit" || continue
+        if systemctl --quiet is-enabled "$unit"; then
             control_units start "$unit" || echo "leader: $unit did not start; see: journalctl -u $unit" >&2
         elif [ "$unit" = leader.service ]; then
             echo "leader: the agent is configured but not enabled; to start it, run: leader setup" >&2
@@ -75,7 +76,7 @@ finish_installation() {
 
 # Also needed before a change of version, because an older package may not have these units.
 stop_scanner() {
-    ! has_systemd || systemctl stop 'leader-scan.*' || true
+    ! has_systemd || systemctl stop 'leader-scan*' || true
 }
 
 stop_services() {

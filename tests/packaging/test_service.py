@@ -68,6 +68,23 @@ def test_a_broken_configuration_is_not_tried_again_and_again(node: Machine) -> N
     node.do("systemctl reset-failed leader")
 
 
+@pytest.mark.needs("cron")
+def test_failing_agent_does_not_block_cron(node: Machine) -> None:
+    """Cron is ordered after the agent, but starts even if the agent keeps crashing."""
+    configure(node)
+    drop_in(node, "ExecStartPre=/bin/false")
+    node.write("/etc/systemd/system/boot.target", "[Unit]\nWants=leader.service cron.service\n")
+    node.do(
+        "rm -rf /etc/crontab /etc/cron.d/* /var/spool/cron/crontabs/*; systemctl start --no-block boot.target"
+    )
+    try:
+        assert "leader.service" in node.shown("cron", "After").split()
+        until(lambda: node.says("systemctl is-active cron"), "cron starts")
+    finally:
+        node.do("systemctl stop leader cron")
+        drop_in(node, "")
+
+
 def test_started_service_is_ready_when_its_socket_answers(node: Machine) -> None:
     """Type=notify: `systemctl start` returns then, and tells who the agent is."""
     configure(node)
