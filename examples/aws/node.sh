@@ -9,13 +9,13 @@
 set -eu
 export DEBIAN_FRONTEND=noninteractive AWS_DEFAULT_REGION=eu-west-1
 apt-get update
-apt-get install -y awscli curl
+apt-get install -y awscli cron curl
 aws s3 cp s3://my-bucket/leader.deb /root/leader.deb
 apt-get install -y /root/leader.deb
 
 cat >/usr/local/sbin/leader-metadata <<'END'
 #!/bin/sh
-# What the metadata service of this machine says under a path; exits 22 if there is nothing.
+# Prints an instance metadata value; exits 22 if it does not exist.
 set -eu
 service=http://169.254.169.254/latest
 token=$(curl -fsS -m 5 -X PUT -H 'X-aws-ec2-metadata-token-ttl-seconds: 60' "$service/api/token")
@@ -30,12 +30,12 @@ until notice=$(leader-metadata spot/instance-action); do
     sleep 5
 done
 echo "hands over: $notice"
-# Jobs have a minute to end, and are stopped then, if they run under the leadership. It is refused where this node does
-# not lead, and until another one is able to.
+# Guarded jobs get a minute to finish, and are then stopped. A step-down fails on a follower, and while no other
+# node can lead.
 until leader step-down --drain --timeout 60s || leader step-down || ! leader is-leader; do
     sleep 5
 done
-# Nor is this node to lead again. An instance that is only stopped comes back, and is then free to.
+# Do not lead again for now. The pause expires, because a stopped instance may be started again.
 leader pause --for 10m --reason "this spot instance is to be taken away"
 END
 chmod 755 /usr/local/sbin/leader-metadata /usr/local/sbin/leader-spot

@@ -11,13 +11,12 @@ export DEBIAN_FRONTEND=noninteractive AWS_DEFAULT_REGION=eu-west-1
 apt-get update
 apt-get install -y awscli redis-server
 password=$(aws ssm get-parameter --name /leader/password --with-decryption --query Parameter.Value --output text)
-# Redis takes the hash as well, which has no sign that the file would have to quote.
+# Unlike the password, its hash needs no quoting in redis.conf.
 hash=$(printf %s "$password" | sha256sum | cut -d ' ' -f 1)
 
 cat >>/etc/redis/redis.conf <<END
 bind *
 maxmemory-policy noeviction
-appendonly yes
 user default off resetpass
 user agent on #$hash resetkeys ~leader:prod:* resetchannels &leader:prod:* -@all +evalsha +script|load +hget +hmget +hset +hdel +hgetall +hlen +hexists +del +info +time +publish +subscribe +ping +select +client|setname
 END
