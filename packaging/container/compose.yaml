@@ -1,4 +1,4 @@
-# Five instances and three nodes, to try it on one machine; in earnest each instance is on a machine of its own.
+# Five Redis servers and three nodes, for a trial on one machine. In production, each server needs its own machine.
 #   docker compose -f packaging/container/compose.yaml up --build --detach
 #   docker compose -f packaging/container/compose.yaml exec a leader status
 # A node's crontab on the host asks its own agent:
@@ -10,13 +10,13 @@ x-node: &node
     context: ../..
     dockerfile: packaging/container/Dockerfile
   image: leader
-  # An agent that was stopped in order has not failed, and is to be there after a reboot, too.
+  # Also restarts after a reboot, when the agent has exited cleanly.
   restart: unless-stopped
   init: true
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
-  # It hands over, and waits for jobs and hooks: let this be longer than each of them may take.
+  # Must exceed the time that jobs and hooks need to finish during a hand-over.
   stop_grace_period: 60s
 
 x-environment: &environment
@@ -28,7 +28,7 @@ x-instance: &instance
   image: redis:7-alpine
   restart: always
   read_only: true
-  # Nothing that it keeps is needed after a restart.
+  # The servers need no persistence.
   command: [redis-server, --save, "", --dir, /tmp]
   tmpfs: [/tmp]
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.installed import made_once
+from tests.e2e.installed import made_once, run
 from tests.support.node import PROJECT
 
 VARIABLE = "LEADER_TEST_PACKAGES"
@@ -28,3 +28,10 @@ def build(kind: str, directory: Path, *options: str) -> Path:
     done = subprocess.run(command, cwd=PROJECT, capture_output=True, text=True, timeout=300, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
     return Path(done.stdout.strip().splitlines()[-1])
+
+
+def download_locked_wheels(directory: Path) -> None:
+    """Download the locked wheels for the system's Python, since test machines have no package index."""
+    locks = [f"--requirement=packaging/lock/{name}.txt" for name in ("build", "runtime")]
+    pip = [sys.executable, "-m", "pip", "--python", "/usr/bin/python3"]
+    run([*pip, "download", "--quiet", "--no-deps", "--dest", str(directory), *locks])

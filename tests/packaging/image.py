@@ -7,13 +7,12 @@ with; each service becomes a unit of systemd with the same user, environment, vo
 import json
 import re
 import shutil
-import subprocess
-import sys
 from dataclasses import dataclass, field
 from typing import Any
 
 import yaml
 
+from tests.packaging.built import download_locked_wheels
 from tests.packaging.machine import SHARED, Machine
 from tests.support.node import PROJECT
 
@@ -59,7 +58,7 @@ def instructions() -> list[tuple[str, str]]:
 def build(booted: Machine) -> Image:
     """Carry out each step on the machine."""
     copy_context(booted)
-    fetch_wheels(booted)
+    download_locked_wheels(booted.shared / "wheels")
     booted.do("mkdir -p /usr/local/bin; ln -sf /usr/bin/python3 /usr/local/bin/python")
     image = Image()
     for step, rest in instructions():
@@ -74,17 +73,6 @@ def copy_context(booted: Machine) -> None:
             source, target = PROJECT / line[1:], booted.shared / "context" / line[1:]
             target.parent.mkdir(parents=True, exist_ok=True)
             (shutil.copytree if source.is_dir() else shutil.copy)(source, target)
-
-
-def fetch_wheels(booted: Machine) -> None:
-    """Fetch what pip would fetch, for the machine has no network but its own."""
-    pip = [sys.executable, "-m", "pip", "--python", "/usr/bin/python3", "--quiet", "wheel"]
-    wheels = str(booted.shared / "wheels")
-    found = ["--find-links", str(PROJECT / "build/wheels"), "--wheel-dir", wheels]
-    done = subprocess.run(
-        [*pip, *found, str(PROJECT), "hatchling"], capture_output=True, text=True, check=False
-    )
-    assert done.returncode == 0, done.stderr
 
 
 def carry_out(booted: Machine, image: Image, step: str, rest: str) -> None:
