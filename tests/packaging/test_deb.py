@@ -123,29 +123,29 @@ def test_package_copes_without_systemd(fresh: Machine) -> None:
 
 
 @pytest.fixture(scope="module")
-def smallest(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The package, packed as small as can be."""
-    return build("deb", tmp_path_factory.mktemp("smallest"), "--compression", "xz")
+def rebuilt(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """A second build of the package, with compression."""
+    return build("deb", tmp_path_factory.mktemp("rebuilt"), "--compression", "gzip")
 
 
 @pytest.mark.slow
-@pytest.mark.xdist_group("packages-smallest")
-def test_one_source_makes_one_package(deb: Path, smallest: Path) -> None:
+@pytest.mark.xdist_group("packages-rebuilt")
+def test_one_source_makes_one_package(deb: Path, rebuilt: Path) -> None:
     """Built twice, it is the same to the byte, however it is packed."""
     for part in ("--ctrl-tarfile", "--fsys-tarfile"):
         first, second = (
             subprocess.run(["dpkg-deb", part, str(package)], check=True, capture_output=True).stdout
-            for package in (deb, smallest)
+            for package in (deb, rebuilt)
         )
         assert first == second
 
 
 @pytest.mark.slow
-@pytest.mark.xdist_group("packages-smallest")
+@pytest.mark.xdist_group("packages-rebuilt")
 @pytest.mark.needs("lintian")
-def test_lintian_finds_no_error(smallest: Path) -> None:
+def test_lintian_finds_no_error(rebuilt: Path) -> None:
     """Beside those that the package itself says why it has them."""
-    command = ["lintian", "--fail-on", "error", "--allow-root", str(smallest)]
+    command = ["lintian", "--fail-on", "error", "--allow-root", str(rebuilt)]
     checked = subprocess.run(command, capture_output=True, text=True, timeout=240, check=False)
     assert checked.returncode == 0, checked.stdout + checked.stderr
 

@@ -1,0 +1,138 @@
+"""Reinstalling, upgrading and downgrading leave the services running, or say what to do."""
+
+import shutil
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from leader import __version__
+from tests.packaging.installed import FILE, INSTALLER, term
+from tests.packaging.machine import SHARED, Machine, machine
+from tests.packaging.released import VERSION, build_released_deb
+from tests.support.polling import until
+
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.needs("root", "systemctl", "unshare", "nsenter", "ip", "cron", "rpmbuild", "redis-server"),
+    pytest.mark.timeout(400),
+]
+UNITS = ("leader", "leader-redis", "leader-scan.socket", "leader-contend@default")
+REMOVE = {".deb": "dpkg --remove leader", ".rpm": "rpm --erase leader"}
+GUARDED = {
+    "/etc/cron.d/report": "0 0 1 1 * root /usr/bin/leader is-leader && report --key=s3cret\n",
+    "/etc/cron.daily/backup": "#!/bin/sh\nleader once backup -- true\n",
+    "/var/spool/cron/crontabs/nobody": "SHELL=/usr/bin/leader-once\n0 0 1 1 * true\n",
+}
+UNGUARDED = {
+    "/etc/cron.d/other": " # 0 0 1 1 * root leader is-leader && true\n0 0 1 1 * root teamleader run\n"
+}
+
+
+@pytest.fixture
+def host() -> Iterator[Machine]:
+    """A machine with an address, and without the package or any crontab."""
+    with machine() as booted:
+        booted.do("ip address add 10.0.0.11/32 dev lo; rm -f /etc/*crontab /etc/cron.*/* /var/spool/cron/*/*")
+        yield booted
+
+
+@pytest.fixture(params=["deb", "rpm"])
+def package(request: pytest.FixtureRequest) -> Path:
+    """Each kind of package."""
+    return request.getfixturevalue(request.param)
+
+
+def install(host: Machine, package: Path) -> str:
+    """Install a package and return all output."""
+    shutil.copy(package, host.shared)
+    return host.do(f"{INSTALLER[package.suffix]} {SHARED}/{package.name} 2>&1", within_s=180)
+
+
+def active_units(host: Machine) -> tuple[str, ...]:
+    """Return those of UNITS that are running."""
+    return tuple(unit for unit in UNITS if host.shown(unit, "ActiveState") == "active")
+
+
+def wait_for_leader(host: Machine, version: str = __version__) -> None:
+    """Wait until an agent of that version leads."""
+    running = f"grep version= /var/log/leader.log | tail -1 | grep -F version={version}"
+    until(lambda: host.says(f"{running} && leader is-leader"), f"version {version} leads")
+
+
+def test_reinstallation_restores_enabled_services(host: Machine, package: Path) -> None:
+    """Disabled services stay stopped, and the output says how to start the agent."""
+    assert "leader setup --help" in install(host, package)
+    host.do("leader setup 10.0.0.11 && systemctl enable --now leader-contend@default")
+    assert "leader: warning" not in host.do(f"{REMOVE[package.suffix]} 2>&1")
+    assert active_units(host) == ()
+
+    assert "leader: " not in install(host, package)
+    assert active_units(host) == UNITS
+    wait_for_leader(host)
+
+    host.do(f"systemctl disable leader leader-redis leader-contend@default && {REMOVE[package.suffix]}")
+    assert "run: leader setup" in install(host, package)
+    assert active_units(host) == ()
+    host.do("leader setup")
+    wait_for_leader(host)
+
+
+def test_removal_names_guarded_crontabs(host: Machine, package: Path) -> None:
+    """It neither prints their lines nor changes them."""
+    install(host, package)
+    for path, text in (GUARDED | UNGUARDED).items():
+        host.write(path, text)
+    output = host.do(REMOVE[package.suffix].replace("--remove", "--purge") + " 2>&1")
+    assert "will not run on this machine" in output
+    assert [line.strip() for line in output.splitlines() if line.startswith("  /")] == list(GUARDED)
+    assert "s3cret" not in output
+    assert host.do(f"cat {' '.join(GUARDED)}") == "".join(GUARDED.values()).strip()
+
+
+def test_upgrade_from_the_last_release_and_back(host: Machine, deb: Path, tmp_path: Path) -> None:
+    """The term and the Redis server survive both ways, also with a key that the release does not know."""
+    released = build_released_deb(deb, tmp_path)
+    install(host, released)
+    host.do("leader setup 10.0.0.11 && systemctl enable --now leader-contend@default")
+    wait_for_leader(host, VERSION)
+    before = term(host), host.shown("leader-redis", "MainPID")
+
+    for package, version in ((deb, __version__), (released, VERSION), (deb, __version__)):
+        assert ("leader: " in install(host, package)) == (package == released)
+        wait_for_leader(host, version)
+        assert (term(host), host.shown("leader-redis", "MainPID")) == before
+        assert host.do("systemctl --failed --no-legend") == ""
+        if package == deb:
+            assert active_units(host) == UNITS
+
+    host.do(f"printf '[jobs]\\nkeep_output = true\\n' >> {FILE}")
+    assert "run 'leader config check', remove any keys" in install(host, released)
+    assert host.says("leader is-leader")
+    assert "keep_output" in host.run("leader config check").complaint
+    host.do(f"sed -i /keep_output/d {FILE}; systemctl reload leader")
+    wait_for_leader(host, VERSION)
+    assert term(host) == before[0]
+
+    install(host, deb)
+    host.do("dpkg --purge leader")
+    assert host.do("find /etc/systemd /etc /run /var/lib /usr/lib -maxdepth 3 -name 'leader*'") == ""
+
+
+@pytest.mark.parametrize(
+    ("name", "change"),
+    [
+        ("cron", "dpkg --remove --force-depends cron"),
+        ("procps", "dpkg --remove --force-depends procps"),
+        (
+            "redis-tools",
+            "sed -i '/^Package: redis-tools$/,/^$/s/^Version.*/Version: 5:6.0.16-1/' /var/lib/dpkg/status",
+        ),
+    ],
+    ids=["no-cron", "no-procps", "old-redis"],
+)
+def test_dpkg_enforces_the_dependencies(host: Machine, deb: Path, name: str, change: str) -> None:
+    """The package is not configured without cron, procps and a recent server."""
+    host.do(change)
+    shutil.copy(deb, host.shared)
+    assert f"leader depends on {name}" in host.run(f"dpkg --install {SHARED}/{deb.name}").complaint
