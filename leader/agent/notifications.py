@@ -109,7 +109,8 @@ def format_line(notification: JobNotification) -> str:
         if notification.runs > 1
         else ""
     )
-    return f"{format_outcome(notification)}{frequency}: leader jobs {notification.run.job}"
+    separator = "-- " if notification.run.job.startswith("-") else ""
+    return f"{format_outcome(notification)}{frequency}: leader jobs {separator}{notification.run.job}"
 
 
 def format_text(notifications: Sequence[JobNotification]) -> str:

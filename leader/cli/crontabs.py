@@ -15,6 +15,7 @@ from typing import Any
 
 import typer
 
+from leader.agent.cron_process import CronMonitor, has_unknown_scheduler
 from leader.cli.app import build, format_usage_error
 from leader.cli.control import parse_duration_option
 from leader.cli.host_facts import listener_credentials
@@ -25,7 +26,7 @@ from leader.cron.guarded_lines import GuardArguments
 from leader.cron.host import local_host
 from leader.cron.parser import CronHost
 from leader.cron.resolve import resolve_call
-from leader.doctor import DoctorFinding
+from leader.doctor import DoctorFinding, FindingSeverity
 from leader.doctor.crontab import check_file
 from leader.errors import UsageError
 from leader.paths import choose_client_socket
@@ -50,6 +51,27 @@ def check_crontabs(paths: Iterable[str], config: Config | None, socket: str) -> 
     host = doctor_host(config, socket)
     elections = tuple(config.elections) if config else ()
     return [finding for path in paths for finding in check_file(path, elections, host)]
+
+
+def check_installed_crontabs(paths: Iterable[str], config: Config | None, socket: str) -> list[DoctorFinding]:
+    """Check this machine's crontabs and its cron daemon; a file that cannot be checked is a finding."""
+    is_stopped = CronMonitor().is_running() is False and not has_unknown_scheduler()
+    host = replace(doctor_host(config, socket), is_cron_stopped=is_stopped)
+    findings = []
+    for path in paths:
+        try:
+            findings += check_file(path, config.elections if config else (), host)
+        except UsageError as error:
+            summary, remedy = (
+                str(error).rpartition(": ")[0],
+                "make it readable, or split it into smaller files",
+            )
+            findings.append(
+                DoctorFinding(
+                    FindingSeverity.WARNING, "crontab-unreadable", summary, "it was not checked", remedy
+                )
+            )
+    return findings
 
 
 def doctor_host(config: Config | None = None, socket: str = "") -> CronHost:

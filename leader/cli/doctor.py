@@ -17,7 +17,7 @@ import typer
 from leader import __version__
 from leader.cli.config import as_service_user
 from leader.cli.control import SocketOption, make_client, parse_duration_option
-from leader.cli.crontabs import check_crontabs
+from leader.cli.crontabs import check_crontabs, check_installed_crontabs
 from leader.cli.host_facts import collect_agent_facts, collect_host_facts, listener_credentials
 from leader.cli.output import show, show_json
 from leader.clock import MILLISECOND_NS, wall_ms
@@ -25,7 +25,7 @@ from leader.config.keys import VARIABLES
 from leader.config.load import configuration_path, load
 from leader.config.model import Config, WatchdogMode
 from leader.config.rules import describe_current_user
-from leader.cron.host import find_crontabs
+from leader.cron.crontab_file import find_crontabs
 from leader.doctor import DoctorFinding, FindingSeverity, instances, needs_attention, nodes, this_node
 from leader.errors import ConfigurationError, UsageError
 from leader.instances.error_replies import RedisProblemKind
@@ -125,7 +125,8 @@ def doctor(
     if loaded is not None and sys.stderr.isatty():
         seconds = math.ceil(loaded.quorum.held_lease_ms * WATCHED_LEASES / 1000)
         print(f"Watching the Redis servers and the other nodes for {seconds} s …", file=sys.stderr)
-    found += check_crontabs(paths, loaded, socket)
+    check = check_crontabs if crontabs else check_installed_crontabs
+    found += check(paths, loaded, socket)
     checked = ["the agent", "this machine", *checked]
     if loaded is not None:
         findings, cluster_facts = asyncio.run(check_cluster(loaded, timeout_ms))

@@ -1,6 +1,7 @@
-"""Read and decode a crontab file, and infer its format and owner from its path."""
+"""Find, read and decode crontab files, and infer their format and owner from their paths."""
 
 import codecs
+import contextlib
 import os
 import re
 import sys
@@ -9,8 +10,8 @@ from dataclasses import replace
 from pathlib import Path
 
 from leader.cron.dialects import ANACRON, CronDialect
-from leader.cron.host import MAX_CRONTAB_BYTES
-from leader.cron.parser import CronHost, ParsedCrontab
+from leader.cron.host import DIRECTORIES, FILES, MAX_CRONTAB_BYTES, local_host
+from leader.cron.parser import MENTIONS_LEADER, CronHost, ParsedCrontab
 from leader.cron.syntax import parse_crontab
 from leader.errors import UsageError
 
@@ -19,6 +20,30 @@ UTF16_MARKS = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 BACKUP_NAME = re.compile(
     r"^[.#]|~$|\.(?:bak|backup|old|orig|save|swp|tmp|off|disabled?|dpkg-\w+|ucf-\w+|rpm\w+)(?:[\d._-]*)$"
 )
+
+
+def find_crontabs(root: Path = Path("/")) -> list[str]:
+    """Return the readable crontabs that mention `leader`, including misnamed ones but not backups."""
+    host = local_host()
+    files = [root / file for file in FILES]
+    for directory in (root / directory for directory in DIRECTORIES):
+        with contextlib.suppress(OSError):
+            entries = sorted(directory.iterdir())
+            if directory.name == "cron.d":
+                files += [file for file in entries if not is_backup(file.name, host.cron)]
+            else:
+                files += [file for file in entries if host.is_user(file.name)]
+    return [str(file) for file in files if _mentions_leader(file)]
+
+
+def _mentions_leader(path: Path) -> bool:
+    """Return whether a regular file mentions `leader` outside comment lines."""
+    with contextlib.suppress(OSError):
+        if path.is_file():
+            with path.open("rb") as file:
+                lines = decode_crontab(file.read(MAX_CRONTAB_BYTES)).split("\n")
+            return any(MENTIONS_LEADER.search(line) for line in lines if not line.lstrip().startswith("#"))
+    return False
 
 
 def is_backup(path: str, cron: CronDialect) -> bool:

@@ -36,6 +36,9 @@ ARGUMENT_START = re.compile(r"-|\d*[<>]|[&|;]")
 ONCE_SHELL = "leader-once"
 """The program that, as SHELL, guards all lines below it."""
 
+MENTIONS_LEADER = re.compile(r"(?<![\w.-])leader(?:[-_]on\w*)?(?![\w./@-])")
+"""Finds the program names and typos of leader-once, but not directories or mail addresses."""
+
 MENTIONS_GUARD = re.compile(r"\bleader(?:-once -c| is-leader| once| run)\b")
 """Finds guards in places that are not parsed, such as `$(…)`."""
 
@@ -85,6 +88,8 @@ class CronHost:
     socket: str = ""
     """The socket of this machine's agent, if exactly one is running."""
     sh_is_dash: bool = True
+    is_cron_stopped: bool = False
+    """Whether the crontabs are installed, and no cron daemon is running."""
     skipped_minutes: range = range(0)
     """The minutes of the day that the next change to summer time skips."""
 
@@ -145,7 +150,7 @@ class CrontabLine:
         """Whether the line has a leadership guard, even a broken one."""
         names = {call.name for _, call in self.calls if call.name in GUARDS or not call.is_known}
         is_intended = self.shell == ONCE_SHELL or MENTIONS_GUARD.search(self.entry.line, self.entry.start)
-        return bool(names) or bool(is_intended) or (not self.script and "leader" in self.entry.line)
+        return bool(names or is_intended or (not self.script and MENTIONS_LEADER.search(self.entry.line)))
 
     @cached_property
     def once_jobs(self) -> list[GuardArguments]:
@@ -186,7 +191,7 @@ class ParsedCrontab:
     def uses_leader(self) -> bool:
         """Whether the crontab uses `leader`, even in an invalid line."""
         others = [line.line for line in self.crontab.invalid] + [line.line for line in self.crontab.settings]
-        mentions = any("leader" in line for line in others)
+        mentions = any(map(MENTIONS_LEADER.search, others))
         return bool(self.calling or self.guarded) or mentions
 
     @cached_property

@@ -5,7 +5,7 @@ import stat
 from collections.abc import Iterator
 from pathlib import PurePath
 
-from leader.cron.dialects import FIELDS, WHITESPACE
+from leader.cron.dialects import ANACRON, FIELDS, SYSTEMD, WHITESPACE
 from leader.cron.parser import PASTED_CHARACTER, PASTED_CHARACTERS, ParsedCrontab
 from leader.cron.shell_parser import TextEdit
 from leader.doctor.cron_problem import CRITICAL, WARNING, CrontabProblem
@@ -13,6 +13,14 @@ from leader.sanitize import NAME_CHARACTERS
 
 PORTABLE_FIELD = re.compile(r"[\w*,/-]*")
 """The schedule field syntax that every cron supports."""
+
+
+def check_daemon(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+    """Report a guarded crontab on a machine whose cron is not running."""
+    if crontab.host.is_cron_stopped and crontab.guarded and crontab.host.cron not in (ANACRON, SYSTEMD):
+        summary, impact = "no cron daemon is running", "its jobs run nowhere while this node leads"
+        remedy = "install and start cron: systemctl enable --now cron (or crond)"
+        yield CrontabProblem(CRITICAL, "crontab-no-cron", 0, summary, impact, remedy)
 
 
 def check_file_name(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
@@ -222,6 +230,7 @@ def check_extra_user(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
 
 
 RULES = (
+    check_daemon,
     check_file_name,
     check_permissions,
     check_spool_permissions,

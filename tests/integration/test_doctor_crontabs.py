@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from leader.cli.crontabs import doctor_host
+from leader.cron.crontab_file import find_crontabs
 from leader.cron.dialects import BUSYBOX as BUSYBOXS
 from leader.cron.dialects import (
     DEBIAN,
@@ -19,7 +20,6 @@ from leader.cron.dialects import (
     parse_schedule,
     uses_lsb_names,
 )
-from leader.cron.host import find_crontabs
 from leader.cron.parser import CronHost
 from leader.doctor.crontab import check_file, check_text
 from tests.support.agents import Cluster, Settings, quorum_of, short_directory

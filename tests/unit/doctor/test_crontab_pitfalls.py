@@ -76,6 +76,7 @@ def test_pitfall_is_reported(text: str, expected: str) -> None:
     "text",
     [
         ONCE,
+        "MAILTO=leader@example.org\nPATH=/opt/leader/bin:$PATH\n" + JOB,
         BASH + JOB + ONCE + JOB,
         ONCE + JOB + BASH + EVERY + "leader is-leader && job",
         ONCE + "LEADER_" + BASH + EVERY + "source x && job &>/dev/null",
