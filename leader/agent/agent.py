@@ -19,6 +19,7 @@ from leader import clock
 from leader.agent.api_backend import AgentApiBackend, AgentComponents
 from leader.agent.cluster_inventory import ClusterInventory
 from leader.agent.control import ControlledComponents, OperatorCommandHandler
+from leader.agent.due_windows import DueWindowMonitor
 from leader.agent.election_driver import ElectionDriver
 from leader.agent.eligibility import ElectionEligibility
 from leader.agent.event_bus import AgentEventBus
@@ -52,6 +53,7 @@ from leader.agent.scheduling import HeartbeatSchedule
 from leader.agent.shutdown import JobGuardRegistry, ShutdownPlan, ShutdownSignal, shut_down
 from leader.agent.stalls import DetectedStall, StallDetector
 from leader.agent.store import LeaseHolderStore, TermStore, boot_id, directory_id, machine_id
+from leader.agent.uncertain_runs import UncertainRunRecorder
 from leader.agent.watchdog import WatchdogContext, WatchdogController, configured_device
 from leader.config.model import Config
 from leader.errors import ConfigurationError
@@ -150,6 +152,10 @@ class Agent:
         self._jobs = self._make_jobs(instances, context)
         self._jobs.refresh_listeners.append(self.records.request_sync)
         self._notifications = NotificationSender(config.jobs.on_trouble, environment, self._jobs.led_jobs)
+        self._due_windows = DueWindowMonitor(self.driver, self.inventory)
+        self.uncertain_runs = UncertainRunRecorder(
+            config, directories.state, self.driver, self.inventory, self.event_bus
+        )
         self._controller = self._make_controller(PauseStore(directories.state))
         self._watchdog = self._make_watchdog()
         self._other_clusters = OtherClusterDetector(
@@ -165,6 +171,7 @@ class Agent:
                 self._jobs,
                 self.event_bus,
                 self.history,
+                self.uncertain_runs,
                 self._controller,
                 self._other_clusters,
                 self.inventories,
@@ -209,7 +216,6 @@ class Agent:
             ),
             ClusterStateCallbacks(
                 self._holder,
-                self._is_draining,
                 self._responding_instances,
                 self._recreated_records,
                 self._alive_nodes,
@@ -232,6 +238,8 @@ class Agent:
             self._lease_ns,
             self._handovers.announce,
             self.shutdown_signal,
+            self._due_windows,
+            self.config.quorum.voters(),
         )
         return OperatorCommandHandler(components, pauses)
 
@@ -325,6 +333,9 @@ class Agent:
             tasks.append(group.create_task(self._stall_detector.run(), name="stalls"))
             tasks.append(group.create_task(self._history_file.run(), name="history"))
             tasks.append(group.create_task(self._other_clusters.run(), name="other clusters"))
+            tasks.append(group.create_task(self._due_windows.run(self.heartbeats), name="due windows"))
+            recording = self.uncertain_runs.run(self.heartbeats, is_reloaded=is_reloaded)
+            tasks.append(group.create_task(recording, name="uncertain runs"))
             self.driver.start(self.workers)
             if self._watchdog is not None:
                 self._watchdog.start()
@@ -344,6 +355,7 @@ class Agent:
             self._jobs.stop()  # a reloading leader claims ticks up to here, since no other node would
             await drain_clients()
 
+        await self._due_windows.wait(self.driver.electors.keys() - plan.kept_elections)
         self.driver.flush_terms()
         electors = self.driver.electors
         was_leader = any(elector.tenure is not None for elector in electors.values())
@@ -369,6 +381,7 @@ class Agent:
         self._record_batcher.close()
         self._history_recorder.close()
         self._history_file.close()
+        self.uncertain_runs.close()
         for worker in self.workers.values():
             await worker.instance.close()
 
@@ -400,6 +413,7 @@ class Agent:
         )
         for _, notification in notifications:
             self._history_recorder.on_record(notification.election, notification.record)
+            self.uncertain_runs.on_record(notification.election, notification.record)
 
     def _pause_subscriptions(self) -> None:
         """Pause all Pub/Sub subscriptions briefly while another node takes over."""
@@ -446,13 +460,13 @@ class Agent:
         self._duplicate_check_deadline = 0
         log.warning("%s: they have one vote together, so list each server once", message)
 
-    async def _forget(self, node: str) -> dict[str, str]:
+    async def _forget(self, node: str, age_ms: int) -> dict[str, str]:
         """Remove a node from every Redis server's registry; return error messages by server name."""
         timeout_ns = self._lease_ns // 10
         failures = {}
         for name, worker in self.workers.items():
             try:
-                await worker.instance.forget(node, timeout_ns)
+                await worker.instance.forget(node, timeout_ns, age_ms)
             except (NoReplyError, IneligibleServerError) as error:
                 failures[name] = error.problem.message
         return failures
@@ -464,9 +478,6 @@ class Agent:
         elector = self.driver.electors.get(election)
         leads = elector is not None and elector.leads(clock.now_ns())
         return elector.tenure.holder if leads and elector and elector.tenure else None
-
-    def _is_draining(self, election: str) -> bool:
-        return self._controller.is_draining(election)
 
     def _responding_instances(self) -> frozenset[str]:
         return frozenset(worker.name for worker in responding_workers(self.workers, clock.now_ns()))

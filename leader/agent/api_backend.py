@@ -22,6 +22,7 @@ from leader.agent.membership import NodeRegistry, OtherClusterDetector
 from leader.agent.notifications import NotificationSender
 from leader.agent.reload_check import describe_running_quorum
 from leader.agent.runs import JobCoordinator
+from leader.agent.uncertain_runs import UncertainRunRecorder
 from leader.config.model import Config
 from leader.protocol.events import NS_PER_MS, Instant
 from leader.protocol.gap import MAX_CLOCK_LAG_MS
@@ -30,6 +31,7 @@ from leader.protocol.reload_policy import RunningQuorum
 from leader.protocol.runs import RunRecord
 from leader.protocol.snapshot import AgentView, HistoryView, JobView, LeadershipStatus
 from leader.protocol.tick_claim import ClaimRequest, TickClaimer
+from leader.protocol.uncertain_runs import UncertainRunReport
 from leader.server.peers import PeerCredentials, claim_denial_reason, control_denial_reason
 from leader.server.source import INCIDENTS, AgentCounters, AgentIdentity, OperatorControl
 
@@ -46,6 +48,7 @@ class AgentComponents:
     jobs: JobCoordinator
     event_bus: AgentEventBus
     history: LeadershipHistory
+    uncertain_runs: UncertainRunRecorder
     controller: OperatorCommandHandler
     other_clusters: OtherClusterDetector
     inventories: ClusterInventory
@@ -66,6 +69,7 @@ class AgentApiBackend:
         self._jobs = components.jobs
         self._event_bus = components.event_bus
         self._history = components.history
+        self._uncertain_runs = components.uncertain_runs
         self._controller = components.controller
         self._other_clusters = components.other_clusters
         self._inventories = components.inventories
@@ -173,6 +177,10 @@ class AgentApiBackend:
     def inventories(self) -> Mapping[str, NodeInventory]:
         """Return the inventory of this node and of every registered node."""
         return self._inventories.nodes()
+
+    def uncertain_runs(self) -> tuple[UncertainRunReport, ...]:
+        """Return the `is-leader` lines that were due while no node led, newest first."""
+        return self._uncertain_runs.reports()
 
     def history(self) -> HistoryView:
         """Return the past leaderships and incidents that this node recorded."""

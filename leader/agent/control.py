@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 from typing import Any, TypeVar
 
 from leader import clock
+from leader.agent.due_windows import DueWindowMonitor
 from leader.agent.election_driver import ElectionDriver
 from leader.agent.eligibility import ElectionEligibility
 from leader.agent.event_bus import AgentEventBus
@@ -20,18 +21,17 @@ from leader.agent.membership import NodeRegistry
 from leader.agent.pause import NodePause, PauseStore
 from leader.agent.runs import JobCoordinator
 from leader.agent.scheduling import run_in_thread, wait_for_event
-from leader.agent.shutdown import ShutdownSignal, drain
+from leader.agent.shutdown import ShutdownSignal
+from leader.agent.step_down import PendingStepDown, running_work
 from leader.clock import SECOND_MS
 from leader.durations import format_duration
 from leader.errors import Refused
 from leader.protocol import successors
 from leader.protocol.calls import LeaseHolder
 from leader.protocol.events import Instant, LeadershipEndCause, StepDownRequested
+from leader.protocol.quorum import JointQuorum
 from leader.server.peers import PeerCredentials
 from leader.server.source import HandoverResult, PauseResult, RunningWork, StepDownRequest
-
-DRAIN_POLL_INTERVAL_S = 0.05
-"""How often a drain checks whether the jobs have finished."""
 
 MAX_SLEEP_S = 60.0
 """The maximum interval between checks of a pause's expiry, since the wall clock may be set."""
@@ -39,8 +39,8 @@ MAX_SLEEP_S = 60.0
 
 ResultT = TypeVar("ResultT")
 
-ForgetNode = Callable[[str], Awaitable[dict[str, str]]]
-"""Removes a node from every Redis server's registry and returns error messages by server name."""
+ForgetNode = Callable[[str, int], Awaitable[dict[str, str]]]
+"""Records on every Redis server that a node left so many milliseconds ago; returns errors by server name."""
 
 AnnounceHandover = Callable[[Mapping[str, str]], Awaitable[None]]
 """Notifies the successors, given by election, so that they can prepare for a handover."""
@@ -60,6 +60,8 @@ class ControlledComponents:
     lease_ns: int
     announce: AnnounceHandover
     shutdown_signal: ShutdownSignal
+    due_windows: DueWindowMonitor
+    voters: JointQuorum
 
 
 class OperatorCommandHandler:
@@ -114,17 +116,20 @@ class OperatorCommandHandler:
     # Stepping down.
 
     async def step_down(self, request: StepDownRequest, peer: PeerCredentials) -> HandoverResult:
-        """Hand over leadership, draining jobs first if requested. Cancelling a drain keeps leadership.
+        """Hand over leadership, after due lines and a requested drain. Cancelling the wait keeps it.
 
         Raises:
             Refused: the step-down is not possible; nothing has changed.
         """
+        parts = self._components
+        pending = PendingStepDown(request, parts.driver, parts.jobs, parts.due_windows, parts.shutdown_signal)
         await self._wait_until_ready(request.election)
         try:
             chosen = self._choose_successor(request)
             if request.drains:
-                holder, successor = await self._drain(request, peer)
+                holder, successor = await pending.drain(peer, lambda: self._hand_over(request, peer))
             else:
+                await pending.wait_for_due_lines()
                 if chosen:
                     await self._components.announce({request.election: chosen})
                 holder, successor = self._hand_over(request, peer)
@@ -186,78 +191,14 @@ class OperatorCommandHandler:
             raise Refused(f"{choice.refusal}; --force steps down anyway")
         return request.to or ""
 
-    async def _drain(self, request: StepDownRequest, peer: PeerCredentials) -> tuple[LeaseHolder, str]:
-        """Block new jobs, wait for the running ones to finish, then hand over.
-
-        Raises:
-            Refused: the drain timed out, the agent is shutting down, or no successor is left.
-        """
-        election, shutdown_signal = request.election, self._components.shutdown_signal
-        fields = {"fields": {"election": election, "uid": peer.uid, "pid": peer.pid}}
-        try:
-            handed_over = await drain(
-                election,
-                self._components.driver.member,
-                has_jobs=lambda: bool(self._jobs_to_drain(request)),
-                is_shutting_down=lambda: shutdown_signal.plan is not None,
-                wait_until=lambda condition: self._poll_until(request, condition, fields),
-                hand_over=lambda: self._hand_over(request, peer),
-            )
-        except asyncio.CancelledError:
-            log.warning("the drain is cancelled: the command that requested it has exited", extra=fields)
-            raise
-        finally:
-            self._components.jobs.wake_claims()
-        if handed_over is None:
-            assert shutdown_signal.plan is not None
-            raise Refused(
-                f"{shutdown_signal.plan.reason}, and no longer waits for jobs of {election}: "
-                "check the leader with `leader status`, and retry if necessary"
-            )
-        return handed_over
-
-    async def _poll_until(
-        self, request: StepDownRequest, condition: Callable[[], bool], fields: Mapping[str, object]
-    ) -> None:
-        """Poll until the condition is true, because guards, runs and claims end in many places.
-
-        Raises:
-            Refused: the drain timed out.
-        """
-        await self._components.jobs.refresh()  # includes runs from before a restart
-        log.info("draining: no new jobs start here until the running ones finish", extra=fields)
-        try:
-            async with asyncio.timeout(request.timeout_ms / SECOND_MS):
-                while not condition():
-                    with contextlib.suppress(TimeoutError):
-                        async with asyncio.timeout(DRAIN_POLL_INTERVAL_S):
-                            await self._components.shutdown_signal.wait()
-        except TimeoutError:
-            raise Refused(
-                f"after {format_duration(request.timeout_ms)} the drain is still waiting for "
-                f"{self._jobs_to_drain(request)}; "
-                f"{self._components.node} remains the leader of {request.election}; end it, "
-                "or use a longer --timeout"
-            ) from None
-
-    def _jobs_to_drain(self, request: StepDownRequest) -> RunningWork:
-        """Return the jobs that a drain waits for, excluding the one that requested the drain."""
-        work, tenure = self.work(request.election), self._components.driver.electors[request.election].tenure
-        if tenure is None or tenure.holder.term != request.within_term:
-            return work
-        if request.within_job:
-            return replace(work, jobs=tuple(job for job in work.jobs if job != request.within_job))
-        return replace(work, guarded=max(0, work.guarded - 1))
-
     def work(self, election: str) -> RunningWork:
-        """Return the jobs running on this node under its leadership of an election."""
-        guards = self._components.driver.guards
-        count = guards.count(election)
-        is_reconnecting = count == 0 and not guards.are_gone(election)
-        return RunningWork(election, count, self._components.jobs.running(election), is_reconnecting)
+        """Return the jobs running or due on this node under its leadership of an election."""
+        work = running_work(election, self._components.driver, self._components.jobs)
+        window = self._components.due_windows.open_window(election)
+        return replace(work, due_line=window.line.location) if window else work
 
     def is_draining(self, election: str) -> bool:
-        """Return whether a drain currently blocks new jobs in the election."""
+        """Return whether a drain currently blocks `leader run` in the election."""
         return self._components.driver.member.is_draining(election)
 
     # Pausing.
@@ -348,12 +289,14 @@ class OperatorCommandHandler:
         """Remove a dead node from the registry.
 
         Raises:
-            Refused: the node is alive or unknown, or some Redis server did not remove it.
+            Refused: the node is alive or unknown, or no majority of the Redis servers removed it.
         """
         nodes = self._components.registry.nodes()
         try:
             self._check_gone(node, nodes, clock.now_ns())
-            self._check_dropped(node, await self._components.forget(node))
+            # Later than its last entry on any server, but not so recent that its jobs seem to be running.
+            age_ms = (clock.now_ns() - nodes[node][0] - self._components.lease_ns) // clock.MILLISECOND_NS
+            self._check_dropped(node, await self._components.forget(node, age_ms))
         except Refused as error:
             self.log_denied(f"to forget {node}", str(error), peer)
             raise
@@ -371,12 +314,13 @@ class OperatorCommandHandler:
         if unseen_ns < self._components.lease_ns or node == self._components.node:
             raise Refused(f"{node} is alive, and would reappear at once: stop its agent first")
 
-    @staticmethod
-    def _check_dropped(node: str, failures: Mapping[str, str]) -> None:
-        if failures:
+    def _check_dropped(self, node: str, failures: Mapping[str, str]) -> None:
+        voters = self._components.voters
+        if voters.spare_votes(name for name in voters.instances if name not in failures) < 0:
             reason = "; ".join(failures.values())
             raise Refused(
-                f"{node} could not be removed from every Redis server, so try again later: {reason}"
+                f"{node} could not be removed from a majority of the Redis servers, "
+                f"so try again later: {reason}"
             )
 
     def log_denied(self, action: str, reason: str, peer: PeerCredentials | None) -> None:

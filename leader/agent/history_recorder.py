@@ -74,11 +74,11 @@ class HistoryRecorder:
         election = elector.settings.election
         saw_at = self._majority_seen_at.get(election)
         is_blind = saw_at is None or now - saw_at > elector.lease_ns
-        if holder is not None or _sees_majority(elector, now):
+        if holder is not None or sees_majority(elector, now):
             self._majority_seen_at[election] = now
         elif saw_at is None or not is_blind:
             return None
-        return LeaseObservation(_last_renewal(elector, holder) if holder else None, is_blind)
+        return LeaseObservation(last_renewal(elector, holder) if holder else None, is_blind)
 
     def _on_release(self, election: str, term: int) -> None:
         """Record a release, first recording its leadership while other servers may still show it."""
@@ -107,7 +107,7 @@ class HistoryRecorder:
                 )
 
 
-def _sees_majority(elector: Elector, now: Instant) -> bool:
+def sees_majority(elector: Elector, now: Instant) -> bool:
     """Return whether a majority replied within half a lease; each server is polled three times a lease.
 
     An unreachable record has not necessarily expired: that takes a whole lease.
@@ -121,6 +121,6 @@ def _sees_majority(elector: Elector, now: Instant) -> bool:
     return electorate.quorum.spare_votes(seen) >= 0
 
 
-def _last_renewal(elector: Elector, holder: LeaseHolder) -> Instant:
+def last_renewal(elector: Elector, holder: LeaseHolder) -> Instant:
     """Return when a record naming this holder was last seen to change."""
     return max(w.unchanged_since for w in elector.quorum_tracker.trackers.values() if w.is_held_by(holder))

@@ -26,6 +26,7 @@ from leader.instances.node_entry import (
     encode,
 )
 from leader.instances.problems import IneligibleServerError, NoReplyError
+from leader.instances.registry import DAY_MS
 from leader.protocol.calls import NodeRegistration
 from leader.protocol.cron_readiness import describe_cron_faults
 from leader.protocol.elector import Elector
@@ -59,6 +60,10 @@ class NodeRegistry:
     def update(self, instance: str, registrations: Iterable[NodeRegistration], now: Instant) -> None:
         """Replace the registrations known from one Redis server."""
         self._registrations[instance] = {r.node: (now - r.age_ms * NS_PER_MS, r.text) for r in registrations}
+        expired_at = now - DAY_MS * NS_PER_MS  # a server that stays down cannot expire its entries itself
+        for by_node in self._registrations.values():
+            for node in [node for node, (at, _) in by_node.items() if at < expired_at]:
+                del by_node[node]
         self._merge()
 
     def drop(self, node: str) -> None:

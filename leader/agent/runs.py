@@ -65,13 +65,12 @@ class JobQuorum:
 class ClusterStateCallbacks:
     """Callbacks that give the job coordinator the current cluster state.
 
-    In order, they return: this node's holder identity if it leads an election; whether the election is
-    draining; the responding servers; the server and version of each recreated record, which signals data
-    loss; the live nodes; and the recently seen nodes.
+    In order, they return: this node's holder identity if it leads an election; the responding servers; the
+    server and version of each recreated record, which signals data loss; the live nodes; and the recently
+    seen nodes.
     """
 
     holder: Callable[[str], LeaseHolder | None]
-    is_draining: Callable[[str], bool]
     responding: Callable[[], frozenset[str]]
     recreated_records: Callable[[], frozenset[tuple[str, RecordVersion]]]
     alive: Callable[[], frozenset[str]]
@@ -207,8 +206,7 @@ class JobCoordinator:
         return unregister
 
     def _claim_context(self, tick: TickClaimer) -> ClaimContext:
-        may_claim = tick.is_in_flight or not self._cluster.is_draining(tick.request.election)
-        holder = self._cluster.holder(tick.request.election) if may_claim else None
+        holder = self._cluster.holder(tick.request.election)
         if holder is not None and self._active_claims.setdefault(tick.request.job_key, tick) is not tick:
             holder = None
         return ClaimContext(
@@ -331,20 +329,19 @@ class JobCoordinator:
 
     # Queries.
 
-    def running(self, election: str) -> tuple[str, ...]:
-        """Return the names of the election's jobs that are running or about to start on this node."""
-        owned = {local.run.job for local in self._local_runs.values() if local.run.election == election}
-        owned |= {
-            run.job
-            for run in (known.run for known in self._run_cache.all())
-            if (run.node, run.election, run.state) == (self._quorum.node, election, RunState.RUNNING)
-        }
-        claiming = {
-            tick.request.job
-            for tick in self._claims
-            if tick.request.election == election and tick.is_in_flight
-        }
-        return tuple(sorted(owned | claiming))
+    def running(self, election: str) -> dict[str, str]:
+        """Return the election's jobs that are running on this node, by the nonce of the run."""
+        cached = (known.run for known in self._run_cache.all())
+        runs = [run for run in cached if (run.node, run.state) == (self._quorum.node, RunState.RUNNING)]
+        runs += [local.run for local in self._local_runs.values()]
+        return {run.nonce: run.job for run in runs if run.election == election}
+
+    def starting(self, election: str) -> set[str]:
+        """Return the election's jobs with a claim in flight, or with a client that has yet to connect."""
+        requests = [tick.request for tick in self._claims if tick.is_in_flight]
+        runs = [local.run for local in self._local_runs.values() if not local.connected]
+        claiming = {request.job for request in requests if request.election == election}
+        return claiming | {run.job for run in runs if run.election == election}
 
     async def refresh(self, job: str = "") -> Collection[str]:
         """Fetch the runs of one job or all jobs from every server; return the servers that replied."""

@@ -104,7 +104,7 @@ async def drain(
     wait_until: Callable[[Callable[[], bool]], Awaitable[None]],
     hand_over: Callable[[], ResultT],
 ) -> ResultT | None:
-    """Block new jobs in an election and hand it over once none is running.
+    """Block `leader run` in an election, and hand it over once `has_jobs` is false.
 
     Return None if shutdown starts first; the next process does not continue the drain. A drain that fails
     or is cancelled has no lasting effect.

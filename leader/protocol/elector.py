@@ -46,6 +46,7 @@ from leader.protocol.events import (
     LeadershipEnded,
     LeadershipGained,
     NodeRegistryRead,
+    PreemptionDeferred,
     RecordPublished,
     ReplyReceived,
     SaveHolder,
@@ -152,6 +153,7 @@ class Elector:
             else None
         )
         self.cron_policy = CronPolicy(settings.election, self.lease_ns)
+        self._deferral = PreemptionDeferred(now, now)
         self._claim_at: Instant | None = None
         self._block_reason: ClaimBlockReason | None = None
         self._unreleasable: set[LeaseHolder] = set()
@@ -310,6 +312,8 @@ class Elector:
                 self._on_cron_observed(event, now)
             case ChosenByOperator():
                 self.cron_policy.on_chosen(now)
+            case PreemptionDeferred():
+                self._deferral = event
             case JobsEnded():
                 self._on_jobs_ended(event.term, now)
             case _:
@@ -640,7 +644,7 @@ class Elector:
         if tenure is None or tenure.stage is not TenureStage.LEADING:
             return
         better = preemption.choose(self.quorum_tracker.candidates, tenure.began, now)
-        if better is not None:
+        if better is not None and not self._deferral.start <= now < self._deferral.end:
             preemption.begin_attempt(better, tenure.holder.term, now)
             self._yield(f"{better} has a higher priority", LeadershipEndCause.PREEMPTED, now, better)
 

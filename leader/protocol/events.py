@@ -186,6 +186,14 @@ class ChosenByOperator:
 
 
 @dataclass(frozen=True, slots=True)
+class PreemptionDeferred:
+    """No preemption may start in this period, because an `is-leader` line is due. It replaces the last."""
+
+    start: Instant
+    end: Instant
+
+
+@dataclass(frozen=True, slots=True)
 class JobsEnded:
     """No process that this leadership started is left running."""
 
@@ -207,6 +215,7 @@ ElectorEvent = (
     | StepDownRequested
     | CronObserved
     | ChosenByOperator
+    | PreemptionDeferred
     | JobsEnded
 )
 

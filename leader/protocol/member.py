@@ -6,7 +6,7 @@ contract and these rules:
 1. Answer `RunHooks` with `HooksEnded`. An election requests no further hooks until then.
 2. Send `JobsEnded` when no job process is left. This module makes hand-overs wait for hooks too.
 3. Before a restart, withdraw from `unpersisted_elections`, then exit when `is_quiescent`.
-4. Start no new work in an election that `is_draining`.
+4. Start no `leader run` in an election that `is_draining`. Scheduled runs still start.
 """
 
 from collections import Counter
@@ -142,7 +142,7 @@ class ClusterMember:
     # Drains.
 
     def begin_drain(self, election: str) -> None:
-        """Block new work in this election until every drain has ended."""
+        """Block `leader run` in this election until every drain has ended."""
         self._drains[election] += 1
 
     def end_drain(self, election: str) -> None:
@@ -150,7 +150,7 @@ class ClusterMember:
         self._drains[election] -= 1
 
     def is_draining(self, election: str) -> bool:
-        """Return whether a drain blocks new work in this election."""
+        """Return whether a drain blocks `leader run` in this election."""
         return self._drains[election] > 0
 
     # Readiness for a restart.

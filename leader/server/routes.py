@@ -67,10 +67,12 @@ def route_read_request(source: ApiSource, parts: list[str], query: str) -> HttpR
         case ["", "v1", "inventory"]:
             document = inventory_document(source.about().node, source.inventories(), clock.wall_ms())
             return json_response(200, document)
+        case ["", "v1", "uncertain-runs"]:
+            return json_response(200, {"reports": source.uncertain_runs()})
         case ["", "v1", "events"]:
             return HttpResponse(200, json_line(snapshot(source)), subscribe=source.subscribe)
         case ["", "v1", "elections", election, "guard"]:
-            return guard(source, election)
+            return guard(source, election, for_claimed_run=query == "claimed")
         case ["", "v1", "elections", election, "work"]:
             return work(source, election)
         case ["", "v1", "jobs"]:
@@ -142,11 +144,11 @@ def page(source: ApiSource, query: str) -> HttpResponse:
     return HttpResponse(200, text.encode(), tuple(headers), content_type="text/html; charset=utf-8")
 
 
-def guard(source: ApiSource, election: str) -> HttpResponse:
+def guard(source: ApiSource, election: str, *, for_claimed_run: bool) -> HttpResponse:
     """Open a guard stream, which signals when to stop work and delays a hand-over until it closes."""
     if election not in source.elections():
         return no_such_election(source.elections(), election)
-    if source.control().is_draining(election):
+    if source.control().is_draining(election) and not for_claimed_run:
         return error_response(503, f"this node is about to hand {election} over, so no new job starts here")
     about = {"event": "guarding", **asdict(source.about())}
     return HttpResponse(200, json_line(about), subscribe=partial(source.guard, election))
@@ -165,7 +167,8 @@ def work(source: ApiSource, election: str) -> HttpResponse:
     if election not in source.elections():
         return no_such_election(source.elections(), election)
     running = source.control().work(election)
-    return json_response(200, {"election": election, "running": str(running) if running else ""})
+    due = {"due_line": running.due_line} if running.due_line else {}
+    return json_response(200, {"election": election, "running": str(running) if running else "", **due})
 
 
 def snapshot(source: ApiSource) -> dict[str, object]:

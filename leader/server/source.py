@@ -13,6 +13,7 @@ from leader.protocol.reload_policy import RunningQuorum
 from leader.protocol.runs import RunRecord
 from leader.protocol.snapshot import AgentView, HistoryView, JobView, LeadershipStatus, PauseView
 from leader.protocol.tick_claim import ClaimRequest, TickClaimer
+from leader.protocol.uncertain_runs import UncertainRunReport
 from leader.server.peers import PeerCredentials
 
 ChangeEvent = Mapping[str, object]
@@ -117,6 +118,8 @@ class RunningWork:
     jobs: tuple[str, ...]
     is_returning: bool = False
     """Whether the agent has just restarted, so that earlier work may still reconnect."""
+    due_line: str = ""
+    """The location of an `is-leader` line that delays a step-down right now."""
 
     def __bool__(self) -> bool:
         """Return whether any work is running or may reconnect."""
@@ -158,7 +161,7 @@ class OperatorControl(Protocol):
         """Remove a departed node from the registry.
 
         Raises:
-            Refused: the node is alive or unknown, or an instance did not reply.
+            Refused: the node is alive or unknown, or no majority of the servers replied.
         """
 
     def log_denied(self, action: str, reason: str, peer: PeerCredentials | None) -> None:
@@ -168,7 +171,7 @@ class OperatorControl(Protocol):
         """Return the work that a drain of this election would wait for."""
 
     def is_draining(self, election: str) -> bool:
-        """Return whether a drain is in progress, so that no new work may start."""
+        """Return whether a drain is in progress, so that `leader run` may start nothing."""
 
 
 class ApiSource(Protocol):
@@ -194,6 +197,9 @@ class ApiSource(Protocol):
 
     def inventories(self) -> Mapping[str, NodeInventory]:
         """Return the inventory of this node and of every registered node."""
+
+    def uncertain_runs(self) -> tuple[UncertainRunReport, ...]:
+        """Return the `is-leader` lines that were due while no node led, newest first."""
 
     def history(self) -> HistoryView:
         """Return past leaderships and incidents."""

@@ -1,9 +1,10 @@
-"""What an operator may rely on who drains a node: nothing new begins, and it hands over when jobs have ended.
+"""The checker of drains: each hands over exactly when the work that was running at its start has ended.
 
-A drain that is given up, or that the node cannot follow, is as if nobody had asked for it.
+No `leader run` starts meanwhile. A cancelled or refused drain has no lasting effect. `jobs_promises.py`
+checks that scheduled runs still start.
 """
 
-from collections import Counter
+from collections import defaultdict
 from collections.abc import Callable
 from typing import Protocol
 
@@ -24,12 +25,12 @@ class Drains:
 
     def __init__(self, broken: Callable[[str, str], None]) -> None:
         self._broken = broken
-        self._asked: Counter[tuple[Agent, str]] = Counter()
-        """How many go on."""
+        self._asked: defaultdict[tuple[Agent, str], list[frozenset[str]]] = defaultdict(list)
+        """The initial work of each drain in progress."""
 
-    def asked(self, agent: Agent, election: str) -> None:
-        """Note that somebody asks for one."""
-        self._asked[agent, election] += 1
+    def asked(self, agent: Agent, election: str, initial: frozenset[str]) -> None:
+        """Record the start of a drain, with the work that is running."""
+        self._asked[agent, election].append(initial)
 
     def begins(self, agent: Agent, election: str) -> None:
         """Judge a job that begins."""
@@ -41,18 +42,18 @@ class Drains:
         if jobs:
             self._broken("drain", f"{agent.place} has drained {election}, and {jobs} jobs run")
 
-    def over(self, agent: Agent, election: str, *, forgotten: bool = False) -> None:
+    def over(self, agent: Agent, election: str, initial: frozenset[str], *, forgotten: bool = False) -> None:
         """Judge one that is over; `forgotten` if nobody gave it up, and it came to no hand-over."""
-        self._asked[agent, election] -= 1
+        self._asked[agent, election].remove(initial)
         if forgotten and agent.leaving is None:
             self._broken("drain", f"{agent.place} waits no longer for jobs of {election}, and leads on")
         if agent.member.is_draining(election) and not self._asked[agent, election]:
             self._broken("drain", f"{agent.place} lets no job of {election} begin, and nobody drains it")
 
-    def idle(self, agent: Agent, election: str) -> None:
-        """Judge an agent at which the last job has just ended."""
-        if self._asked[agent, election]:
-            self._broken("drain", f"{agent.place} drains {election}, where nothing runs any more")
+    def work_ended(self, agent: Agent, election: str, running: frozenset[str]) -> None:
+        """Check that no drain waits for work that began after it."""
+        if any(running.isdisjoint(initial) for initial in self._asked[agent, election]):
+            self._broken("drain", f"{agent.place} still drains {election}, whose initial work has ended")
 
     def agent_died(self, agent: Agent) -> None:
         """Forget an agent: the next process knows nothing of its drains."""

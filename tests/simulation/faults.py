@@ -167,7 +167,9 @@ class Faults(Mischief):
         self._victim().drain(election, self.time.cruel_ns(), to)
 
     def _begin_job(self) -> None:
-        self._victim().begin_job(self.random.choice(self.world.elections), self.time.cruel_ns())
+        node = self._victim()
+        begin = self.random.choice((node.begin_job, node.begin_job, node.begin_run))
+        begin(self.random.choice(self.world.elections), self.time.cruel_ns())
 
     def _announce(self, successor: str | None) -> None:
         """A hand-over is announced to this node, whether or not anything comes of it."""

@@ -139,8 +139,6 @@ class JobAgent(Agent):
         tick = opened.tick
         if self.dead:
             return
-        if self.member.is_draining(tick.request.election) and not tick.is_in_flight:
-            may_claim = False
         for ask in tick.step(self._surroundings(tick.request.election, may_claim=may_claim), self.now):
             self._send_ask(nonce, tick.request.job, ask)
         if tick.decision is not None and self._lives():

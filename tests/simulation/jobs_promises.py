@@ -203,7 +203,7 @@ class TickPromises(Watch):
             return False
         election = node.elections[0]
         elector = agent.electors[election]
-        if elector.tenure is None or not elector.leads(agent.now) or agent.member.is_draining(election):
+        if elector.tenure is None or not elector.leads(agent.now):
             return False
         holder = elector.tenure.holder
         reached = [name for name in node.voters.instances if self._obeys(name, node.place, election, holder)]

@@ -188,6 +188,11 @@ class Node:
         if self.agent is not None:
             self.agent.work.drain(election, to, patience_ns)
 
+    def begin_run(self, election: str, length_ns: int) -> None:
+        """Start a plain `once` run, if the agent leads."""
+        if self.agent is not None:
+            self.agent.work.begin_run(election, length_ns)
+
     def begin_job(self, election: str, length_ns: int) -> None:
         """Start a job under the agent's leadership, if there is one."""
         if self.agent is not None:

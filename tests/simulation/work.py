@@ -11,6 +11,7 @@ from typing import Any, Protocol
 from leader.agent.shutdown import ShutdownPlan, drain
 from leader.protocol.elector import Elector
 from leader.protocol.events import Instant
+from leader.protocol.handover import DrainBacklog
 from leader.protocol.member import ClusterMember
 from tests.simulation.drains import Drains
 from tests.simulation.timeline import Timeline
@@ -50,6 +51,8 @@ class Work:
         self._agent, self._time, self._promises = agent, time, promises
         self._whenever_awake = whenever_awake
         self._jobs: dict[str, set[str]] = {}
+        self._runs: dict[str, dict[str, str]] = {}
+        """The plain `once` runs of each election, by nonce."""
         self._drains: list[Coroutine[Any, Any, None]] = []
 
     # Jobs.
@@ -77,8 +80,28 @@ class Work:
             return
         running -= jobs
         self.go_on()
-        if not (running or self._agent.dead or self._agent.frozen):
-            self._promises.idle(self._agent, election)
+        self._check_drains(election)
+
+    def begin_run(self, election: str, length_ns: int) -> None:
+        """Start a plain `once` run on a leader, even during a drain. A hand-over does not stop it."""
+        agent = self._agent
+        if not (agent.dead or agent.frozen) and agent.electors[election].leads(agent.now):
+            self._time.tell(f"{agent.place} {election}: a scheduled run begins")
+            nonce = self._time.unique("run")
+            self._runs.setdefault(election, {})[nonce] = "report"
+            self._time.after(length_ns, self._whenever_awake, partial(self._end_run, election, nonce))
+
+    def _end_run(self, election: str, nonce: str) -> None:
+        del self._runs[election][nonce]
+        self.go_on()
+        self._check_drains(election)
+
+    def _running(self, election: str) -> frozenset[str]:
+        return frozenset((*self._jobs.get(election, ()), *self._runs.get(election, ())))
+
+    def _check_drains(self, election: str) -> None:
+        if not (self._agent.dead or self._agent.frozen):
+            self._promises.work_ended(self._agent, election, self._running(election))
 
     # Drains.
 
@@ -99,27 +122,29 @@ class Work:
 
     async def _drain(self, election: str, to: str | None) -> None:
         agent, promises = self._agent, self._promises
+        runs, initial = self._runs.setdefault(election, {}), self._running(election)
+        backlog = DrainBacklog(runs)
 
         def hand_over() -> bool:
-            promises.hands_over(agent, election, len(self._jobs.get(election, ())))
+            promises.hands_over(agent, election, len(initial & self._running(election)))
             is_followed = agent.hand_over(election, to)
             self._time.count(f"drain: {'hands over' if is_followed else 'refused'}")
             return is_followed
 
-        promises.asked(agent, election)
+        promises.asked(agent, election, initial)
         outcome: bool | None = False
         try:
             outcome = await drain(
                 election,
                 agent.member,
-                has_jobs=lambda: bool(self._jobs.get(election)),
+                has_jobs=lambda: bool(self._jobs.get(election) or backlog.remaining(runs)),
                 is_shutting_down=lambda: agent.leaving is not None,
                 wait_until=agent.wait_until,
                 hand_over=hand_over,
             )
         finally:
             if not agent.dead:
-                promises.over(agent, election, forgotten=outcome is None)
+                promises.over(agent, election, initial, forgotten=outcome is None)
 
     def _give_up(self, waiting: Coroutine[Any, Any, None]) -> None:
         if waiting in self._drains:

@@ -67,7 +67,7 @@ async def test_an_instance_that_hangs_does_not_hold_up_whoever_looks(monkeypatch
     monkeypatch.setattr(desk, "FETCH_TIMEOUT_S", 0.01, raising=False)
     lanes = {name: HangingLane(name, answers=False) for name in NAMES}
     sight = ClusterStateCallbacks(
-        lambda _: None, lambda _: False, lambda: frozenset(NAMES), frozenset, *2 * (lambda: frozenset("a"),)
+        lambda _: None, lambda: frozenset(NAMES), frozenset, *2 * (lambda: frozenset("a"),)
     )
     jobs = JobCoordinator(
         JobQuorum("a", lanes, JointQuorum((NAMES,)), 3_600_000),
@@ -87,7 +87,7 @@ async def test_a_tick_that_is_still_being_decided_is_not_called_interrupted(
     monkeypatch.setattr(desk, "RECONNECT_TIMEOUT_NS", 1_000_000)
     lanes = {name: HandmadeLane(name, answers=name == "1") for name in NAMES}
     sight = ClusterStateCallbacks(
-        *(lambda _: LeaseHolder("a", "i", 7), lambda _: False, lambda: frozenset(NAMES), frozenset),
+        *(lambda _: LeaseHolder("a", "i", 7), lambda: frozenset(NAMES), frozenset),
         *2 * (lambda: frozenset("a"),),
     )
     jobs = JobCoordinator(
@@ -114,7 +114,7 @@ async def test_a_run_that_is_heard_of_after_its_end_has_ended() -> None:
     """Its connection and its end come on two connections, and may be read in either order."""
     lanes = {name: HandmadeLane(name, answers=True) for name in NAMES}
     sight = ClusterStateCallbacks(
-        *(lambda _: LeaseHolder("a", "i", 7), lambda _: False, lambda: frozenset(NAMES), frozenset),
+        *(lambda _: LeaseHolder("a", "i", 7), lambda: frozenset(NAMES), frozenset),
         *2 * (lambda: frozenset("a"),),
     )
     jobs = JobCoordinator(

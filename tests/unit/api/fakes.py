@@ -29,6 +29,7 @@ from leader.protocol.snapshot import (
     PauseView,
 )
 from leader.protocol.tick_claim import ClaimDecision, ClaimRequest, TickClaimer
+from leader.protocol.uncertain_runs import UncertainRunReport
 from leader.server.binding import bind_socket
 from leader.server.limits import ServerLimits
 from leader.server.peers import PeerCredentials
@@ -186,6 +187,9 @@ class HandmadeSource:
 
     def inventories(self) -> dict[str, NodeInventory]:
         return {self.about().node: NodeInventory(self.about().node)}
+
+    def uncertain_runs(self) -> tuple[UncertainRunReport, ...]:
+        return ()
 
     def history(self) -> HistoryView:
         return self.past
