@@ -307,6 +307,14 @@ JOBS = (
         "for each job, are in their environment.",
         """['curl -fsS -d "$LEADER_SUMMARY" https://ntfy.example.org/ops']""",
     ),
+    ConfigKeyDoc(
+        "keep_output",
+        "true or false",
+        "false",
+        "Whether the last 8 KiB of a failed run's output are kept on the Redis servers and on every node. "
+        "Anyone who has the servers' password can read them.",
+        "true",
+    ),
 )
 
 API = (

@@ -307,6 +307,7 @@ def _jobs(table: ConfigTable) -> JobsConfig:
     jobs = JobsConfig(
         users=table.take("users", rules.texts, defaults.users),
         on_trouble=table.take("on_trouble", rules.texts, defaults.on_trouble),
+        keep_output=table.take("keep_output", rules.flag, defaults.keep_output),
     )
     table.reject_unknown_keys()
     return jobs

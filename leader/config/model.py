@@ -219,6 +219,7 @@ class JobsConfig:
 
     users: tuple[str, ...] = ()
     on_trouble: tuple[str, ...] = ()
+    keep_output: bool = False
 
 
 @dataclass(frozen=True, slots=True)
