@@ -89,10 +89,15 @@ class CronPolicy:
 
     def _update_rank(self, now: Instant) -> None:
         if self._has_fault() and any(
-            is_live(other, now, self._lease_ns) and not (other.cron and other.cron.state.is_fault)
-            for other in self._candidates
+            is_live(other, now, self._lease_ns) and self._is_better(other.cron) for other in self._candidates
         ):
             self._better_node_at = now
+
+    def _is_better(self, other: CronReport | None) -> bool:
+        """Return whether another node is more likely to start the jobs. A silent cron may have recovered."""
+        if other is None or not other.state.is_fault:
+            return True
+        return other.state is CronState.SILENT and self._observed.state is not CronState.SILENT
 
     def _has_fault(self) -> bool:
         """Return whether this node is not cron-ready in an election that is known to have cron jobs."""

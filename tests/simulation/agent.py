@@ -15,6 +15,7 @@ from typing import Any, assert_never
 from leader.agent.shutdown import ShutdownPlan, shut_down
 from leader.protocol import resume
 from leader.protocol.calls import LeaseCall, LeaseHolder, PublishedRecord
+from leader.protocol.cron_readiness import CronReport
 from leader.protocol.elector import Elector, ElectorSettings
 from leader.protocol.events import (
     NS_PER_MS,
@@ -121,7 +122,7 @@ class Agent:
         self._registered: dict[str, int] = {}
         self._registry_seen = -LEASE_NS
         self._answered: dict[str, tuple[int, str]] = {}
-        self._said: tuple[bool, bool, list[tuple[str, str]]] | None = None
+        self._said: tuple[bool, bool, list[tuple[str, str]], CronReport | None] | None = None
         self._entry = ""
         """What it registered last, and of what that was made."""
 
@@ -516,10 +517,15 @@ class Agent:
         wants = now - self._registry_seen > BEAT_NS * 3 // 4
         return Request(setup.configuration, setup.node, calls, self._registration(now), wants)
 
+    def cron_report(self) -> CronReport | None:
+        """Return the cron readiness to register, or None if this agent does not follow cron."""
+        return None
+
     def _registration(self, now: int) -> str:
         lately = [(name, process) for name, (at, process) in self._answered.items() if now - at < LEASE_NS]
         allowed = self.allowed and (self.leaving is None or bool(self.leaving.kept_elections))
-        said = allowed, self.fit, lately
+        cron = self.cron_report()
+        said = allowed, self.fit, lately, cron
         if said != self._said:
             self._said = said
             self._entry = registry.write(
@@ -531,6 +537,7 @@ class Agent:
                     sees_majority=self.setup.voters.spare_votes(name for name, _ in lately) >= 0,
                     generation=self.setup.configuration.generation,
                     processes=tuple(lately),
+                    cron=cron,
                 )
             )
         return self._entry

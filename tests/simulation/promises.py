@@ -4,7 +4,7 @@ They know the effects, the calls and the answers of the agents, but nothing of w
 """
 
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Protocol
 
@@ -143,6 +143,8 @@ class Promises:
         self.preferences = Preferences()
         self.hooks = Hooks(self._break)
         self.drains = Drains(self._break)
+        self.check_cron_handover: Callable[[Agent], None] | None = None
+        """Set where agents follow cron, and may therefore hand over without a request."""
         self.questions = 0
         self.answered_yes = 0
         self._seats: dict[tuple[Agent, str], Seat] = {}
@@ -251,6 +253,9 @@ class Promises:
         if isinstance(effect, LeadershipGained):
             self._gained(agent, election, seat, effect)
         elif isinstance(effect, LeadershipEnded):
+            if effect.cause is LeadershipEndCause.UNFIT and self.check_cron_handover is not None:
+                seat.dismissed = True
+                self.check_cron_handover(agent)
             if effect.cause is LeadershipEndCause.PREEMPTED:
                 seat.dismissed = True
                 self._made_room(agent, election, effect)

@@ -5,6 +5,7 @@ from functools import lru_cache
 from typing import NamedTuple
 
 from leader.protocol.calls import NodeRegistration
+from leader.protocol.cron_readiness import CronReport, CronState
 from leader.protocol.events import NS_PER_MS, CandidateNode, Instant
 
 
@@ -18,24 +19,33 @@ class Entry(NamedTuple):
     sees_majority: bool
     generation: int
     processes: tuple[tuple[str, str], ...]
+    cron: CronReport | None = None
 
 
 def write(entry: Entry) -> str:
     """The text that a node registers."""
     pairs = ",".join(f"{name}={process}" for name, process in entry.processes)
     flags = f"{entry.contends:d};{entry.fit:d};{entry.sees_majority:d};{entry.generation}"
-    return f"{entry.incarnation};{entry.priority};{flags};{pairs}"
+    cron = f"{entry.cron.state},{entry.cron.ranks_last:d},{entry.cron.silent_term}" if entry.cron else ""
+    return f"{entry.incarnation};{entry.priority};{flags};{pairs};{cron}"
 
 
 @lru_cache(maxsize=512)
 def read(text: str) -> Entry:
     """What a node registered."""
-    incarnation, priority, contends, fit, sees, generation, pairs = text.split(";")
+    incarnation, priority, contends, fit, sees, generation, pairs, cron = text.split(";")
     processes = tuple(
         (name, process) for name, _, process in (pair.partition("=") for pair in pairs.split(","))
     )
     flags = contends == "1", fit == "1", sees == "1"
-    return Entry(incarnation, int(priority), *flags, int(generation), processes)
+    return Entry(incarnation, int(priority), *flags, int(generation), processes, _read_cron(cron))
+
+
+def _read_cron(text: str) -> CronReport | None:
+    if not text:
+        return None
+    state, ranks_last, silent_term = text.split(",")
+    return CronReport(CronState(state), ranks_last == "1", silent_term=int(silent_term))
 
 
 def candidates(registry: Iterable[NodeRegistration], node: str, now: Instant) -> tuple[CandidateNode, ...]:
@@ -56,6 +66,7 @@ def candidates(registry: Iterable[NodeRegistration], node: str, now: Instant) ->
                     paused=not entry.contends and entry.fit,
                     fit=entry.fit,
                     generation=entry.generation,
+                    cron=entry.cron,
                 )
             )
     return tuple(found)

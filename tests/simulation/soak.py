@@ -1,9 +1,9 @@
 """As many seeds as time allows: `python -m tests.simulation.soak --minutes 60 --jobs 2`.
 
 Each is a world with everything on: faults, operators, a quorum that changes, and a crontab. Another kind may
-be named: `leases` alone, handed over all the time by `operators`, a quorum that `changes` all the time, or
-once-only `ticks`. With `--mutants` it runs each mutant instead, until a seed finds a broken promise, and says
-how many it took. A seed that breaks a promise is told at once, with its command; exit code 1.
+be named: `leases` alone, handed over all the time by `operators`, a quorum that `changes` all the time,
+once-only `ticks`, or faults of `cron`. With `--mutants` it runs each mutant instead, until a seed finds a
+broken promise, and says how many it took. A failing seed is printed at once, with its command; exit code 1.
 """
 
 import argparse
@@ -15,7 +15,8 @@ from dataclasses import dataclass
 from itertools import count
 
 from leader import clock
-from tests.simulation import changes_seeds, everything_seeds, jobs_seeds, operators_seeds, seeds
+from tests.simulation import changes_seeds, cron_seeds, everything_seeds, jobs_seeds, operators_seeds, seeds
+from tests.simulation.cron_mutants import CRON_MUTANTS
 from tests.simulation.everything_summary import ENOUGH_OF_EVERYTHING, EVERYTHING_MUST_HAPPEN
 from tests.simulation.jobs_mutants import JOB_MUTANTS
 from tests.simulation.jobs_summary import ENOUGH_TICK_SEEDS, TICKS_MUST_HAPPEN
@@ -55,6 +56,7 @@ PROGRAMS = {
     "operators": OPERATORS,
     "changes": CHANGES,
     "ticks": TICKS,
+    "cron": Program(cron_seeds.run_seed, cron_seeds.MUST_HAPPEN),
 }
 
 
@@ -119,7 +121,11 @@ def kill(mutant: Mutant, limit: int) -> Outcome | None:
 def kill_all(limit: int, jobs: int, only: str = "") -> Iterator[tuple[Mutant, Outcome | None]]:
     """Each mutant with the seed that killed it, as they die."""
     with ProcessPoolExecutor(jobs) as pool:
-        chosen = [mutant for mutant in (*MUTANTS, *JOB_MUTANTS) if only in mutant.name and mutant.by_seeds]
+        chosen = [
+            mutant
+            for mutant in (*MUTANTS, *JOB_MUTANTS, *CRON_MUTANTS)
+            if only in mutant.name and mutant.by_seeds
+        ]
         deaths = {pool.submit(kill, mutant, limit): mutant for mutant in chosen}
         for death in as_completed(deaths):
             yield deaths[death], death.result()

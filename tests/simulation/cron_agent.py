@@ -1,0 +1,115 @@
+"""A simulated machine's cron, and agents that follow it or predate that feature."""
+
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, field, replace
+from typing import Any
+
+from leader.protocol.cron_monitor import CronEvidence, CronMonitor, next_call_timeout
+from leader.protocol.cron_policy import CronHandoverMemory
+from leader.protocol.cron_readiness import CronReport
+from leader.protocol.events import NS_PER_MS, CronObserved, NodeRegistryRead
+from leader.protocol.inventory import CronStatus, CrontabIssue, GuardedLine, Inventory, NodeInventory
+from leader.protocol.tick_claim import ClaimRequest
+from tests.simulation.agent import BEAT_NS, Heard
+from tests.simulation.jobs_agent import JobAgent
+from tests.simulation.jobs_calls import Answered
+from tests.simulation.jobs_once import JOB
+
+ELECTION = "default"
+WITH_LINE, EMPTY = Inventory((GuardedLine(JOB),)), Inventory()
+INCOMPLETE = Inventory(scan_errors=(CrontabIssue("unreadable"),))
+
+
+@dataclass(slots=True)
+class CronHost:
+    """The true state of one machine. Times are the simulation's."""
+
+    has_crontab: bool = True
+    is_running: bool = True
+    is_hung: bool = False
+    is_readable: bool = True
+    is_older: bool = False
+    has_guard: bool = False
+    ran_timer_job: bool = False
+    changed_at: int = 0
+    """When `starts_jobs` last changed."""
+    installed_ms: int = 0
+    evidence: CronEvidence = field(default_factory=CronEvidence)
+    memory: CronHandoverMemory = field(default_factory=CronHandoverMemory)
+
+    @property
+    def starts_jobs(self) -> bool:
+        """Whether cron calls the guarded line when it is due."""
+        return self.has_crontab and self.is_running and not self.is_hung
+
+    @property
+    def is_known(self) -> bool:
+        """Whether the agent can report this state."""
+        return self.is_readable and not self.is_older
+
+    def scan(self, node: str) -> NodeInventory:
+        """Return the state as the agent's scanner sees it."""
+        inventory = WITH_LINE if self.has_crontab else EMPTY
+        status = CronStatus(changed_ms=self.installed_ms, cron_running=self.is_running)
+        return NodeInventory(node, status, inventory if self.is_readable else INCOMPLETE)
+
+
+class CronAgent(JobAgent):
+    """An agent that observes its cron, standing in for `leader/agent/cron_follower.py`."""
+
+    def __init__(self, host: CronHost, *arguments: Any) -> None:
+        super().__init__(*arguments)
+        self.monitor = CronMonitor(ELECTION, host.evidence, self.now)
+        self._host = host
+        self._inventory = host.scan(self.place)
+
+    def start(self) -> None:
+        """Start the election and the polling of cron."""
+        super().start()
+        self.electors[ELECTION].cron_policy.memory = self._host.memory
+        self._poll()
+
+    def cron_report(self) -> CronReport:
+        """Return the cron readiness to register."""
+        return self.electors[ELECTION].cron_report(self.now)
+
+    def record_call(self, job: str) -> None:
+        """Record a call of `once` by cron or a timer."""
+        self.monitor.on_call(job, self.now, leads=self.electors[ELECTION].leads(self.now))
+
+    def _open(self, request: ClaimRequest, answer: Callable[[Answered], None]) -> None:
+        self.record_call(request.job)
+        super()._open(request, answer)
+
+    @property
+    def _wall_ms(self) -> int:
+        return self.setup.wall_ms + self._time.now // NS_PER_MS
+
+    def _poll(self) -> None:
+        self._inventory = self._host.scan(self.place)
+        self._observe()
+        self._time.after(BEAT_NS, self._whenever_awake, self._poll)
+        handover_at = self.electors[ELECTION].cron_handover_at(self.now)
+        for deadline in (handover_at or self.now, next_call_timeout(self.now, self._wall_ms)):
+            if 0 < deadline - self.now < BEAT_NS:
+                self._time.at(self.clock.when(deadline), self._whenever_awake, self._observe)
+
+    def _observe(self) -> None:
+        state = self.monitor.observe(self._inventory, self.now, self._wall_ms)
+        has_external_jobs = self.monitor.has_external_jobs(self.now)
+        self.tell(CronObserved(state, bool(self.setup.hooked), self._host.has_guard, has_external_jobs))
+
+
+class OlderAgent(JobAgent):
+    """A released agent, which neither publishes nor reads cron reports."""
+
+    def _feed(self, heard: Iterable[Heard]) -> None:
+        super()._feed(map(_without_cron_reports, heard))
+
+
+def _without_cron_reports(heard: Heard) -> Heard:
+    if not isinstance(heard.event, NodeRegistryRead):
+        return heard
+    return Heard(
+        heard.election, NodeRegistryRead(tuple(replace(c, cron=None) for c in heard.event.candidates))
+    )
