@@ -27,6 +27,7 @@ from leader.cron.syntax import (
     CrontabContents,
     parse_crontab,
 )
+from leader.jobs.crontab_shell import FROM_CRONTAB
 from leader.jobs.line_name import leading_assignments
 
 USER = re.compile(r"[a-z_][a-z0-9_.-]*+", re.IGNORECASE)
@@ -35,6 +36,9 @@ ARGUMENT_START = re.compile(r"-|\d*[<>]|[&|;]")
 
 ONCE_SHELL = "leader-once"
 """The program that, as SHELL, guards all lines below it."""
+
+CRONTAB_VARIABLES = ("LEADER_JOB", *FROM_CRONTAB)
+"""The settings that leader-once accepts."""
 
 MENTIONS_LEADER = re.compile(r"(?<![\w.-])leader(?:[-_]on\w*)?(?![\w./@-])")
 """Finds the program names and typos of leader-once, but not directories or mail addresses."""

@@ -17,7 +17,6 @@ from leader.cron.guarded_lines import (
 from leader.cron.parser import ONCE_SHELL, CrontabLine, ParsedCrontab
 from leader.cron.shell_parser import ShellToken, SourceMappedText, TextEdit
 from leader.doctor.cron_problem import CRITICAL, WARNING, CrontabProblem
-from leader.paths import choose_client_socket
 
 SETTINGS_OF_COMPOUND = re.compile(
     r"(?:LEADER_\w+=[\w./-]+[ \t]+)*LEADER_\w+=[\w./-]+"
@@ -316,29 +315,6 @@ def check_job_permission(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             yield CrontabProblem(CRITICAL, "crontab-user-refused", line.entry.number, summary, impact, remedy)
 
 
-def check_socket(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
-    """Report lines that will not find the running agent's socket."""
-    supports_variables = crontab.host.cron.supports_variables
-    for line in crontab.lines if crontab.host.socket else ():
-        client_socket = choose_client_socket(line.entry.settings if supports_variables else {})
-        if (
-            (line.calls or line.shell == ONCE_SHELL)
-            and client_socket != crontab.host.socket
-            and "LEADER_" not in line.entry.line
-            and "--socket" not in line.entry.line
-        ):
-            summary = f"the agent listens at {crontab.host.socket}, but cron jobs connect to {client_socket}"
-            impact = (
-                "cron does not have the environment that the agent was started in, so the job runs on no node"
-            )
-            setting = f"LEADER_SOCKET={crontab.host.socket}"
-            remedy = f"put this above line {line.entry.number}: {setting}"
-            if not supports_variables:
-                remedy = f"write it at the start of each line: {setting} COMMAND"
-            yield CrontabProblem(CRITICAL, "crontab-socket", line.entry.number, summary, impact, remedy)
-            return
-
-
 RULES = (
     check_percent,
     check_syntax,
@@ -350,5 +326,4 @@ RULES = (
     check_guard_coverage,
     check_election,
     check_job_permission,
-    check_socket,
 )

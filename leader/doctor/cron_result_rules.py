@@ -23,7 +23,7 @@ from leader.doctor.cron_problem import (
     CrontabProblem,
 )
 
-TEXT_SOURCES = {"", "echo", "printf", "date", "yes", "true", "hostname", "leader"}
+TEXT_SOURCES = {"", "echo", "printf", "date", "yes", "true", "hostname"}
 """Programs before a pipe whose exit code is not the job's result."""
 TESTS = {"[", "[[", "test"}
 DATE_COMMAND = re.compile(r"[(`/ ](?:date|cal)\b")
@@ -48,13 +48,16 @@ def check_pipes(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
 
 
 def _piped_programs(commands: CommandList) -> Iterator[str]:
-    """Yield the programs whose exit code a pipe discards; a final grep fails when they print nothing."""
+    """Yield the programs whose exit code a pipe discards.
+
+    A final grep or head is exempt: it may close the pipe early, which pipefail would turn into a failure.
+    """
     for pipeline in commands.pipelines:
         *sources, last = pipeline.parts
         if isinstance(last, CompoundCommand):
             for body in last.lists:
                 yield from _piped_programs(body)
-        elif command_name(last) == "grep":
+        elif command_name(last) in ("grep", "head"):
             continue
         for command, _ in simple_commands(CommandList([ShellPipeline(sources, is_negated=False, pipes=[])])):
             if command_name(command) not in TEXT_SOURCES:

@@ -61,7 +61,7 @@ def check_guard_scope(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     """Report a SHELL=leader-once that a later SHELL= overrides, or that comes after all jobs."""
     sections = _shell_sections(crontab)
     is_used = any(line.shell == ONCE_SHELL for line in crontab.lines)
-    guard, is_overridden = None, False
+    guard, severity, is_overridden = None, CRITICAL, False
     for setting, lines in sections:
         unguarded = [line for line in lines if not line.is_guarded]
         if _shell_name(setting) == ONCE_SHELL:

@@ -11,7 +11,7 @@ from leader.cron.guarded_lines import (
     ShellScript,
     simple_commands,
 )
-from leader.cron.parser import ONCE_SHELL, ParsedCrontab
+from leader.cron.parser import CRONTAB_VARIABLES, ONCE_SHELL, ParsedCrontab
 from leader.cron.shell_parser import (
     ShellToken,
     TextEdit,
@@ -21,12 +21,11 @@ from leader.doctor.cron_problem import (
     WARNING,
     CrontabProblem,
 )
-from leader.jobs.crontab_shell import FROM_CRONTAB
+from leader.paths import choose_client_socket
 
 ONCE_VARIABLES = ("LEADER_JOB", "LEADER_MAX_RUN", "LEADER_OVERLAP", "LEADER_SHELL")
 """Variables that only leader-once reads."""
 ONCE_OPTIONS = {"LEADER_MAX_RUN": "--max-run", "LEADER_OVERLAP": "--overlap"}
-CRONTAB_VARIABLES = ("LEADER_JOB", *FROM_CRONTAB)
 KNOWN_VARIABLES = {
     *CRONTAB_VARIABLES,
     *VARIABLES,
@@ -35,6 +34,7 @@ KNOWN_VARIABLES = {
     "LEADER_TERM",
     "LEADER_TRACEBACK",
 }
+SELECTS_SOCKET = re.compile(r"LEADER_(?:SOCKET|RUNTIME_DIR)=|--socket")
 VARIABLE_REFERENCE = re.compile(r"\$\{?(\w+)")
 MIN_SIMILARITY = 0.85
 """High enough that the shared prefix alone is no match."""
@@ -135,7 +135,30 @@ def check_variables_without_shell(crontab: ParsedCrontab) -> Iterator[CrontabPro
             yield CrontabProblem(WARNING, "crontab-setting-ignored", number, summary, impact, remedy)
 
 
+def check_socket(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+    """Report lines that will not find the running agent's socket."""
+    supports_variables = crontab.host.cron.supports_variables
+    for line in crontab.lines if crontab.host.socket else ():
+        client_socket = choose_client_socket(line.entry.settings if supports_variables else {})
+        if (
+            (line.calls or line.shell == ONCE_SHELL)
+            and client_socket != crontab.host.socket
+            and not SELECTS_SOCKET.search(line.entry.line)
+        ):
+            summary = f"the agent listens at {crontab.host.socket}, but cron jobs connect to {client_socket}"
+            impact = (
+                "cron does not have the environment that the agent was started in, so the job runs on no node"
+            )
+            setting = f"LEADER_SOCKET={crontab.host.socket}"
+            remedy = f"put this above line {line.entry.number}: {setting}"
+            if not supports_variables:
+                remedy = f"write it at the start of each line: {setting} COMMAND"
+            yield CrontabProblem(CRITICAL, "crontab-socket", line.entry.number, summary, impact, remedy)
+            return
+
+
 RULES = (
+    check_socket,
     check_variables,
     check_variables_without_shell,
     check_once_variables,

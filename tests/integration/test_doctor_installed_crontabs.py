@@ -2,7 +2,6 @@
 
 import json
 import os
-import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -22,7 +21,7 @@ exec "$0" -m leader doctor --json --config /run/missing.toml
 GUARDED = f'SHELL="{Path(sys.executable).with_name("leader-once")}"\n0 0 1 1 * root true\n'
 
 
-@pytest.mark.skipif(os.geteuid() != 0 or not shutil.which("cron"), reason="needs root and Debian's cron")
+@pytest.mark.needs("root", "cron", "unshare", "mount")
 @pytest.mark.parametrize(
     ("name", "text", "daemon", "expected"),
     [

@@ -165,6 +165,11 @@ def test_busybox_is_advised_to_skip_overlaps() -> None:
     assert diagnose(GUARDED + "LEADER_OVERLAP=skip job", host) == ""
 
 
+def test_job_name_does_not_hide_a_wrong_socket() -> None:
+    """Only the settings that select a socket exempt a line."""
+    assert diagnose(GUARDED + "LEADER_JOB=a job", replace(HOST, socket="/srv/a.sock")) == "critical socket"
+
+
 def test_mail_note_includes_lines_below_the_shell() -> None:
     """Their output is lost like that of any other line."""
     (finding,) = check_text("stdin", ONCE + JOB + EVERY + "job >log\n" + EVERY + "job 2\n", (), HOST)
