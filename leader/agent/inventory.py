@@ -38,7 +38,7 @@ SCAN_FAILED, UNKNOWN_SCHEDULER = CrontabIssue(ScanError.FAILED), CrontabIssue(Sc
 
 
 class LocalInventory:
-    """This node's inventory. `current` is its latest state, and `text` the encoded inventory."""
+    """The local node's inventory. `current` is its latest state, and `text` the encoded inventory."""
 
     def __init__(self, config: Config, socket: Path, heartbeats: HeartbeatSchedule) -> None:
         """Start with an unknown inventory.
@@ -175,6 +175,6 @@ def _configured_root() -> Path | None:
         return None
     if not os.path.isdir(root):  # noqa: PTH112 - False where this user may not look
         raise ConfigurationError(
-            f"{CRON_ROOT_VARIABLE} is {root!r}, which is not a directory: unset it, or set it to {NO_CRON_ROOT}"
+            f"{CRON_ROOT_VARIABLE} is {root!r}, which is not a directory: unset it, or use {NO_CRON_ROOT}"
         )
     return Path(root).absolute()

@@ -38,8 +38,8 @@ def find_crontabs(root: Path = Path("/")) -> list[str]:
 def _mentions_leader(file: Path) -> bool:
     """Return whether the file mentions `leader` outside comment lines."""
     try:
-        if not file.is_file():
-            return False
+        if not file.is_file() or file.stat().st_size > MAX_CRONTAB_BYTES:
+            return False  # the agent's scan reports an oversized file
         with file.open("rb") as opened:
             return MENTIONS_LEADER.search(opened.read(MAX_CRONTAB_BYTES)) is not None
     except OSError:

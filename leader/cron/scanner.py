@@ -26,6 +26,8 @@ from leader.protocol.schedule import TimeZone
 MAX_CPU_S, MAX_UNPRIVILEGED_CPU_S = 15.0, 1.0
 MAX_UNPRIVILEGED_BYTES, MAX_UNPRIVILEGED_LINES = 65_536, 200
 SPOOL_MODE = 0o600
+USER_REFUSED = "crontab-user-refused"
+"""The only finding that is published for the crontab of a user who may not claim jobs."""
 
 
 class _CpuLimitError(Exception):
@@ -130,7 +132,7 @@ class CrontabScanner:
         self._findings += [
             CrontabIssue(code, crontab.name, number)
             for number, code in self.critical_problems(crontab, content)
-            if number not in of_other_agents
+            if number not in of_other_agents and (self._is_privileged(crontab.name) or code == USER_REFUSED)
         ]
 
     def _resolve(self, crontab: ParsedCrontab) -> tuple[list[GuardedLine], list[int], set[int]]:

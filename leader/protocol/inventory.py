@@ -183,10 +183,10 @@ class NodeInventory:
             return
         if is_running and self.inventory.skips_running_lines:
             return
-        stepped_ms = self.status.clock_stepped_ms
+        if self.status.clock_stepped_ms is not None:  # any earlier time may have been skipped
+            after_ms = max(after_ms, self.status.clock_stepped_ms + CLOCK_CHANGE_MARGIN_MS)
         for due_ms in line.due_times(max(after_ms, self._installed_ms(line) + MINUTE_MS - 1), until_ms):
-            changes = (stepped_ms, *(at for at, _ in line.zone.changes))
-            if all(at is None or abs(due_ms - at) > CLOCK_CHANGE_MARGIN_MS for at in changes):
+            if all(abs(due_ms - at) > CLOCK_CHANGE_MARGIN_MS for at, _ in line.zone.changes):
                 yield due_ms
 
     def updated(self, status: CronStatus, inventory: Inventory) -> "NodeInventory":

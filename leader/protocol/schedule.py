@@ -68,10 +68,10 @@ class Schedule:
             after_ms, shift = max(after_ms, at - 1), new_offset - offset
             if self.adjusts_for_dst and shift < 0:
                 after_ms = max(after_ms, at - shift - 1)
-            elif self.adjusts_for_dst and after_ms < at:
-                if any(self._times_at_offset(offset, at - 1, at + shift - 1)):
-                    yield at
-                    after_ms = at
+            skipped_times = self._times_at_offset(offset, at - 1, at + shift - 1)
+            if self.adjusts_for_dst and after_ms < at and any(skipped_times):
+                yield at
+                after_ms = at
             offset = new_offset
         yield from self._times_at_offset(offset, after_ms, until_ms)
 

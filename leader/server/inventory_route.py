@@ -3,12 +3,13 @@
 from collections.abc import Mapping
 
 from leader.protocol.inventory import Inventory, NodeInventory
+from leader.protocol.schedule import TimeZone
 
 
 def inventory_document(own_node: str, nodes: Mapping[str, NodeInventory], now_ms: int) -> dict[str, object]:
     """Build the response. Nodes refer to their inventories by digest."""
     inventories = {node.status.digest: node.inventory for node in nodes.values() if node.inventory}
-    own = nodes[own_node].inventory
+    zones = list(dict.fromkeys(inventory.zone for inventory in inventories.values()))
     return {
         "node": own_node,
         "nodes": [
@@ -18,26 +19,24 @@ def inventory_document(own_node: str, nodes: Mapping[str, NodeInventory], now_ms
                 "stale": node.status.is_stale,
                 "cron_running": node.status.cron_running,
                 "settings_digest": node.status.settings_digest or None,
-                "same_time_zone": _has_same_zone(own, node.inventory, now_ms),
             }
             for name, node in sorted(nodes.items())
         ],
-        "inventories": {digest: _describe(inventory, now_ms) for digest, inventory in inventories.items()},
+        "inventories": {
+            digest: _describe(inventory, zones, now_ms) for digest, inventory in inventories.items()
+        },
     }
 
 
-def _has_same_zone(one: Inventory | None, other: Inventory | None, now_ms: int) -> bool | None:
-    if one is None or other is None or one.has_failed or other.has_failed:
-        return None
-    return one.zone.agrees_with(other.zone, now_ms)
-
-
-def _describe(inventory: Inventory, now_ms: int) -> dict[str, object]:
+def _describe(inventory: Inventory, zones: list[TimeZone], now_ms: int) -> dict[str, object]:
     distinct = {(line.schedule, line.zone): line for line in inventory.lines}
     next_runs = {timing: line.next_run_ms(now_ms) for timing, line in distinct.items()}
     return {
         "complete": inventory.is_complete,
         "time_zone": inventory.zone.name,
+        "time_zone_group": next(
+            n for n, zone in enumerate(zones) if zone.agrees_with(inventory.zone, now_ms)
+        ),
         "scan_errors": inventory.scan_errors,
         "findings": inventory.findings,
         "lines": [

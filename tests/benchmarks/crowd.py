@@ -10,6 +10,7 @@ import asyncio
 import gc
 import json
 import logging
+import os
 import sys
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass
@@ -81,6 +82,7 @@ class Member:
         for instance in instances:
             instance.__class__ = Told  # it has the same parts, and tells
             instance.node = name
+        os.environ["LEADER_CRON_ROOT"] = "none"
         self._agent = Agent(config, directories, directory / "s", instances)
         self._agent.event_bus.subscribe(self._happened)
         self._task: asyncio.Task[None] | None = None

@@ -1,10 +1,11 @@
 """Memory and CPU of idle agents and their servers.
 
-    python -m tests.benchmarks.footprint [--quick] [--instances 3] [--elections 1]
+    python -m tests.benchmarks.footprint [--quick] [--instances 3] [--elections 1] [--lines 0]
 
 Three agents run at a 10 s lease, and one leads all elections. With the default sizes, an agent is compared
 with `etcdctl lock`, and a Redis server with an etcd server. Budget for an agent with one election: 45 MB
-resident and 0.15 % of a core.
+resident and 0.15 % of a core; with 500 guarded lines, 48 MB and 0.2 %. `--lines` runs real cron daemons in
+namespaces, which needs root.
 """
 
 import argparse
@@ -19,11 +20,15 @@ from tests.benchmarks.meter import memory, using
 from tests.benchmarks.nodes import in_memory
 from tests.benchmarks.peers import Peers
 from tests.benchmarks.rows import OWN, Figure, exit_code, tell
-from tests.support.agents import Cluster, Settings, quorum_of
+from tests.support.agents import Cluster, Node, Settings, quorum_of
+from tests.support.cron_cluster import cron_cluster
+from tests.support.inventories import CrontabTree, inventory_of
 from tests.support.polling import until
 
 LEASE_S = 10
 MAX_RSS_MB, MAX_CPU_PERCENT = 45.0, 0.15
+BUDGET_WITH_LINES = 48.0, 0.2
+LINES_PER_FILE = 25
 NODES = "abc"
 SERVER_CASE = f"one of {etcd.NODES} servers"
 
@@ -34,14 +39,20 @@ def main() -> int:
     parser.add_argument("--quick", action="store_true")
     parser.add_argument("--instances", type=int, default=etcd.NODES)
     parser.add_argument("--elections", type=int, default=1)
+    parser.add_argument("--lines", type=int, default=0)
     options = parser.parse_args()
     seconds = LEASE_S if options.quick else 4 * LEASE_S
     single = options.elections == 1
     case = f"{options.elections} election{'' if single else 's'}, {options.instances} instances"
     with ExitStack() as stack:
-        agents, servers = start_agents(stack, options.elections, options.instances)
+        if options.lines:
+            case, budget = f"{options.lines} guarded lines", BUDGET_WITH_LINES
+            agents, servers = start_agents_with_cron(stack, options.lines), []
+        else:
+            budget = MAX_RSS_MB, MAX_CPU_PERCENT
+            agents, servers = start_agents(stack, options.elections, options.instances)
         groups = {(case, OWN): agents}
-        if single and options.instances == etcd.NODES:
+        if single and len(servers) == etcd.NODES:
             groups[SERVER_CASE, OWN] = servers
             if etcd.is_here():
                 groups[case, "`etcdctl lock`"], groups[SERVER_CASE, etcd.version()] = start_etcd(stack)
@@ -52,7 +63,7 @@ def main() -> int:
             usage = {pid: meters.enter_context(using(pid)) for pids in groups.values() for pid in pids}
             time.sleep(seconds)
         for (name, system), pids in groups.items():
-            max_rss, max_cpu = (MAX_RSS_MB, MAX_CPU_PERCENT) if single and pids is agents else (None, None)
+            max_rss, max_cpu = budget if single and pids is agents else (None, None)
             figures = [
                 Figure("RSS", max(memory(pid).rss for pid in pids), "MB", most=max_rss),
                 Figure("PSS", max(memory(pid).pss for pid in pids), "MB"),
@@ -71,16 +82,41 @@ def start_agents(stack: ExitStack, elections: int, instances: int) -> tuple[list
     def settings(priority: int) -> Settings:
         return Settings(quorum.urls, f"{LEASE_S}s", {f"e{number}": priority for number in range(elections)})
 
-    cluster = stack.enter_context(Cluster(directory, settings(100), NODES[:1], quorum))
-    first = cluster.nodes[NODES[0]]
+    cluster = stack.enter_context(Cluster(directory, settings(100), "", quorum))
+    crontabs = CrontabTree(directory / "root")
+
+    def start(name: str, priority: int) -> Node:
+        node = cluster.add(name, settings(priority))
+        node.environment["LEADER_CRON_ROOT"] = str(crontabs.root)
+        node.start()
+        return node
+
+    first = start(NODES[0], 100)
     until(
         lambda: all(view["role"] == "holder" for view in first.status()["elections"]),
         f"{first} leads every election",
         60,
     )
     for name in NODES[1:]:
-        cluster.add(name, settings(50)).start()
+        start(name, 50)
     return [node.pid for node in cluster.nodes.values()], [quorum.pid(index) for index in range(instances)]
+
+
+def start_agents_with_cron(stack: ExitStack, count: int) -> list[int]:
+    """Start nodes with daily jobs on distinct schedules, none of them due soon; return the agents' pids."""
+    cluster = stack.enter_context(cron_cluster(names=NODES, lease=f"{LEASE_S}s"))
+    hour = time.localtime().tm_hour + 2
+    lines = [f"{n % 60} {(hour + n // 60 % 20) % 24} * * * root record job-{n}\n" for n in range(count)]
+    nodes = cluster.nodes.values()
+    for node in nodes:
+        for first in range(0, count, LINES_PER_FILE):
+            text = "".join(lines[first : first + LINES_PER_FILE])
+            node.write_crontab(f"SHELL=/usr/bin/leader-once\n{text}", f"jobs-{first}")
+        node.start_cron()
+        node.start()
+    until(cluster.leader, "a node leads", 60)
+    assert all(len(inventory_of(node)["lines"]) == count for node in nodes)
+    return [node.pid for node in nodes]
 
 
 def start_etcd(stack: ExitStack) -> tuple[list[int], list[int]]:

@@ -1,0 +1,88 @@
+"""Rules for the cluster's inventories, as returned by `GET /v1/inventory`."""
+
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from leader.doctor import DoctorFinding, FindingSeverity
+from leader.protocol.inventory import MAX_LINES, CrontabIssue, GuardKind, ScanError
+
+SCAN_ERRORS: Mapping[str, tuple[str, str]] = {
+    ScanError.UNREADABLE: (
+        "the agent cannot read {location}",
+        "with the package, run systemctl start leader-scan.socket && systemctl reload leader; "
+        "otherwise give the agent's user read access, or run the agent as root",
+    ),
+    ScanError.TOO_LARGE: (
+        "the scan reached a size limit at {location}",
+        f"keep each crontab below 2 MB, and all together within {MAX_LINES} guarded lines",
+    ),
+    ScanError.MALFORMED: ("{location} is malformed", "correct it: leader doctor --crontab {file}"),
+    ScanError.UNRESOLVED: (
+        "the guard at {location} cannot be resolved without running the line",
+        "write the job, election and socket without variables or substitutions, in sh or bash syntax",
+    ),
+    ScanError.UNKNOWN_SCHEDULER: (
+        "its scheduler is not recognised",
+        "use Debian's cron, cronie or BusyBox's crond with their default directories, or monitor it yourself",
+    ),
+    ScanError.FAILED: ("the last scan failed", "see the agent's log; a reload scans again"),
+}
+"""The description and remedy of each scan error."""
+
+
+def check_inventories(document: Mapping[str, Any]) -> list[DoctorFinding]:
+    """Check all published inventories, reporting nodes with the same one together."""
+    inventories, findings = document["inventories"], []
+    uses_cron = any(inventory["lines"] for inventory in inventories.values())
+    for digest, inventory in inventories.items():
+        nodes = ", ".join(node["name"] for node in document["nodes"] if node["inventory"] == digest)
+        issues = (CrontabIssue(**error) for error in inventory["scan_errors"])
+        findings += [_incomplete(nodes, issue, uses_cron=uses_cron) for issue in issues]
+        findings += _check_users(nodes, inventory)
+    return [*findings, *_check_time_zones(document)]
+
+
+def _incomplete(nodes: str, issue: CrontabIssue, *, uses_cron: bool) -> DoctorFinding:
+    """Report a scan error. One that names no line is only a note in a cluster that may not use cron."""
+    cause, remedy = SCAN_ERRORS.get(issue.code, (issue.code + " at {location}", "run leader doctor there"))
+    return DoctorFinding(
+        FindingSeverity.WARNING if uses_cron or issue.number else FindingSeverity.INFO,
+        "crontab-inventory-incomplete",
+        f"the list of guarded lines is incomplete on {nodes}: {cause.format(location=issue.location)}",
+        "missing lines and missed runs there cause no hand-over and no alert",
+        remedy.format(file=issue.file),
+    )
+
+
+def _check_users(nodes: str, inventory: Mapping[str, Any]) -> Iterator[DoctorFinding]:
+    """Note the first `is-leader` line of each user who may not claim jobs."""
+    lines = [
+        line for line in inventory["lines"] if line["guard"] == GuardKind.IS_LEADER and not line["may_claim"]
+    ]
+    for user, line in sorted({line["user"]: line for line in reversed(lines)}.items()):
+        yield DoctorFinding(
+            FindingSeverity.INFO,
+            "crontab-user-unprotected",
+            f"{line['file']}:{line['number']} on {nodes}: the user {user} is not in [jobs] users",
+            "this user's lines run, but hand-overs do not wait for them and leadership does not follow them",
+            f'to protect them, add "{user}" to [jobs] users in leader.toml on every node',
+        )
+
+
+def _check_time_zones(document: Mapping[str, Any]) -> Iterator[DoctorFinding]:
+    """Report nodes with guarded lines whose clocks show different times."""
+    groups: dict[int, list[str]] = {}
+    for node in document["nodes"]:
+        inventory = document["inventories"].get(node["inventory"])
+        if inventory and any(line["may_claim"] for line in inventory["lines"]):
+            groups.setdefault(inventory["time_zone_group"], []).append(
+                f"{node['name']} ({inventory['time_zone']})"
+            )
+    if len(groups) > 1:
+        yield DoctorFinding(
+            FindingSeverity.WARNING,
+            "node-time-zones",
+            f"the nodes' time zones differ: {'; '.join(', '.join(nodes) for nodes in groups.values())}",
+            "a line is due at different times on them, so a change of leader can repeat or skip a run",
+            "set the same zone on every node (timedatectl set-timezone ZONE), and restart cron",
+        )

@@ -1,0 +1,98 @@
+"""Real agents scan their crontabs, watch cron and share their inventories."""
+
+import json
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from leader.instances.inventory_store import inventory_keys
+from tests.support.agents import CLUSTER, Cluster, Node, Settings, quorum_of, short_directory
+from tests.support.cron_cluster import cron_cluster, needs_cron_cluster
+from tests.support.inventories import CrontabTree, inventory_document, inventory_of
+from tests.support.polling import until
+from tests.support.schemas import check
+
+pytestmark = [pytest.mark.needs("cron"), pytest.mark.timeout(240)]
+KEY, INDEX_KEY = inventory_keys(CLUSTER)
+
+
+@pytest.fixture
+def cluster() -> Iterator[Cluster]:
+    """Provide a cluster without nodes, on one Redis server."""
+    with (
+        quorum_of(1) as quorum,
+        short_directory() as directory,
+        Cluster(directory, Settings(quorum.urls), "", quorum) as started,
+    ):
+        yield started
+
+
+def start(cluster: Cluster, name: str, lines: str, zone: str = "Etc/UTC") -> tuple[Node, Path]:
+    """Start a node with its own crontab and time zone; return it and the crontab."""
+    node = cluster.add(name)
+    tree = CrontabTree(node.directory / "root")
+    (tree.root / "etc/localtime").symlink_to(f"/usr/share/zoneinfo/{zone}")
+    crontab = tree.write(f"LEADER_SOCKET={node.socket}\n{lines}")
+    node.environment["LEADER_CRON_ROOT"] = str(tree.root)
+    node.start()
+    return node, crontab
+
+
+def test_nodes_share_inventories_and_the_doctor_checks_them(cluster: Cluster) -> None:
+    """An edit in place reaches the other node, and commands never reach Redis."""
+    line = "@daily root leader once report -- echo hunter2\n"
+    a, crontab = start(cluster, "a", line)
+    b, _ = start(cluster, "b", f"{line}@daily nobody leader is-leader && true\n", "Asia/Tokyo")
+    assert [line["job"] for line in inventory_of(a, seen_by=b)["lines"]] == ["report"]
+    assert b"hunter2" not in cluster.quorum.execute(0, "HGETALL", KEY)
+    with crontab.open("a") as file:
+        file.write("@daily root leader once $JOB -- true\n")
+    until(lambda: not inventory_of(a, seen_by=b)["complete"], "b sees the change")
+    inventory_of(b)
+    check(inventory_document(b), "inventory")
+    report = json.loads(b.run("doctor", "--json", "--config", str(b.config)).output)
+    findings = {finding["code"]: finding["what"] for finding in report["findings"]}
+    assert "on a: the guard at /etc/cron.d/jobs:3" in findings["crontab-inventory-incomplete"]
+    assert "/etc/cron.d/jobs:3 on b: the user nobody" in findings["crontab-user-unprotected"]
+    assert "a (Etc/UTC); b (Asia/Tokyo)" in findings["node-time-zones"]
+
+
+@pytest.mark.slow
+def test_stored_inventories_are_restored_repaired_and_collected(cluster: Cluster) -> None:
+    """The server ends up with exactly the inventories in use."""
+    a, crontab = start(cluster, "a", "@daily root leader once report -- true\n")
+    digest = inventory_of(a)["inventory"]
+
+    def is_stored(key: str = KEY) -> bool:
+        return cluster.quorum.execute(0, "HEXISTS", key, digest) == b":1\r\n"
+
+    until(is_stored, "it is published")
+    cluster.quorum.execute(0, "FLUSHALL")
+    until(is_stored, "it is restored", 60)
+    cluster.quorum.execute(0, "HSET", KEY, digest, "corrupt")
+    b, _ = start(cluster, "b", "")
+    assert inventory_of(a, seen_by=b)["lines"]
+    crontab.unlink()
+    until(lambda: not is_stored() and not is_stored(INDEX_KEY), "it is deleted", 60)
+    assert cluster.quorum.execute(0, "HLEN", KEY) == b":1\r\n"
+
+
+@pytest.mark.slow
+@needs_cron_cluster
+def test_the_inventory_agrees_with_real_cron() -> None:
+    """Job names match, and neither cron's children nor another user's `cron` pass for the daemon."""
+    commands = ["sleep 200", r"echo \%F", "cat %input", r"echo a\\b \n", r"cat \\%input", "echo é\t # note  "]
+    crontab = 'MAILTO=""\nSHELL=/usr/bin/leader-once\n' + "".join(f"* * * * * root {c}\n" for c in commands)
+    with cron_cluster(crontab, "a") as cluster:
+        node = cluster.start(minute_in_s=15)
+        inventory = inventory_of(node)
+        assert (inventory["complete"], inventory["cron_running"]) == (True, True)
+        until(lambda: len(node.client(5).jobs()) == len(commands), "cron starts every line", 100)
+        assert {job["job"] for job in node.client(5).jobs()} == {line["job"] for line in inventory["lines"]}
+        impostor = cluster.directory / "cron"
+        node.shell(f"cp /bin/sleep {impostor}; setpriv --reuid=nobody {impostor} 200 >/dev/null 2>&1 &")
+        node.stop_cron()
+        until(lambda: inventory_of(node)["cron_running"] is False, "the agent sees that cron is gone")
+        node.start_cron()
+        until(lambda: inventory_of(node)["cron_running"], "the agent sees the new daemon")

@@ -1,0 +1,49 @@
+"""The packaged agent learns of users' crontabs through the sandboxed scanner."""
+
+import json
+from typing import Any
+
+import pytest
+
+from tests.packaging.installed import lead
+from tests.packaging.machine import Machine
+from tests.support.polling import until
+
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.xdist_group("packages-scanner"),
+    pytest.mark.needs("root", "systemctl", "unshare", "nsenter", "dpkg", "redis-server", "cron", "curl"),
+    pytest.mark.timeout(400),
+]
+SPOOL = "/var/spool/cron/crontabs"
+
+
+def inventory(node: Machine) -> dict[str, Any]:
+    """Return the node's cron status, merged with its inventory if it has one."""
+    document = json.loads(
+        node.do("curl -sS --unix-socket /run/leader/leader.sock http://localhost/v1/inventory")
+    )
+    (status,) = document["nodes"]
+    return status | document["inventories"].get(status["inventory"], {})
+
+
+def test_a_users_crontab_is_scanned_without_privileges_for_the_agent(node: Machine) -> None:
+    """Without the scanner's socket the inventory is incomplete, and the doctor's remedy completes it."""
+    lead(node, '[jobs]\nusers = ["daemon"]\n')
+    assert until(lambda: inventory(node)["inventory"], "the first scan ends", 60)
+    assert inventory(node)["scan_errors"] == []
+    node.do("systemd-run --unit=test-cron cron -f")
+    node.do("echo '@daily leader once report -- true' | crontab -u daemon -")
+    (line,) = until(lambda: inventory(node)["lines"], "the crontab is scanned", 60)
+    assert (line["job"], line["file"], line["may_claim"]) == ("report", f"{SPOOL}/daemon", True)
+    assert (inventory(node)["findings"], inventory(node)["cron_running"]) == ([], True)
+    assert not node.says(f"cat {SPOOL}/daemon", "leader")
+    assert node.do("stat -c %U:%a /run/leader-scan.sock").strip() == "leader:600"
+
+    node.do("systemctl stop leader-scan.socket && systemctl kill --kill-whom=main -s HUP leader")
+    errors = until(lambda: inventory(node).get("scan_errors"), "the agent scans by itself", 60)
+    assert errors == [{"code": "unreadable", "file": SPOOL, "number": 0}]
+    remedy = "systemctl start leader-scan.socket && systemctl reload leader"
+    assert remedy in node.run("leader doctor --json").output
+    node.do(remedy)
+    until(lambda: inventory(node).get("complete"), "the inventory is complete again", 60)

@@ -1,0 +1,192 @@
+"""Which crontab lines enter the inventory, and when it is incomplete."""
+
+import os
+import sys
+import time
+from collections.abc import Iterator
+from dataclasses import replace
+from datetime import datetime
+from pathlib import Path
+
+import pytest
+
+from leader.cron import scanner
+from leader.cron.dialects import BUSYBOX, CRONIE, DEBIAN, CronDialect
+from leader.cron.host import local_host
+from leader.cron.time_zones import machine_zone, named_zone
+from leader.doctor.crontab import critical_problems
+from leader.instances.inventory_wire import decode_inventory, encode_inventory
+from leader.jobs.line_name import job_name_for_line
+from leader.protocol.inventory import MAX_LINES, CrontabIssue, Inventory
+from leader.protocol.schedule import HOUR_MS, UTC
+from tests.support.inventories import CrontabTree
+
+JOBS, SPOOL = "/etc/cron.d/jobs", "/var/spool/cron/crontabs"
+SHELL = f"SHELL={Path(sys.executable).with_name('leader-once')}\n"
+LINE = "* * * * * root leader once report -- true\n"
+HOST = replace(local_host(), socket="/run/leader/leader.sock", may_claim=lambda user: user != "nobody")
+
+
+@pytest.fixture
+def tree(tmp_path: Path) -> Iterator[CrontabTree]:
+    """Provide empty crontab directories, and restore the time zone that scanning changes."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("TZ", "UTC")
+        yield CrontabTree(tmp_path)
+    time.tzset()
+
+
+def scan(tree: CrontabTree, cron: CronDialect = DEBIAN) -> Inventory:
+    """Scan the tree, and check that the result survives encoding."""
+    host = replace(HOST, cron=cron)
+    inventory = scanner.CrontabScanner(tree.root, host, ("default", "db"), UTC, critical_problems).scan()
+    assert decode_inventory(encode_inventory(inventory)) == inventory
+    return inventory
+
+
+@pytest.mark.parametrize(
+    ("command", "expected"),
+    [
+        ("leader is-leader && job", [("is-leader", "default", True)]),
+        ("A=1 /usr/bin/leader is-leader db && job", [("is-leader", "db", True)]),
+        ("leader once x --election db -- job | logger", [("once", "db", True)]),
+        ("leader once x --gap 1m -- job", [("once", "default", False)]),
+        ("leader once x --gap $GAP -- job", [("once", "default", False)]),
+        ("test -e /x && leader once x -- job", [("once", "default", False)]),
+        ("flock -n /x leader once x -- job", [("once", "default", False)]),
+        ("leader once x -- date +%F", [("once", "default", False)]),
+        ("leader once x -- a; leader once y -- b", [("once", "default", True), ("once", "default", False)]),
+        ("leader once x --socket /other.sock -- job", []),
+        ("export LEADER_RUNTIME_DIR=/other; leader is-leader && job", []),
+        ("leader once x --unknown -- job", []),
+        ("leader is-leader unknown && job", []),
+        ("leader status", []),
+    ],
+)
+def test_guards(tree: CrontabTree, command: str, expected: list[tuple[str, str, bool]]) -> None:
+    """A guard counts if it reaches this agent, and is predictable if nothing can skip it."""
+    tree.write(f"* * * * * root {command}\n")
+    inventory = scan(tree)
+    assert [(line.guard, line.election, line.is_predictable) for line in inventory.lines] == expected
+    assert inventory.is_complete
+
+
+def test_names_use_the_lines_user_and_no_arguments(tree: CrontabTree) -> None:
+    """Findings quote no command either."""
+    tree.write(f"{SHELL}@daily daemon backup --key hunter2\n@daily root echo 'hunter2%\n")
+    tree.write(f"{SHELL}@daily backup --key hunter2\n", f"{SPOOL}/daemon")
+    inventory = scan(tree)
+    name = job_name_for_line("daemon", "default", b"backup --key hunter2")
+    assert [line.location for line in inventory.lines if line.job == name] == [
+        f"{JOBS}:2",
+        f"{SPOOL}/daemon:2",
+    ]
+    assert f"{JOBS}:3" in {finding.location for finding in inventory.findings}
+    assert "hunter2" not in encode_inventory(inventory)
+
+
+@pytest.mark.parametrize(
+    ("name", "mode", "code"),
+    [(f"{JOBS}.cron", 0o644, "crontab-ignored-name"), (JOBS, 0o666, "crontab-permissions")],
+)
+def test_an_ignored_file_has_findings_but_no_lines(
+    tree: CrontabTree, name: str, mode: int, code: str
+) -> None:
+    """The inventory stays complete, so leadership can move."""
+    tree.write(LINE, name, mode)
+    inventory = scan(tree)
+    assert (inventory.lines, inventory.is_complete) == ((), True)
+    assert CrontabIssue(code, name) in inventory.findings
+
+
+BAD_LINES = {
+    "schedule": ("61 * * * * root job\n", "malformed"),
+    "no newline": (LINE.strip(), "malformed"),
+    "CR LF": (LINE.replace("\n", "\r\n"), "malformed"),
+    "binary": ("\0\udcff\x1b\n", "malformed"),
+    "user": ("* * * * * no-such-user job\n", "malformed"),
+    "nesting": ("* * * * * root " + "(" * 900 + "leader is-leader\n", "unresolved"),
+    "job variable": ("* * * * * root leader once $JOB -- job\n", "unresolved"),
+    "election variable": ("* * * * * root leader is-leader $E && job\n", "unresolved"),
+    "huge": ("#" * 2_000_000, "too-large"),
+}
+
+
+@pytest.mark.parametrize("case", BAD_LINES)
+def test_a_bad_file_makes_the_inventory_incomplete(tree: CrontabTree, case: str) -> None:
+    """The error names file and line, and other files are still scanned."""
+    text, code = BAD_LINES[case]
+    tree.write(LINE + text)
+    tree.write(LINE, "/etc/cron.d/other")
+    inventory = scan(tree)
+    assert inventory.scan_errors == (CrontabIssue(code, JOBS, 2),)
+    assert inventory.lines[-1].file == "/etc/cron.d/other"
+
+
+def test_special_files_are_skipped_and_unreadable_ones_reported(tree: CrontabTree) -> None:
+    """Opening a FIFO would block forever."""
+    directory = tree.root / "etc/cron.d"
+    os.mkfifo(directory / "fifo")
+    (directory / "directory").mkdir()
+    for name, target in {"dangling": "missing", "link": "fifo", "loop": "loop"}.items():
+        (directory / name).symlink_to(target)
+    assert scan(tree).scan_errors == (CrontabIssue("unreadable", "/etc/cron.d/loop"),)
+
+
+def test_line_and_cpu_limits(tree: CrontabTree, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Either limit makes the inventory incomplete."""
+    tree.write(SHELL + "".join(f"@daily root j{n}\n" for n in range(MAX_LINES + 1)))
+    assert scan(tree).scan_errors == (CrontabIssue("too-large", JOBS, MAX_LINES + 2),)
+    monkeypatch.setattr(scanner, "MAX_CPU_S", 0.02)
+    assert scan(tree).scan_errors == (CrontabIssue("too-large", JOBS),)
+
+
+@pytest.mark.parametrize("extra", ["", "nonsense\n", "@daily leader once $X -- y\n", "#" * 70_000], ids=len)
+def test_an_unprivileged_user_affects_nothing(tree: CrontabTree, extra: str) -> None:
+    """Such a crontab can neither make a node ready nor its inventory incomplete."""
+    tree.write(f"* * * * * leader is-leader && job\n{extra}", f"{SPOOL}/nobody")
+    inventory = scan(tree)
+    assert (inventory.is_complete, inventory.elections) == (True, set())
+
+
+def test_dialects(tree: CrontabTree) -> None:
+    """Crons differ in the files, variables and schedules that they read."""
+    tree.write(LINE + "nonsense\n")
+    tree.write(f"{SHELL}LEADER_ELECTION=db\nCRON_TZ=JST-9\n@daily a\n0~59 * * * * b\n", f"{SPOOL}/root")
+
+    def summary(cron: CronDialect) -> list[tuple[str, int | None]]:
+        return [(line.election, line.next_run_ms(0)) for line in scan(tree, cron).lines]
+
+    assert summary(DEBIAN) == [("db", 24 * HOUR_MS), ("db", HOUR_MS)]
+    assert summary(CRONIE) == [("default", 60_000), ("db", 15 * HOUR_MS), ("db", None)]
+    assert summary(BUSYBOX) == [("default", 24 * HOUR_MS)]
+
+
+@pytest.mark.parametrize(
+    ("schedule", "expected"),
+    [
+        ("*/20 9-17 * * mon-fri", "2026-01-05T09:00Z"),
+        ("5 4 13 * 5", "2026-01-09T04:05Z"),
+        ("5 4 */12 * 5", "2026-02-13T04:05Z"),
+        ("59 23 * * 7", "2026-01-04T23:59Z"),
+        ("0 0 1 3 *", "2026-03-01T00:00Z"),
+        ("0 0 29 2 *", "2028-02-29T00:00Z"),
+        ("0 0 30 2 *", None),
+        ("@reboot", None),
+    ],
+)
+def test_next_run(tree: CrontabTree, schedule: str, expected: str | None) -> None:
+    """The search starts on Saturday, 3 January 2026."""
+    tree.write(f"{schedule} root leader is-leader && job\n")
+    (line,) = scan(tree).lines
+    assert line.next_run_ms(1_767_398_400_000) == (
+        expected and datetime.fromisoformat(expected).timestamp() * 1000
+    )
+
+
+def test_time_zones(tree: CrontabTree) -> None:
+    """European summer time changes at 01:00 UTC, and `CRON_TZ` cannot name an arbitrary file."""
+    zone = machine_zone(tree.root, "CET-1CEST,M3.5.0,M10.5.0/3")
+    assert [(at / HOUR_MS % 24, offset / HOUR_MS) for at, offset in zone.changes] == [(1, 2), (1, 1)] * 4
+    assert named_zone(zone.name) == zone
+    assert [named_zone(name) for name in ("/x", ":/x", "a/../../x")] == [None] * 3
