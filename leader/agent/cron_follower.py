@@ -1,6 +1,6 @@
 """The I/O that makes leadership follow cron: it passes this node's cron state to the elections.
 
-The decisions are in `leader/protocol/cron_monitor.py` and `cron_policy.py`.
+The decisions are in `leader/protocol/cron_detector.py` and `cron_policy.py`.
 """
 
 import asyncio
@@ -20,7 +20,7 @@ from leader.agent.scheduling import CoalescingTimer, HeartbeatSchedule
 from leader.config.model import Config
 from leader.instances.problems import IneligibleServerError, NoReplyError
 from leader.protocol.calls import HandoverAnnouncement
-from leader.protocol.cron_monitor import CronMonitor, next_call_timeout
+from leader.protocol.cron_detector import CronStateDetector, next_call_timeout
 from leader.protocol.cron_readiness import CronFault, CronState, cron_faults
 from leader.protocol.events import NS_PER_MS, ChosenByOperator, CronObserved, Instant
 from leader.protocol.tick_claim import ClaimRequest
@@ -56,11 +56,11 @@ class CronFollower:
             for name, election in context.config.elections.items()
             if election.follow_cron and election.priority > 0
         }
-        self._monitors: dict[str, CronMonitor] = {}
+        self._detectors: dict[str, CronStateDetector] = {}
         for name, memory in self._memories.items():
-            self._monitors[name] = CronMonitor(name, memory.evidence, clock.now_ns())
+            self._detectors[name] = CronStateDetector(name, memory.evidence, clock.now_ns())
             self._electors[name].cron_policy.memory = memory.handovers
-        self._observed = dict.fromkeys(self._monitors, CronObserved(CronState.UNKNOWN))
+        self._observed = dict.fromkeys(self._detectors, CronObserved(CronState.UNKNOWN))
         self._logged_faults: dict[str, CronFault] = {}
         self._cron_pid: int | None = None
         self._timer = CoalescingTimer(self._update)
@@ -88,25 +88,25 @@ class CronFollower:
 
     def _own_faults(self, now: Instant) -> list[CronFault]:
         return cron_faults(
-            self._node, {name: self._electors[name].cron_report(now) for name in self._monitors}
+            self._node, {name: self._electors[name].cron_report(now) for name in self._detectors}
         )
 
     # Observations.
 
     def _on_call(self, request: ClaimRequest) -> None:
-        monitor, now = self._monitors.get(request.election), clock.now_ns()
-        if monitor is not None and not request.by_hand:
-            monitor.on_call(request.job, now, leads=self._electors[request.election].leads(now))
+        detector, now = self._detectors.get(request.election), clock.now_ns()
+        if detector is not None and not request.by_hand:
+            detector.on_call(request.job, now, leads=self._electors[request.election].leads(now))
 
     def _update(self) -> None:
         """Feed the elections whose facts changed or that may hand over, and wake at the next deadline."""
         now, wall_ms = clock.now_ns(), clock.wall_ms()
         if self._cron_pid != self._context.inventory.cron_pid:
             self._cron_pid = self._context.inventory.cron_pid
-            for monitor in self._monitors.values():
-                monitor.on_cron_restarted(now)
+            for detector in self._detectors.values():
+                detector.on_cron_restarted(now)
         deadlines = []
-        for election in self._monitors:
+        for election in self._detectors:
             elector, observed = self._electors[election], self._observe(election, now, wall_ms)
             if observed != self._observed[election] or elector.cron_handover_at(now) is not None:
                 self._observed[election] = observed
@@ -120,15 +120,15 @@ class CronFollower:
         self._memory_file.save(self._memories)
 
     def _observe(self, election: str, now: Instant, wall_ms: int) -> CronObserved:
-        context, monitor = self._context, self._monitors[election]
+        context, detector = self._context, self._detectors[election]
         node = context.inventory.current
         if node.inventory and node.inventory.skips_running_lines and context.jobs.running(election):
-            monitor.on_job_running(now)
+            detector.on_job_running(now)
         return CronObserved(
-            monitor.observe(node, now, wall_ms),
+            detector.observe(node, now, wall_ms),
             has_hooks=election in context.driver.hooks.elections,
             has_guard=not context.driver.guards.are_gone(election),
-            has_external_jobs=monitor.has_external_jobs(now),
+            has_external_jobs=detector.has_external_jobs(now),
         )
 
     def _log_changes(self, now: Instant) -> None:
@@ -172,6 +172,6 @@ class CronFollower:
     def on_announcement(self, announcement: HandoverAnnouncement) -> None:
         """Pass on an operator's choice of this node, as sent by `confirm_successor`."""
         for election, successor in announcement.successors.items():
-            if announcement.node == successor == self._node and election in self._monitors:
+            if announcement.node == successor == self._node and election in self._detectors:
                 self._context.driver.feed(election, ChosenByOperator())
                 self._timer.flush()

@@ -10,7 +10,7 @@ from typing import Any
 
 from leader import files
 from leader.agent.logs import log
-from leader.protocol.cron_monitor import CronEvidence
+from leader.protocol.cron_detector import CronEvidence
 from leader.protocol.cron_policy import CronHandoverMemory
 
 FILE_NAME = "cron-memory.json"
@@ -19,7 +19,7 @@ MAX_BYTES = 4 * 1024 * 1024
 
 @dataclass(frozen=True, slots=True)
 class CronMemory:
-    """The saved state of one election. The monitor and the policy update their parts in place."""
+    """The saved state of one election. The detector and the policy update their parts in place."""
 
     evidence: CronEvidence = field(default_factory=CronEvidence)
     handovers: CronHandoverMemory = field(default_factory=CronHandoverMemory)

@@ -45,7 +45,8 @@ class CronPolicy:
         """Tracks how long other nodes have been ready, and backs off if they fail to take over."""
         self._lease_ns = lease_ns
         self._observed = CronObserved(CronState.UNKNOWN)
-        self._fault_since: Instant = 0
+        self._fault_since: Instant | None = None
+        """The first fault since the node was last ready. A rescan, which is unknown, does not reset it."""
         self._candidates: tuple[CandidateNode, ...] = ()
         self._ready: list[CandidateNode] = []
         self._better_node_at: Instant | None = None
@@ -56,13 +57,13 @@ class CronPolicy:
 
     def observe(self, observed: CronObserved, term: int, now: Instant) -> None:
         """Record this node's state. `term` is that of its leadership, or 0."""
-        if observed.state.is_fault and not self._observed.state.is_fault:
+        if observed.state.is_fault and self._fault_since is None:
             self._fault_since = now
         self._observed = observed
         if term and self._chosen_at is not None and now - self._chosen_at < self._lease_ns + GRACE_NS:
             self.memory.pinned_term, self._chosen_at = term, None
         if observed.state is CronState.READY:
-            self.memory.pinned_term = 0
+            self.memory.pinned_term, self._fault_since = 0, None
         self._update_rank(now)
 
     def update_candidates(self, candidates: tuple[CandidateNode, ...], now: Instant) -> None:
@@ -113,7 +114,7 @@ class CronPolicy:
 
         A new leader first waits to learn of an operator's choice, or of its predecessor's silent cron.
         """
-        if not self._has_fault():
+        if self._fault_since is None or not self._has_fault():
             return None
         if self._observed.state is CronState.SILENT:
             return led_since + max(GRACE_NS, self._lease_ns)

@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from leader.protocol.cron_monitor import CronEvidence, CronMonitor, next_call_timeout
+from leader.protocol.cron_detector import CronEvidence, CronStateDetector, next_call_timeout
 from leader.protocol.cron_policy import CronHandoverMemory
 from leader.protocol.cron_readiness import CronReport
 from leader.protocol.events import NS_PER_MS, CronObserved, NodeRegistryRead
@@ -59,7 +59,7 @@ class CronAgent(JobAgent):
 
     def __init__(self, host: CronHost, *arguments: Any) -> None:
         super().__init__(*arguments)
-        self.monitor = CronMonitor(ELECTION, host.evidence, self.now)
+        self.detector = CronStateDetector(ELECTION, host.evidence, self.now)
         self._host = host
         self._inventory = host.scan(self.place)
 
@@ -75,7 +75,7 @@ class CronAgent(JobAgent):
 
     def record_call(self, job: str) -> None:
         """Record a call of `once` by cron or a timer."""
-        self.monitor.on_call(job, self.now, leads=self.electors[ELECTION].leads(self.now))
+        self.detector.on_call(job, self.now, leads=self.electors[ELECTION].leads(self.now))
 
     def _open(self, request: ClaimRequest, answer: Callable[[Answered], None]) -> None:
         self.record_call(request.job)
@@ -95,8 +95,8 @@ class CronAgent(JobAgent):
                 self._time.at(self.clock.when(deadline), self._whenever_awake, self._observe)
 
     def _observe(self) -> None:
-        state = self.monitor.observe(self._inventory, self.now, self._wall_ms)
-        has_external_jobs = self.monitor.has_external_jobs(self.now)
+        state = self.detector.observe(self._inventory, self.now, self._wall_ms)
+        has_external_jobs = self.detector.has_external_jobs(self.now)
         self.tell(CronObserved(state, bool(self.setup.hooked), self._host.has_guard, has_external_jobs))
 
 

@@ -4,7 +4,7 @@ from tests.simulation.cron_seeds import CronScenario
 from tests.simulation.mutants import ELECTOR, PREFERENCE, Mutant
 
 POLICY = "leader/protocol/cron_policy.py"
-MONITOR = "leader/protocol/cron_monitor.py"
+DETECTOR = "leader/protocol/cron_detector.py"
 STOP_A, HANG_A = ("stop cron", "A"), ("hang cron", "A")
 
 SCENARIOS = {
@@ -33,12 +33,18 @@ def _mutant(name: str, scenario: str, file: str, old: str, new: str = "False") -
 
 CRON_MUTANTS = (
     _mutant(
-        "dead cron is unknown", "dead cron", MONITOR, "return CronState.NO_DAEMON", "return CronState.UNKNOWN"
+        "dead cron is unknown",
+        "dead cron",
+        DETECTOR,
+        "return CronState.NO_DAEMON",
+        "return CronState.UNKNOWN",
     ),
-    _mutant("no crontab is unknown", "missing crontab", MONITOR, "CronState.NO_LINES", "CronState.UNKNOWN"),
-    _mutant("unknown cron is evidence", "unknown leader", MONITOR, "CronState.UNKNOWN", "CronState.NO_LINES"),
-    _mutant("silent cron is found late", "hung cron", MONITOR, "= 15_000", "= 35_000"),
-    _mutant("cron stays silent", "recovered cron", MONITOR, "self.evidence.silent_at = None", "pass"),
+    _mutant("no crontab is unknown", "missing crontab", DETECTOR, "CronState.NO_LINES", "CronState.UNKNOWN"),
+    _mutant(
+        "unknown cron is evidence", "unknown leader", DETECTOR, "CronState.UNKNOWN", "CronState.NO_LINES"
+    ),
+    _mutant("silent cron is found late", "hung cron", DETECTOR, "= 15_000", "= 35_000"),
+    _mutant("cron stays silent", "recovered cron", DETECTOR, "self.evidence.silent_at = None", "pass"),
     _mutant(
         "no limit for silent cron",
         "two hung crons",

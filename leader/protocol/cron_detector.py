@@ -19,7 +19,7 @@ EXTERNAL_JOB_TTL_NS = 8 * 24 * HOUR_MS * NS_PER_MS
 """How long a job from outside the crontabs counts as recent: enough for a weekly timer."""
 MAX_OBSERVATION_GAP_NS = 10_000 * NS_PER_MS
 """After a longer gap between observations, the agent was stalled and may have missed calls."""
-EARLY_CALL_NS = 1000 * NS_PER_MS
+CLOCK_TOLERANCE_NS = 1000 * NS_PER_MS
 MAX_EXTERNAL_JOBS, MAX_KNOWN_JOBS = 20, 2000
 
 
@@ -33,7 +33,7 @@ class CronEvidence:
     """The last start of each job that ran here and was never in the inventory, oldest first."""
 
 
-class CronMonitor:
+class CronStateDetector:
     """Determine this node's cron state for one election. Call `observe` every few seconds."""
 
     def __init__(self, election: str, evidence: CronEvidence, now: Instant) -> None:
@@ -41,7 +41,7 @@ class CronMonitor:
         self._election = election
         self._node = NodeInventory("")
         self._known_jobs: set[str] = set()
-        self._observed_at = now
+        self._observed_at, self._observed_wall_ms = now, 0
         self._expects_calls_after = now
         """A line that was due before this time is no evidence of a silent cron."""
         self._running_at: Instant | None = None
@@ -49,7 +49,7 @@ class CronMonitor:
 
     def on_call(self, job: str, now: Instant, *, leads: bool) -> None:
         """Record a call of `once` that was not made by hand, whatever its outcome."""
-        self._expects_calls_after = now + EARLY_CALL_NS
+        self._expects_calls_after = now + CLOCK_TOLERANCE_NS
         if job in self._known_jobs:
             self.evidence.silent_at = None
         elif leads:
@@ -77,10 +77,13 @@ class CronMonitor:
             self._record_jobs({line.job for line in node.lines(self._election)})
         self._node = node
         state = _inventory_state(node, self._election)
-        if state is not CronState.READY or now - self._observed_at > MAX_OBSERVATION_GAP_NS:
+        gap_ns = now - self._observed_at
+        has_stepped = abs((wall_ms - self._observed_wall_ms) * NS_PER_MS - gap_ns) > CLOCK_TOLERANCE_NS
+        if state is not CronState.READY or has_stepped or gap_ns > MAX_OBSERVATION_GAP_NS:
             self._expects_calls_after = max(self._expects_calls_after, now)
-        self._observed_at = now
-        self._check_last_minute(now, wall_ms)
+        self._observed_at, self._observed_wall_ms = now, wall_ms
+        if node.is_known:
+            self._check_last_minute(now, wall_ms)
         silent_at = self.evidence.silent_at
         is_silent = silent_at is not None and now - silent_at < MAX_SILENCE_NS
         return CronState.SILENT if is_silent and state is CronState.READY else state
