@@ -1,8 +1,7 @@
-"""Find this machine's crontabs, users and programs."""
+"""Describe this machine's crontab locations, users and programs."""
 
 import contextlib
 import pwd
-import re
 import shutil
 import stat
 import sys
