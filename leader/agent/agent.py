@@ -19,6 +19,8 @@ from leader import clock
 from leader.agent.api_backend import AgentApiBackend, AgentComponents
 from leader.agent.cluster_inventory import ClusterInventory
 from leader.agent.control import ControlledComponents, OperatorCommandHandler
+from leader.agent.cron_follower import CronFollower, CronFollowerContext
+from leader.agent.cron_memory_file import CronMemoryFile
 from leader.agent.due_windows import DueWindowMonitor
 from leader.agent.election_driver import ElectionDriver
 from leader.agent.eligibility import ElectionEligibility
@@ -59,7 +61,14 @@ from leader.config.model import Config
 from leader.errors import ConfigurationError
 from leader.instances.instance import RedisInstance
 from leader.instances.problems import IneligibleServerError, NoReplyError
-from leader.protocol.calls import LeaseHolder, LeaseState, NodeRegistration, RecordVersion, run_id_of
+from leader.protocol.calls import (
+    HandoverAnnouncement,
+    LeaseHolder,
+    LeaseState,
+    NodeRegistration,
+    RecordVersion,
+    run_id_of,
+)
 from leader.protocol.elector import Elector, ElectorSettings
 from leader.protocol.events import (
     NS_PER_MS,
@@ -152,6 +161,18 @@ class Agent:
         self._jobs = self._make_jobs(instances, context)
         self._jobs.refresh_listeners.append(self.records.request_sync)
         self._notifications = NotificationSender(config.jobs.on_trouble, environment, self._jobs.led_jobs)
+        self.cron_follower = CronFollower(
+            CronFollowerContext(
+                config,
+                self.driver,
+                self.inventory,
+                self._jobs,
+                self.registry,
+                self.event_bus,
+                self.heartbeats,
+            ),
+            CronMemoryFile(directories.runtime, boot_id()),
+        )
         self._due_windows = DueWindowMonitor(self.driver, self.inventory)
         self.uncertain_runs = UncertainRunRecorder(
             config, directories.state, self.driver, self.inventory, self.event_bus
@@ -237,6 +258,7 @@ class Agent:
             self._forget,
             self._lease_ns,
             self._handovers.announce,
+            self.cron_follower,
             self.shutdown_signal,
             self._due_windows,
             self.config.quorum.voters(),
@@ -314,7 +336,7 @@ class Agent:
                     worker.instance.listen(
                         partial(self._record_batcher.put, worker.name),
                         self._jobs.on_published_run,
-                        partial(self._handovers.on_announcement, self.driver.electors),
+                        self._on_announcement,
                         partial(self.records.on_message, worker.name),
                     ),
                     name=f"notices {worker.name}",
@@ -326,6 +348,7 @@ class Agent:
             tasks.append(group.create_task(self.driver.run_timers(), name="time"))
             tasks.append(group.create_task(self.hooks.run(), name="hooks"))
             tasks.append(group.create_task(self.inventory.run(), name="inventory"))
+            tasks.append(group.create_task(self.cron_follower.run(), name="cron follower"))
             tasks.append(group.create_task(self.inventories.run(), name="cluster inventory"))
             tasks.append(group.create_task(self._notifications.run(), name="notifications"))
             tasks.append(group.create_task(self.health_checker.run(), name="fitness"))
@@ -414,6 +437,10 @@ class Agent:
         for _, notification in notifications:
             self._history_recorder.on_record(notification.election, notification.record)
             self.uncertain_runs.on_record(notification.election, notification.record)
+
+    def _on_announcement(self, announcement: HandoverAnnouncement) -> None:
+        self._handovers.on_announcement(self.driver.electors, announcement)
+        self.cron_follower.on_announcement(announcement)
 
     def _pause_subscriptions(self) -> None:
         """Pause all Pub/Sub subscriptions briefly while another node takes over."""

@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 from typing import Any, TypeVar
 
 from leader import clock
+from leader.agent.cron_follower import CronFollower
 from leader.agent.due_windows import DueWindowMonitor
 from leader.agent.election_driver import ElectionDriver
 from leader.agent.eligibility import ElectionEligibility
@@ -59,6 +60,7 @@ class ControlledComponents:
     forget: ForgetNode
     lease_ns: int
     announce: AnnounceHandover
+    cron_follower: CronFollower
     shutdown_signal: ShutdownSignal
     due_windows: DueWindowMonitor
     voters: JointQuorum
@@ -137,7 +139,10 @@ class OperatorCommandHandler:
             self.log_denied(f"to step down from {request.election}", str(error), peer)
             raise
         await self._components.driver.wait_ended(request.election, holder)
-        return HandoverResult(request.election, self._components.node, holder.term, successor)
+        warning = await parts.cron_follower.confirm_successor(
+            request.election, successor, is_chosen=request.to is not None
+        )
+        return HandoverResult(request.election, parts.node, holder.term, successor, warning)
 
     def _hand_over(self, request: StepDownRequest, peer: PeerCredentials) -> tuple[LeaseHolder, str]:
         """Start the handover; return the outgoing holder and the successor's name.

@@ -83,6 +83,8 @@ def step_down(
     named = done["successor"] or "nobody"
     print(f"{done['node']} has stepped down from {election} (term {done['term']}), and named {named}")
     print_new_leader(agent, election, done["node"])
+    if warning := done.get("warning"):
+        print(f"leader: warning: {warning}", file=sys.stderr)
 
 
 def print_running_jobs(agent: Client, election: str) -> None:

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from itertools import groupby
 
 from leader.doctor import DoctorFinding, FindingSeverity
+from leader.doctor.cron_readiness import check_cron_readiness
 from leader.durations import format_duration
 from leader.instances.node_entry import NodeEntry
 from leader.protocol.snapshot import describe_clock_skew
@@ -76,6 +77,7 @@ def find_misspelt_hosts(facts: ClusterFacts) -> dict[str, list[str]]:
 def check_nodes(facts: ClusterFacts) -> list[DoctorFinding]:
     """Check the nodes of this cluster."""
     findings, live = [*_wrong_cluster(facts), *_misspelt(facts), *_clock_skew(facts)], facts.live()
+    findings += check_cron_readiness(observation.entry for observation in live.values())
     for node, observation in facts.latest().items():
         findings += _duplicate_names(node, facts)
         if node == facts.node:

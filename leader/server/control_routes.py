@@ -80,7 +80,14 @@ def step_down(election: str, source: ApiSource, body: JsonRequestBody, peer: Pee
     )
     if election not in source.elections():
         return no_such_election(source.elections(), election)
-    return _defer_action(partial(source.control().step_down, request, peer))
+
+    async def action() -> object:
+        result = asdict(await source.control().step_down(request, peer))
+        if not result["warning"]:
+            del result["warning"]
+        return result
+
+    return _defer_action(action)
 
 
 def pause(source: ApiSource, body: JsonRequestBody, peer: PeerCredentials) -> HttpResponse:

@@ -96,6 +96,8 @@ class HandoverResult:
     node: str
     term: int
     successor: str
+    warning: str = ""
+    """Set if the successor cannot start the cron jobs."""
 
 
 @dataclass(frozen=True, slots=True)
