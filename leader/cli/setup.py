@@ -5,6 +5,7 @@ Each form validates, writes the missing files and starts the services, so an int
 
 import os
 import shutil
+from contextlib import suppress
 from pathlib import Path
 from typing import Annotated
 
@@ -13,7 +14,7 @@ import typer
 
 from leader.agent.store import TermStore
 from leader.config.model import Config
-from leader.errors import Refused, UsageError
+from leader.errors import ConfigurationError, Refused, UsageError
 from leader.instances.problems import RedisProblem
 from leader.paths import agent_state_directory
 from leader.setup import files, services
@@ -71,7 +72,9 @@ def setup(
         print(encode_token(shared_files()))
         return
     before = files.read_existing()
-    previous = load_local_config() if files.CONFIGURATION in before else None
+    previous = None
+    with suppress(ConfigurationError):  # a new machine, or a missing file that the token may supply
+        previous = load_local_config()
     if addresses:
         create_cluster(addresses, read_password, has_had_leader)
     elif join:

@@ -114,11 +114,15 @@ def write(files: SetupFiles) -> None:
         Path(FOLDER).chmod(0o755)
     for name in NAMES:
         if name in files and files[name] != existing.get(name):
-            path = Path(FOLDER, name).resolve()
-            try:
-                _replace(path, files[name])
-            except OSError as error:
-                raise Refused(f"{path} cannot be written: {error.strerror}") from None
+            replace_file(Path(FOLDER, name), files[name])
+
+
+def replace_file(path: Path, text: str) -> None:
+    """Replace a file's content atomically and durably, keeping its owner, mode and any symlink to it."""
+    try:
+        _replace(path.resolve(), text)
+    except OSError as error:
+        raise Refused(f"{path} cannot be written: {error.strerror}") from None
 
 
 def _replace(path: Path, text: str) -> None:

@@ -18,7 +18,7 @@ def join_cluster(token: files.SetupFiles, *, observer: bool = False, rotate: boo
     """
     existing = files.read_existing()
     with files.staged_config(token) as offered:
-        if is_member := files.CONFIGURATION in existing:
+        if is_member := set(token) <= set(existing):
             own = load_local_config()
             _check_same_cluster(own, offered, token, rotate=rotate)
             text = existing[files.CONFIGURATION]

@@ -94,6 +94,7 @@ def test_a_node_takes_no_other_cluster_and_gives_no_token_that_others_cannot_use
     refuse(second, f"echo {other} | leader setup --join", "there with other servers or another lease")
     refuse(second, f"leader setup {NOBODYS}", "and another node has joined: to change them")
 
+    assert second.run(f"rm /etc/leader/password; echo {token} | leader setup --join").code == 0
     second.run("cp /etc/leader/* /run")
     second.run(f"sed 's|/etc/leader/server.pem|/run/server.pem|' /run/leader.toml > {STORED}")
     refuse(second, "leader setup --token", "a join token cannot include /run/server.pem")

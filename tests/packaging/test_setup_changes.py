@@ -61,6 +61,8 @@ def test_a_mistyped_list_is_corrected_and_a_leaked_token_is_revoked(deb: Path) -
         assert "observer" in third.do("leader status --json")
         assert_refused(first, "leader setup web1", "another node has joined")
 
+        daily = "leader once daily --gap 20h --wait 1s -- sh -c 'echo ran >> /run/daily'"
+        until(lambda: any(node.says(daily) for node in (first, second)), "the job runs", 60)
         secrets = "sha256sum /etc/leader/password /etc/leader/server.pem"
         old_secrets = set(first.do(secrets).splitlines())
         first.do("leader setup --rotate-secrets")
@@ -74,6 +76,7 @@ def test_a_mistyped_list_is_corrected_and_a_leaked_token_is_revoked(deb: Path) -
             lambda: all("3 of 3" in node.run("leader status").output for node in nodes), "all reconnect", 60
         )
         first.do(WAIT_FOR_LEADER)
+        assert "".join(node.run(f"{daily}; cat /run/daily").output for node in nodes) == "ran\n"
         assert_refused(second, join_command(leaked), "outdated")
 
         second.do("systemctl disable --now leader leader-redis; rm /etc/leader/*")
