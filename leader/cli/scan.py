@@ -6,25 +6,22 @@ The request therefore names no file to read, and the reply contains no command t
 """
 
 import json
-import os
-import pwd
 import resource
 import signal
 import sys
 from dataclasses import replace
-from functools import cache, partial
+from functools import cache
 from pathlib import Path
 
 from leader.agent.cron_process import cron_time_zone, has_unknown_scheduler
 from leader.cli.crontabs import resolve_any_call, shell_syntax_error
 from leader.cron.dialects import OTHER, SYSTEMD
-from leader.cron.host import local_host
+from leader.cron.host import local_host, may_claim_jobs
 from leader.cron.scanner import CrontabScanner
 from leader.cron.time_zones import machine_zone
 from leader.doctor.crontab import critical_problems
 from leader.instances.inventory_wire import encode_inventory
 from leader.protocol.inventory import SCAN_TIMEOUT_S, CrontabIssue, ScanError, ScanRequest
-from leader.server.peers import group_id
 
 MAX_REQUEST_CHARS = 1_000_000
 MAX_MEMORY_BYTES = 512 * 2**20
@@ -48,7 +45,7 @@ def scan(root: Path, request: ScanRequest) -> str:
         local_host(),
         resolve_call=resolve_any_call,
         check_syntax=shell_syntax_error,
-        may_claim=cache(partial(_may_claim, request)),
+        may_claim=cache(lambda user: may_claim_jobs(user, request.users, request.group, request.agent_uid)),
         socket=request.socket,
     )
     zone = machine_zone(root, cron_time_zone())
@@ -57,17 +54,6 @@ def scan(root: Path, request: ScanRequest) -> str:
         scanner.errors.append(CrontabIssue(ScanError.UNKNOWN_SCHEDULER))
     inventory = scanner.scan()
     return f"{scanner.changed_ms}\n{encode_inventory(inventory)}"
-
-
-def _may_claim(request: ScanRequest, user: str) -> bool:
-    """Return whether a user may claim jobs. Unknown users pass, because they are reported separately."""
-    try:
-        account = pwd.getpwnam(user)
-    except (KeyError, ValueError):
-        return True
-    if account.pw_uid in (0, request.agent_uid) or user in request.users:
-        return True
-    return group_id(request.group) in os.getgrouplist(user, account.pw_gid)
 
 
 if __name__ == "__main__":

@@ -1,10 +1,13 @@
 """Describe this machine's crontab locations, users and programs."""
 
 import contextlib
+import grp
+import os
 import pwd
 import shutil
 import stat
 import sys
+from collections.abc import Collection
 from functools import lru_cache
 from pathlib import Path
 
@@ -53,6 +56,18 @@ def local_host() -> CronHost:
     return CronHost(
         _has_program, _is_user, program, detect_cron(), resolve_call, resolve_line, sh_is_dash=sh_is_dash
     )
+
+
+def may_claim_jobs(user: str, users: Collection[str], group: str, agent_uid: int) -> bool:
+    """Return whether a user is root, the agent's user, listed or in the group; unknown users pass."""
+    if user in users or not _is_user(user):
+        return True
+    account = pwd.getpwnam(user)
+    if account.pw_uid in (0, agent_uid):
+        return True
+    with contextlib.suppress(KeyError):
+        return grp.getgrnam(group).gr_gid in os.getgrouplist(user, account.pw_gid)
+    return False
 
 
 @lru_cache

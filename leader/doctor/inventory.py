@@ -9,8 +9,10 @@ from leader.protocol.inventory import MAX_LINES, CrontabIssue, GuardKind, ScanEr
 SCAN_ERRORS: Mapping[str, tuple[str, str]] = {
     ScanError.UNREADABLE: (
         "the agent cannot read {location}",
-        "with the package, run systemctl start leader-scan.socket && systemctl reload leader; "
-        "otherwise give the agent's user read access, or run the agent as root",
+        (
+            "with the package, run systemctl start leader-scan.socket && systemctl reload leader; "
+            "otherwise give the agent's user read access, or run the agent as root"
+        ),
     ),
     ScanError.TOO_LARGE: (
         "the scan reached a size limit at {location}",

@@ -51,7 +51,6 @@ def scan(tree: CrontabTree, cron: CronDialect = DEBIAN) -> Inventory:
         ("A=1 /usr/bin/leader is-leader db && job", [("is-leader", "db", True)]),
         ("leader once x --election db -- job | logger", [("once", "db", True)]),
         ("leader once x --gap 1m -- job", [("once", "default", False)]),
-        ("leader once x --gap $GAP -- job", [("once", "default", False)]),
         ("test -e /x && leader once x -- job", [("once", "default", False)]),
         ("flock -n /x leader once x -- job", [("once", "default", False)]),
         ("leader once x -- date +%F", [("once", "default", False)]),
@@ -108,6 +107,7 @@ BAD_LINES = {
     "nesting": ("* * * * * root " + "(" * 900 + "leader is-leader\n", "unresolved"),
     "job variable": ("* * * * * root leader once $JOB -- job\n", "unresolved"),
     "election variable": ("* * * * * root leader is-leader $E && job\n", "unresolved"),
+    "gap variable": ("* * * * * root leader once x --gap $GAP -- job\n", "unresolved"),
     "huge": ("#" * 2_000_000, "too-large"),
 }
 

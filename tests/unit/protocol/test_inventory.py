@@ -31,7 +31,7 @@ def test_due_times_match_a_check_of_every_minute() -> None:
         expected = []
         for at in range(after + MINUTE_MS, after + 2 * DAY_MS + 1, MINUTE_MS):
             local = datetime.fromtimestamp((at + BERLIN.offset_at(at)) / 1000, UTC)
-            values = map(int, local.strftime("%M %H %d %m %w").split())
+            values = local.minute, local.hour, local.day, local.month, local.isoweekday() % 7
             minute, hour, day, month, weekday = (mask >> n & 1 for mask, n in zip(masks, values, strict=True))
             if minute and hour and month and (any if schedule.matches_either_day else all)((day, weekday)):
                 expected.append(at)
