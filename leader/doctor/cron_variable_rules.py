@@ -17,6 +17,7 @@ from leader.cron.shell_parser import (
     TextEdit,
 )
 from leader.doctor.cron_problem import (
+    CRITICAL,
     USUAL_PATH,
     WARNING,
     CrontabProblem,
