@@ -11,10 +11,12 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
+from weakref import WeakKeyDictionary
 
 from leader import clock
 from leader.agent.record_file import RecordFile
 from leader.agent.record_table import RecordTable
+from leader.agent.scheduling import wait_for_event
 from leader.instances.instance import RedisInstance
 from leader.instances.problems import IneligibleServerError, NoReplyError
 from leader.protocol.quorum import JointQuorum
@@ -70,7 +72,8 @@ class SharedRecordStore:
         self._responding = responding
         self._tables: dict[str, RecordTable[Any]] = {}
         self._replicas = {instance.name: RecordReplica(instance) for instance in instances}
-        self._progress = asyncio.Event()
+        self._waiters: WeakKeyDictionary[asyncio.Event, set[str]] = WeakKeyDictionary()
+        """The servers that have caught up since each event was created, until its owner drops it."""
         self._file = RecordFile(path, self._records)
         self._loaded = self._file.load()
         self._is_loading = False
@@ -109,15 +112,24 @@ class SharedRecordStore:
 
     async def wait_replicated(self, timeout_s: float) -> bool:
         """Wait until a majority has completed all writes and syncs; return False on a timeout."""
-        pending = set(self._replicas)
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(timeout_s):
-                while True:
-                    pending = {name for name in pending if not self._replicas[name].is_current}
-                    if self._voters.spare_votes(self._replicas.keys() - pending) >= 0:
-                        return True
-                    await self._progress.wait()
-        return False
+        replicated = self.replicated()
+        await wait_for_event(replicated, timeout_s)
+        return replicated.is_set()
+
+    def replicated(self) -> asyncio.Event:
+        """Return an event that is set once a majority has completed all writes and syncs so far."""
+        event = asyncio.Event()
+        self._waiters[event] = set()
+        self._wake_waiters()
+        return event
+
+    def _wake_waiters(self) -> None:
+        current = {name for name, replica in self._replicas.items() if replica.is_current}
+        for event, completed in tuple(self._waiters.items()):
+            completed.update(current)
+            if self._voters.spare_votes(completed) >= 0:
+                del self._waiters[event]
+                event.set()
 
     async def wait_saved(self, timeout_s: float) -> None:
         """Save all changes to disk now. A failure is reported by `problem`."""
@@ -171,8 +183,7 @@ class SharedRecordStore:
             replica.has_synced = True
             synced = [name for name, other in self._replicas.items() if other.has_synced]
             self.has_synced = self._voters.spare_votes(synced) >= 0
-            self._progress.set()
-            self._progress.clear()
+            self._wake_waiters()
             replica.wakeup.clear()
             await replica.wakeup.wait()
 

@@ -10,7 +10,9 @@ from leader.protocol.records import RecordSchema, SharedRecord, Value
 class RecordTable(Mapping[str, Value]):
     """A mapping whose writes reach all agents. Reads use no I/O. Values must not be mutated."""
 
-    def __init__(self, schema: RecordSchema[Value], on_change: Callable[[SharedRecord, bool], None]) -> None:
+    def __init__(
+        self, schema: RecordSchema[Value], on_change: Callable[[SharedRecord, bool], None] = lambda *_: None
+    ) -> None:
         """Start empty. `on_change` gets each new version, and whether it originated here."""
         self.schema = schema
         self.records: dict[str, SharedRecord] = {}

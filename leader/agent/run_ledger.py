@@ -3,9 +3,9 @@
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import replace
-from itertools import islice
 
 from leader import clock
+from leader.agent.job_history import JobHistoryStore
 from leader.agent.view import job_view
 from leader.protocol.events import NS_PER_MS, Instant
 from leader.protocol.runs import (
@@ -26,7 +26,8 @@ COUNTED_STATES = tuple(state for state in RunState if state not in (RunState.RUN
 class JobRunLedger:
     """Recent job runs and counts of their outcomes, for status displays and metrics."""
 
-    def __init__(self, run_cache: RunCache) -> None:
+    def __init__(self, run_cache: RunCache, history: JobHistoryStore | None = None) -> None:
+        self._history = history or JobHistoryStore()
         self._run_cache = run_cache
         self._started_at = clock.now_ns()
         self._counted_ranks: dict[str, int] = {}
@@ -49,6 +50,12 @@ class JobRunLedger:
             if run.state in COUNTED_STATES and is_new and is_recent:
                 counts[run.state] += 1
 
+    def jobs(self) -> list[JobKey]:
+        """Return all known jobs, sorted by name."""
+        now_ms = clock.wall_ms()
+        saved = (job for job in self._history.jobs() if not self._history.get(job).is_expired(now_ms))
+        return sorted({*self._run_cache.jobs(), *saved})
+
     def views(
         self, alive: Collection[str], now: Instant, only: str = "", limit: int = MAX_STORED_RUNS
     ) -> tuple[JobView, ...]:
@@ -56,7 +63,7 @@ class JobRunLedger:
 
         A run on a dead node is shown as interrupted. Ticks taken by another call's run are omitted.
         """
-        jobs = [job for job in self._run_cache.jobs() if only in ("", job[0])]
+        jobs = [job for job in self.jobs() if only in ("", job[0])]
         return tuple(job_view(job, runs, now, limit) for job, runs in self.last_runs(jobs, alive))
 
     def last_runs(
@@ -64,12 +71,25 @@ class JobRunLedger:
     ) -> Iterator[tuple[JobKey, list[CachedRun]]]:
         """Yield each job with its recent runs for display, newest first."""
         for job in jobs:
-            known = (
-                known for known in self._run_cache.runs_of(*job) if known.run.state is not RunState.TAKEN
-            )
-            runs = [_for_display(item, alive) for item in islice(known, MAX_STORED_RUNS)]
+            cached = self._run_cache.runs_of(*job)
+            known = [item for item in cached if item.run.state is not RunState.TAKEN]
+            if len(known) < MAX_STORED_RUNS:
+                known += self._older_runs(job, cached)
+            runs = [_for_display(item, alive) for item in known[:MAX_STORED_RUNS]]
             if runs:
                 yield job, runs
+
+    def _older_runs(self, job: JobKey, cached: Collection[CachedRun]) -> Iterator[CachedRun]:
+        """Yield the scheduled runs that the Redis servers have lost or evicted, from the history."""
+        now, now_ms = clock.now_ns(), clock.wall_ms()
+        oldest_ms = min((known.run.tick_ms for known in cached), default=clock.MAX_WALL_MS)
+        for run in self._history.get(job).runs:
+            # Several nodes may report one missed run, and the cache may hold another node's report.
+            is_miss = run.state == RunState.MISSED and run.tick_ms + run.gap_ms < oldest_ms
+            is_start = run.tick_ms < oldest_ms and run.is_scheduled_start and run.state != RunState.TAKEN
+            if is_start or (is_miss and run.tick_ms < oldest_ms):
+                since = now - max(0, now_ms - run.tick_ms) * NS_PER_MS
+                yield CachedRun(run.to_record(job), since, since)
 
 
 def _for_display(known: CachedRun, alive: Collection[str]) -> CachedRun:

@@ -9,13 +9,20 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 
 from leader import clock
+from leader.agent.claim_checks import check_claim
 from leader.agent.event_bus import AgentEventBus
+from leader.agent.job_history import JobHistoryStore
+from leader.agent.job_history_maintenance import JobHistoryMaintainer, RunLiveness
+from leader.agent.record_store import SharedRecordStore
 from leader.agent.run_ledger import JobRunLedger
 from leader.agent.run_reports import JobRequestWorker, JobWorkerReply, RunReportSender
 from leader.agent.scheduling import HeartbeatSchedule, wait_for_event
 from leader.agent.shutdown import JobGuardRegistry
+from leader.errors import Refused
 from leader.protocol.calls import LeaseHolder, RecordVersion
 from leader.protocol.events import NS_PER_MS, Instant
+from leader.protocol.gap import MANUAL_NONCE_PREFIX
+from leader.protocol.job_history import DISABLED, END_STATES, SKIPPED
 from leader.protocol.quorum import JointQuorum
 from leader.protocol.runs import (
     MAX_STORED_RUNS,
@@ -48,17 +55,20 @@ REFRESH_INTERVAL_NS = 60_000_000_000
 FETCH_TIMEOUT_S = 3.0
 """The timeout for fetching runs. It is independent of the lease because users wait for it."""
 
+SKIP_STATES = {ClaimDecision.OVERLAPS: SKIPPED, ClaimDecision.DISABLED: DISABLED}
+
 Unregister = Callable[[], None]
 
 
 @dataclass(frozen=True, slots=True)
 class JobQuorum:
-    """The node name, workers, voters and lease duration shared by all tick claims."""
+    """The node name, workers, voters and lease duration shared by all tick claims, and the records."""
 
     node: str
     workers: Mapping[str, JobRequestWorker]
     voters: JointQuorum
     lease_ms: int
+    records: SharedRecordStore | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,7 +109,9 @@ class JobCoordinator:
         heartbeats: HeartbeatSchedule,
     ) -> None:
         self._run_cache = RunCache()
-        self.ledger = JobRunLedger(self._run_cache)
+        self.history = JobHistoryStore(quorum.records)
+        self._maintainer = JobHistoryMaintainer(self.history, quorum.node, self._leads)
+        self.ledger = JobRunLedger(self._run_cache, self.history)
         self.call_listeners: list[Callable[[ClaimRequest], None]] = []
         """Callbacks for each call of `once` that arrives, before it is decided."""
         self.refresh_listeners: list[Callable[[], None]] = []
@@ -140,6 +152,11 @@ class JobCoordinator:
     def _on_change(self, change: Mapping[str, object]) -> None:
         if change["event"] in ("gained", "lost"):
             self.wake_claims()
+        if change["event"] == "gained":
+            self.history.request_sync()
+
+    def _leads(self, election: str) -> bool:
+        return self._cluster.holder(election) is not None
 
     def on_published_run(self, run: RunRecord) -> None:
         """Record a run that a Redis server published."""
@@ -155,6 +172,7 @@ class JobCoordinator:
 
     def _notify_claims(self, runs: tuple[RunRecord, ...], now: Instant) -> None:
         self.ledger.count(runs, now)
+        self.history.observe(runs)
         jobs = {(run.job, run.election) for run in runs}
         for tick, event in self._claims.items():
             if tick.request.job_key in jobs:
@@ -174,6 +192,8 @@ class JobCoordinator:
         """Try to claim a tick and return the decided claim, or None if the agent stops first."""
         for listener in self.call_listeners:
             listener(request)
+        if self._leads(request.election):
+            await self.history.wait_synced()
         now = clock.now_ns()
         tick = TickClaimer(request, self._quorum.voters, self._quorum.lease_ms, now, self._run_cache)
         event = self._claims[tick] = asyncio.Event()
@@ -193,7 +213,9 @@ class JobCoordinator:
 
     def _advance(self, tick: TickClaimer, unregister: Unregister | None) -> Unregister | None:
         """Send the claim's due requests, and block handovers while it may still win."""
-        requests = tick.step(self._claim_context(tick), clock.now_ns())
+        context = self._claim_context(tick)
+        check_claim(tick, context, self.history, self._run_cache)
+        requests = tick.step(context, clock.now_ns())
         for request in requests:
             task = asyncio.create_task(self._send(tick, request))
             self._tasks.add(task)
@@ -239,12 +261,23 @@ class JobCoordinator:
             self._start_run(tick)
         else:
             self._report_not_started(tick)
+        if tick.decision in SKIP_STATES:
+            self._record_skip(tick.request, SKIP_STATES[tick.decision])
+
+    def _record_skip(self, request: ClaimRequest, state: str) -> None:
+        if leads := self._leads(request.election):
+            self._event_bus.publish(
+                "job-skipped", "a run was skipped", election=request.election, job=request.job, state=state
+            )
+        if leads or not request.by_hand:
+            self.history.record_skip(request, state, leads=leads)
 
     def _start_run(self, tick: TickClaimer) -> None:
         now, term = clock.now_ns(), tick.term
         run = tick.request.run(RunState.RUNNING, term, (now - tick.called_at) // NS_PER_MS)
         self._local_runs[run.nonce] = LocalJobRun(run, tick.called_at, 0, now)
         self._run_cache.add_own(run, tick.called_at)
+        self.history.record(run, tick.request.gap_ms)
         self._event_bus.publish(
             "tick-claimed",
             "a scheduled run was claimed",
@@ -258,14 +291,40 @@ class JobCoordinator:
         """Report the outcome of a tick that did not start here, if other nodes need it."""
         report = tick.report(clock.now_ns())
         if report is not None:
+            self.history.record(report.run, report.gap_ms)
             self._report(report, tick.called_at)
 
     def _report(self, report: ReportRun, since: Instant) -> asyncio.Event:
-        self._run_cache.add_own(report.run, since)
+        self.history.record(report.run)
         self.ledger.count((report.run,), clock.now_ns())
+        if report.run.nonce.startswith(MANUAL_NONCE_PREFIX):  # among the ticks it would suppress the next one
+            return self.history.write_now()
+        self._run_cache.add_own(report.run, since)
         return self._reports.put(report, since)
 
     # Runs.
+
+    def start_manual_run(self, request: ClaimRequest) -> RunRecord:
+        """Record a run outside of the schedule and return it, or return the run that it would overlap.
+
+        Raises:
+            Refused: this node does not lead.
+        """
+        holder = self._cluster.holder(request.election)
+        if holder is None or self._stopping:
+            raise Refused(f"{request.node} does not lead {request.election}: run the job on the leader")
+        if not request.overlaps:
+            if running := self.history.overlapping_run(request, self._cluster.recently_seen()):
+                return running.to_record(request.job_key)
+            if (claim := self._active_claims.get(request.job_key)) and claim.is_in_flight:
+                return claim.request.run(RunState.RUNNING, claim.term)
+        run = request.run(RunState.RUNNING, holder.term)
+        self._local_runs[run.nonce] = LocalJobRun(run, request.called_at, 0, clock.now_ns())
+        self.history.record(run, gap_ms=0)
+        self._event_bus.publish(
+            "manual-run", "a job was started manually", election=run.election, job=run.job, nonce=run.nonce
+        )
+        return run
 
     def connect(self, run: RunRecord) -> Unregister:
         """Mark a run's `once` client as connected until the returned function is called.
@@ -273,8 +332,8 @@ class JobCoordinator:
         The client uses a separate connection for this, so the run's result may have arrived already.
         """
         now = clock.now_ns()
-        known = self._run_cache.find(run)
-        if known is not None and known.run.state.is_end:
+        known = self.history.get((run.job, run.election)).find(run.nonce)
+        if known is not None and known.state in END_STATES:
             return lambda: None
         local = self._local_runs.setdefault(run.nonce, LocalJobRun(run, now - run.age_ms * NS_PER_MS, 0, now))
         local.connected += 1
@@ -313,9 +372,11 @@ class JobCoordinator:
             for local in tuple(self._local_runs.values()):
                 if not local.connected and now - local.disconnected_at > RECONNECT_TIMEOUT_NS:
                     del self._local_runs[local.run.nonce]
-                    self._report(ReportRun(replace(local.run, state=RunState.INTERRUPTED)), local.since)
+                    self._interrupt(local.run, local.since, local.disconnected_at)
             if now - self._started_at > RECONNECT_TIMEOUT_NS:
                 self._interrupt_orphans(now)
+            connected = [local.run for local in self._local_runs.values() if local.connected]
+            self._maintainer.maintain(connected, self._liveness)
             await self._heartbeats.sleep(min(RECONNECT_TIMEOUT_NS, self._heartbeats.interval_ns))
 
     def _interrupt_orphans(self, now: Instant) -> None:
@@ -323,9 +384,20 @@ class JobCoordinator:
 
         Undecided claims are excluded, since they may still start.
         """
-        known = self._local_runs.keys() | {tick.request.nonce for tick in self._claims}
+        known = self._local_nonces()
         for orphan in self._run_cache.orphaned_runs(self._quorum.node, known, now - RECONNECT_TIMEOUT_NS):
-            self._report(ReportRun(replace(orphan.run, state=RunState.INTERRUPTED)), orphan.since)
+            self._interrupt(orphan.run, orphan.since, self._started_at)
+
+    def _interrupt(self, run: RunRecord, since: Instant, until: Instant) -> None:
+        self._maintainer.interrupt((run.job, run.election), run.nonce, (until - since) // NS_PER_MS)
+        self._report(ReportRun(replace(run, state=RunState.INTERRUPTED)), since)
+
+    def _local_nonces(self) -> set[str]:
+        return self._local_runs.keys() | {tick.request.nonce for tick in self._claims}
+
+    def _liveness(self) -> RunLiveness:
+        nodes = self._cluster.alive(), self._cluster.recently_seen()
+        return RunLiveness(self._local_nonces(), *nodes, lambda run: self._run_cache.find(run) is not None)
 
     # Queries.
 
@@ -364,7 +436,7 @@ class JobCoordinator:
 
     def led_jobs(self) -> Iterator[tuple[JobKey, list[CachedRun]]]:
         """Return the recent runs of each job whose election this node leads."""
-        jobs = [job for job in self._run_cache.jobs() if self._cluster.holder(job[1])]
+        jobs = [job for job in self.ledger.jobs() if self._leads(job[1])]
         return self.ledger.last_runs(jobs, self._cluster.alive())
 
     def views(self, only: str = "", limit: int = MAX_STORED_RUNS) -> tuple[JobView, ...]:

@@ -7,6 +7,8 @@ DEFAULT_GAP_MS = 45_000
 MAX_GAP_MS = 7 * 24 * 3600 * 1000
 MAX_CLOCK_LAG_MS = 10_000
 """The tolerated lag of a node's clock; the wait must be this much shorter than the gap."""
+MANUAL_NONCE_PREFIX = "manual-"
+"""Marks a manual run, to which no gap applies. Even a restarted agent recognizes it this way."""
 
 
 def max_wait_ms(gap_ms: int) -> int:

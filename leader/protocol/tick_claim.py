@@ -90,6 +90,8 @@ class ClaimDecision(StrEnum):
     """The previous run is still running and overlap is not allowed."""
     MISSED = "missed"
     """The wait timed out and no claim was seen."""
+    DISABLED = "disabled"
+    """An operator has disabled the job."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -214,7 +216,7 @@ class TickClaimer:
             if shown <= self._cleared_nonces() and not shown <= {*operation.cleared}:
                 self._due[instance] = now  # its starts are cleared now, so retry
                 self._tried.discard(instance)
-        if isinstance(operation, ReadRuns) and self._holder is not None and self._has_read_majority():
+        if isinstance(operation, ReadRuns) and self._holder is not None and self.has_read_majority():
             self._due = dict.fromkeys(self._instances, now)  # enough was seen to claim
 
     def on_timeout(self, instance: str, now: Instant) -> None:
@@ -255,7 +257,7 @@ class TickClaimer:
         A start that was only published counts after a later read, which may reveal its outcome.
         """
         for known in self._starts():
-            if self._is_same_tick(known) and self._has_read_majority(
+            if self._is_same_tick(known) and self.has_read_majority(
                 -1 if known.is_confirmed else known.first_seen_at
             ):
                 return known.run
@@ -280,6 +282,10 @@ class TickClaimer:
             for instance in self._instances
             if self._is_due(instance, now)
         ]
+
+    def reject(self, decision: ClaimDecision, conflicting_run: RunRecord | None = None) -> None:
+        """Decide against starting the job, for a reason that only the driver knows."""
+        self.decision, self.conflicting_run = decision, conflicting_run
 
     def report(self, now: Instant) -> ReportRun | None:
         """Return the report to store for a call that did not start its job, if one is needed.
@@ -352,13 +358,13 @@ class TickClaimer:
         An instance must have shown the run. If all lost it, its result may be lost too, and a live node would
         rewrite it.
         """
-        if self.request.overlaps or not self._has_read_majority():
+        if self.request.overlaps or not self.has_read_majority():
             return None
         running = (known.run for known in self._starts() if known.run.state is RunState.RUNNING)
         shown = (run for run in running if run.nonce in self._claimed_at)
         return next((run for run in shown if run.node in context.recently_seen), None)
 
-    def _has_read_majority(self, since: Instant = -1) -> bool:
+    def has_read_majority(self, since: Instant = -1) -> bool:
         """Return whether a majority has answered requests sent after `since`."""
         return self._quorum.spare_votes(name for name, at in self._replied.items() if at > since) >= 0
 
@@ -374,7 +380,7 @@ class TickClaimer:
         The next attempt is delayed, so an immediate failure does not cause a busy loop.
         """
         operation: TickOperation = ReadRuns()
-        if context.holder is not None and (self.request.overlaps or self._has_read_majority()):
+        if context.holder is not None and (self.request.overlaps or self.has_read_majority()):
             self.term = context.holder.term
             run = self.request.run(RunState.RUNNING, self.term, self._age_ms(now))
             operation = ClaimTick(

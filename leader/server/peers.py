@@ -71,7 +71,7 @@ def control_denial_reason(peer: PeerCredentials | None, group: str) -> str:
         return "the caller cannot be identified: use the Unix socket"
     if peer.uid in (0, os.geteuid()) or group_id(group) in peer.groups:
         return ""
-    user = _user_name(peer.uid)
+    user = user_name(peer.uid)
     return f"user {user} may not do this: {_how_to_join(user, group)}"
 
 
@@ -80,7 +80,7 @@ def claim_denial_reason(peer: PeerCredentials | None, group: str, users: Collect
     forbidden = control_denial_reason(peer, group)
     if not forbidden or peer is None:
         return forbidden
-    user = _user_name(peer.uid)
+    user = user_name(peer.uid)
     if user in users:
         return ""
     return (
@@ -103,7 +103,8 @@ def group_id(name: str) -> int | None:
         return None
 
 
-def _user_name(uid: int) -> str:
+def user_name(uid: int) -> str:
+    """Return a user's name, or the ID if it has none."""
     try:
         return pwd.getpwuid(uid).pw_name
     except KeyError:

@@ -1,0 +1,193 @@
+"""Recording of job runs in the shared histories, and the checks of a claim against them.
+
+A run's own node writes it, slightly later, so that no claim waits for that. The other nodes see the run at
+once, but write it only if it is still missing after a while: its node may be dead or run an older release.
+"""
+
+import asyncio
+from collections import deque
+from collections.abc import Callable, Collection, Iterable
+from dataclasses import replace
+from itertools import groupby
+
+from leader import clock
+from leader.agent.job_records import DISABLE_SCHEMA, HISTORY_SCHEMA, record_key
+from leader.agent.record_store import SharedRecordStore
+from leader.agent.record_table import RecordTable
+from leader.agent.scheduling import CoalescingTimer
+from leader.protocol.events import Instant
+from leader.protocol.gap import DEFAULT_GAP_MS, MANUAL_NONCE_PREFIX
+from leader.protocol.job_history import SKIP_STATES, HistoryRun, JobHistory
+from leader.protocol.job_status import JobDisable
+from leader.protocol.runs import MAX_JOBS, JobKey, RunRecord, RunState
+from leader.protocol.tick_claim import ClaimRequest
+
+OWN_WRITE_DELAY_S = 0.2
+"""The delay for this node's runs. A short job's start and end then take one write."""
+OTHER_WRITE_DELAY_NS = 2 * clock.SECOND_NS
+FIRST_SYNC_TIMEOUT_S = 0.5
+MAX_UNWRITTEN_JOBS = 4 * MAX_JOBS
+
+
+class JobHistoryStore:
+    """The histories and disabled states of all jobs, including changes that are not yet written."""
+
+    def __init__(self, records: SharedRecordStore | None = None) -> None:
+        """Open the tables. Without `records`, they exist only in memory."""
+        self.is_in_crontab: Callable[[JobKey], bool] = lambda _key: False
+        self.listeners: list[Callable[[JobKey], None]] = []
+        """Callbacks for each change of a job's history."""
+        schema = replace(HISTORY_SCHEMA, is_pinned=self.is_protected)
+        self.disables = records.table(DISABLE_SCHEMA) if records else RecordTable(DISABLE_SCHEMA)
+        self._table = records.table(schema) if records else RecordTable(schema)
+        self._table.listeners.append(self._on_record)
+        self._records = records
+        self._unwritten: dict[str, tuple[JobHistory, Instant]] = {}
+        """Histories that are ahead of the table, and when to write them."""
+        self._follower_skips: deque[tuple[Instant, JobKey, HistoryRun]] = deque(maxlen=MAX_UNWRITTEN_JOBS)
+        self._running = {history.key for history in self._table.values() if history.running}
+        self._timer = CoalescingTimer(self.write_due)
+
+    # Queries.
+
+    @property
+    def has_synced(self) -> bool:
+        """Whether the changes made while this agent was down are known."""
+        return self._records is None or self._records.has_synced
+
+    async def wait_synced(self) -> None:
+        """Wait briefly until `has_synced`."""
+        if self._records is not None and not self.has_synced:
+            await self._records.wait_replicated(FIRST_SYNC_TIMEOUT_S)
+
+    def request_sync(self) -> None:
+        """Start fetching the changes that Pub/Sub did not deliver, and restoring lost ones."""
+        if self._records is not None:
+            self._records.request_sync()
+
+    def get(self, key: JobKey) -> JobHistory:
+        """Return a job's history, which is empty if the job is unknown."""
+        name = record_key(key)
+        if name in self._unwritten:
+            return self._unwritten[name][0]
+        return self._table.get(name) or JobHistory(key)
+
+    def jobs(self) -> set[JobKey]:
+        """Return the jobs that have a history."""
+        unwritten = {history.key for history, _ in self._unwritten.values()}
+        return unwritten | {history.key for history in self._table.values()}
+
+    def running(self) -> list[tuple[JobKey, HistoryRun]]:
+        """Return the runs on all nodes that have not ended."""
+        self._running = {key for key in self._running if self.get(key).running}
+        return [(key, run) for key in self._running for run in self.get(key).running]
+
+    def disable_of(self, key: JobKey, wall_ms: int) -> JobDisable | None:
+        """Return the order that disables a job at that time, if any."""
+        disable = self.disables.get(record_key(key))
+        return disable if disable is not None and disable.applies_at(wall_ms) else None
+
+    def is_protected(self, history: JobHistory) -> bool:
+        """Return whether a job must outlast the others at the limit. Recency covers the default gap."""
+        now_ms, start = clock.wall_ms(), history.last_start
+        if history.running or self.disable_of(history.key, now_ms) or self.is_in_crontab(history.key):
+            return True
+        if start is not None and start.gap_ms > max(DEFAULT_GAP_MS, now_ms - start.tick_ms):
+            return True
+        return history.failure is not None and not history.is_expired(now_ms)
+
+    def overlapping_run(self, request: ClaimRequest, nodes: Collection[str]) -> HistoryRun | None:
+        """Return another run of the job that is still running on one of these nodes.
+
+        A scheduled call ignores older agents' runs, whose results may be lost; its claim checks those.
+        """
+        is_manual = request.nonce.startswith(MANUAL_NONCE_PREFIX)
+        running = (run for run in self.get(request.job_key).running if run.gap_ms >= 0 or is_manual)
+        return next((run for run in running if run.node in nodes and run.nonce != request.nonce), None)
+
+    # Updates.
+
+    def observe(self, runs: Iterable[RunRecord]) -> None:
+        """Add runs that a Redis server returned or published."""
+        for key, group in groupby(runs, lambda run: (run.job, run.election)):
+            history = self.get(key)
+            states = {run.nonce: run.state for run in history.runs}
+            new = [HistoryRun.from_record(run) for run in group if states.get(run.nonce) != run.state]
+            if new and len(self._unwritten) < MAX_UNWRITTEN_JOBS:
+                self._stage(history.with_runs(new), OTHER_WRITE_DELAY_NS)
+
+    def record(self, run: RunRecord, gap_ms: int | None = None) -> None:
+        """Add or update a run on this node's authority. `gap_ms` is given with its first report."""
+        entry = HistoryRun.from_record(run) if gap_ms is None else self._new_run(run, gap_ms)
+        self.update(self.get((run.job, run.election)).with_runs((entry,)))
+
+    def record_missed(self, key: JobKey, due_ms: int, node: str) -> None:
+        """Record a due run that no node called. It is dropped if the history shows a call after all."""
+        run = RunRecord(key[0], f"due-{due_ms}", RunState.MISSED, node, key[1], 0, due_ms)
+        self.record(run, DEFAULT_GAP_MS)
+
+    def record_skip(self, request: ClaimRequest, state: str, *, leads: bool) -> None:
+        """Record a skipped call, once per tick. A follower first waits for the leader's decision."""
+        skip = self._new_run(request.run(RunState.TAKEN), request.gap_ms)._replace(state=state)
+        history = self.get(request.job_key)
+        if not leads:
+            self._follower_skips.append((clock.now_ns() + OTHER_WRITE_DELAY_NS, request.job_key, skip))
+        elif not any(run.state in SKIP_STATES and skip.is_same_tick(run) for run in history.runs):
+            self.update(history.with_skip(skip))
+
+    def update(self, history: JobHistory) -> None:
+        """Replace a job's history with a later version, and write it shortly."""
+        self._stage(history, 0)
+        self._timer.schedule(OWN_WRITE_DELAY_S)
+
+    def write_due(self, *, everything: bool = False) -> None:
+        """Write this node's changes, and those that other nodes should have written by now."""
+        now = clock.now_ns()
+        while self._follower_skips and self._follower_skips[0][0] <= now:
+            _, key, skip = self._follower_skips.popleft()
+            if not any(map(skip.is_same_tick, self.get(key).runs)):
+                self._stage(self.get(key).with_skip(skip), 0)
+        now = clock.now_ns()
+        for name, (history, due_at) in tuple(self._unwritten.items()):
+            if everything or due_at <= now:
+                self._unwritten.pop(name, None)
+                self._table.put(name, history)
+
+    def write_now(self) -> asyncio.Event:
+        """Write this node's changes; return an event that is set once a majority has stored them."""
+        self.write_due()
+        return self._records.replicated() if self._records else asyncio.Event()
+
+    def update_protection(self, key: JobKey) -> None:
+        """Rewrite a job's history if it has gained or lost its protection from eviction."""
+        name = record_key(key)
+        self._table.put(name, self.get(key))
+
+    def _new_run(self, run: RunRecord, gap_ms: int) -> HistoryRun:
+        key = run.job, run.election
+        order_ms = self.get(key).next_order_ms(run.tick_ms, max(run.tick_ms, clock.wall_ms()))
+        entry = HistoryRun.from_record(run)
+        return entry._replace(order_ms=order_ms, gap_ms=gap_ms, in_crontab=self.is_in_crontab(key))
+
+    def _stage(self, history: JobHistory, delay_ns: int) -> None:
+        name, due_at = record_key(history.key), clock.now_ns() + delay_ns
+        is_changed = history != self.get(history.key)
+        if is_changed or name in self._unwritten:
+            self._unwritten[name] = history, min(due_at, self._unwritten.get(name, (history, due_at))[1])
+        if is_changed:
+            self._notify(history.key)
+
+    def _on_record(self, name: str) -> None:
+        stored = self._table.get(name)
+        if stored is None:
+            return
+        if name in self._unwritten:
+            history, due_at = self._unwritten.pop(name)
+            if (merged := stored.merge(history)) != stored:
+                self._unwritten[name] = merged, due_at
+        self._notify(stored.key)
+
+    def _notify(self, key: JobKey) -> None:
+        self._running.add(key)
+        for listener in self.listeners:
+            listener(key)

@@ -1,0 +1,80 @@
+"""Periodic upkeep of the job histories: abandoned runs, delayed writes and protection from eviction."""
+
+from collections.abc import Callable, Collection
+from dataclasses import dataclass
+
+from leader import clock
+from leader.agent.job_history import JobHistoryStore
+from leader.protocol.events import Instant
+from leader.protocol.job_history import HistoryRun
+from leader.protocol.runs import JobKey, RunRecord, RunState
+
+ABANDON_TIMEOUT_NS = 5 * clock.SECOND_NS
+"""How long a run must look abandoned: clients reconnect, and nodes register again after an outage."""
+PROTECTION_INTERVAL_NS = 10 * clock.MINUTE_NS
+
+
+@dataclass(frozen=True, slots=True)
+class RunLiveness:
+    """The evidence that runs continue: this node's nonces, the other nodes, and the Redis servers' runs."""
+
+    local_nonces: Collection[str]
+    alive: Collection[str]
+    recently_seen: Collection[str]
+    is_cached: Callable[[RunRecord], bool]
+
+
+class JobHistoryMaintainer:
+    """Keep the histories true. A node looks after its own runs, and the leader after all others."""
+
+    def __init__(self, history: JobHistoryStore, node: str, leads: Callable[[str], bool]) -> None:
+        self._history = history
+        self._node = node
+        self._leads = leads
+        self._last_seen: dict[str, tuple[Instant, int]] = {}
+        """By nonce, when a run last did not look abandoned, and the Unix time when its node was alive."""
+        self._protected_at = clock.now_ns()
+
+    def maintain(self, connected: Collection[RunRecord], liveness: Callable[[], RunLiveness]) -> None:
+        """Do one round. `connected` holds this node's runs whose clients are connected."""
+        now = clock.now_ns()
+        for local in connected:
+            history = self._history.get((local.job, local.election))
+            if (run := history.find(local.nonce)) and run.state == RunState.INTERRUPTED:
+                revived = run._replace(state=RunState.RUNNING, duration_ms=run.duration_ms + 1)
+                self._history.update(history.with_runs((revived,)))
+        if self._history.has_synced and (running := self._history.running()):
+            self._interrupt_abandoned(running, liveness(), now)
+        self._history.write_due()
+        if self._history.has_synced and now - self._protected_at > PROTECTION_INTERVAL_NS:
+            self._protected_at = now
+            for key in self._history.jobs():
+                if self._leads(key[1]):
+                    self._history.update_protection(key)
+
+    def interrupt(self, key: JobKey, nonce: str, lasted_ms: int) -> None:
+        """Mark a running run as interrupted. Runs that succeeded while it lasted do not resolve that."""
+        history = self._history.get(key)
+        if (run := history.find(nonce)) and run.state == RunState.RUNNING:
+            ended = run._replace(state=RunState.INTERRUPTED, duration_ms=max(run.duration_ms, lasted_ms))
+            self._history.update(history.with_runs((ended,)))
+
+    def _interrupt_abandoned(
+        self, running: list[tuple[JobKey, HistoryRun]], liveness: RunLiveness, now: Instant
+    ) -> None:
+        previous, self._last_seen = self._last_seen, {}
+        for key, run in running:
+            seen_at, alive_ms = previous.get(run.nonce, (now, 0))
+            if not self._looks_abandoned(key, run, liveness):
+                seen_at, alive_ms = now, clock.wall_ms() if run.node in liveness.alive else alive_ms
+            elif now - seen_at > ABANDON_TIMEOUT_NS:
+                self.interrupt(key, run.nonce, alive_ms - run.tick_ms)
+                continue
+            self._last_seen[run.nonce] = seen_at, alive_ms
+
+    def _looks_abandoned(self, key: JobKey, run: HistoryRun, liveness: RunLiveness) -> bool:
+        if run.node == self._node:
+            return run.nonce not in liveness.local_nonces
+        # An older agent knows its runs only from the Redis servers, so it never ends one that they lost.
+        is_forgotten = run.gap_ms < 0 and not liveness.is_cached(run.to_record(key))
+        return self._leads(key[1]) and (is_forgotten or run.node not in liveness.recently_seen)

@@ -1,0 +1,111 @@
+"""The stored formats of job histories, disabled jobs and job output, as tables of shared records.
+
+Each is a JSON array under the key `job:election`. Decoders get untrusted data.
+"""
+
+import sys
+from base64 import b64decode, b64encode
+from dataclasses import astuple, dataclass
+from typing import Any
+
+from leader import clock
+from leader.instances.wire import require_name, require_string
+from leader.protocol.gap import MAX_GAP_MS
+from leader.protocol.job_history import MAX_JOB_HISTORIES, SKIP_STATES, HistoryRun, JobHistory
+from leader.protocol.job_status import MAX_OUTPUT_BYTES, MAX_REASON_CHARS, JobDisable
+from leader.protocol.records import RecordSchema
+from leader.protocol.runs import MAX_JOBS, JobKey, RunState
+from leader.sanitize import printable
+
+_STATES = {state: state for state in (*RunState, *SKIP_STATES)}
+_MAX_NUMBER, _MAX_EXIT_CODE = 2**63, 255
+
+
+@dataclass(frozen=True, slots=True)
+class JobOutput:
+    """The end of a failed run's output, and the user that the run belongs to."""
+
+    run: HistoryRun
+    user: str
+    truncated: bool
+    data: bytes
+
+
+def record_key(key: JobKey) -> str:
+    """Return the key of a job's records."""
+    return ":".join(key)
+
+
+def _number(value: object, maximum: int = _MAX_NUMBER, minimum: int = 0) -> int:
+    if type(value) is not int or not minimum <= value <= maximum:
+        raise ValueError("invalid or out-of-range integer")
+    return value
+
+
+def _decode_run(values: list[Any]) -> HistoryRun:
+    run = HistoryRun(*values)
+    return HistoryRun(
+        require_name(run.nonce),
+        _STATES[run.state],
+        sys.intern(require_name(run.node)),
+        _number(run.term),
+        _number(run.tick_ms, clock.MAX_WALL_MS),
+        _number(run.order_ms),
+        _number(run.duration_ms),
+        _number(run.code, _MAX_EXIT_CODE),
+        _number(run.gap_ms, MAX_GAP_MS, -1),
+        bool(run.in_crontab),
+        _number(run.streak),
+    )
+
+
+def _encode_history(history: JobHistory) -> object:
+    totals = history.longest_success_ms, history.skipped_total, history.cleared_ms, history.trimmed_ms
+    return *history.key, history.runs, *totals
+
+
+def _decode_history(values: list[Any]) -> JobHistory:
+    job, election, runs, *totals = values
+    key = require_name(job), require_name(election)
+    return JobHistory(key, tuple(map(_decode_run, runs)), *map(_number, totals))
+
+
+def _decode_disable(values: list[Any] | None) -> JobDisable | None:
+    if values is None:
+        return None
+    since_ms, until_ms, reason, user, node = values
+    return JobDisable(
+        _number(since_ms, clock.MAX_WALL_MS),
+        None if until_ms is None else _number(until_ms, clock.MAX_WALL_MS),
+        printable(require_string(reason), MAX_REASON_CHARS),
+        printable(require_string(user)),
+        require_name(node),
+    )
+
+
+def _decode_output(values: list[Any]) -> JobOutput:
+    run, user, truncated, data = values
+    return JobOutput(
+        _decode_run(run), printable(require_string(user)), bool(truncated), b64decode(data, validate=True)
+    )
+
+
+HISTORY_SCHEMA = RecordSchema(
+    "history", MAX_JOB_HISTORIES, 40_000, _encode_history, _decode_history, merge=JobHistory.merge
+)
+DISABLE_SCHEMA: RecordSchema[JobDisable | None] = RecordSchema(
+    "disabled",
+    2 * MAX_JOB_HISTORIES,
+    4096,
+    lambda disable: astuple(disable) if disable else None,
+    _decode_disable,
+    is_pinned=lambda disable: disable is not None and disable.applies_at(clock.wall_ms()),
+)
+"""The value is None after the job was enabled."""
+OUTPUT_SCHEMA: RecordSchema[JobOutput] = RecordSchema(
+    "output",
+    MAX_JOBS,
+    2 * MAX_OUTPUT_BYTES,
+    lambda output: (output.run, output.user, output.truncated, b64encode(output.data).decode()),
+    _decode_output,
+)

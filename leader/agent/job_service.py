@@ -1,0 +1,245 @@
+"""Job operations for API clients: status, manual runs, disable, enable, clear and output."""
+
+import asyncio
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from leader import clock
+from leader.agent.event_bus import AgentEventBus
+from leader.agent.job_records import OUTPUT_SCHEMA, JobOutput, record_key
+from leader.agent.membership import NodeRegistry
+from leader.agent.record_store import SharedRecordStore
+from leader.agent.runs import JobCoordinator
+from leader.config.model import Config
+from leader.errors import Refused
+from leader.protocol.inventory import GuardKind, NodeInventory
+from leader.protocol.job_history import FAILURE_STATES, MAX_JOB_HISTORIES, HistoryRun
+from leader.protocol.job_status import (
+    JobDisable,
+    JobLineStatus,
+    JobOutputView,
+    JobStatus,
+    JobStatusReport,
+    escape_output,
+    job_status,
+    lines_by_job,
+    run_status,
+)
+from leader.protocol.runs import JobKey, RunRecord
+from leader.protocol.tick_claim import ClaimRequest
+from leader.sanitize import printable
+from leader.server.peers import PeerCredentials, control_denial_reason, user_name
+
+JOB_CONTROL_FEATURE = "job-control"
+MAX_USER_CHARS = 256
+WRITE_TIMEOUT_S = 2.0
+CLOSE_TIMEOUT_S = 0.5
+JOB_COUNT_WARNING = MAX_JOB_HISTORIES * 9 // 10
+
+
+@dataclass(frozen=True, slots=True)
+class JobServiceContext:
+    """The agent components that job operations use."""
+
+    config: Config
+    jobs: JobCoordinator
+    records: SharedRecordStore
+    registry: NodeRegistry
+    event_bus: AgentEventBus
+    alive: Callable[[], frozenset[str]]
+    inventories: Callable[[], Mapping[str, NodeInventory]]
+
+
+class JobService:
+    """The agent's implementation of `leader.server.job_operations.JobOperations`."""
+
+    def __init__(self, context: JobServiceContext) -> None:
+        self.history = context.jobs.history
+        self.history.is_in_crontab = self._is_in_crontab
+        self._keeps_output = context.config.jobs.keep_output
+        self._context = context
+        self._node = context.config.node.name
+        self._records = context.records
+        self._outputs = context.records.table(OUTPUT_SCHEMA)
+        self._lines: dict[JobKey, tuple[JobLineStatus, ...]] = {}
+        self._lines_minute: int | None = None
+        """The minute for which the next runs in `_lines` were computed; None after a crontab changed."""
+
+    def on_inventory_change(self) -> None:
+        """Invalidate the cached crontab lines."""
+        self._lines_minute = None
+
+    async def close(self) -> None:
+        """Save the latest runs before the agent exits."""
+        self.history.write_due(everything=True)
+        await self._records.wait_saved(CLOSE_TIMEOUT_S)
+
+    # Status.
+
+    async def wait_synced(self) -> None:
+        """Wait briefly until an agent that has just started knows the cluster's jobs."""
+        await self.history.wait_synced()
+
+    def report(self, only: str = "") -> JobStatusReport:
+        """Return all jobs sorted by name, or the jobs with one name and their runs. This uses no I/O."""
+        now_ms, alive = clock.wall_ms(), self._context.alive()
+        keys = self.history.jobs() | self._current_lines().keys()
+        all_known = all(node.is_known for node in self._context.inventories().values())
+        jobs = []
+        for key in sorted(key for key in keys if only in ("", key[0])):
+            history, lines = self.history.get(key), self._lines.get(key, ())
+            disable = self.history.disable_of(key, now_ms)
+            may_be_scheduled = bool(lines) or (history.was_in_crontab and not all_known)
+            if may_be_scheduled or disable or not history.is_expired(now_ms):
+                status = replace(
+                    job_status(history, alive, with_runs=bool(only)),
+                    lines=lines,
+                    next_run_ms=min((line.next_run_ms for line in lines if line.next_run_ms), default=None),
+                    removed=history.was_in_crontab and not may_be_scheduled,
+                    disabled=disable,
+                    has_output=record_key(key) in self._outputs,
+                )
+                jobs.append(status)
+        problems = self._outdated_nodes(), self._records.problem, self._limit_warning()
+        return JobStatusReport(self._node, now_ms, tuple(jobs), self._records.has_synced, *problems)
+
+    def _current_lines(self) -> Mapping[JobKey, tuple[JobLineStatus, ...]]:
+        now_ms = clock.wall_ms()
+        if self._lines_minute != now_ms // clock.MINUTE_MS:
+            nodes = sorted(self._context.inventories().values(), key=lambda n: (n.node != self._node, n.node))
+            self._lines, self._lines_minute = lines_by_job(nodes, now_ms), now_ms // clock.MINUTE_MS
+        return self._lines
+
+    def _is_in_crontab(self, key: JobKey) -> bool:
+        """Look up a job without recomputing the next runs, which would delay a claim every minute."""
+        return key in (self._current_lines() if self._lines_minute is None else self._lines)
+
+    def _outdated_nodes(self) -> tuple[str, ...]:
+        alive, nodes = self._context.alive() - {self._node}, self._context.registry.nodes()
+        return tuple(sorted(node for node in alive if JOB_CONTROL_FEATURE not in nodes[node][1].features))
+
+    def _limit_warning(self) -> str:
+        keys = self.history.jobs()
+        if len(keys) < JOB_COUNT_WARNING:
+            return ""
+        count = sum(self.history.is_protected(self.history.get(key)) for key in keys)
+        if count < JOB_COUNT_WARNING:
+            return ""
+        return (
+            f"{count} jobs are scheduled, running, failing, disabled or within their gap, and the history "
+            f"holds {MAX_JOB_HISTORIES}: clear old failures, or use fewer job names"
+        )
+
+    # Changes.
+
+    async def disable(
+        self, jobs: Sequence[JobStatus], reason: str, for_ms: int | None, peer: PeerCredentials
+    ) -> str:
+        """Skip the jobs' scheduled runs on all nodes."""
+        _require_once(jobs, "be disabled")
+        self._require_current_nodes("would still run a disabled job")
+        await self._sync()
+        now_ms = clock.wall_ms()
+        disable = JobDisable(now_ms, now_ms + for_ms if for_ms else None, reason, _user(peer), self._node)
+        for job in jobs:
+            self._set_disable(job, disable)
+            self._publish("job-disabled", "a job was disabled", job, peer)
+        return await self._commit()
+
+    async def enable(self, jobs: Sequence[JobStatus], peer: PeerCredentials) -> str:
+        """Let the jobs run on schedule again."""
+        await self._sync()
+        for job in jobs:
+            self._set_disable(job, None)
+            self._publish("job-enabled", "a job was enabled", job, peer)
+        return await self._commit()
+
+    async def clear(self, jobs: Sequence[JobStatus], peer: PeerCredentials) -> str:
+        """Dismiss the jobs' failures so far."""
+        await self._sync()
+        for job in jobs:
+            history, now_ms = self.history.get((job.job, job.election)), clock.wall_ms()
+            self.history.update(replace(history, cleared_ms=history.next_order_ms(now_ms, now_ms)))
+            self._publish("job-cleared", "a job's alert was cleared", job, peer)
+        return await self._commit()
+
+    async def start_manual_run(self, request: ClaimRequest) -> RunRecord:
+        """Record a manual run and return it, or return the run that it would overlap."""
+        self._require_current_nodes("cannot see a manual run")
+        await self._sync()
+        run = self._context.jobs.start_manual_run(request)
+        self.history.write_due()
+        await self._records.wait_replicated(WRITE_TIMEOUT_S)
+        return run
+
+    def _set_disable(self, job: JobStatus, disable: JobDisable | None) -> None:
+        self.history.disables.put(record_key((job.job, job.election)), disable)
+        self.history.update_protection((job.job, job.election))
+
+    def _require_current_nodes(self, consequence: str) -> None:
+        if outdated := self._outdated_nodes():
+            raise Refused(f"the older version of leader on {', '.join(outdated)} {consequence}: upgrade it")
+
+    async def _sync(self) -> None:
+        """Read a majority first, so that a change supersedes all earlier ones whatever the clocks show."""
+        self._records.request_sync()
+        if not await self._records.wait_replicated(WRITE_TIMEOUT_S):
+            raise Refused("no majority of the Redis servers responds, so nothing was done: see leader status")
+
+    async def _commit(self) -> str:
+        """Wait until a change is stored; return a warning if it is not."""
+        self.history.write_due()
+        is_replicated, _ = await asyncio.gather(
+            self._records.wait_replicated(WRITE_TIMEOUT_S), self._records.wait_saved(WRITE_TIMEOUT_S)
+        )
+        if is_replicated:
+            return self._records.problem
+        return "no majority of the Redis servers confirmed the change: other nodes get it when they respond"
+
+    def _publish(self, event: str, message: str, job: JobStatus, peer: PeerCredentials) -> None:
+        self._context.event_bus.publish(
+            event, message, job=job.job, election=job.election, uid=peer.uid, pid=peer.pid
+        )
+
+    # Output.
+
+    def store_output(self, run: RunRecord, data: bytes, peer: PeerCredentials, *, truncated: bool) -> None:
+        """Keep the output of a failed run, unless that is turned off or a later failure's is stored."""
+        if not self._keeps_output or run.state not in FAILURE_STATES:
+            return
+        key = run.job, run.election
+        entry = self.history.get(key).find(run.nonce) or HistoryRun.from_record(run)
+        stored = self._outputs.get(record_key(key))
+        if stored is None or stored.run.ended_ms <= entry.ended_ms:
+            self._outputs.put(record_key(key), JobOutput(entry, _user(peer), truncated, data))
+
+    def output(self, jobs: Sequence[JobStatus], peer: PeerCredentials) -> JobOutputView:
+        """Return the most recent output of these jobs."""
+        keys = [(job.job, job.election) for job in jobs if job.has_output]
+        if not keys:
+            _require_once(jobs, "keep its output")
+            reason = "only failed runs of leader once or leader-once keep it"
+            advice = reason if self._keeps_output else "set [jobs] keep_output = true on every node"
+            raise Refused(f"no output of {jobs[0].job} is stored: {advice}")
+        key = max(keys, key=lambda key: self._outputs[record_key(key)].run.ended_ms)
+        output = self._outputs[record_key(key)]
+        denial = control_denial_reason(peer, self._context.config.api.group)
+        if denial and _user(peer) != output.user:
+            raise PermissionError(f"{key[0]} ran as {output.user}, so {denial}")
+        failures = (run for run in self.history.get(key).runs if run.state in FAILURE_STATES)
+        is_last = all(run.ended_ms <= output.run.ended_ms for run in failures)
+        return JobOutputView(
+            *key, run_status(output.run), is_last, output.truncated, escape_output(output.data)
+        )
+
+
+def _user(peer: PeerCredentials) -> str:
+    """Return a client's user name, which unlike its ID is the same on all nodes."""
+    return printable(user_name(peer.uid), MAX_USER_CHARS)
+
+
+def _require_once(jobs: Sequence[JobStatus], action: str) -> None:
+    if all(job.lines and all(line.guard == GuardKind.IS_LEADER for line in job.lines) for job in jobs):
+        raise Refused(
+            f"{jobs[0].job} is guarded by is-leader, so it cannot {action}: use leader once or leader-once"
+        )

@@ -1,0 +1,163 @@
+"""The status of each job: its history joined with the crontab lines of all nodes.
+
+These classes are the JSON of `/v1/job-status`. Points in time are Unix milliseconds.
+"""
+
+from collections.abc import Collection, Iterable
+from dataclasses import dataclass, replace
+
+from leader.protocol.inventory import GuardedLine, NodeInventory
+from leader.protocol.job_history import END_STATES, HistoryRun, JobHistory
+from leader.protocol.runs import MAX_STORED_RUNS, JobKey, RunState
+
+MAX_OUTPUT_BYTES = 8192
+MAX_REASON_CHARS = 200
+
+
+@dataclass(frozen=True, slots=True)
+class JobDisable:
+    """An operator's order to skip a job's scheduled runs, until `until_ms` or until it is enabled."""
+
+    since_ms: int
+    until_ms: int | None
+    reason: str
+    user: str
+    node: str
+
+    def applies_at(self, wall_ms: int) -> bool:
+        """Return whether the order has not expired at that time."""
+        return self.until_ms is None or wall_ms < self.until_ms
+
+
+@dataclass(frozen=True, slots=True)
+class JobRunStatus:
+    """One call of a job. `duration_ms` and `code` are None unless it reported a result."""
+
+    id: str
+    state: str
+    node: str
+    term: int
+    started_ms: int
+    duration_ms: int | None
+    code: int | None
+    manual: bool
+
+
+@dataclass(frozen=True, slots=True)
+class JobLineStatus:
+    """A crontab line that calls a job, and the nodes that have it."""
+
+    file: str
+    number: int
+    user: str
+    guard: str
+    schedule: str
+    time_zone: str
+    may_claim: bool
+    next_run_ms: int | None
+    nodes: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class JobStatus:
+    """One job's schedule, results and disabled state; `manual/schemas/job-status.json` describes them."""
+
+    job: str
+    election: str = "default"
+    lines: tuple[JobLineStatus, ...] = ()
+    next_run_ms: int | None = None
+    removed: bool = False
+    disabled: JobDisable | None = None
+    failure: JobRunStatus | None = None
+    cleared_ms: int | None = None
+    running: tuple[JobRunStatus, ...] = ()
+    last_result: JobRunStatus | None = None
+    last_call_ms: int | None = None
+    last_success_ms: int | None = None
+    longest_success_ms: int | None = None
+    skips_in_a_row: int = 0
+    skipped_total: int = 0
+    has_output: bool = False
+    recent: tuple[str, ...] = ()
+    runs: tuple[JobRunStatus, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class JobStatusReport:
+    """The jobs as one node sees them, and the problems with storing them."""
+
+    node: str
+    now_ms: int
+    jobs: tuple[JobStatus, ...] = ()
+    synced: bool = True
+    outdated_nodes: tuple[str, ...] = ()
+    storage_problem: str = ""
+    limit_warning: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class JobOutputView:
+    """The end of a failed run's output, with control characters and invalid UTF-8 escaped."""
+
+    job: str
+    election: str
+    run: JobRunStatus
+    is_last_failure: bool
+    truncated: bool
+    text: str
+
+
+def run_status(run: HistoryRun) -> JobRunStatus:
+    """Convert a run for display."""
+    duration_ms, code = (run.duration_ms, run.code) if run.state in END_STATES else (None, None)
+    return JobRunStatus(
+        run.nonce, run.state, run.node, run.term, run.tick_ms, duration_ms, code, run.is_manual
+    )
+
+
+def job_status(history: JobHistory, alive: Collection[str], *, with_runs: bool) -> JobStatus:
+    """Summarize a history. A run on a node that is not alive is shown as interrupted."""
+    if lost := [run for run in history.running if run.node not in alive]:
+        history = history.with_runs(run._replace(state=RunState.INTERRUPTED) for run in lost)
+    runs = [run for run in history.runs if run.state != RunState.TAKEN]
+    result = next((run for run in runs if run.state in END_STATES), None)
+    success = history.last_success
+    return JobStatus(
+        *history.key,
+        failure=run_status(history.failure) if history.failure else None,
+        cleared_ms=history.cleared_ms or None,
+        running=tuple(map(run_status, history.running)),
+        last_result=run_status(result) if result else None,
+        last_call_ms=next((run.tick_ms for run in runs if not run.is_manual), None),
+        last_success_ms=success.tick_ms + success.duration_ms if success else None,
+        longest_success_ms=history.longest_success_ms if success else None,
+        skips_in_a_row=history.skips_in_a_row,
+        skipped_total=history.skipped_total,
+        recent=tuple(run.state for run in runs[:MAX_STORED_RUNS]),
+        runs=tuple(map(run_status, runs)) if with_runs else (),
+    )
+
+
+def lines_by_job(nodes: Iterable[NodeInventory], now_ms: int) -> dict[JobKey, tuple[JobLineStatus, ...]]:
+    """Return each job's distinct lines, in the order of the nodes."""
+    by_inventory: dict[object, tuple[tuple[GuardedLine, ...], list[str]]] = {}
+    for node in nodes:
+        if node.inventory is not None:
+            identity = node.status.digest or id(node.inventory)
+            by_inventory.setdefault(identity, (node.inventory.lines, []))[1].append(node.node)
+    jobs: dict[JobKey, dict[JobLineStatus, list[str]]] = {}
+    for lines, names in by_inventory.values():
+        for line in lines:
+            source = line.file, line.number, line.user, line.guard, line.schedule.text, line.zone.name
+            status = JobLineStatus(*source, line.may_claim, line.next_run_ms(now_ms), ())
+            jobs.setdefault((line.job, line.election), {}).setdefault(status, []).extend(names)
+    return {
+        key: tuple(replace(line, nodes=tuple(sorted(set(names)))) for line, names in statuses.items())
+        for key, statuses in jobs.items()
+    }
+
+
+def escape_output(data: bytes) -> str:
+    """Decode a job's output, escaping everything that is not printable except tabs and line breaks."""
+    text = data.decode(errors="backslashreplace").replace("\r\n", "\n")
+    return "".join(char if char.isprintable() or char in "\n\t" else ascii(char)[1:-1] for char in text)

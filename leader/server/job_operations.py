@@ -1,0 +1,42 @@
+"""The interface through which the API server reads and operates jobs."""
+
+from collections.abc import Sequence
+from typing import Protocol
+
+from leader.protocol.job_status import JobOutputView, JobStatus, JobStatusReport
+from leader.protocol.runs import RunRecord
+from leader.protocol.tick_claim import ClaimRequest
+from leader.server.peers import PeerCredentials
+
+
+class JobOperations(Protocol):
+    """Job status and operator actions. A rejected request raises `Refused` and changes nothing.
+
+    Callers of changes are already authorized. A change returns a warning if it was not fully stored.
+    """
+
+    async def wait_synced(self) -> None:
+        """Wait briefly until an agent that has just started knows the cluster's jobs."""
+
+    def report(self, only: str = "") -> JobStatusReport:
+        """Return all jobs, or the jobs with one name and their runs."""
+
+    async def disable(
+        self, jobs: Sequence[JobStatus], reason: str, for_ms: int | None, peer: PeerCredentials
+    ) -> str:
+        """Skip the jobs' scheduled runs on all nodes."""
+
+    async def enable(self, jobs: Sequence[JobStatus], peer: PeerCredentials) -> str:
+        """Let the jobs run on schedule again."""
+
+    async def clear(self, jobs: Sequence[JobStatus], peer: PeerCredentials) -> str:
+        """Dismiss the jobs' failures so far."""
+
+    async def start_manual_run(self, request: ClaimRequest) -> RunRecord:
+        """Record a manual run and return it, or return the run that it would overlap."""
+
+    def store_output(self, run: RunRecord, data: bytes, peer: PeerCredentials, *, truncated: bool) -> None:
+        """Keep the output of a failed run, if the configuration allows it."""
+
+    def output(self, jobs: Sequence[JobStatus], peer: PeerCredentials) -> JobOutputView:
+        """Return the most recent output of these jobs, or raise PermissionError."""
