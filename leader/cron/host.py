@@ -23,29 +23,6 @@ MAX_CRONTAB_BYTES = 2_000_000
 """About 20,000 lines, twice the limit of Debian's cron."""
 FILES = ("etc/crontab", "etc/anacrontab")
 DIRECTORIES = tuple(directory.lstrip("/") for directory in (CRON_D, *CRON_SPOOLS))
-MENTIONS_LEADER = re.compile(rb"^[ \t]*[^#\s].*\bleader(?:-once)?(?:\s|$)", re.MULTILINE)
-
-
-def find_crontabs(root: Path = Path("/")) -> list[str]:
-    """Return the paths of this machine's readable crontabs that mention `leader`."""
-    cron = detect_cron()
-    found = [root / file for file in FILES]
-    for folder in (root / folder for folder in DIRECTORIES):
-        with contextlib.suppress(OSError):
-            is_read = cron.files.fullmatch if folder.name == "cron.d" else _is_user
-            found += sorted(file for file in folder.iterdir() if is_read(file.name))
-    return [str(file) for file in found if _mentions_leader(file)]
-
-
-def _mentions_leader(file: Path) -> bool:
-    """Return whether the file mentions `leader` outside comment lines."""
-    try:
-        if not file.is_file() or file.stat().st_size > MAX_CRONTAB_BYTES:
-            return False  # the agent's scan reports an oversized file
-        with file.open("rb") as opened:
-            return MENTIONS_LEADER.search(opened.read(MAX_CRONTAB_BYTES)) is not None
-    except OSError:
-        return False
 
 
 def local_host() -> CronHost:
