@@ -4,7 +4,6 @@ Each `leader` call is validated by that command's own parser.
 """
 
 import os
-import pwd
 import re
 import shutil
 import subprocess
@@ -23,14 +22,13 @@ from leader.clock import wall_ms
 from leader.config.model import Config
 from leader.cron.clock_change import skipped_minutes
 from leader.cron.guarded_lines import GuardArguments
-from leader.cron.host import local_host
+from leader.cron.host import local_host, may_claim_jobs
 from leader.cron.parser import CronHost
 from leader.cron.resolve import resolve_call
 from leader.doctor import DoctorFinding, FindingSeverity
 from leader.doctor.crontab import check_file
 from leader.errors import UsageError
 from leader.paths import choose_client_socket
-from leader.server.peers import group_id
 
 SHELL_TIMEOUT_S = 5.0
 ERROR_PREFIX = re.compile(r"^.*?: (?:line )?\d+: ")
@@ -83,21 +81,13 @@ def doctor_host(config: Config | None = None, socket: str = "") -> CronHost:
         local_host(),
         resolve_call=resolve_any_call,
         check_syntax=shell_syntax_error,
-        may_claim=lambda user: config is None or _may_claim(user, config, uid),
+        may_claim=lambda user: (
+            config is None or may_claim_jobs(user, config.jobs.users, config.api.group, uid)
+        ),
         socket=path if pid and is_alone else "",
         jobs={},
         skipped_minutes=skipped_minutes(wall_ms() // 1000),
     )
-
-
-def _may_claim(user: str, config: Config, agent: int) -> bool:
-    """Return whether a user is root, the agent's user, in its group or listed; unknown users pass."""
-    try:
-        account = pwd.getpwnam(user)
-    except KeyError:
-        return True
-    groups = os.getgrouplist(user, account.pw_gid)
-    return account.pw_uid in (0, agent) or user in config.jobs.users or group_id(config.api.group) in groups
 
 
 def shell_syntax_error(shell: str, line: str) -> str:

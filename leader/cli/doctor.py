@@ -15,18 +15,20 @@ from typing import Annotated
 import typer
 
 from leader import __version__
+from leader.api.transport import parse_json_object, send_request
 from leader.cli.config import as_service_user
 from leader.cli.control import SocketOption, make_client, parse_duration_option
 from leader.cli.crontabs import check_crontabs, check_installed_crontabs
 from leader.cli.host_facts import collect_agent_facts, collect_host_facts, listener_credentials
 from leader.cli.output import show, show_json
-from leader.clock import MILLISECOND_NS, wall_ms
+from leader.clock import MILLISECOND_NS, now_ns, wall_ms
 from leader.config.keys import VARIABLES
 from leader.config.load import configuration_path, load
 from leader.config.model import Config, WatchdogMode
 from leader.config.rules import describe_current_user
 from leader.cron.crontab_file import find_crontabs
 from leader.doctor import DoctorFinding, FindingSeverity, instances, needs_attention, nodes, this_node
+from leader.doctor.inventory import check_inventories
 from leader.errors import ConfigurationError, UsageError
 from leader.instances.error_replies import RedisProblemKind
 from leader.instances.factory import make_probes
@@ -133,6 +135,7 @@ def doctor(
         found += findings
         checked = [*cluster_facts, *checked]
     found += check_local_node(loaded, socket, timeout)
+    found += check_published_inventories(socket, timeout_ms)
     print_findings(found, checked, as_json=as_json)
     raise typer.Exit(ConfigurationError.exit_code if loaded is None else int(needs_attention(found)))
 
@@ -227,6 +230,16 @@ def collect_cluster_facts(config: Config, results: Sequence[RedisProbeResult]) -
 def _observations(sample: Iterable[NodeRegistration]) -> list[nodes.NodeObservation]:
     entries = ((decode(registration.node, registration.text), registration.age_ms) for registration in sample)
     return [nodes.NodeObservation(entry, age_ms) for entry, age_ms in entries if entry]
+
+
+def check_published_inventories(socket: str, timeout_ms: int) -> list[DoctorFinding]:
+    """Check the inventories that the agent knows. Other rules report an unreachable or older agent."""
+    path, deadline_ns = choose_client_socket(os.environ, socket), now_ns() + timeout_ms * MILLISECOND_NS
+    try:
+        document = parse_json_object(send_request(path, "/v1/inventory", deadline_ns)[1])
+    except (OSError, ValueError):
+        return []
+    return check_inventories(document) if "inventories" in document else []
 
 
 def check_local_node(config: Config | None, socket: str, timeout: str) -> list[DoctorFinding]:

@@ -79,6 +79,7 @@ PLAN: tuple[Group, ...] = (
     (hand_over(20, 4.5),),
     (
         footprint("3 instances"),
+        footprint("500 lines", "--lines", "500"),
         footprint("7 instances", "--instances", "7"),
         footprint("100 elections", "--elections", "100"),
     ),
