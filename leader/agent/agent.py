@@ -37,6 +37,7 @@ from leader.agent.instance_worker import (
     responding_workers,
 )
 from leader.agent.inventory import LocalInventory
+from leader.agent.job_service import JobService, JobServiceContext
 from leader.agent.lease_files import LeaseFileWriter
 from leader.agent.logs import log
 from leader.agent.membership import NodeEntryBuilder, NodeRegistry, OtherClusterDetector, SuccessorWaiter
@@ -159,7 +160,7 @@ class Agent:
         self.workers |= {instance.name: InstanceWorker(instance, context) for instance in instances}
         self.inventories = ClusterInventory(config, self.inventory, self.registry, self.workers)
         self._jobs = self._make_jobs(instances, context)
-        self._jobs.refresh_listeners.append(self.records.request_sync)
+        self.job_service = self._make_job_service()
         self._notifications = NotificationSender(config.jobs.on_trouble, environment, self._jobs.led_jobs)
         self.cron_follower = CronFollower(
             CronFollowerContext(
@@ -190,6 +191,7 @@ class Agent:
                 self.workers,
                 self.registry,
                 self._jobs,
+                self.job_service,
                 self.event_bus,
                 self.history,
                 self.uncertain_runs,
@@ -234,6 +236,7 @@ class Agent:
                 workers,
                 self.config.quorum.voters(),
                 self.config.quorum.held_lease_ms,
+                self.records,
             ),
             ClusterStateCallbacks(
                 self._holder,
@@ -246,6 +249,12 @@ class Agent:
             self.event_bus,
             self.heartbeats,
         )
+
+    def _make_job_service(self) -> JobService:
+        cluster = self.registry, self.event_bus, self._alive_nodes, self.inventories.nodes
+        service = JobService(JobServiceContext(self.config, self._jobs, self.records, *cluster))
+        self.inventories.subscribe(service.on_inventory_change)
+        return service
 
     def _make_controller(self, pauses: PauseStore) -> OperatorCommandHandler:
         components = ControlledComponents(
@@ -367,6 +376,7 @@ class Agent:
             self.health_checker.start()
             plan = await self.shutdown_signal.wait()
             await self._shut_down(plan, drain_clients)
+            await self.job_service.close()
             for task in tasks:
                 task.cancel()
         await self._close(plan)

@@ -18,6 +18,7 @@ from leader.agent.eligibility import ElectionEligibility
 from leader.agent.event_bus import AgentEvent, AgentEventBus, EventListener
 from leader.agent.history import LeadershipHistory
 from leader.agent.instance_worker import InstanceWorker, responding_workers
+from leader.agent.job_service import JobService
 from leader.agent.membership import NodeRegistry, OtherClusterDetector
 from leader.agent.notifications import NotificationSender
 from leader.agent.reload_check import describe_running_quorum
@@ -46,6 +47,7 @@ class AgentComponents:
     workers: Mapping[str, InstanceWorker]
     registry: NodeRegistry
     jobs: JobCoordinator
+    job_service: JobService
     event_bus: AgentEventBus
     history: LeadershipHistory
     uncertain_runs: UncertainRunRecorder
@@ -67,6 +69,7 @@ class AgentApiBackend:
         self._workers = components.workers
         self._registry = components.registry
         self._jobs = components.jobs
+        self._job_service = components.job_service
         self._event_bus = components.event_bus
         self._history = components.history
         self._uncertain_runs = components.uncertain_runs
@@ -91,6 +94,14 @@ class AgentApiBackend:
     def control(self) -> OperatorControl:
         """Return the handler for step-down, pause, resume and forget requests."""
         return self._controller
+
+    def job_operations(self) -> JobService:
+        """Return the service for the status and control of jobs."""
+        return self._job_service
+
+    def keeps_output(self) -> bool:
+        """Return whether clients should send the output of failed runs."""
+        return self._config.jobs.keep_output
 
     async def claim(self, request: ClaimRequest) -> TickClaimer | None:
         """Try to claim a tick and return the decided claim, or None if the agent stops first.

@@ -114,8 +114,6 @@ class JobCoordinator:
         self.ledger = JobRunLedger(self._run_cache, self.history)
         self.call_listeners: list[Callable[[ClaimRequest], None]] = []
         """Callbacks for each call of `once` that arrives, before it is decided."""
-        self.refresh_listeners: list[Callable[[], None]] = []
-        """Callbacks for each periodic refresh, which also follows a server's loss of data."""
         self._quorum = quorum
         self._cluster = cluster
         self._guards = guards
@@ -364,8 +362,7 @@ class JobCoordinator:
         while True:
             now, recreated = clock.now_ns(), self._cluster.recreated_records()
             if now - refreshed_at > REFRESH_INTERVAL_NS or recreated - handled:
-                for listener in self.refresh_listeners:
-                    listener()
+                self.history.request_sync()
                 responding = await self.refresh()
                 refreshed_at = now if self._quorum.voters.spare_votes(responding) >= 0 else 0
                 handled = frozenset(item for item in recreated if item in handled or item[0] in responding)

@@ -20,6 +20,7 @@ from leader.server.http import (
     split_path,
 )
 from leader.server.inventory_route import inventory_document
+from leader.server.job_control_routes import job_status, route_job_control_request
 from leader.server.source import ApiSource
 
 MAX_REFRESH_S = 3600
@@ -33,8 +34,10 @@ def respond(source: ApiSource, request: HttpRequest) -> HttpResponse:
     if request.has_origin and request.method not in READ_METHODS:
         message = "a web page may not make changes: send no Origin header"
         return error_response(403, message, (("Leader-Error", message),))
-    change = job_routes.route_job_request(source, request, parts) or route_control_request(
-        source, request, parts
+    change = (
+        job_routes.route_job_request(source, request, parts)
+        or route_job_control_request(source, request, parts)
+        or route_control_request(source, request, parts)
     )
     if change is not None:
         return change
@@ -79,6 +82,10 @@ def route_read_request(source: ApiSource, parts: list[str], query: str) -> HttpR
             return job_routes.jobs(source)
         case ["", "v1", "jobs", job]:
             return job_routes.one_job(source, job)
+        case ["", "v1", "job-status"]:
+            return job_status(source)
+        case ["", "v1", "job-status", job]:
+            return job_status(source, job)
         case ["", "metrics"]:
             return metrics(source)
         case ["", "livez"]:

@@ -14,6 +14,7 @@ from leader.protocol.runs import RunRecord
 from leader.protocol.snapshot import AgentView, HistoryView, JobView, LeadershipStatus, PauseView
 from leader.protocol.tick_claim import ClaimRequest, TickClaimer
 from leader.protocol.uncertain_runs import UncertainRunReport
+from leader.server.job_operations import JobOperations
 from leader.server.peers import PeerCredentials
 
 ChangeEvent = Mapping[str, object]
@@ -235,6 +236,12 @@ class ApiSource(Protocol):
 
     def control(self) -> OperatorControl:
         """Return the interface for operator actions."""
+
+    def job_operations(self) -> JobOperations:
+        """Return the interface for the status and control of jobs."""
+
+    def keeps_output(self) -> bool:
+        """Return whether clients should send the output of failed runs."""
 
     async def claim(self, request: ClaimRequest) -> TickClaimer | None:
         """Wait until a claim is decided and return it, or None if the agent stops first."""

@@ -71,7 +71,7 @@ VALUES = {
     ElectionRole: "holder candidate observer",
     FindingSeverity: "info warning critical",
     WatchdogMode: "off automatic required",
-    ClaimDecision: "yours taken overlaps missed",
+    ClaimDecision: "yours taken overlaps missed disabled",
     RunState: "running done failed stopped interrupted taken missed",
     TickVerdict: "seen granted yours started not-holder",
     LeaseState: "fresh held released",

@@ -194,6 +194,9 @@ class HandmadeSource:
     def history(self) -> HistoryView:
         return self.past
 
+    def keeps_output(self) -> bool:
+        return False
+
     def control(self) -> HandmadeControl:
         return self.operator
 
