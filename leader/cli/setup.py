@@ -9,9 +9,9 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Annotated
 
-import psutil
 import typer
 
+from leader.agent.cron_process import CronMonitor, has_unknown_scheduler
 from leader.agent.store import TermStore
 from leader.config.model import Config
 from leader.errors import ConfigurationError, Refused, UsageError
@@ -201,7 +201,7 @@ def print_next_steps(config: Config) -> None:
     print(f"Install the same crontab on every node, with this line above the jobs: SHELL={guard}")
     if not config.jobs.on_trouble:
         print(f"This node sends no alerts until on_trouble is set under [jobs] in {config.source}.")
-    if not any(process.info["name"] in {"cron", "crond"} for process in psutil.process_iter(["name"])):
+    if CronMonitor().is_running() is False and not has_unknown_scheduler():
         print(
             "Warning: no cron is running, so no crontab runs here. Install cron (apt) or cronie (dnf), "
             "and start it: systemctl enable --now cron (or crond)"

@@ -39,6 +39,7 @@ OWN_SERVERS_TEMPLATE = f"""\
 tls = {{pinned_file = "{FOLDER}/{CERTIFICATE}"}}
 
 [jobs]
+keep_output = true
 """
 """Job output may contain secrets, so setup enables it only for its own encrypted servers."""
 OPENSSL = (

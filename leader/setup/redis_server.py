@@ -98,7 +98,7 @@ def check_server_starts(config: Config) -> None:
             finally:
                 timeout.cancel()
                 server.kill()
-    advice = " (install one that was built with TLS)" if "tls-port" in log else ""
+    advice = " (install one that was built with TLS)" if "tls-port" in log or "TLS support" in log else ""
     raise InstanceError(f"the Redis server {program} does not start{advice}: {log_tail(log) or 'no output'}")
 
 
