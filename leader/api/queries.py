@@ -92,3 +92,12 @@ class QueryClient(BaseClient):
         except (OSError, ValueError) as error:
             raise unreachable_error(self.socket_path, error) from error
         return check_query_response(status, content, self.socket_path)
+
+
+def fetch_document(client: QueryClient, path: str) -> dict[str, Any]:
+    """Fetch a JSON document that commands use but the library does not offer.
+
+    Raises:
+        AgentUnreachable: the agent did not respond in time, or is too old to have the route.
+    """
+    return client._get_json(path, client._deadline_ns())  # noqa: SLF001 - of this module

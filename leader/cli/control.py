@@ -10,9 +10,12 @@ import typer
 from leader.api.claims import validate_name
 from leader.api.client import Client
 from leader.api.operations import LeadershipWait
+from leader.api.queries import fetch_document
 from leader.api.token import drain_exemption
+from leader.api.transport import election_path
 from leader.durations import parse_duration_ms
 from leader.errors import AgentUnreachable, UsageError
+from leader.sanitize import printable
 
 MS_PER_SECOND = 1000
 CONTROL_TIMEOUT = "10s"
@@ -63,15 +66,16 @@ def wait(
 def step_down(
     election: str = typer.Argument("default", help="The election to hand over.", metavar="ELECTION"),
     to: str | None = typer.Option(None, "--to", help="The node that should lead next.", metavar="NODE"),
-    drain: bool = typer.Option(False, "--drain", help="Wait until no job of this election runs here."),
-    force: bool = typer.Option(False, "--force", help="Even if no other node seems able to lead."),
+    drain: bool = typer.Option(False, "--drain", help="Wait for the jobs that are running here now."),
+    force: bool = typer.Option(False, "--force", help="Even if a line is due or no other node can lead."),
     socket: SocketOption = "",
     timeout: TimeoutOption = "5m",
 ) -> None:
     """Hand leadership over to the best candidate or the named node, then stand back for one lease.
 
-    Jobs under `leader run` are stopped first. --drain instead waits for them and for `leader once` jobs, and
-    starts no new ones here. The command fails if this node is not the leader or no other node can take over.
+    Waits up to 8 s while a `leader is-leader` line is due. Jobs under `leader run` are stopped first. --drain
+    instead waits for them and for the running `leader once` jobs; scheduled jobs still start meanwhile. The
+    command fails if this node is not the leader or no other node can take over.
     """
     successor = None if to is None else validate_name(to, "--to")
     agent = make_client(socket, QUERY_TIMEOUT)
@@ -79,6 +83,8 @@ def step_down(
     timeout_s = (parse_duration_option("--timeout", timeout) or 0) / MS_PER_SECOND
     if drain:
         print_running_jobs(agent, election)
+    if not force:
+        print_due_line(agent, election)
     done = agent.step_down(election, to=successor, drain=drain, force=force, timeout=timeout_s)
     named = done["successor"] or "nobody"
     print(f"{done['node']} has stepped down from {election} (term {done['term']}), and named {named}")
@@ -92,6 +98,12 @@ def print_running_jobs(agent: Client, election: str) -> None:
     running = "all other jobs" if drain_exemption(os.environ, election) else agent.work(election)
     if running:
         print(f"waiting for {running} to end; Ctrl-C cancels and changes nothing", file=sys.stderr)
+
+
+def print_due_line(agent: Client, election: str) -> None:
+    """Print the `is-leader` line that delays a step-down, if any."""
+    if location := fetch_document(agent, election_path(election, "/work")).get("due_line"):
+        print(f"waiting a few seconds, because {printable(location)} is due now", file=sys.stderr)
 
 
 def print_new_leader(agent: Client, election: str, before: str) -> None:

@@ -5,7 +5,7 @@ from dataclasses import asdict
 from time import sleep
 from typing import Any, TypeVar
 
-from leader.api.queries import QueryClient
+from leader.api.queries import QueryClient, fetch_document
 from leader.cli.output import show, show_json
 from leader.clock import SECOND_MS, SECOND_NS, now_ns
 from leader.errors import AgentUnreachable, Refused, UnknownElection, UsageError
@@ -83,7 +83,8 @@ def show_jobs(agent: QueryClient, job: str, *, as_json: bool) -> None:
 
 
 def show_history(agent: QueryClient, election: str, limit: str, *, as_json: bool) -> None:
-    """Show up to `limit` recent leaderships and incidents on this node."""
+    """Show up to `limit` recent leaderships, incidents and uncertain runs on this node."""
+    from leader.protocol.uncertain_runs import UncertainRunReport  # noqa: PLC0415 - only needed here
     from leader.tui.history import history_report  # noqa: PLC0415 - only needed here
 
     if not limit.isdecimal():
@@ -94,8 +95,14 @@ def show_history(agent: QueryClient, election: str, limit: str, *, as_json: bool
     selected = found.filtered(election, int(limit) or None)
     if as_json:
         show_json(asdict(selected))
-    else:
-        show(*history_report(selected))
+        return
+    try:
+        documents = fetch_document(agent, "/v1/uncertain-runs")["reports"]
+        reports = [UncertainRunReport.from_json(document) for document in documents]
+    except (AgentUnreachable, KeyError, TypeError):  # an agent of another version
+        reports = []
+    reports = [report for report in reports if election in ("", report.election)]
+    show(*history_report(selected, reports[: int(limit) or None]))
 
 
 def show_health(agent: QueryClient, election: str) -> int:

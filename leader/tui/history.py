@@ -1,8 +1,9 @@
 """The output of `leader history`, as pure functions of the read model."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from leader.protocol.snapshot import HistoryView, IncidentView, LeadershipView
+from leader.protocol.uncertain_runs import UncertainRunReport
 from leader.tui.formatting import cell, format_age, short_duration
 from leader.tui.table import EMPTY_VALUE, OutputPart, StyledText, TableColumn, TableData
 
@@ -16,10 +17,14 @@ CAUSE_STYLES = {
 }
 
 
-def history_report(history: HistoryView) -> list[OutputPart]:
-    """Build the table of leaderships, followed by the table of incidents if there are any."""
-    incidents = (StyledText(""), incident_table(history.incidents)) if history.incidents else ()
-    return [leadership_table(history.leaderships), *incidents]
+def history_report(history: HistoryView, uncertain: Sequence[UncertainRunReport] = ()) -> list[OutputPart]:
+    """Build the table of leaderships, followed by any incidents and runs that may have been lost."""
+    parts: list[OutputPart] = [leadership_table(history.leaderships)]
+    if history.incidents:
+        parts += [StyledText(""), incident_table(history.incidents)]
+    if uncertain:
+        parts += [StyledText(""), *(cell(report.message, "yellow") for report in uncertain)]
+    return parts
 
 
 def leadership_table(leaderships: Iterable[LeadershipView]) -> TableData:

@@ -13,8 +13,18 @@ from typing import Any
 import pytest
 
 from leader.instances.embedded import EmbeddedQuorum
-from tests.support.agents import LEASE_S, PROJECT, Cluster, Node, Settings, short_directory, term_of
-from tests.support.polling import until
+from tests.support.agents import (
+    LEASE_S,
+    PROJECT,
+    Cluster,
+    Node,
+    Settings,
+    quorum_of,
+    short_directory,
+    term_of,
+)
+from tests.support.polling import always, until
+from tests.support.processes import Process
 
 pytestmark = pytest.mark.xdist_group("control")
 NOBODY = 65_534
@@ -109,7 +119,7 @@ def test_a_step_down_is_refused_in_one_sentence_and_changes_nothing(quorum: Embe
         until(lambda: leader.leads() and term_of(leader) > term, "after its rest it leads again")
 
 
-def test_a_drain_waits_for_the_jobs_that_run_and_lets_none_begin(quorum: EmbeddedQuorum) -> None:
+def test_a_drain_waits_for_the_jobs_that_run_and_starts_no_leader_run(quorum: EmbeddedQuorum) -> None:
     """Of `run` and of `once`; meanwhile the node leads on, and when both have ended it hands over."""
     with nodes(quorum, "ab") as cluster:
         leader = cluster.wait_for_leader()
@@ -127,6 +137,32 @@ def test_a_drain_waits_for_the_jobs_that_run_and_lets_none_begin(quorum: Embedde
         gate.touch()
         assert [process.wait(30) for process in (run, once, drain)] == [0, 0, 0]
         assert cluster.wait_for_leader(other_than=leader) is other
+
+
+def test_runs_that_come_due_during_a_drain_start(quorum: EmbeddedQuorum) -> None:
+    """A plain one outlives the drain, even of the same job. One that a hand-over would stop is awaited."""
+    with nodes(quorum, "ab") as cluster:
+        leader = cluster.wait_for_leader()
+        able(leader, *cluster.others(leader))
+
+        def start(name: str, *arguments: str) -> Process:
+            file = leader.directory / name
+            script = f"touch {file}; while test -e {file}; do sleep 0.05; done"
+            process = leader.begin("once", *arguments, "-c", script)
+            until(file.exists, f"the {name} run starts")
+            return process
+
+        first = start("first", "repeats", "--gap", "0s")
+        drain = leader.begin("step-down", "--drain")
+        leader.tells("draining: ")
+        plain, guarded = start("plain", "repeats", "--gap", "0s"), start("guarded", "stops", "--stop-on-loss")
+        (leader.directory / "first").unlink()
+        assert first.wait(30) == 0
+        always(lambda: drain.poll() is None, "the drain waits for the guarded run", 0.5)
+        (leader.directory / "guarded").unlink()
+        assert (guarded.wait(30), drain.wait(30), plain.poll()) == (0, 0, None)
+        (leader.directory / "plain").unlink()
+        assert plain.wait(30) == 0
 
 
 def test_a_drain_waits_for_a_job_that_an_agent_before_this_one_started(quorum: EmbeddedQuorum) -> None:
@@ -284,23 +320,43 @@ def test_only_a_node_that_is_gone_is_forgotten(quorum: EmbeddedQuorum) -> None:
 
         until(lambda: seen_ms_ago() > LEASE_S * 1000, "it is seen no more")
         quorum.hang(0)
+        quorum.hang(1)
         late = left.run("forget", "a")
         quorum.resume(0)
+        quorum.resume(1)
         assert late.code == 1
-        assert (
-            "a could not be removed from every Redis server, so try again later: Redis server "
-            in late.complaint
-        )
-        until(lambda: not any(left.problems().values()), "all Redis servers respond again")
-        again = left.run("forget", "a")  # what a hung instance was asked, it may have done since
-        assert (
-            again.output == "a is forgotten\n"
-            or "no node is called a: the known nodes are b" in again.complaint
-        )
-        for _ in range(2):
-            before = left.votes()[0]["standing_ms"]
-            until(lambda before=before: left.votes()[0]["standing_ms"] != before, "some beats")
-        assert "a" not in [entry["name"] for entry in left.status()["nodes"]]
+        assert "a could not be removed from a majority of the Redis servers" in late.complaint
+
+
+def test_a_node_is_forgotten_while_a_server_is_down() -> None:
+    """Every agent drops it, although that server keeps its entry and returns with it."""
+    with quorum_of(3, save=True) as quorum, nodes(quorum) as cluster:
+        gone, *others = cluster.nodes.values()
+
+        def is_forgotten() -> bool:
+            return all(entry["name"] != "a" for node in others for entry in node.status()["nodes"])
+
+        gone.kill()
+        until(lambda: entry_of(others[0], gone)["seen_ms_ago"] > LEASE_S * 1000, "it is no longer alive")
+        quorum.save_now(0)
+        quorum.kill(0)
+        assert others[0].run("forget", "a").output == "a is forgotten\n"
+        until(is_forgotten, "both agents drop it")
+        quorum.restart(0, keep_data=True)
+        until(lambda: not any(others[1].problems().values()), "the server is back")
+        always(is_forgotten, "it stays forgotten", 1.5 * LEASE_S)
+        gone.start()
+        until(lambda: not is_forgotten(), "it can join again")
+
+
+def test_a_pause_reason_keeps_typographic_spaces_and_joiners(quorum: EmbeddedQuorum) -> None:
+    """Other nodes show it unchanged too."""
+    reason = "disque\u00a0: 交換\u3000中 \u0645\u06cc\u200c\u0634\u0648\u062f"
+    with nodes(quorum, "ab") as cluster:
+        paused, other = cluster.nodes.values()
+        assert paused.run("pause", "--reason", reason).code == 0
+        until(lambda: reason in entry_of(other, paused)["reason"], "the other node has the reason")
+        assert reason in paused.run("status").output
 
 
 def test_two_step_downs_at_once_hand_over_once(quorum: EmbeddedQuorum) -> None:
@@ -342,7 +398,7 @@ def test_whoever_waits_for_a_drain_is_told_that_the_agent_goes(
         until(leader.client().work, "it runs")
         said = leader.directory / "said"
         drain = leader.begin("step-down", "--force", "--drain", output=said)
-        until(lambda: "draining: no new jobs start here" in leader.log(), "the drain has begun")
+        until(lambda: "draining: " in leader.log(), "the drain has begun")
         assert re.search(r"draining: .* election=default uid=\d+ pid=\d+", leader.log())
         leader.signal(getattr(signal, number))
         assert drain.wait(30) == 1

@@ -86,11 +86,14 @@ async def test_many_texts_are_read_in_parts(hand: Hand, server: EmbeddedQuorum) 
 async def test_a_node_that_is_forgotten_is_dropped_at_the_instance(
     hand: Hand, server: EmbeddedQuorum
 ) -> None:
-    """With what it said; whether it was there is told."""
+    """Only a mark remains that it has left, which overrides the entries on other servers."""
     await hand.send(registration="here")
     assert await hand.instance.forget("n1", TIMEOUT_NS)
-    assert not await hand.instance.forget("n1", TIMEOUT_NS)
-    assert admin(server, "KEYS", "*") == []
+    assert not await hand.instance.forget("n1", TIMEOUT_NS, 60_000)
+    (mark,) = await hand.instance.read_registry(timeout_ns=TIMEOUT_NS)
+    assert (mark.node, mark.text) == ("n1", "")
+    assert mark.age_ms >= 60_000
+    assert admin(server, "KEYS", "*:about") == []
 
 
 async def test_a_vanished_node_ages_out_of_the_registry(hand: Hand, server: EmbeddedQuorum) -> None:

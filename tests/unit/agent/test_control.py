@@ -8,10 +8,12 @@ import pytest
 
 from leader import clock
 from leader.agent.control import ControlledComponents, OperatorCommandHandler
+from leader.agent.due_windows import DueWindowMonitor
 from leader.agent.election_driver import ElectionDriver
 from leader.agent.eligibility import ElectionEligibility
 from leader.agent.event_bus import AgentEventBus
 from leader.agent.hooks import HookRunner
+from leader.agent.inventory import LocalInventory
 from leader.agent.lease_files import LeaseFileWriter
 from leader.agent.membership import NodeRegistry
 from leader.agent.pause import NodePause, PauseStore
@@ -19,12 +21,14 @@ from leader.agent.runs import ClusterStateCallbacks, JobCoordinator, JobQuorum
 from leader.agent.scheduling import HeartbeatSchedule
 from leader.agent.shutdown import JobGuardRegistry, ShutdownSignal
 from leader.agent.store import LeaseHolderStore, TermStore, directory_id
+from leader.config.load import load
 from leader.errors import Refused
 from leader.protocol.calls import QuorumConfiguration
 from leader.protocol.events import EligibilityChanged, LeadershipEndCause
 from leader.protocol.quorum import JointQuorum
 from leader.protocol.resume import HolderFileScope
 from leader.server.peers import PeerCredentials
+from tests.support.node import Settings
 from tests.support.polling import eventually
 
 OPERATOR = PeerCredentials(pid=7, uid=0, gid=0, groups=frozenset({0}))
@@ -37,18 +41,18 @@ class Stuck(PauseStore):
         raise OSError(30, "Read-only file system")
 
 
-class Desk:
-    """The steering of an agent that takes part in no election, and what it said."""
+class ControlHarness:
+    """The command handler of an agent without elections, and its events."""
 
     def __init__(self, directory: Path, store: PauseStore | None = None, returning_until: int = 0) -> None:
         self.told: list[EligibilityChanged] = []
         self.changes = AgentEventBus("a")
-        self.contention = ElectionEligibility(self.told.append)
+        self.eligibility = ElectionEligibility(self.told.append)
         place = HolderFileScope(
             "boot", "machine", directory_id(directory), "c", "a", QuorumConfiguration(1, "f", 2000)
         )
         guards = JobGuardRegistry(reconnect_deadline=returning_until)
-        conductor = ElectionDriver(
+        driver = ElectionDriver(
             {},
             (
                 TermStore(directory, "c"),
@@ -58,15 +62,21 @@ class Desk:
             (guards, HookRunner({}, {})),
             self.changes,
         )
-        sight = ClusterStateCallbacks(lambda _: None, lambda _: False, *4 * (frozenset,))
+        cluster_state = ClusterStateCallbacks(lambda _: None, *4 * (frozenset,))
         jobs = JobCoordinator(
-            JobQuorum("a", {}, JointQuorum(()), 2000), sight, guards, self.changes, HeartbeatSchedule(0, 1)
+            JobQuorum("a", {}, JointQuorum(()), 2000),
+            cluster_state,
+            guards,
+            self.changes,
+            HeartbeatSchedule(0, 1),
         )
-        self.steering = OperatorCommandHandler(
+        (directory / "leader.toml").write_text(Settings(["redis://127.0.0.1:1"]).text("a"))
+        config = load(str(directory / "leader.toml"), {})
+        self.handler = OperatorCommandHandler(
             ControlledComponents(
                 "a",
-                conductor,
-                self.contention,
+                driver,
+                self.eligibility,
                 jobs,
                 NodeRegistry(),
                 self.changes,
@@ -74,21 +84,23 @@ class Desk:
                 2_000_000_000,
                 self.announce,
                 ShutdownSignal(),
+                DueWindowMonitor(driver, LocalInventory(config, directory / "s", HeartbeatSchedule(0, 1))),
+                JointQuorum(()),
             ),
             store or PauseStore(directory),
         )
 
-    async def announce(self, _heirs: Mapping[str, str]) -> None:
+    async def announce(self, _successors: Mapping[str, str]) -> None:
         """There is nobody to follow."""
 
-    async def forget(self, _node: str) -> dict[str, str]:
+    async def forget(self, _node: str, _age_ms: int) -> dict[str, str]:
         """There is no instance."""
         return {}
 
     @property
     def is_paused(self) -> bool:
         """Whether the elections were told so last."""
-        return LeadershipEndCause.PAUSED in self.contention.reasons
+        return LeadershipEndCause.PAUSED in self.eligibility.reasons
 
     def events(self) -> list[object]:
         """The names of what was told."""
@@ -98,64 +110,64 @@ class Desk:
 async def test_file_and_memory_say_the_same_when_two_ask_at_once(tmp_path: Path) -> None:
     """Pause and resume at the same moment come one after the other, in either order."""
     for _ in range(100):
-        desk = Desk(tmp_path)
-        await desk.steering.pause("old", None, OPERATOR)
-        await asyncio.gather(desk.steering.resume(OPERATOR), desk.steering.pause("new", None, OPERATOR))
-        assert (PauseStore(tmp_path).load() is not None) is desk.is_paused
-        assert (desk.steering.current_pause is not None) is desk.is_paused
+        harness = ControlHarness(tmp_path)
+        await harness.handler.pause("old", None, OPERATOR)
+        await asyncio.gather(harness.handler.resume(OPERATOR), harness.handler.pause("new", None, OPERATOR))
+        assert (PauseStore(tmp_path).load() is not None) is harness.is_paused
+        assert (harness.handler.current_pause is not None) is harness.is_paused
         PauseStore(tmp_path).remove()
 
 
 async def test_a_pause_is_carried_through_though_whoever_asked_is_gone(tmp_path: Path) -> None:
     """Else it would lie on disk, and come into force at the next restart."""
-    desk = Desk(tmp_path)
-    asked = asyncio.create_task(desk.steering.pause("new disk", None, OPERATOR))
+    harness = ControlHarness(tmp_path)
+    asked = asyncio.create_task(harness.handler.pause("new disk", None, OPERATOR))
     await asyncio.sleep(0)
     asked.cancel()
     with pytest.raises(asyncio.CancelledError):
         await asked
-    await eventually(lambda: desk.is_paused)
+    await eventually(lambda: harness.is_paused)
     assert PauseStore(tmp_path).load() is not None
 
 
 async def test_a_pause_whose_file_cannot_be_removed_ends_when_its_time_has_come(tmp_path: Path) -> None:
     """The agent goes on, and says in its log that the file is still there."""
-    desk = Desk(tmp_path, Stuck(tmp_path))
-    await desk.steering.pause("", 20, OPERATOR)
-    running = asyncio.create_task(desk.steering.run())
-    await eventually(lambda: not desk.is_paused)
+    harness = ControlHarness(tmp_path, Stuck(tmp_path))
+    await harness.handler.pause("", 20, OPERATOR)
+    running = asyncio.create_task(harness.handler.run())
+    await eventually(lambda: not harness.is_paused)
     assert not running.done()
     running.cancel()
 
 
 async def test_a_pause_that_cannot_be_ended_goes_on(tmp_path: Path) -> None:
     """The operator hears so; a restart would pause the node again."""
-    desk = Desk(tmp_path, Stuck(tmp_path))
-    await desk.steering.pause("", None, OPERATOR)
+    harness = ControlHarness(tmp_path, Stuck(tmp_path))
+    await harness.handler.pause("", None, OPERATOR)
     with pytest.raises(
         Refused,
         match=r"^the pause cannot be ended \(Read-only file system\): make the state directory writable",
     ):
-        await desk.steering.resume(OPERATOR)
-    assert desk.is_paused
+        await harness.handler.resume(OPERATOR)
+    assert harness.is_paused
 
 
 async def test_a_pause_that_ended_while_the_agent_was_down_is_told_and_removed(tmp_path: Path) -> None:
     """So that a clock that is set back does not bring it back."""
     now_ms = clock.wall_ms()
     PauseStore(tmp_path).save(NodePause("", "uid 0, pid 7", now_ms - 100, now_ms - 10))
-    desk = Desk(tmp_path)
-    desk.steering.start()
-    assert not desk.is_paused
-    running = asyncio.create_task(desk.steering.run())
-    await eventually(lambda: desk.events() == ["resumed"])
+    harness = ControlHarness(tmp_path)
+    harness.handler.start()
+    assert not harness.is_paused
+    running = asyncio.create_task(harness.handler.run())
+    await eventually(lambda: harness.events() == ["resumed"])
     assert PauseStore(tmp_path).load() is None
     running.cancel()
 
 
 async def test_after_a_restart_a_drain_waits_for_those_who_may_still_come_back(tmp_path: Path) -> None:
     """What runs under the agent before this one is not there yet, and must not be taken for gone."""
-    desk = Desk(tmp_path, returning_until=clock.now_ns() + 10**12)
-    assert desk.steering.work("default")
-    assert str(desk.steering.work("default")) == "what ran before the agent's restart"
-    assert not Desk(tmp_path).steering.work("default")
+    harness = ControlHarness(tmp_path, returning_until=clock.now_ns() + 10**12)
+    assert harness.handler.work("default")
+    assert str(harness.handler.work("default")) == "what ran before the agent's restart"
+    assert not ControlHarness(tmp_path).handler.work("default")

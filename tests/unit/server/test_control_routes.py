@@ -77,6 +77,7 @@ async def test_who_may_not_is_told_so_and_logged(target: str) -> None:
         (STEP_DOWN, [], "not a JSON object"),
         ("/v1/pause", {"reason": "two\nlines"}, "reason must be one line"),
         ("/v1/pause", {"reason": "x" * 201}, "reason must be one line of at most 200 characters"),
+        ("/v1/pause", {"reason": "a\u202eb"}, "remove U+202E at position 2"),
         ("/v1/pause", {"for_ms": 0}, "for_ms must be more than 0"),
         ("/v1/pause", {"for_ms": 1.5}, "for_ms must be a whole number"),
         ("/v1/nodes/a%20b/forget", {}, "node"),
