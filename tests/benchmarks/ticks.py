@@ -1,10 +1,14 @@
 """How often is a tick missed, and how often does it run twice? Three ways to write a crontab line, compared.
 
     python -m tests.benchmarks.ticks --ticks 120
+    python -m tests.benchmarks.ticks --cron 15
 
-Three nodes, whose clocks are up to 3 s apart, start the same lines at the same ticks, while something befalls
+Three nodes, whose clocks are up to 3 s apart, start the same lines at the same ticks, while a fault hits
 the leader's agent or one or two instances within a second of one of four ticks. Goals: `leader once` misses
 no tick, and starts none twice.
+
+Those lines are in no crontab, so a stopping agent cannot wait for them. `--cron` (as root) measures planned
+hand-overs and faults of cron itself with real crontabs. There, `is-leader &&` must survive the planned ones.
 """
 
 import argparse
@@ -12,11 +16,12 @@ import os
 import shutil
 import sys
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from random import Random
 
+from tests.benchmarks import ticks_cron
 from tests.benchmarks.goals import exit_code, judge
 from tests.e2e.installed import install
 from tests.support.agents import Cluster, Settings, quorum_of, short_directory
@@ -66,27 +71,30 @@ def with_redis_cli(programs: Path) -> Path:
     return programs
 
 
-def table(rounds: Rounds, starts: Counter[Tick]) -> str:
-    """What each way did, by misfortune: how many ticks were missed, and how many ran more than once."""
+def table(outcomes: Sequence[tuple[str, Mapping[str, int]]]) -> str:
+    """Tabulate missed and repeated ticks, given each tick's fault and its number of starts by guard."""
     head = ["at the tick", "ticks", *(f"{name}: missed, twice" for name in COLUMNS.values())]
-    names = dict.fromkeys(each.misfortune for each in rounds.rounds)
-    rows = [[name, *counted(rounds, starts, {name})] for name in names]
-    rows.append(["all", *counted(rounds, starts, set(names))])
-    ruler = ["---", *["---:"] * (len(head) - 1)]
-    return "\n".join(f"| {' | '.join(row)} |" for row in [head, ruler, *rows])
+    rows = [head, ["---", *["---:"] * (len(head) - 1)]]
+    for name in [*dict(outcomes), "all"]:
+        ticks = [starts for fault, starts in outcomes if name in (fault, "all")]
+        columns = ([starts[guard] for starts in ticks] for guard in COLUMNS)
+        cells = (f"{column.count(0)}, {sum(starts > 1 for starts in column)}" for column in columns)
+        rows.append([name, str(len(ticks)), *cells])
+    return "\n".join(f"| {' | '.join(row)} |" for row in rows)
 
 
-def counted(rounds: Rounds, starts: Counter[Tick], misfortunes: set[str]) -> list[str]:
-    """The number of ticks at which one of these happened, and what each way did at them."""
-    figures = [
-        str(sum(rounds.rounds[tick.number].misfortune in misfortunes for tick in rounds.ticks("once")))
-    ]
-    for way in COLUMNS:
-        times = [
-            starts[tick] for tick in rounds.ticks(way) if rounds.rounds[tick.number].misfortune in misfortunes
-        ]
-        figures.append(f"{times.count(0)}, {sum(each > 1 for each in times)}")
-    return figures
+def measure_with_cron(clusters: int, kinds: int) -> None:
+    """Measure and print the first `kinds` rows that need a real cron."""
+    if os.geteuid() or not shutil.which("redis-cli"):
+        raise SystemExit("--cron needs root and redis-cli")
+    outcomes = ticks_cron.measure(clusters, ticks_cron.FAULTS[:kinds])
+    print(table([(fault.name, starts) for fault, starts in outcomes]))
+    for case, counts in {
+        "`once` under real cron": [starts["once"] for _, starts in outcomes],
+        "`is-leader &&` at planned hand-overs": [s["is-leader"] for fault, s in outcomes if fault.is_planned],
+    }.items():
+        wrong, label = len(counts) - counts.count(1), f"{case}, missed or repeated of {len(counts)}"
+        print(f"{label}: {wrong}, {judge(label, wrong, 0, 'ticks')}")
 
 
 def main() -> int:
@@ -95,7 +103,12 @@ def main() -> int:
     parser.add_argument("--ticks", type=int, default=120)
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--skew", type=float, default=1.5, help="how many seconds two clocks are off")
+    parser.add_argument("--cron", type=int, metavar="CLUSTERS", help="use real cron in so many clusters")
+    parser.add_argument("--kinds", type=int, default=len(ticks_cron.FAULTS), help="limit the rows of --cron")
     options = parser.parse_args()
+    if options.cron:
+        measure_with_cron(options.cron, options.kinds)
+        return exit_code()
     plan = Plan(skews={"a": 0.0, "b": -options.skew, "c": options.skew})
     count = -(-options.ticks // plan.jobs_per_round)
     with played(plan, count, options.seed) as (rounds, ticker, started):
@@ -106,7 +119,9 @@ def main() -> int:
 def tell(rounds: Rounds, ticker: Ticker, started: dict[str, str]) -> None:
     """Print the table, the lines, and all that is known of what went wrong with `once`, or is told so."""
     starts, ticks = ticker.starts(), rounds.ticks("once")
-    print(table(rounds, starts))
+    faults = [rounds.rounds[tick.number].misfortune for tick in ticks]
+    counts = [{guard: starts[Tick(guard, tick.job, tick.number)] for guard in COLUMNS} for tick in ticks]
+    print(table(list(zip(faults, counts, strict=True))))
     for way, line in started.items():
         print(f"{way}: {line}")
     wrong = [tick for tick in ticks if starts[tick] != 1]

@@ -33,7 +33,7 @@ class Misfortunes:
             "none": lambda: None,
             "kill -9 of the leader's agent, back after 1 s": partial(self._kill, SOON_S),
             "kill -9 of the leader's agent, back after 4 s": partial(self._kill, LATER_S),
-            "SIGTERM of the leader's agent, back after 1 s": self._end,
+            "SIGTERM of the leader's agent, lines in no crontab": self._end,
             "SIGSTOP of the leader's agent for 1 s": partial(self._pause, SOON_S),
             "SIGSTOP of the leader's agent for 4 s": partial(self._pause, LATER_S),
             "kill -9 of an instance, back after 4 s, data kept": self._lose_for_long,

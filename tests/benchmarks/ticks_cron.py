@@ -1,0 +1,140 @@
+"""The rows of `ticks.py --cron`: faults whose effect depends on a real cron daemon and real crontabs.
+
+Every run is a real minute with a fault of its own, so several clusters run side by side, their minutes
+staggered. The faults of one kind are spread evenly over their period.
+"""
+
+import shutil
+import signal
+import sys
+import time
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import AbstractContextManager, contextmanager
+from dataclasses import dataclass
+from functools import partial
+from itertools import permutations
+
+from tests.support.agents import term_of
+from tests.support.cron_cluster import MINUTE_S, CronCluster, CronNode, cron_cluster
+from tests.support.polling import until
+
+GUARDS = ("once", "is-leader", "set-nx")
+CRONTAB = """\
+* * * * * root leader once job -- record once
+* * * * * root leader is-leader && record is-leader
+* * * * * root {redis_cli} -s {socket} SET cron:job 1 NX PX 30000 | grep -q OK && record set-nx
+"""
+SKEWS_S = list(permutations((-1, 0, 1)))
+REPAIR_AT_S = 24
+"""When a fault ends, in seconds after the minute."""
+
+
+@dataclass(frozen=True, slots=True)
+class CronFault:
+    """A fault of the leader, which begins within `period_s` around the minute."""
+
+    name: str
+    apply: Callable[[CronNode], AbstractContextManager[None]]
+    period_s: tuple[float, float] = (-4, 4)
+    runs_per_cluster: int = 1
+    is_planned: bool = False
+
+
+@contextmanager
+def stop(node: CronNode) -> Iterator[None]:
+    """Stop the agent, and start it again once it has exited."""
+    node.signal(signal.SIGTERM)
+    assert node.wait() == 0
+    node.start()
+    yield
+
+
+@contextmanager
+def step_down(node: CronNode, *, force: bool = False) -> Iterator[None]:
+    """Step down."""
+    node.client().step_down(force=force)
+    yield
+
+
+@contextmanager
+def drain(node: CronNode) -> Iterator[None]:
+    """Drain during a job that lasts until after the waiting callers of `once` would have given up."""
+    job = node.begin("once", "backup", "--", "sleep", "45")
+    until(lambda: "job backup" in node.client(5).work(), "the long job runs")
+    node.client().step_down(drain=True)
+    assert job.wait() == 0
+    yield
+
+
+@contextmanager
+def kill_cron(node: CronNode) -> Iterator[None]:
+    """Kill the cron daemon."""
+    node.stop_cron()
+    yield
+    node.start_cron()
+
+
+@contextmanager
+def remove_crontab(node: CronNode) -> Iterator[None]:
+    """Remove the crontab."""
+    text = node.shell("cat /etc/cron.d/jobs").output
+    node.remove_crontab()
+    yield
+    node.write_crontab(text)
+
+
+FAULTS = (
+    CronFault("`step-down --drain` during a job of 45 s", drain, (-10, -5), is_planned=True),
+    CronFault("SIGTERM of the leader's agent", stop, runs_per_cluster=2, is_planned=True),
+    CronFault("`step-down`", step_down, runs_per_cluster=2, is_planned=True),
+    CronFault("`step-down --force`, which does not wait", partial(step_down, force=True)),
+    CronFault("the leader's cron dies, up to 30 s before", kill_cron, (-30, 0)),
+    CronFault("the leader's crontab is removed, up to 30 s before", remove_crontab, (-30, 0)),
+)
+
+Outcome = tuple[CronFault, dict[str, int]]
+"""A fault, and how often each guard's job started in its minute."""
+
+
+def measure(clusters: int, faults: tuple[CronFault, ...] = FAULTS) -> list[Outcome]:
+    """Apply every fault in each of several clusters."""
+    with ThreadPoolExecutor(clusters) as pool:
+        results = pool.map(partial(_run_cluster, faults, clusters), range(clusters))
+        return [outcome for outcomes in results for outcome in outcomes]
+
+
+def _run_cluster(faults: tuple[CronFault, ...], clusters: int, index: int) -> list[Outcome]:
+    time.sleep(index * MINUTE_S / clusters)
+    with cron_cluster(lease="10s") as cluster:
+        socket = cluster.settings.urls[0].removeprefix("unix://").partition("?")[0]
+        for node in cluster.nodes.values():
+            node.write_crontab(CRONTAB.format(redis_cli=shutil.which("redis-cli"), socket=socket), age_s=3600)
+        cluster.start(45, dict(zip(cluster.nodes, SKEWS_S[index % len(SKEWS_S)], strict=True)))
+        trials = []
+        for fault in faults:
+            first_s, last_s = fault.period_s
+            for number in range(fault.runs_per_cluster):
+                share = (number * clusters + index + 0.5) / (fault.runs_per_cluster * clusters)
+                offset_s = first_s + share * (last_s - first_s)
+                trials.append((fault, offset_s, _run_fault(cluster, fault, offset_s)))
+        outcomes = []
+        for fault, offset_s, minute in trials:
+            starts = {guard: sum(run.minute == minute for run in cluster.runs(guard)) for guard in GUARDS}
+            if set(starts.values()) != {1}:
+                print(f"{fault.name}, at {offset_s:+.1f} s: {starts}", file=sys.stderr)
+            outcomes.append((fault, starts))
+        return outcomes
+
+
+def _run_fault(cluster: CronCluster, fault: CronFault, offset_s: float) -> int:
+    """Apply a fault at this offset from the next possible minute, and return that minute."""
+    minute = int((cluster.time() - offset_s) // MINUTE_S) + 1
+    cluster.sleep_until(minute, offset_s)
+    leader = cluster.nodes[cluster.wait_for_leader().name]
+    term = term_of(leader)
+    with fault.apply(leader):
+        cluster.sleep_until(minute, REPAIR_AT_S)
+        if fault.is_planned:
+            assert term_of(cluster.wait_for_leader()) > term, "the hand-over did not happen"
+    return minute
