@@ -21,6 +21,7 @@ from leader.agent import runtime_files
 from leader.agent.agent import Agent
 from leader.agent.descriptors import connection_limits, open_file_limit, raise_limit, restore_limit
 from leader.agent.logs import log
+from leader.agent.reload_check import check_reload
 from leader.agent.runtime_files import AgentPaths, RuntimeFileRestorer, SocketsAndLocks
 from leader.agent.shutdown import ShutdownPlan
 from leader.agent.store import directory_id
@@ -70,8 +71,8 @@ class AgentService:
         self._next_tcp_listener = TcpListener()
         self._shutdown_plan: ShutdownPlan | None = None
         self._deferred_signals: set[signal.Signals] = set()
-        self._successor_task: asyncio.Task[None] | None = None
-        """The task that waits for a successor before a quorum change."""
+        self._pending_reload: tuple[Config, asyncio.Task[None]] | None = None
+        """The configuration and the task of the latest `_prepare_handover`."""
 
     def run(self) -> int:
         """Run until stopped; return the exit code.
@@ -238,8 +239,8 @@ class AgentService:
         self._systemd.notify("STOPPING=1")
         self._begin_shutdown(agent, ShutdownPlan("this node's agent is stopping"))
 
-    def _restart(self, agent: Agent, resources: SocketsAndLocks, *, may_hand_over: bool = False) -> None:
-        """Start a reload. If the quorum changes, first wait until another node can lead."""
+    def _restart(self, agent: Agent, resources: SocketsAndLocks, approved: Config | None = None) -> None:
+        """Start a reload. One that ends leaderships goes through `_prepare_handover`, which approves it."""
         if self._shutdown_plan is not None:
             if self._shutdown_plan.is_reload:
                 self._deferred_signals.add(signal.SIGHUP)
@@ -249,17 +250,17 @@ class AgentService:
             return
         try:
             config = self._reload()
+            if _can_resume(config, self._config):
+                kept_elections = frozenset(config.elections) & self._config.elections.keys()
+                plan = ShutdownPlan("this node's agent is reloading", kept_elections, is_reload=True)
+            elif approved is not None and _can_resume(config, approved):
+                plan = ShutdownPlan("this node's quorum configuration is changing", is_reload=True)
+            else:
+                self._prepare_handover(agent, resources, config)
+                return
             self._next_tcp_listener = resources.tcp_listener.rebind(config.api.listen, self._dns_timeout_s)
         except ConfigurationError as error:
-            log.error("not reloaded, the agent keeps its old configuration: %s", error)
-            return
-        if _can_resume(config, self._config):
-            kept_elections = frozenset(config.elections) & self._config.elections.keys()
-            plan = ShutdownPlan("this node's agent is reloading", kept_elections, is_reload=True)
-        elif may_hand_over:
-            plan = ShutdownPlan("this node's quorum configuration is changing", is_reload=True)
-        else:
-            self._wait_for_successors(agent, resources, config)
+            _reject_reload(agent, error)
             return
         for note in (*config.warnings, *config.notes):
             log.warning("%s", note)
@@ -270,15 +271,24 @@ class AgentService:
         self._shutdown_plan = plan
         agent.shutdown_signal.trigger(plan)
 
-    def _wait_for_successors(self, agent: Agent, resources: SocketsAndLocks, config: Config) -> None:
-        """Keep leading until a successor is available, then reload the configuration again."""
+    def _prepare_handover(self, agent: Agent, resources: SocketsAndLocks, config: Config) -> None:
+        """Check the new quorum, keep leading until a successor is available, then read the file again."""
 
         async def restart_later() -> None:
+            try:
+                await check_reload(agent.api_backend.running_quorum(), config)
+            except ConfigurationError as error:
+                _reject_reload(agent, error)
+                return
             await agent.successor_waiter.wait(config.configuration().watched_lease_ms * NS_PER_MS)
-            self._restart(agent, resources, may_hand_over=True)
+            self._restart(agent, resources, approved=config)
 
-        if self._successor_task is None:
-            self._successor_task = asyncio.create_task(restart_later())
+        if self._pending_reload is not None:
+            pending, task = self._pending_reload
+            if not task.done() and _can_resume(config, pending):
+                return
+            task.cancel()
+        self._pending_reload = config, asyncio.create_task(restart_later())
 
     def _reexec(self, resources: SocketsAndLocks) -> NoReturn:
         """Re-execute this program, passing on its sockets and locks.
@@ -312,6 +322,12 @@ async def _block_signals() -> None:
     signal.pthread_sigmask(signal.SIG_BLOCK, SIGNALS)
     for _ in range(3):
         await asyncio.sleep(0)
+
+
+def _reject_reload(agent: Agent, error: ConfigurationError) -> None:
+    """Log why a reload failed, and withdraw any announcement that this node is about to restart."""
+    agent.successor_waiter.is_waiting = False
+    log.error("not reloaded, the agent keeps its old configuration: %s", error)
 
 
 def _can_resume(new: Config, old: Config) -> bool:

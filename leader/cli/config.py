@@ -1,5 +1,6 @@
-"""`leader config`: check, show or write the configuration. Connects to nothing."""
+"""`leader config`: check, show or write the configuration."""
 
+import asyncio
 import contextlib
 import os
 import pwd
@@ -9,13 +10,15 @@ from typing import Annotated
 
 import typer
 
+from leader.agent.reload_check import check_reload
 from leader.config.keys import VARIABLES
 from leader.config.load import configuration_path, load
 from leader.config.model import Config
 from leader.config.show import example, render
 from leader.durations import format_duration
-from leader.errors import Refused, UsageError
+from leader.errors import AgentUnreachable, ConfigurationError, Refused, UsageError
 from leader.paths import agent_state_directory
+from leader.reconfigure.local_agent import fetch_running_quorum, is_agents_file
 
 config = typer.Typer(rich_markup_mode=None)
 
@@ -43,10 +46,12 @@ def group(context: typer.Context) -> None:
 def check(config: ConfigOption = None) -> None:
     """Check the configuration and warn about risky settings; exit 78 if it is invalid.
 
-    When run as root, it checks with the permissions of the service's user.
+    When run as root, it checks with the permissions of the service's user. If an agent runs with this file,
+    it also checks that a reload may change [quorum] in this way.
     """
     with as_service_user(config):
         loaded = load(config)
+    _check_against_agent(loaded)
     print(f"{loaded.source}: good: {_summary(loaded)}")
     for warning in loaded.warnings:
         print(f"warning: {warning}")
@@ -87,6 +92,16 @@ def write_example(path: Path, *, force: bool) -> None:
         raise Refused(
             f"{path} cannot be written ({error.strerror}): run this as root, or name another with --config"
         ) from None
+
+
+def _check_against_agent(config: Config) -> None:
+    """Raise ConfigurationError if the agent would refuse to reload this file, which SIGHUP cannot report."""
+    try:
+        running = fetch_running_quorum()
+    except (AgentUnreachable, ConfigurationError):
+        return
+    if running is not None and is_agents_file(running, config):
+        asyncio.run(check_reload(running, config))
 
 
 def _summary(config: Config) -> str:

@@ -106,7 +106,7 @@ def test_a_node_with_another_configuration_is_refused_by_name_and_disturbs_nobod
             "it is told",
         )
         assert f"written by node {leader.name}: give all nodes the same [quorum]" in reason
-        assert "; a change needs [quorum.previous]" in reason
+        assert "`leader quorum`" in reason
         assert reason in " ".join(odd.run("status", "default").output.split())
         always(lambda: not odd.leads(), "it does not lead", LEASE_S * 2)
         assert odd.run("is-leader").code == 1

@@ -1,0 +1,63 @@
+"""Query and reload the agent on this machine."""
+
+import os
+import signal
+import socket
+from pathlib import Path
+
+from leader.api.transport import OK, parse_json_object, send_request, unreachable_error
+from leader.clock import SECOND_NS, now_ns
+from leader.config.model import Config
+from leader.errors import AgentUnreachable, Refused
+from leader.paths import client_socket
+from leader.protocol.calls import QuorumConfiguration
+from leader.protocol.reload_policy import RunningQuorum
+from leader.server.peers import read_peer_credentials
+
+TIMEOUT_S = 15
+"""Covers a reload, during which requests wait for the new process."""
+
+
+def fetch_running_quorum() -> RunningQuorum | None:
+    """Return the agent's quorum configuration, or None if no agent runs.
+
+    Raises:
+        AgentUnreachable: the agent does not respond, or its version lacks the route.
+    """
+    path = client_socket(os.environ)
+    try:
+        status, body = send_request(path, "/v1/quorum", now_ns() + TIMEOUT_S * SECOND_NS)
+        content = parse_json_object(body)
+        if status != OK:
+            raise AgentUnreachable(f"the agent at {path} runs an older version: reload it first")
+        configuration = QuorumConfiguration(**content["configuration"])
+        return RunningQuorum(
+            content["cluster"], content["source"], configuration, content["usable"], content["generations"]
+        )
+    except (FileNotFoundError, ConnectionRefusedError):
+        return None
+    except (OSError, ValueError, KeyError) as error:
+        raise unreachable_error(path, error) from error
+
+
+def is_agents_file(running: RunningQuorum, config: Config) -> bool:
+    """Return whether a reload would read the file that `config` came from."""
+    return Path(running.source).resolve() == Path(config.source).resolve()
+
+
+def reload_agent() -> None:
+    """Send SIGHUP to the process behind the socket, which works under any supervisor.
+
+    Raises:
+        Refused: the signal cannot be sent.
+    """
+    try:
+        with socket.socket(socket.AF_UNIX) as connection:
+            connection.settimeout(TIMEOUT_S)
+            connection.connect(client_socket(os.environ))
+            pid = read_peer_credentials(connection).pid
+        if not pid:
+            raise Refused("the agent runs in another container: run this command there")
+        os.kill(pid, signal.SIGHUP)
+    except OSError as error:
+        raise Refused(f"the agent cannot be reloaded ({error.strerror}): run this again as root") from None
