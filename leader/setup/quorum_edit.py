@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from typing import Any
 
 import tomlkit
+from tomlkit.items import Comment, Table
 
 STEP_KEYS = ("instances", "lease", "generation", "previous")
 
@@ -33,11 +34,32 @@ def _replace_key(text: str, key: str, value: object) -> str:
     """Set a key of [quorum], or remove it if `value` is None."""
     document = tomlkit.parse(text)
     quorum = document.setdefault("quorum", {})
-    if value is None:
-        del quorum[key]
-    else:
+    old = quorum.get(key)
+    if isinstance(old, list) and isinstance(value, list):
+        _update_array(old, value)
+    elif isinstance(old, Table) and isinstance(value, Mapping):
+        for name in old.keys() - value.keys():
+            del old[name]
+        old.update({name: _inline(item) for name, item in value.items() if old.get(name) != item})
+    elif value is not None:
         quorum[key] = _inline(value)
+    else:
+        del quorum[key]
+        for _, item in old.value.body if isinstance(old, Table) else ():
+            if isinstance(item, Comment):  # it may introduce the next section
+                (quorum if isinstance(quorum, Table) else document).add(item)
     return tomlkit.dumps(document)
+
+
+def _update_array(array: list[str], values: list[str]) -> None:
+    """Change an array in place, so that the entries that stay keep their comments."""
+    for entry in [entry for entry in array if entry not in values]:
+        array.remove(entry)
+    for index, value in enumerate(values):
+        if index == len(array) or array[index] != value:
+            array.insert(index, value)
+    while len(array) > len(values):
+        del array[len(values)]
 
 
 def _inline(value: object) -> object:

@@ -2,9 +2,9 @@
 
 from dataclasses import replace
 
-from leader.cli.quorum import change_blockers
 from leader.protocol.calls import QuorumConfiguration
 from leader.protocol.quorum import JointQuorum
+from leader.reconfigure.cluster_state import change_blockers
 from tests.unit.agent.test_membership_registry import ENTRY
 
 WALL_MS = 1_790_000_100_000
@@ -30,14 +30,14 @@ def test_it_may_where_every_node_runs_the_step_and_a_leader_has_renewed_at_both_
 def test_a_node_of_another_generation_is_named_with_the_ways_out() -> None:
     """It has to follow, or be forgotten."""
     (sentence,) = told(*"xyzvw", a=2, b=1)
-    assert "node b runs generation 1: give it this node's file and reload it" in sentence
+    assert "node b runs generation 1: repeat the change there" in sentence
     assert "leader forget b" in sentence
 
 
 def test_a_node_that_is_ahead_is_to_be_followed() -> None:
     """Its file is the later one, so it is this node that has to change."""
     (sentence,) = told(*"xyzvw", a=2, b=3)
-    assert "node b runs generation 3 already: give this node that file" in sentence
+    assert "node b runs generation 3 already: repeat the change on this node" in sentence
     assert "leader forget b" in sentence
 
 

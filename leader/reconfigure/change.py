@@ -1,0 +1,266 @@
+"""Carry out a quorum change on a set of machines (see "Joint quorum" in DESIGN.md).
+
+    check        every machine and server, changing nothing
+    start        the new servers; no agent switches until every machine reaches all of them
+    step 1       all nodes need a majority of both lists
+    wait         until a leader has renewed under step 1, then copy the job state
+    step 2       all nodes use the new list alone; from here on the change cannot be undone
+    stop         the retired servers
+
+The command stores nothing of its own. Every stage can be repeated, and the files, agents and servers show how
+far a change has come, so it resumes after being killed, also from another node.
+"""
+
+import asyncio
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
+from time import sleep
+from typing import Protocol
+
+from leader.clock import MILLISECOND_NS, now_ns
+from leader.durations import format_duration
+from leader.errors import LeaderError, Refused
+from leader.instances.fanout import REQUEST_TIMEOUT_NS, request_all
+from leader.instances.instance import RedisInstance
+from leader.protocol.gap import DEFAULT_GAP_MS
+from leader.reconfigure import preflight
+from leader.reconfigure.cluster_state import STILL_RUNNING_LEASES, ClusterState, read_cluster_state
+from leader.reconfigure.job_copy import copy_jobs
+from leader.reconfigure.machine import ClusterMachine
+from leader.reconfigure.plan import ChangePlan, ConfigFile
+from leader.reconfigure.preflight import InspectedMachine
+
+POLL_INTERVAL_S = 0.5
+START_TIMEOUT_MS = 30_000
+"""The time allowed for a Redis server or an agent to start."""
+STEP_TIMEOUT_LEASES = 8
+"""A leader waits up to four leases for a successor, and the hand-over and an election take one each."""
+
+
+class ProgressReporter(Protocol):
+    """The output of a change."""
+
+    def announce(self, message: str) -> None:
+        """Report a stage or a result."""
+
+    def show_wait(self, reason: str) -> None:
+        """Report the current reason for waiting."""
+
+
+class QuorumChange:
+    """One attempt at a plan. The first of the machines is the local one."""
+
+    def __init__(
+        self, plan: ChangePlan, machines: Sequence[ClusterMachine], progress: ProgressReporter
+    ) -> None:
+        self._plan = plan
+        self._machines = machines
+        self._progress = progress
+        self._held_lease_ms = plan.joint.config.quorum.held_lease_ms
+        self._watched_lease_ms = plan.joint.config.configuration().watched_lease_ms
+
+    def run(self, forget: Sequence[str]) -> None:
+        """Bring the cluster to the plan's last step, without waiting for the dead nodes in `forget`.
+
+        Raises:
+            LeaderError: the change is not complete; the cluster keeps working at its current step.
+        """
+        plan = self._plan
+        machines = self._inspect(self._machines, plan.joint)
+        preflight.check_local_file(plan, machines[0])
+        state = read_cluster_state(plan.joint.config)
+        is_committed = not plan.has_joint_step or self._has_begun(plan.new, state)
+        preflight.check_majority(plan.new if is_committed else plan.old, machines)
+        if not is_committed:
+            preflight.check_new_servers(plan, machines, state)
+        state = self._exclude_dead_nodes(state, forget, machines)
+        preflight.check_no_other_change(plan, machines, state)
+        self._announce_plan(machines)
+        if not is_committed:
+            self._run_joint_step(machines, state)
+        self._progress.announce(
+            f"Step 2 of 2 (generation {plan.new.generation}): using the new settings alone"
+        )
+        self._finish(plan.new, machines)
+
+    def abort(self, forget: Sequence[str]) -> None:
+        """Return the cluster to the step before the change.
+
+        Raises:
+            LeaderError: it is too late, or some node has not returned yet.
+        """
+        old = self._plan.old
+        machines = self._inspect((machine for machine in self._machines if machine.is_configured()), old)
+        state = read_cluster_state(self._plan.joint.config)
+        generations = {*state.generations.values(), *(machine.generation for machine in machines)} - {0}
+        if generations - {old.generation, old.generation + 1}:
+            raise Refused(
+                "the last step has begun: finish the change by repeating its command, then change back"
+            )
+        preflight.check_local_file(self._plan, machines[0])
+        preflight.check_majority(old, machines)
+        self._exclude_dead_nodes(state, forget, machines)
+        self._progress.announce(f"Returning to generation {old.generation}")
+        self._finish(old, machines)
+
+    # Checks.
+
+    def _inspect(self, machines: Iterable[ClusterMachine], file: ConfigFile) -> list[InspectedMachine]:
+        self._progress.show_wait("checking the machines and the Redis servers")
+        return [preflight.inspect_machine(machine, file) for machine in machines]
+
+    def _has_begun(self, file: ConfigFile, state: ClusterState) -> bool:
+        """Return whether a node runs this file's generation, and none is more than one step behind it."""
+        generations = state.generations.values()
+        return file.generation in generations and min(generations) >= file.generation - 1
+
+    def _exclude_dead_nodes(
+        self, state: ClusterState, forget: Sequence[str], machines: Sequence[InspectedMachine]
+    ) -> ClusterState:
+        """Remove the nodes in `forget` from the registry, and refuse to go on if any other node is dead."""
+        config = state.config
+        has_switched = max(state.generations.values(), default=0) > self._plan.old.generation
+        lease_ms = self._watched_lease_ms if has_switched else self._plan.old.config.quorum.lease_ms
+        accounted_for = {*forget, *state.recently_seen(lease_ms), *(machine.node for machine in machines)}
+        for node in sorted(state.generations.keys() - accounted_for):
+            raise Refused(
+                f"node {node} is down and would miss the change: start it, or if it is gone for good, "
+                f"add `--forget {node}` or run `leader forget {node}`"
+            )
+        if not state.generations.keys() & set(forget):
+            return state
+
+        def still_alive() -> list[str]:
+            alive = read_cluster_state(config).recently_seen(lease_ms).intersection(forget)
+            return [f"node {node} was just seen, and --forget is for dead nodes" for node in sorted(alive)]
+
+        async def remove(instance: RedisInstance) -> None:
+            for node in forget:
+                await instance.forget(node, REQUEST_TIMEOUT_NS)
+
+        self._wait(still_alive, (STILL_RUNNING_LEASES + 1) * lease_ms)
+        asyncio.run(request_all(config, remove))
+        return read_cluster_state(config)
+
+    def _announce_plan(self, machines: Sequence[InspectedMachine]) -> None:
+        nodes = dict.fromkeys(m.node if m.configuration else f"{m.node} (will be started)" for m in machines)
+        if self._plan.has_joint_step:
+            self._progress.announce(f"From: {_describe(self._plan.old)}")
+        self._progress.announce(f"To:   {_describe(self._plan.new)}")
+        self._progress.announce(f"On:   {', '.join(nodes)}")
+        for note in self._plan.new.config.notes:
+            if note not in self._plan.old.config.notes:
+                self._progress.announce(f"Note: {note}")
+
+    # Stages.
+
+    def _run_joint_step(self, machines: Sequence[InspectedMachine], state: ClusterState) -> None:
+        old, joint = self._plan.old, self._plan.joint
+        if not self._has_begun(joint, state):
+            self._wait(lambda: self._blockers(old))
+        if self._plan.added_servers:
+            self._start_new_servers(machines)
+        self._progress.announce(
+            f"Step 1 of 2 (generation {joint.generation}): using the old and new settings"
+        )
+        self._switch(joint, machines)
+        list_changes = old.config.quorum.fingerprint != joint.config.quorum.fingerprint
+        wait_ms = max(DEFAULT_GAP_MS, self._watched_lease_ms)
+        extra = f", and {format_duration(wait_ms)} for recent job runs" if list_changes else ""
+        self._progress.announce(f"Waiting for a leader of generation {joint.generation}{extra}")
+        self._wait(lambda: self._blockers(joint))
+        if list_changes:
+            self._progress.announce("Copying the latest job runs to the new server list")
+            copy_jobs(old.config, self._plan.new.config)
+
+    def _blockers(self, file: ConfigFile) -> list[str]:
+        """Return why the step after this file's must wait; nothing, once a node has begun it."""
+        state = read_cluster_state(file.config)
+        following = self._plan.joint if file is self._plan.old else self._plan.new
+        return [] if self._has_begun(following, state) else state.blockers()
+
+    def _start_new_servers(self, machines: Sequence[InspectedMachine]) -> None:
+        """Start the new servers. Unless all machines reach them, restore the files that no agent has read."""
+        joint, added = self._plan.joint, [server.name for server in self._plan.added_servers]
+        hosts = [machine for machine in machines if machine.report["server"] in added]
+
+        def unreachable() -> list[str]:
+            for machine in machines:
+                problems = preflight.inspect_machine(machine.machine, joint).report["problems"]
+                if found := [f"on {machine.node}, {problems[name]}" for name in added if name in problems]:
+                    return found
+            return []
+
+        try:
+            for host in hosts:
+                self._progress.announce(f"Starting the Redis server on {host.node}")
+                host.machine.install(joint.step)
+            self._wait(unreachable, START_TIMEOUT_MS)
+        except LeaderError:
+            if joint.generation not in read_cluster_state(joint.config).generations.values():
+                for host in hosts:
+                    with suppress(LeaderError):  # the first error is the one to report
+                        host.machine.install(self._plan.old.step)
+                        host.machine.stop_retired_server()
+            raise
+
+    def _switch(self, file: ConfigFile, machines: Sequence[InspectedMachine]) -> None:
+        """Bring the machines to this file's step, and refuse to go on until all other nodes run it too."""
+        # New agents start first, so that a leader that was alone has a successor to wait for.
+        for machine in sorted(machines, key=lambda machine: machine.configuration is not None):
+            self._progress.show_wait(f"updating {machine.node}")
+            machine.machine.install(file.step)
+            machine.machine.activate()
+        ours = {machine.node for machine in machines}
+        generations: dict[str, int] = {}
+
+        def switching() -> list[str]:
+            nonlocal generations
+            state = read_cluster_state(file.config)
+            generations = state.generations
+            restarting = state.recently_seen(self._held_lease_ms) - generations.keys()
+            return [
+                f"the agent of {node} does not run generation {file.generation} yet"
+                for node in sorted(ours | restarting)
+                if generations.get(node) != file.generation
+            ]
+
+        self._wait(switching)
+        if others := [node for node, generation in generations.items() if generation != file.generation]:
+            raise Refused(
+                f"not finished yet: run the same command on {', '.join(others)} and then here again, or add "
+                + " ".join(f"--ssh USER@{node}" for node in others)
+            )
+
+    def _finish(self, file: ConfigFile, machines: Sequence[InspectedMachine]) -> None:
+        self._switch(file, machines)
+        self._wait(lambda: read_cluster_state(file.config).blockers())
+        for machine in machines:
+            if machine.machine.stop_retired_server():
+                self._progress.announce(f"Stopped the retired Redis server on {machine.node}")
+        self._progress.announce(f"Done: all running nodes use generation {file.generation}.")
+        if file.generation > self._plan.old.generation:
+            self._progress.announce(
+                "Older join tokens are outdated. Update a stopped node with `leader quorum --ssh USER@HOST`."
+            )
+
+    def _wait(self, blockers: Callable[[], list[str]], timeout_ms: int = 0) -> None:
+        """Poll until `blockers` returns nothing. The default timeout is enough for one step."""
+        timeout_ms = (
+            timeout_ms or START_TIMEOUT_MS + DEFAULT_GAP_MS + STEP_TIMEOUT_LEASES * self._watched_lease_ms
+        )
+        deadline = now_ns() + timeout_ms * MILLISECOND_NS
+        while True:
+            is_last_attempt = now_ns() > deadline
+            if not (reasons := blockers()):
+                return
+            if is_last_attempt:
+                raise Refused(f"gave up after {format_duration(timeout_ms)}: {reasons[0]}")
+            self._progress.show_wait(reasons[0])
+            sleep(POLL_INTERVAL_S)
+
+
+def _describe(file: ConfigFile) -> str:
+    quorum = file.config.quorum
+    servers = ", ".join(server.name.removesuffix("/0") for server in quorum.instances)
+    return f"{servers}; lease {format_duration(quorum.lease_ms)}"

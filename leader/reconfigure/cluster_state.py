@@ -1,0 +1,128 @@
+"""Read a cluster's state from its Redis servers, and decide whether the next step of a change may begin.
+
+A change of the list or of the lease has two steps. Each may begin when every node runs the step before and a
+leader has renewed under it: then every later leader has a majority in common with it, and knows its term.
+"""
+
+import asyncio
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from leader.agent.membership import NodeRegistry
+from leader.clock import MILLISECOND_NS, now_ns, wall_ms
+from leader.config.model import Config
+from leader.durations import format_duration
+from leader.instances.fanout import REQUEST_TIMEOUT_NS, request_all
+from leader.instances.instance import RedisInstance
+from leader.instances.node_entry import NodeEntry
+from leader.instances.problems import RedisProblem
+from leader.protocol.calls import HeartbeatReply, QuorumConfiguration
+from leader.protocol.gap import DEFAULT_GAP_MS
+from leader.protocol.quorum import JointQuorum
+
+STILL_RUNNING_LEASES = 3
+"""A node that was seen within this many leases may still be running, or restarting."""
+
+
+@dataclass(frozen=True, slots=True)
+class ClusterState:
+    """The node registry, and the reply or error of each Redis server that `config` lists."""
+
+    config: Config
+    registry: NodeRegistry
+    outcomes: Mapping[str, HeartbeatReply | RedisProblem]
+    requested_at_ns: int
+
+    @property
+    def replies(self) -> dict[str, HeartbeatReply]:
+        """The replies by server name."""
+        return {name: reply for name, reply in self.outcomes.items() if isinstance(reply, HeartbeatReply)}
+
+    @property
+    def generations(self) -> dict[str, int]:
+        """The generation of each registered node, dead or alive."""
+        return {node: entry.generation for node, (_, entry) in sorted(self.registry.nodes().items())}
+
+    def recently_seen(self, lease_ms: int) -> frozenset[str]:
+        """Return the nodes that may still be running, including those that have just left the registry."""
+        return self.registry.seen_since(
+            self.requested_at_ns - STILL_RUNNING_LEASES * lease_ms * MILLISECOND_NS
+        )
+
+    def blockers(self) -> list[str]:
+        """Return the reasons why the step after that of `config` must wait."""
+        quorum = self.config.quorum
+        stored = {name: reply.configuration for name, reply in self.replies.items()}
+        nodes = {node: entry for node, (_, entry) in self.registry.nodes().items()}
+        old = quorum.previous.instances if quorum.previous else quorum.instances
+        down = [server.name for server in quorum.instances if server not in old and server.name not in stored]
+        return [
+            *(f"the new Redis server {name} does not answer" for name in down),
+            *change_blockers(self.config.configuration(), quorum.voters(), stored, nodes, wall_ms()),
+        ]
+
+
+def read_cluster_state(config: Config) -> ClusterState:
+    """Query all Redis servers, changing nothing."""
+    registry, requested_at_ns = NodeRegistry(), now_ns()
+
+    async def query(instance: RedisInstance) -> HeartbeatReply:
+        reply = await instance.call([], registration="", timeout_ns=REQUEST_TIMEOUT_NS)
+        registry.update(instance.name, await instance.read_registry(timeout_ns=REQUEST_TIMEOUT_NS), now_ns())
+        return reply
+
+    return ClusterState(config, registry, asyncio.run(request_all(config, query)), requested_at_ns)
+
+
+def change_blockers(
+    own: QuorumConfiguration,
+    voters: JointQuorum,
+    stored: Mapping[str, QuorumConfiguration | None],
+    nodes: Mapping[str, NodeEntry],
+    wall_ms: int,
+) -> list[str]:
+    """Return the reasons why the next step of a quorum change must wait.
+
+    `stored` holds the configuration on each Redis server that replied, and `nodes` each node's entry.
+    """
+    found = []
+    ours = [name for name, theirs in stored.items() if theirs == own]
+    if voters.spare_votes(ours) < 0:
+        found.append(
+            f"{len(ours)} of {len(voters.instances)} servers store generation {own.generation}: a leader "
+            f"that runs it has to renew at {-voters.spare_votes(ours)} more"
+        )
+    for node, entry in sorted(nodes.items()):
+        if entry.generation != own.generation:
+            found.append(
+                f"node {node} runs generation {entry.generation}{_remedy(entry.generation, own.generation)}, "
+                f"or if it is gone for good, `leader forget {node}`"
+            )
+    return found or _old_claim_blockers(own, voters, nodes, wall_ms)
+
+
+def _remedy(theirs: int, ours: int) -> str:
+    if theirs > ours:
+        return " already: repeat the change on this node"
+    return ": repeat the change there"
+
+
+def _old_claim_blockers(
+    own: QuorumConfiguration, voters: JointQuorum, nodes: Mapping[str, NodeEntry], wall_ms: int
+) -> list[str]:
+    """Return a reason to wait if a claimed tick or a lease may be stored only on the old servers.
+
+    They were written there until the last node switched, and a killed leader's jobs run until its deadline.
+    """
+    if len({frozenset(names) for names in voters.lists}) == 1 or not nodes:
+        return []
+    node, entry = max(nodes.items(), key=lambda item: item[1].started_ms)
+    ran_ms, needed_ms = max(0, wall_ms - entry.started_ms), max(DEFAULT_GAP_MS, own.watched_lease_ms)
+    if ran_ms >= needed_ms:
+        return []
+    ran = format_duration(ran_ms // 1000 * 1000)
+    message = (
+        f"node {node} has run generation {own.generation} for only {ran}: earlier claims are stored only on "
+        f"the old servers, so wait for {format_duration(needed_ms)}"
+    )
+    return [message]

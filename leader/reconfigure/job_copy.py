@@ -1,0 +1,54 @@
+"""Copy job runs to a new server list, so that a job with a long `--gap` is not repeated after the change.
+
+An agent rewrites only its own runs to an empty server, which misses those of nodes that are gone.
+"""
+
+import asyncio
+from collections.abc import Mapping
+from dataclasses import replace
+
+from leader.clock import MILLISECOND_NS, now_ns
+from leader.config.model import Config
+from leader.errors import Refused
+from leader.instances.fanout import REQUEST_TIMEOUT_NS, request_all
+from leader.instances.instance import RedisInstance
+from leader.instances.problems import RedisProblem
+from leader.protocol.gap import DEFAULT_GAP_MS
+from leader.protocol.runs import ReadRuns, ReportRun, RunCache, TickCall
+
+
+def copy_jobs(old: Config, new: Config) -> None:
+    """Merge the runs on a majority of the old list into a majority of the new one.
+
+    Unfinished runs younger than the default gap are left alone: they were written to both lists, and their
+    claims may be undecided.
+
+    Raises:
+        Refused: either list has no majority.
+    """
+    cache = RunCache()
+    cutoff = now_ns() - DEFAULT_GAP_MS * MILLISECOND_NS
+
+    async def read(instance: RedisInstance) -> None:
+        reply = await instance.call_jobs([TickCall("", ReadRuns())], timeout_ns=REQUEST_TIMEOUT_NS)
+        cache.on_reply(instance.name, reply.results[0].runs, now_ns())
+
+    async def write(instance: RedisInstance) -> None:
+        for job in cache.jobs():  # one script call per job, so that none delays the heartbeats
+            runs = [
+                replace(known.run, age_ms=(now_ns() - known.since) // MILLISECOND_NS)
+                for known in cache.runs_of(*job)
+                if known.since < cutoff or known.run.state.is_end
+            ]
+            runs.sort(key=lambda run: not run.state.is_start)  # a stored start suppresses a miss of its tick
+            calls = [TickCall(run.job, ReportRun(run, DEFAULT_GAP_MS)) for run in runs]
+            await instance.call_jobs(calls, timeout_ns=REQUEST_TIMEOUT_NS)
+
+    _require_majority(old, asyncio.run(request_all(old, read)))
+    _require_majority(new, asyncio.run(request_all(new, write)))
+
+
+def _require_majority(config: Config, outcomes: Mapping[str, RedisProblem | None]) -> None:
+    problems = [problem for problem in outcomes.values() if problem]
+    if len(outcomes) - len(problems) < config.quorum.majority:
+        raise Refused(f"the job runs could not be copied, so run this command again: {problems[0]}")

@@ -1,0 +1,166 @@
+"""One machine's part of a quorum change: its configuration file, its Redis server and its agent.
+
+Every operation can be repeated. Arguments and results are JSON values, so that `ssh.py` can relay them.
+"""
+
+import asyncio
+import os
+import subprocess
+from dataclasses import asdict
+from pathlib import Path
+from typing import Any, Protocol, TypedDict
+
+from leader.agent.reload_check import check_reload
+from leader.config.load import load
+from leader.config.model import Config
+from leader.errors import Refused
+from leader.instances.problems import RedisProblem
+from leader.paths import may_exist
+from leader.reconfigure.local_agent import fetch_running_quorum, is_agents_file, reload_agent
+from leader.reconfigure.plan import ConfigFile
+from leader.setup import files
+from leader.setup.cluster import CONFIG_PATH
+from leader.setup.quorum_edit import QuorumStep
+from leader.setup.redis_server import find_local_server, runs_servers
+from leader.setup.servers import query_servers
+from leader.setup.services import REDIS, has_systemd_units, is_active, start_agent, start_server, systemctl
+
+
+class MachineReport(TypedDict):
+    """A machine's state, and its view of a step's Redis servers.
+
+    `configuration` has the fields of the agent's `QuorumConfiguration`, and is None if no agent runs.
+    `server` names the listed server at this machine's address, if any. `problems` is by server name.
+    """
+
+    cluster: str
+    node: str
+    configuration: dict[str, Any] | None
+    server: str
+    problems: dict[str, str]
+
+
+class ClusterMachine(Protocol):
+    """The operations on a local or remote machine. Each may raise a `LeaderError`."""
+
+    def is_configured(self) -> bool:
+        """Return whether the machine has a configuration file."""
+
+    def inspect(self, step: QuorumStep, join_files: files.SetupFiles | None) -> MachineReport:
+        """Validate a step and probe its servers, changing nothing. A new machine needs `join_files`."""
+
+    def install(self, step: QuorumStep) -> None:
+        """Write a step into the file, and start the local Redis server if the step lists it."""
+
+    def activate(self) -> None:
+        """Make the agent run the file's step. A leader first waits for a successor, after this returns."""
+
+    def stop_retired_server(self) -> bool:
+        """Stop the local Redis server if a step has unlisted it; return whether it was running."""
+
+
+def read_config_file(path: str) -> ConfigFile:
+    """Load a configuration file for editing.
+
+    Raises:
+        ConfigurationError: it is invalid.
+        Refused: editing it is forbidden or would have no effect.
+    """
+    for variable in ("LEADER_QUORUM", "LEADER_LEASE"):
+        if os.environ.get(variable):
+            raise Refused(f"{variable} overrides the file: move its value into {path} on every node first")
+    config = load(path)
+    if not os.access(Path(path).resolve().parent, os.W_OK):
+        raise Refused(f"{path} cannot be replaced: run this as root, as in `sudo leader quorum`")
+    return ConfigFile(Path(path).read_text(encoding="utf-8-sig"), config)
+
+
+class LocalMachine:
+    """The `ClusterMachine` that this process runs on."""
+
+    def __init__(self, path: str) -> None:
+        self._path = path
+        self._join_files: files.SetupFiles = {}
+        self._expected_step: QuorumStep | None = None
+        """The file's step when it was last read or written here, to detect a concurrent change."""
+
+    def is_configured(self) -> bool:
+        """Return whether the machine has a configuration file."""
+        return may_exist(self._path)
+
+    def inspect(self, step: QuorumStep, join_files: files.SetupFiles | None) -> MachineReport:
+        """Validate a step and probe its servers, changing nothing. A new machine needs `join_files`."""
+        if join_files and not self.is_configured():
+            files.check_conflicts(join_files)
+            self._join_files = join_files
+            with files.staged_config(join_files) as config:
+                return _report(config)
+        current = read_config_file(self._path)
+        self._expected_step = self._expected_step or current.step
+        return _report(current.with_step(step).config)
+
+    def install(self, step: QuorumStep) -> None:
+        """Write a step into the file, and start the local Redis server if the step lists it."""
+        if not self.is_configured():
+            files.write(self._join_files)
+            files.grant_service_access()
+        current = read_config_file(self._path)
+        if self._expected_step and current.step not in (self._expected_step, step):
+            raise Refused(f"{self._path} has changed meanwhile: run only one `leader quorum` at a time")
+        new = current.with_step(step)
+        if running := fetch_running_quorum():
+            asyncio.run(check_reload(running, new.config))
+        server = _managed_server(new.config)
+        if not server and _managed_server(current.config):
+            # Other nodes still need its vote. "Running but disabled" marks it for `stop_retired_server`.
+            systemctl(f"disable {REDIS}")
+        if new.text != current.text:
+            files.replace_file(Path(self._path), new.text)
+        self._expected_step = step
+        is_wanted = any(listed.name == server for listed in new.config.quorum.instances)
+        if is_wanted and not (_is_enabled(REDIS) and is_active(REDIS)):
+            start_server(new.config, server)
+
+    def activate(self) -> None:
+        """Make the agent run the file's step. A leader first waits for a successor, after this returns."""
+        running = fetch_running_quorum()
+        if running is None:
+            if self._path != CONFIG_PATH or not has_systemd_units():
+                raise Refused("no agent runs on this machine: start it, then run this command again")
+            start_agent(reload=False)
+        elif running.configuration != load(self._path).configuration():
+            reload_agent()
+
+    def stop_retired_server(self) -> bool:
+        """Stop the local Redis server if a step has unlisted it; return whether it was running."""
+        config = load(self._path)
+        if not (runs_servers(config) and has_systemd_units()) or find_local_server(config):
+            return False
+        is_retired = is_active(REDIS) and not _is_enabled(REDIS)
+        if is_retired:
+            systemctl(f"stop {REDIS}")
+        return is_retired
+
+
+def _report(config: Config) -> MachineReport:
+    running = fetch_running_quorum()
+    if running and not is_agents_file(running, config):
+        raise Refused(f"the agent reads {running.source}: run this command on its machine with that --config")
+    replies = query_servers(config)
+    return MachineReport(
+        cluster=config.cluster,
+        node=config.node.name,
+        configuration=asdict(running.configuration) if running else None,
+        server=_managed_server(config),
+        problems={name: str(reply) for name, reply in replies.items() if isinstance(reply, RedisProblem)},
+    )
+
+
+def _managed_server(config: Config) -> str:
+    """Return the name of the listed server that the packaged service runs on this machine, if any."""
+    server = find_local_server(config) if has_systemd_units() else None
+    return server[0].name if server else ""
+
+
+def _is_enabled(unit: str) -> bool:
+    return subprocess.run(["systemctl", "is-enabled", "--quiet", unit], check=False).returncode == 0  # noqa: S603, S607

@@ -1,0 +1,150 @@
+"""Derive the steps of a quorum change from the local configuration file and the requested values."""
+
+import os
+import re
+import tomllib
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+
+from leader.config.address import RedisAddress, hide_password, parse_address
+from leader.config.load import from_document
+from leader.config.model import Config, InstanceConfig
+from leader.config.quorum import LEASE
+from leader.durations import format_duration
+from leader.errors import Refused, UsageError
+from leader.protocol.calls import QuorumConfiguration
+from leader.setup.cluster import server_url
+from leader.setup.quorum_edit import QuorumStep, read_step, write_step
+from leader.setup.redis_server import runs_servers
+
+
+@dataclass(frozen=True, slots=True)
+class ConfigFile:
+    """The text of a valid configuration file, and its meaning."""
+
+    text: str
+    config: Config
+
+    @property
+    def step(self) -> QuorumStep:
+        """The values that all nodes share."""
+        return read_step(self.text)
+
+    @property
+    def generation(self) -> int:
+        """The step's generation."""
+        return self.config.quorum.generation
+
+    def with_step(self, step: QuorumStep, source: str = "") -> "ConfigFile":
+        """Return this file with another step; `source` replaces its path in error messages.
+
+        Raises:
+            ConfigurationError: the result is invalid.
+        """
+        text = write_step(self.text, step)
+        return ConfigFile(text, from_document(tomllib.loads(text), source or self.config.source, os.environ))
+
+
+@dataclass(frozen=True, slots=True)
+class ChangePlan:
+    """The local file before, during and after a change. All three are equal if it has the last step."""
+
+    old: ConfigFile
+    joint: ConfigFile
+    new: ConfigFile
+
+    @property
+    def has_joint_step(self) -> bool:
+        """Whether anything is left besides bringing other nodes to the local file's step."""
+        return self.joint.config.quorum.previous is not None
+
+    @property
+    def configurations(self) -> tuple[QuorumConfiguration, ...]:
+        """The configurations of all steps."""
+        return tuple(file.config.configuration() for file in (self.old, self.joint, self.new))
+
+    @property
+    def added_servers(self) -> list[InstanceConfig]:
+        """The servers that only the new list has."""
+        old = {server.canonical for server in self.old.config.quorum.instances}
+        return [server for server in self.new.config.quorum.instances if server.canonical not in old]
+
+
+def make_plan(current: ConfigFile, addresses: Sequence[str] = (), lease: str | None = None) -> ChangePlan:
+    """Plan a change to these servers and this lease, or resume the one under way. Omitted values stay.
+
+    Raises:
+        UsageError: an address or the lease is invalid.
+        ConfigurationError: the new list is invalid.
+        Refused: a different change is under way.
+    """
+    quorum, generation = current.config.quorum, current.generation
+    step = dict(current.step)
+    previous = step.pop("previous", None)
+    changed = _changed_values(current, addresses, lease)
+    if previous is not None:
+        if changed:
+            raise Refused(
+                f"another change is under way ({quorum.changes}): finish it by repeating its command, or "
+                "undo it with `leader quorum --abort`"
+            )
+        old = current.with_step(step | previous | {"generation": generation - 1})
+        return ChangePlan(old, current, current.with_step(step | {"generation": generation + 1}))
+    if not changed:
+        return ChangePlan(current, current, current)
+    old_values = {"lease": format_duration(quorum.lease_ms)} | step
+    joint = {"generation": generation + 1, "previous": {key: old_values[key] for key in changed}}
+    return ChangePlan(
+        current,
+        current.with_step(step | changed | joint),
+        current.with_step(step | changed | {"generation": generation + 2}),
+    )
+
+
+def _changed_values(current: ConfigFile, addresses: Sequence[str], lease: str | None) -> dict[str, object]:
+    """Return the requested TOML values whose meaning differs from the file's."""
+    changed: dict[str, object] = {}
+    if addresses:
+        instances = _server_list(current, addresses)
+        requested = current.with_step({**current.step, "instances": instances, "previous": None}, "--set")
+        if requested.config.quorum.fingerprint != current.config.quorum.fingerprint:
+            changed["instances"] = instances
+    try:
+        if lease is not None and LEASE(lease) != current.config.quorum.lease_ms:
+            changed["lease"] = lease
+    except ValueError as error:
+        raise UsageError(f"--lease {error}") from None
+    return changed
+
+
+def _server_list(current: ConfigFile, addresses: Sequence[str]) -> list[str] | dict[str, str]:
+    """Build the value of `instances`. A server that stays keeps its URL, name and place."""
+    listed, servers = current.step["instances"], current.config.quorum.instances
+    urls = listed.values() if isinstance(listed, Mapping) else listed
+    known = {server.canonical: (server.name, url) for server, url in zip(servers, urls, strict=True)}
+    entries: dict[str, str] = {}
+    for address in addresses:
+        url, parsed = _parse_argument(address, current.config)
+        name, url = known.get(parsed.canonical, (re.sub(r"\W+", "-", parsed.name).strip("-"), url))
+        if name in entries:
+            raise UsageError(f"{address} is listed twice: each server has one vote")
+        entries[name] = url
+    entries = {name: url for name, url in known.values() if name in entries} | entries
+    return entries if isinstance(listed, Mapping) else list(entries.values())
+
+
+def _parse_argument(address: str, config: Config) -> tuple[str, RedisAddress]:
+    """Return the URL for a command-line address, as text and parsed."""
+    servers = config.quorum.instances
+    if "://" not in address and not runs_servers(config):
+        raise UsageError(f"this cluster uses external Redis servers: give URLs, such as {servers[0].url}")
+    url = address if "://" in address else server_url(address)
+    try:
+        parsed = parse_address(url)
+    except ValueError as error:
+        raise UsageError(f"{hide_password(address)} {error}") from None
+    if parsed.password:
+        raise UsageError("other users can see a password in a URL here: put it into quorum.password_file")
+    if parsed.on_this_machine and not parse_address(servers[0].url).on_this_machine:
+        raise UsageError(f"other machines cannot reach {address}: use a network address")
+    return url, parsed

@@ -1,0 +1,117 @@
+"""Checks that reject a quorum change before anything is written. Each raises `Refused`."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from leader.errors import Refused
+from leader.protocol.calls import QuorumConfiguration, run_id_of
+from leader.reconfigure.cluster_state import ClusterState
+from leader.reconfigure.machine import ClusterMachine, MachineReport
+from leader.reconfigure.plan import ChangePlan, ConfigFile
+from leader.setup import files
+from leader.setup.cluster import shared_files
+from leader.setup.quorum_edit import write_step
+from leader.setup.redis_server import runs_servers
+
+
+@dataclass(frozen=True, slots=True)
+class InspectedMachine:
+    """A machine and its state before the change."""
+
+    machine: ClusterMachine
+    report: MachineReport
+
+    @property
+    def node(self) -> str:
+        """The node's name."""
+        return self.report["node"]
+
+    @property
+    def configuration(self) -> QuorumConfiguration | None:
+        """The agent's configuration, or None if no agent ran."""
+        values = self.report["configuration"]
+        return QuorumConfiguration(**values) if values else None
+
+    @property
+    def generation(self) -> int:
+        """The agent's generation, or 0 if no agent ran."""
+        return self.configuration.generation if self.configuration else 0
+
+
+def join_files(file: ConfigFile) -> files.SetupFiles:
+    """Return the files with which a new machine joins at this file's step."""
+    shared = shared_files()
+    return {**shared, files.CONFIGURATION: write_step(shared[files.CONFIGURATION], file.step)}
+
+
+def inspect_machine(machine: ClusterMachine, file: ConfigFile) -> InspectedMachine:
+    """Check that a machine can run this file's step. Only a new machine is sent the secrets."""
+    report = machine.inspect(file.step, None if machine.is_configured() else join_files(file))
+    if report["cluster"] != file.config.cluster:
+        raise Refused(
+            f"{report['node']} belongs to cluster {report['cluster']}, not {file.config.cluster}: check --ssh"
+        )
+    return InspectedMachine(machine, report)
+
+
+def check_majority(file: ConfigFile, machines: Sequence[InspectedMachine]) -> None:
+    """Check that every machine reaches a majority of this file's servers."""
+    voters = file.config.quorum.voters()
+    for machine in machines:
+        problems = machine.report["problems"]
+        if voters.spare_votes(name for name in voters.instances if name not in problems) < 0:
+            cause = next(problems[name] for name in voters.instances if name in problems)
+            raise Refused(f"a change needs a majority of the servers, which {machine.node} lacks: {cause}")
+
+
+def check_local_file(plan: ChangePlan, local: InspectedMachine) -> None:
+    """Check that the plan does not start from a manual edit that the local agent would not reload."""
+    running = local.configuration
+    if running and running not in plan.configurations and not plan.configurations[0].follows(running):
+        raise Refused(
+            f"[quorum] in {plan.old.config.source} differs from the configuration that the agent runs: "
+            "undo the edit, then run this command again"
+        )
+
+
+def check_no_other_change(
+    plan: ChangePlan, machines: Sequence[InspectedMachine], state: ClusterState
+) -> None:
+    """Check that no node or server has a step of a different change."""
+    configurations = {f"node {machine.node}": machine.configuration for machine in machines}
+    configurations |= {f"Redis server {name}": reply.configuration for name, reply in state.replies.items()}
+    added = {f"Redis server {server.name}" for server in plan.added_servers}
+    for subject, found in configurations.items():
+        if found and found.generation >= plan.old.generation and found not in plan.configurations:
+            remedy = (
+                "a new server must be empty"
+                if subject in added
+                else "finish that change, or undo it with `leader quorum --abort`"
+            )
+            raise Refused(
+                f"{subject} has generation {found.generation} with other servers or another lease: {remedy}"
+            )
+    for node, generation in state.generations.items():
+        if plan.has_joint_step and generation < plan.old.generation:
+            raise Refused(
+                f"node {node} is behind an earlier change: run `leader quorum --ssh USER@{node}` first"
+            )
+
+
+def check_new_servers(plan: ChangePlan, machines: Sequence[InspectedMachine], state: ClusterState) -> None:
+    """Check that each new server is a distinct one that answers, or that one of the machines can start it."""
+    startable = {machine.report["server"] for machine in machines}
+    processes = {name: run_id_of(reply.process) for name, reply in state.replies.items()}
+    for server in plan.added_servers:
+        name = server.name
+        for other, process in processes.items():
+            if other != name and process == processes.get(name):
+                raise Refused(f"{name} and {other} are the same Redis server: use one address for it")
+        if name in processes or name in startable:
+            continue
+        if not runs_servers(plan.new.config):
+            raise Refused(f"a new server must answer before the change: {state.outcomes[name]}")
+        raise Refused(
+            f"no Redis server answers at {server.host}: correct the address, add that machine with --ssh, or "
+            "run `leader setup --join` there with the token that this command prints when you add --token"
+        )

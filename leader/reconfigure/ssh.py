@@ -1,0 +1,132 @@
+"""Run the operations of `machine.py` on another machine, through the system's `ssh`.
+
+One connection lasts for the whole change, so a passphrase is asked for once. Requests and responses are JSON
+lines on standard input and output, which keeps secrets out of all command lines. Configuration never travels
+through Redis: it contains commands, and the Redis password must not be a way to run commands on nodes.
+"""
+
+import json
+import os
+import subprocess
+import sys
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from typing import IO, Any, cast
+
+from leader.errors import LeaderError, Refused, UsageError
+from leader.reconfigure.machine import ClusterMachine, MachineReport
+from leader.setup.files import SetupFiles
+from leader.setup.quorum_edit import QuorumStep
+
+SSH = ("ssh", "-T", "-o", "ConnectTimeout=10", "-o", "ServerAliveInterval=10", "--")
+REMOTE_COMMAND = """sh -c '[ "$(id -u)" = 0 ] || set -- sudo -n; exec "$@" leader quorum --serve'"""
+RESPONSE_PREFIX = "leader-response "
+"""Distinguishes responses from the output of login scripts."""
+OPERATIONS = ("is_configured", "inspect", "install", "activate", "stop_retired_server")
+SSH_FAILED = 255
+
+
+def serve_requests(machine: ClusterMachine) -> None:
+    """Execute the requests on standard input until it closes.
+
+    Raises:
+        UsageError: a request is malformed.
+    """
+    for line in sys.stdin:
+        try:
+            operation, *arguments = json.loads(line)
+        except (ValueError, TypeError):
+            operation, arguments = None, []
+        if operation not in OPERATIONS:
+            raise UsageError("--serve takes requests from `leader quorum --ssh` of the same version only")
+        try:
+            response = {"result": getattr(machine, operation)(*arguments)}
+        except LeaderError as error:
+            response = {"error": str(error)}
+        sys.stdout.write(f"\n{RESPONSE_PREFIX}{json.dumps(response)}\n")
+        sys.stdout.flush()
+
+
+class SshMachine:
+    """A `ClusterMachine` at the other end of an ssh connection."""
+
+    def __init__(self, destination: str, process: subprocess.Popen[bytes], errors: IO[bytes]) -> None:
+        self._destination = destination
+        self._process = process
+        self._errors = errors
+
+    def is_configured(self) -> bool:
+        """Return whether the machine has a configuration file."""
+        return bool(self._request("is_configured"))
+
+    def inspect(self, step: QuorumStep, join_files: SetupFiles | None) -> MachineReport:
+        """Validate a step and probe its servers, changing nothing."""
+        return cast("MachineReport", self._request("inspect", step, join_files))
+
+    def install(self, step: QuorumStep) -> None:
+        """Write a step into the file, and start the machine's Redis server if the step lists it."""
+        self._request("install", step)
+
+    def activate(self) -> None:
+        """Make the agent run the file's step."""
+        self._request("activate")
+
+    def stop_retired_server(self) -> bool:
+        """Stop the machine's Redis server if a step has unlisted it; return whether it was running."""
+        return bool(self._request("stop_retired_server"))
+
+    def _request(self, operation: str, *arguments: object) -> object:
+        assert self._process.stdin is not None
+        assert self._process.stdout is not None
+        with suppress(BrokenPipeError):  # ssh has ended, which is reported below
+            self._process.stdin.write(f"{json.dumps([operation, *arguments])}\n".encode())
+        for line in self._process.stdout:
+            if line.startswith(RESPONSE_PREFIX.encode()) and line.endswith(b"\n"):
+                response: dict[str, Any] = json.loads(line[len(RESPONSE_PREFIX) :])
+                if "error" in response:
+                    raise Refused(f"{self._destination}: {response['error']}")
+                return response["result"]
+        raise Refused(self._describe_failure())
+
+    def _describe_failure(self) -> str:
+        code = self._process.wait()
+        self._errors.seek(0)
+        lines = self._errors.read().decode(errors="replace").strip().splitlines()
+        cause = lines[-1].rstrip(".") if lines else f"exit code {code}"
+        if code != SSH_FAILED:
+            return (
+                f"{self._destination} cannot run `leader quorum` ({cause}): it needs this version of leader, "
+                "and root or sudo without a password"
+            )
+        advice = "check the address and the login, then run this command again"
+        if "Permission denied" in cause and os.environ.get("SUDO_USER"):
+            advice = "to use the keys in your ssh agent, run this with `sudo --preserve-env=SSH_AUTH_SOCK`"
+        return f"ssh to {self._destination} failed ({cause}): {advice}"
+
+
+@contextmanager
+def connect(destination: str) -> Iterator[SshMachine]:
+    """Log in to a machine. Return only after that, so that the prompts of several logins do not mix.
+
+    Raises:
+        Refused: the login failed, or leader cannot run there.
+    """
+    with tempfile.TemporaryFile() as errors:
+        try:
+            process = subprocess.Popen(  # noqa: S603
+                [*SSH, destination, REMOTE_COMMAND],
+                bufsize=0,
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                stderr=errors,
+            )
+        except FileNotFoundError:
+            raise Refused("ssh is not installed: install the OpenSSH client, or leave out --ssh") from None
+        with process:
+            try:
+                machine = SshMachine(destination, process, errors)
+                machine.is_configured()
+                yield machine
+            finally:
+                process.terminate()

@@ -1,0 +1,32 @@
+"""Progress of a long command: one line per stage and, on a terminal, a spinner with the current wait."""
+
+from typing import Self
+
+from rich.console import Console
+from rich.text import Text
+
+from leader.sanitize import printable
+
+
+class ProgressDisplay:
+    """Show progress on standard output while the context is entered."""
+
+    def __init__(self) -> None:
+        self._console = Console(soft_wrap=True)
+        self._spinner = self._console.status("", spinner="line", refresh_per_second=4)
+
+    def __enter__(self) -> Self:
+        self._spinner.start()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._spinner.stop()
+
+    def announce(self, message: str) -> None:
+        """Print a line that stays."""
+        self._spinner.update(" ")
+        self._console.print(Text(printable(message)))
+
+    def show_wait(self, reason: str) -> None:
+        """Replace the text beside the spinner."""
+        self._spinner.update(Text(printable(reason)))

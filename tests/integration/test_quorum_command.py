@@ -1,0 +1,149 @@
+"""Refused reloads and `leader quorum` without ssh, on real agents. tests/packaging covers ssh and systemd."""
+
+import asyncio
+import json
+import signal
+from collections.abc import Iterator
+from dataclasses import replace
+
+import pytest
+
+from leader.api.transport import send_request
+from leader.clock import SECOND_NS, now_ns, wall_ms
+from leader.config.load import from_document
+from leader.errors import Refused
+from leader.instances.embedded import EmbeddedQuorum
+from leader.instances.fanout import request_all
+from leader.protocol.runs import ReportRun, RunRecord, RunState, TickCall
+from leader.reconfigure.job_copy import copy_jobs
+from tests.support import schemas
+from tests.support.agents import Cluster, quorum_of, short_directory
+from tests.support.node import CLUSTER, Ended, Node, Settings
+from tests.support.polling import until
+
+pytestmark = pytest.mark.xdist_group("quorum-command")
+TIMEOUT_NS = 10 * SECOND_NS
+HOUR_MS = 3_600_000
+
+
+@pytest.fixture(scope="module")
+def servers() -> Iterator[EmbeddedQuorum]:
+    """Three servers for the cluster, a spare one, and one that is down."""
+    with quorum_of(5, transport="tcp") as servers:
+        servers.kill(4)
+        yield servers
+
+
+@pytest.fixture
+def cluster(servers: EmbeddedQuorum) -> Iterator[Cluster]:
+    """Two agents, one of which leads."""
+    for index in range(4):
+        servers.execute(index, "FLUSHALL")
+    with short_directory() as directory, Cluster(directory, Settings(servers.urls[:3]), "ab") as cluster:
+        cluster.settle()
+        yield cluster
+
+
+def run(node: Node, *arguments: str) -> Ended:
+    """Run a command with the node's configuration file."""
+    return node.run(*arguments, "--config", str(node.config), within_s=120)
+
+
+def assert_refused(node: Node, message: str, *arguments: str) -> None:
+    """Check that `leader quorum` fails with one sentence and leaves the file alone."""
+    before = node.config.read_text()
+    result = run(node, "quorum", *arguments)
+    assert (result.code > 0, result.complaint.count("\n")) == (True, 1), result
+    assert message in result.complaint
+    assert node.config.read_text() == before
+
+
+def assert_reload_refused(node: Node, settings: Settings, message: str) -> None:
+    """Check that both `config check` and the agent reject a file."""
+    starts = node.log().count("agent starts")
+    node.configure(settings)
+    result = run(node, "config", "check")
+    assert (result.code, message in result.complaint) == (78, True), result
+    node.signal(signal.SIGHUP)
+    node.tells(message)
+    assert node.log().count("agent starts") == starts
+
+
+def test_reloads_that_would_stop_or_split_the_cluster_are_refused(cluster: Cluster) -> None:
+    """A refusal blocks no later reload, and a node that the servers refuse can be corrected."""
+    (node,) = cluster.others(cluster.wait_for_leader())
+    old = node.settings
+    edited = replace(old, lease="3s")
+    schemas.check(
+        json.loads(send_request(str(node.socket), "/v1/quorum", now_ns() + TIMEOUT_NS)[1]), "quorum"
+    )
+    assert_reload_refused(node, edited, "leader quorum --lease")
+    assert_refused(node, "undo the edit", "--lease", "3s")
+    node.configure(replace(edited, generation=2, previous=old))
+    node.reload()
+    until(lambda: len(node.status()["nodes"]) == 2, "it sees the other node")
+    assert_reload_refused(node, replace(edited, generation=3), "runs generation 1")
+
+    node.stop()
+    node.configure(edited)
+    node.start()
+    until(lambda: node.status()["elections"][0]["barred"], "the servers refuse it")
+    node.configure(old)
+    node.reload()
+    assert node.status()["lease_ms"] == 2000
+
+
+def test_the_same_command_on_each_node_changes_the_lease(cluster: Cluster) -> None:
+    """Each call names the nodes that are left. The last step cannot be undone."""
+    a, b = cluster.nodes.values()
+    a.config.chmod(0o640)
+    assert "run the same command on b" in run(a, "quorum", "--lease", "3s").complaint
+    assert "run the same command on a" in run(b, "quorum", "--lease", "3s").complaint
+    assert_refused(a, "the last step has begun", "--abort")
+    result = run(a, "quorum", "--lease", "3s")
+    assert result.code == 0, result
+    assert {(node.status()["generation"], node.status()["lease_ms"]) for node in (a, b)} == {(3, 3000)}
+    assert a.config.stat().st_mode & 0o777 == 0o640
+
+
+def test_a_copied_run_keeps_a_job_with_a_long_gap_from_repeating(
+    cluster: Cluster, servers: EmbeddedQuorum
+) -> None:
+    """The run's node is gone, so no agent would rewrite it."""
+    old, new, down = (
+        from_document({"cluster": CLUSTER, "quorum": {"instances": list(urls)}}, "test")
+        for urls in (servers.urls[3:4], servers.urls[:3], servers.urls[4:])
+    )
+    record = RunRecord("daily", "nonce", RunState.DONE, "gone", "default", 1, wall_ms() - HOUR_MS, HOUR_MS)
+    calls = [TickCall("daily", ReportRun(record))]
+    asyncio.run(request_all(old, lambda server: server.call_jobs(calls, timeout_ns=TIMEOUT_NS)))
+    for source, target in ((down, new), (old, down)):
+        with pytest.raises(Refused, match="could not be copied"):
+            copy_jobs(source, target)
+    copy_jobs(old, new)
+    leader = cluster.wait_for_leader()
+    assert leader.run("once", "daily", "--gap", "23h", "--", "echo", "ran").output == ""
+    assert leader.run("once", "daily", "--gap", "30m", "--", "echo", "ran").output == "ran\n"
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(300)
+def test_external_servers_are_replaced_after_several_mistakes(
+    cluster: Cluster, servers: EmbeddedQuorum
+) -> None:
+    """A server that is down, a change that is undone, a live node to forget, and a dead node."""
+    a, b = cluster.nodes.values()
+    move = ("--set", servers.urls[3])
+    assert_refused(a, "must answer before the change", "--set", servers.urls[4])
+    assert_refused(a, "the same Redis server", "--set", servers.urls[0].removesuffix("/0") + "/1")
+    assert_refused(a, "--forget is for dead nodes", *move, "--forget", "b")
+    assert run(a, "quorum", "--lease", "4s").code == 1
+    assert_refused(a, "another change is under way", *move)
+    assert run(a, "quorum", "--abort").code == 0
+    b.kill()
+    until(lambda: max(node["seen_ms_ago"] for node in a.status()["nodes"]) > 7000, "b counts as dead")
+    assert_refused(a, "leader forget b", *move)
+    result = run(a, "quorum", *move, "--forget", "b")
+    assert result.code == 0, result
+    assert len(a.status()["instances"]) == 1
+    until(a.leads, "a leads on the new server")
