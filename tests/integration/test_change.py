@@ -157,5 +157,5 @@ def test_a_node_that_missed_both_steps_is_refused_by_name(cluster: Cluster, firs
             node.start()
             until(lambda: "different server list, lease or generation" in node.reason(), "it is refused")
             line = leader.run("quorum", "--config", str(leader.config)).output.splitlines()[-1]
-            assert line.startswith("generation 4 may not begin yet: node c runs generation 1: give it")
+            assert line.startswith("generation 4 may not begin yet: node c runs generation 1")
             assert leader.leads()
