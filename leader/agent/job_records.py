@@ -10,9 +10,9 @@ from typing import Any
 
 from leader import clock
 from leader.instances.wire import require_name, require_string
-from leader.protocol.gap import MAX_GAP_MS
+from leader.protocol.gap import MAX_GAP_MS, MAX_OUTPUT_BYTES
 from leader.protocol.job_history import MAX_JOB_HISTORIES, SKIP_STATES, HistoryRun, JobHistory
-from leader.protocol.job_status import MAX_OUTPUT_BYTES, MAX_REASON_CHARS, JobDisable
+from leader.protocol.job_status import MAX_REASON_CHARS, JobDisable
 from leader.protocol.records import RecordSchema
 from leader.protocol.runs import MAX_JOBS, JobKey, RunState
 from leader.sanitize import printable

@@ -21,7 +21,7 @@ from leader.fastpath import (
     receive_headers,
     remaining_timeout_s,
 )
-from leader.protocol.gap import default_wait_ms
+from leader.protocol.gap import MANUAL_NONCE_PREFIX, MAX_OUTPUT_BYTES, default_wait_ms
 from leader.sanitize import NAME_RULE, is_valid_name
 
 TYPE_CHECKING = False
@@ -39,7 +39,10 @@ RequestFields = dict[str, object]
 Headers = dict[str, str]
 """Response headers, with lower-case names."""
 
-OK, BAD_REQUEST, FORBIDDEN, NOT_FOUND = 200, 400, 403, 404
+OK, BAD_REQUEST, FORBIDDEN, NOT_FOUND, CONFLICT = 200, 400, 403, 404, 409
+ACCEPTED = 202
+FINAL_STATUSES = (OK, ACCEPTED, BAD_REQUEST, FORBIDDEN)
+"""The agent has taken a result, or never will."""
 DEFAULT_AGENT_WAIT_MS = 20_000
 """Default limit on waiting for an unreachable agent: two leases of the default duration."""
 
@@ -59,6 +62,8 @@ LIVENESS_TIMEOUT_NS = 10_000 * MILLISECOND_NS
 LIVENESS_REQUEST = build_request("HEAD", "/livez")
 END_REPORT_TIMEOUT_NS = 10_000 * MILLISECOND_NS
 """How long a result report is retried: longer than a service manager needs to restart the agent."""
+LATE_REPORT_TIMEOUT_NS = 24 * 3600 * SECOND_NS
+"""How long the report is then retried in the background."""
 RECONNECT_INTERVAL_NS = 1_000 * MILLISECOND_NS
 """Interval between attempts to reconnect to the agent."""
 
@@ -66,8 +71,8 @@ RECONNECT_INTERVAL_NS = 1_000 * MILLISECOND_NS
 class OnceCall:
     """One call of `once`, made at `called_ns` on this host's boot clock and `tick_ms` on the wall clock."""
 
-    def __init__(self, path: str, job: str, election: str) -> None:
-        """Record the current time and generate the call's nonce.
+    def __init__(self, path: str, job: str, election: str, *, manual: bool = False) -> None:
+        """Record the current time and generate the call's nonce. A `manual` call claims no tick.
 
         Raises:
             UsageError: the job or election name is invalid.
@@ -75,7 +80,8 @@ class OnceCall:
         self.path = path
         self.job = validate_name(job, "job")
         self.election = validate_name(election, "election")
-        self.nonce = os.urandom(16).hex()
+        self.is_manual = manual
+        self.nonce = (MANUAL_NONCE_PREFIX if manual else "") + os.urandom(16).hex()
         self.called_ns, self.tick_ms = now_ns(), clock.wall_ms()
 
     def request(self, action: str, payload: RequestFields) -> bytes:
@@ -90,7 +96,7 @@ class OnceCall:
 
         Raises:
             AgentUnreachable: the response holds no decision, so the outcome is unknown.
-            Refused: this user may not claim.
+            Refused: this user may not claim, or a manual run is not possible here.
             UsageError: the claim is wrong; UnknownElection: there is no such election.
         """
         status, headers = read_head(self.path, head)
@@ -100,8 +106,10 @@ class OnceCall:
         if status == NOT_FOUND and "leader-elections" in headers:
             available = headers["leader-elections"] or "none"
             raise UnknownElection(f"there is no election {self.election!r}; there is: {available}")
-        if status == FORBIDDEN:
+        if status in (FORBIDDEN, CONFLICT):
             raise Refused(message)
+        if status == NOT_FOUND and self.is_manual:
+            raise Refused("the running agent is too old for a manual run: reload it")
         if status == BAD_REQUEST:
             raise UsageError(message)
         raise AgentUnreachable(
@@ -164,7 +172,7 @@ class ClaimAttempt:
         left_ms = max(0, (self._until_ns - now_ns()) // MILLISECOND_NS)
         wait: RequestFields = {} if self._wait_ms is None and not self._was_sent else {"wait_ms": left_ms}
         self._was_sent = True
-        return self.call.request("claim", self._options | wait)
+        return self.call.request("start" if self.call.is_manual else "claim", self._options | wait)
 
     @property
     def deadline_ns(self) -> int:
@@ -291,6 +299,10 @@ class OnceRun:
     def __init__(self, call: OnceCall, term: int) -> None:
         """Record the current time as the start of the run."""
         self.path = call.path
+        self.output: bytes | None = None
+        """The end of the job's output, which is reported if the run fails."""
+        self.output_truncated = False
+        self.retry_in_background = _retry_in_thread
         self._call = call
         self._term = term
         self._started_ns = now_ns()
@@ -312,7 +324,32 @@ class OnceRun:
             "duration_ms": duration_ms,
             "term": self._term,
         }
+        if self.output is not None and state != "done":
+            from binascii import b2a_base64  # noqa: PLC0415 - only failed runs need it
+
+            payload["output"] = b2a_base64(self.output[-MAX_OUTPUT_BYTES:], newline=False).decode()
+            payload["output_truncated"] = self.output_truncated or len(self.output) > MAX_OUTPUT_BYTES
         return self._call.request("end", payload)
+
+
+def retry_end_report(path: str, request: bytes) -> None:
+    """Send a result until an agent takes it. Give up if the socket's directory is removed."""
+    deadline_ns = now_ns() + LATE_REPORT_TIMEOUT_NS
+    while now_ns() < deadline_ns and os.access(path.rpartition("/")[0] or ".", os.F_OK):
+        sleep(RECONNECT_INTERVAL_NS / SECOND_NS)
+        with contextlib.suppress(AgentUnreachable):
+            if (
+                read_head(path, exchange(path, request, now_ns() + END_REPORT_TIMEOUT_NS))[0]
+                in FINAL_STATUSES
+            ):
+                return
+
+
+def _retry_in_thread(path: str, request: bytes) -> None:
+    from threading import Thread  # noqa: PLC0415 - too slow to load for every job
+
+    with contextlib.suppress(RuntimeError):  # out of threads, or the interpreter is exiting
+        Thread(target=retry_end_report, args=(path, request), name="leader-result", daemon=True).start()
 
 
 def report_end(run: OnceRun, state: str, code: int) -> None:
@@ -323,16 +360,23 @@ def report_end(run: OnceRun, state: str, code: int) -> None:
 async def report_end_with_retries(
     run: OnceRun, state: str, code: int, send: "SendRequest", pause: "Sleep"
 ) -> None:
-    """Report a run's result until a majority has stored it, retrying long enough for an agent restart."""
-    deadline_ns, duration_ms = now_ns() + END_REPORT_TIMEOUT_NS, run.duration_ms
+    """Report a run's result until a majority has stored it, retrying long enough for an agent restart.
+
+    If no agent has taken it by then, the retries continue in the background.
+    """
+    deadline_ns, request = (
+        now_ns() + END_REPORT_TIMEOUT_NS,
+        run.build_end_request(state, code, run.duration_ms),
+    )
+    status = 0
     while True:
         with contextlib.suppress(AgentUnreachable):
-            response = await send(run.path, run.build_end_request(state, code, duration_ms), deadline_ns)
-            if read_head(run.path, response)[0] == OK:
-                return
-        if now_ns() >= deadline_ns:
-            return
+            status = read_head(run.path, await send(run.path, request, deadline_ns))[0]
+        if status == OK or now_ns() >= deadline_ns:
+            break
         await pause(RETRY_DELAY_S)
+    if status not in FINAL_STATUSES:
+        run.retry_in_background(run.path, request)
 
 
 class RunConnection:

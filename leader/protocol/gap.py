@@ -1,4 +1,4 @@
-"""Limits for the minimum gap between two runs of a job, and for the wait timeout of `once`.
+"""Limits that `once` shares with the agent: the gap between two runs, the wait timeout and the output.
 
 This module is on the fast path, so it imports nothing.
 """
@@ -7,8 +7,9 @@ DEFAULT_GAP_MS = 45_000
 MAX_GAP_MS = 7 * 24 * 3600 * 1000
 MAX_CLOCK_LAG_MS = 10_000
 """The tolerated lag of a node's clock; the wait must be this much shorter than the gap."""
-MANUAL_NONCE_PREFIX = "manual-"
+MANUAL_NONCE_PREFIX = "leader.manual-"
 """Marks a manual run, to which no gap applies. Even a restarted agent recognizes it this way."""
+MAX_OUTPUT_BYTES = 8192
 
 
 def max_wait_ms(gap_ms: int) -> int:

@@ -10,7 +10,6 @@ from leader.protocol.inventory import GuardedLine, NodeInventory
 from leader.protocol.job_history import END_STATES, HistoryRun, JobHistory
 from leader.protocol.runs import MAX_STORED_RUNS, JobKey, RunState
 
-MAX_OUTPUT_BYTES = 8192
 MAX_REASON_CHARS = 200
 
 

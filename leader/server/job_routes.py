@@ -5,13 +5,22 @@ credentials that the kernel reports.
 """
 
 import asyncio
+from base64 import b64decode
 from dataclasses import replace
 from functools import partial
 from secrets import token_hex
 
 from leader import clock
 from leader.durations import format_duration
-from leader.protocol.gap import DEFAULT_GAP_MS, MAX_GAP_MS, default_wait_ms, max_wait_ms
+from leader.errors import Refused
+from leader.protocol.gap import (
+    DEFAULT_GAP_MS,
+    MANUAL_NONCE_PREFIX,
+    MAX_GAP_MS,
+    MAX_OUTPUT_BYTES,
+    default_wait_ms,
+    max_wait_ms,
+)
 from leader.protocol.runs import RunRecord, RunState
 from leader.protocol.snapshot import JobView
 from leader.protocol.tick_claim import ClaimDecision, ClaimRequest
@@ -25,6 +34,7 @@ from leader.server.http import (
     no_such_election,
     sanitize_header,
 )
+from leader.server.peers import PeerCredentials
 from leader.server.request_body import BadRequestError, JsonRequestBody, validate_name
 from leader.server.source import ApiSource
 
@@ -34,7 +44,7 @@ RECORD_TIMEOUT_S = 2.0
 
 
 def route_job_request(source: ApiSource, request: HttpRequest, parts: list[str]) -> HttpResponse | None:
-    """Handle a claim, run or end request; return None for any other path."""
+    """Handle a claim, start, run or end request; return None for any other path."""
     match parts:
         case ["", "v1", "jobs", job, action] if action in HANDLERS:
             if request.method != "POST":
@@ -42,7 +52,7 @@ def route_job_request(source: ApiSource, request: HttpRequest, parts: list[str])
             if forbidden := source.claim_denial_reason(request.peer):
                 return job_error_response(403, forbidden)
             try:
-                return HANDLERS[action](source, job, JsonRequestBody(request.body))
+                return HANDLERS[action](source, job, JsonRequestBody(request.body), request.peer)
             except BadRequestError as error:
                 return job_error_response(400, str(error))
         case _:
@@ -57,7 +67,7 @@ def job_error_response(status: int, message: str) -> HttpResponse:
 # Claims.
 
 
-def claim(source: ApiSource, job: str, body: JsonRequestBody) -> HttpResponse:
+def claim(source: ApiSource, job: str, body: JsonRequestBody, _peer: PeerCredentials | None) -> HttpResponse:
     """Validate a claim request and defer the response until the claim is decided.
 
     Raises:
@@ -69,7 +79,35 @@ def claim(source: ApiSource, job: str, body: JsonRequestBody) -> HttpResponse:
     return deferred(partial(_await_decision, source, request))
 
 
-def _parse_claim(source: ApiSource, job: str, body: JsonRequestBody) -> ClaimRequest:
+def start(source: ApiSource, job: str, body: JsonRequestBody, _peer: PeerCredentials | None) -> HttpResponse:
+    """Validate a request for a manual run, and respond as to a claim.
+
+    Raises:
+        BadRequestError: the body is invalid.
+    """
+    request = _parse_claim(source, job, body, MANUAL_NONCE_PREFIX)
+    if request.election not in source.elections():
+        return no_such_election(source.elections(), request.election)
+    return deferred(partial(_start_manual_run, source, request))
+
+
+async def _start_manual_run(source: ApiSource, request: ClaimRequest) -> HttpResponse:
+    await source.wait_until_known(request.election)
+    try:
+        running = await source.job_operations().start_manual_run(request)
+    except Refused as error:
+        return job_error_response(409, str(error))
+    if running.nonce == request.nonce:
+        return _granted_response(source, request, running.term)
+    return _conflict_response(request, ClaimDecision.OVERLAPS, running)
+
+
+def _parse_claim(source: ApiSource, job: str, body: JsonRequestBody, nonce_prefix: str = "") -> ClaimRequest:
+    nonce = body.name("nonce", nonce_prefix + token_hex(16))
+    if nonce.startswith(MANUAL_NONCE_PREFIX) != bool(nonce_prefix):
+        raise BadRequestError(
+            f"the nonce must begin with {MANUAL_NONCE_PREFIX} for a manual run, and only then"
+        )
     gap_ms = body.number("gap_ms", DEFAULT_GAP_MS, MAX_GAP_MS)
     wait_ms = body.number("wait_ms", default_wait_ms(gap_ms, source.about().lease_ms), MAX_GAP_MS)
     max_ms = max_wait_ms(gap_ms)
@@ -79,7 +117,7 @@ def _parse_claim(source: ApiSource, job: str, body: JsonRequestBody) -> ClaimReq
         )
     return ClaimRequest(
         job=validate_name(job, "job"),
-        nonce=body.name("nonce", token_hex(16)),
+        nonce=nonce,
         node=source.about().node,
         election=body.name("election", "default"),
         tick_ms=body.number("tick_ms", clock.wall_ms(), clock.MAX_WALL_MS),
@@ -105,18 +143,31 @@ async def _await_decision(source: ApiSource, request: ClaimRequest) -> HttpRespo
         )
     decision = str(tick.decision)
     if tick.decision is ClaimDecision.YOURS:
-        about = source.about()
-        called = clock.utc_iso(request.tick_ms)
-        return _claim_response(
-            request, decision, cluster=about.cluster, node=about.node, term=tick.term, tick=called
-        )
+        return _granted_response(source, request, tick.term)
+    if tick.decision is ClaimDecision.DISABLED:  # older clients would treat a new decision as an error
+        return _with_flag(_claim_response(request, ClaimDecision.TAKEN), "Leader-Disabled")
     if tick.decision is ClaimDecision.MISSED:
         waited, reason = format_duration(_rounded(request.wait_ms)), source.unclaimed_reason(request.election)
         hint = "" if request.wait_ms else "; give it time with --wait, or with a --gap of more than 15s"
         return _claim_response(
             request, decision, error=f"no node has started this job within {waited}: {reason}{hint}"
         )
-    other = tick.conflicting_run
+    return _conflict_response(request, decision, tick.conflicting_run)
+
+
+def _granted_response(source: ApiSource, request: ClaimRequest, term: int) -> HttpResponse:
+    about, called = source.about(), clock.utc_iso(request.tick_ms)
+    response = _claim_response(
+        request, ClaimDecision.YOURS, cluster=about.cluster, node=about.node, term=term, tick=called
+    )
+    return _with_flag(response, "Leader-Keep-Output") if source.keeps_output() else response
+
+
+def _with_flag(response: HttpResponse, header: str) -> HttpResponse:
+    return replace(response, headers=(*response.headers, (header, "true")))
+
+
+def _conflict_response(request: ClaimRequest, decision: str, other: RunRecord | None) -> HttpResponse:
     if other is None:
         return _claim_response(request, decision)
     return _claim_response(
@@ -164,7 +215,7 @@ def _parse_run(source: ApiSource, job: str, body: JsonRequestBody, state: RunSta
     )
 
 
-def run(source: ApiSource, job: str, body: JsonRequestBody) -> HttpResponse:
+def run(source: ApiSource, job: str, body: JsonRequestBody, _peer: PeerCredentials | None) -> HttpResponse:
     """Open the stream that marks a run as active for as long as its client stays connected.
 
     Raises:
@@ -178,18 +229,33 @@ def run(source: ApiSource, job: str, body: JsonRequestBody) -> HttpResponse:
     )
 
 
-def end(source: ApiSource, job: str, body: JsonRequestBody) -> HttpResponse:
+def end(source: ApiSource, job: str, body: JsonRequestBody, peer: PeerCredentials | None) -> HttpResponse:
     """Record a run's result, and respond with whether a majority of the instances has stored it.
 
     Raises:
         BadRequestError: the body is invalid.
     """
     state = RunState(body.choice("state", tuple(map(str, END_STATES))))
-    return deferred(partial(_record_end, source, _parse_run(source, job, body, state)))
+    ended, output = _parse_run(source, job, body, state), _parse_output(body)
+    truncated = body.flag("output_truncated") or len(output) > MAX_OUTPUT_BYTES
+
+    async def record() -> HttpResponse:
+        written = source.run_ended(ended)
+        if body.has("output") and peer is not None:
+            source.job_operations().store_output(ended, output[-MAX_OUTPUT_BYTES:], peer, truncated=truncated)
+        return await _await_recorded(written)
+
+    return deferred(record)
 
 
-async def _record_end(source: ApiSource, ended: RunRecord) -> HttpResponse:
-    written = source.run_ended(ended)
+def _parse_output(body: JsonRequestBody) -> bytes:
+    try:
+        return b64decode(body.text("output", 2 * MAX_OUTPUT_BYTES), validate=True)
+    except ValueError:
+        raise BadRequestError("output must be a string in base64") from None
+
+
+async def _await_recorded(written: asyncio.Event) -> HttpResponse:
     try:
         async with asyncio.timeout(RECORD_TIMEOUT_S):
             await written.wait()
@@ -198,7 +264,7 @@ async def _record_end(source: ApiSource, ended: RunRecord) -> HttpResponse:
     return json_response(200, {"recorded": True})
 
 
-HANDLERS = {"claim": claim, "run": run, "end": end}
+HANDLERS = {"claim": claim, "start": start, "run": run, "end": end}
 
 
 # The ledger.

@@ -1,0 +1,25 @@
+"""Delivery of a job's result to an agent that is down when the job ends."""
+
+import contextlib
+import os
+
+from leader.api.claims import retry_end_report
+
+
+def retry_in_process(path: str, request: bytes) -> None:
+    """Retry in a child that keeps no file open: cron waits for its pipes, and `flock` for its lock."""
+    import signal  # noqa: PLC0415 - too slow to load for every job
+
+    with contextlib.suppress(OSError):
+        if os.fork() == 0:
+            try:
+                os.setsid()
+                signal.set_wakeup_fd(-1)
+                signal.signal(signal.SIGTERM, signal.SIG_DFL)
+                signal.pthread_sigmask(signal.SIG_SETMASK, ())
+                os.closerange(0, os.sysconf("SC_OPEN_MAX"))
+                path = os.path.realpath(path)
+                os.chdir("/")
+                retry_end_report(path, request)
+            finally:
+                os._exit(0)
