@@ -23,6 +23,7 @@ from leader.clock import MILLISECOND_NS, now_ns
 from leader.durations import format_duration
 from leader.errors import AgentUnreachable, LeaderError, Refused, UsageError
 from leader.fastpath import NOT_LEADING, LeadershipUnknownError, request_leadership
+from leader.jobs.late_result import retry_in_process
 from leader.jobs.options import ParsedArguments, parse_job_arguments
 from leader.jobs.processes import ignored_signals
 from leader.jobs.start import (
@@ -198,6 +199,7 @@ def run_claimed_job(call: OnceCall, response: Headers, args: ParsedArguments, op
     environment |= {"LEADER_JOB": call.job, "LEADER_TICK": response["leader-tick"]}
     limits = create_policy(call, term, options)
     run = OnceRun(call, term)
+    run.retry_in_background = retry_in_process
     if limits is None:
         print_error(options.program, "the command was not started: this node no longer leads")
         report_end(run, "stopped", UNDECIDED)
