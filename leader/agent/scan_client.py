@@ -61,8 +61,8 @@ async def _start_scanner(root: Path, connection: socket.socket) -> asyncio.subpr
     try:
         return await asyncio.create_subprocess_exec(
             *(sys.executable, "-I" if sys.flags.isolated else "-P", "-Xutf8", "-m", "leader.cli.scan", root),
-            stdin=connection,
-            stdout=connection,
+            stdin=connection.fileno(),
+            stdout=connection.fileno(),
             stderr=asyncio.subprocess.DEVNULL,  # a traceback could quote a command
             env={name: value for name, value in os.environ.items() if not name.startswith("LEADER_")},
             process_group=0,

@@ -4,6 +4,7 @@ import json
 from collections.abc import Iterator
 from pathlib import Path
 
+import psutil
 import pytest
 
 from leader.instances.inventory_store import inventory_keys
@@ -79,6 +80,31 @@ def test_stored_inventories_are_restored_repaired_and_collected(cluster: Cluster
 
 
 @pytest.mark.slow
+def test_a_hung_or_killed_scanner_does_not_affect_leadership(cluster: Cluster) -> None:
+    """The inventory is stale, then incomplete; a stop kills a scanner that still runs."""
+    node, crontab = start(cluster, "a", "@daily root leader is-leader && true\n" * 500)
+
+    def hang_next_scan() -> psutil.Process:
+        until(lambda: not psutil.Process(node.pid).children(), "no scanner runs")
+        crontab.touch()
+        (scanner,) = until(psutil.Process(node.pid).children, "a scan starts")
+        until(lambda: "leader.cli.scan" in scanner.cmdline(), "the scanner is executed")
+        scanner.suspend()
+        return scanner
+
+    inventory_of(node)
+    scanner = hang_next_scan()
+    assert inventory_document(node)["nodes"][0]["stale"]
+    cluster.wait_for_leader()
+    scanner.kill()
+    assert [error["code"] for error in inventory_of(node)["scan_errors"]] == ["scan-failed"]
+    assert len(inventory_of(node)["lines"]) == 500
+    scanner = hang_next_scan()
+    assert node.stop() == 0
+    assert not scanner.is_running()
+
+
+@pytest.mark.slow
 @needs_cron_cluster
 def test_the_inventory_agrees_with_real_cron() -> None:
     """Job names match, and neither cron's children nor another user's `cron` pass for the daemon."""
@@ -96,3 +122,9 @@ def test_the_inventory_agrees_with_real_cron() -> None:
         until(lambda: inventory_of(node)["cron_running"] is False, "the agent sees that cron is gone")
         node.start_cron()
         until(lambda: inventory_of(node)["cron_running"], "the agent sees the new daemon")
+        node.clock.set_ahead(node.clock.ahead_s + 600)
+        registration = ("HGET", f"leader:{CLUSTER}:about", node.name)
+        until(
+            lambda: b'"clock_stepped_ms":null' not in cluster.quorum.execute(0, *registration),
+            "a step is seen",
+        )
