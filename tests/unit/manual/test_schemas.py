@@ -51,7 +51,12 @@ def test_each_command_with_json_has_a_schema_and_no_other_one() -> None:
     """By the command's name."""
     commands = read_tree().commands
     with_json = {one.name for one in commands for option in one.options if "--json" in option.names}
-    assert with_json == SCHEMAS.keys() - {"quorum", "inventory", "job-status"}  # these describe routes
+    assert with_json == SCHEMAS.keys() - {
+        "quorum",
+        "uncertain-runs",
+        "inventory",
+        "job-status",
+    }  # these describe routes
 
 
 @pytest.mark.parametrize("name", SCHEMAS)
