@@ -109,7 +109,7 @@ def _run_cluster(faults: tuple[CronFault, ...], clusters: int, index: int) -> li
     with cron_cluster(lease="10s") as cluster:
         socket = cluster.settings.urls[0].removeprefix("unix://").partition("?")[0]
         for node in cluster.nodes.values():
-            node.write_crontab(CRONTAB.format(redis_cli=shutil.which("redis-cli"), socket=socket), age_s=3600)
+            node.write_crontab(CRONTAB.format(redis_cli=shutil.which("redis-cli"), socket=socket))
         cluster.start(45, dict(zip(cluster.nodes, SKEWS_S[index % len(SKEWS_S)], strict=True)))
         trials = []
         for fault in faults:

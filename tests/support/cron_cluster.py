@@ -109,12 +109,11 @@ class CronNode(Node):
 
     # Cron.
 
-    def write_crontab(self, text: str, name: str = "jobs", *, age_s: float = 0) -> None:
-        """Replace /etc/cron.d/NAME, dated `age_s` ago on this node's clock."""
+    def write_crontab(self, text: str, name: str = "jobs") -> None:
+        """Replace /etc/cron.d/NAME atomically."""
         staged = self.machine.directory / "staged"
         staged.write_text(text)
         staged.chmod(0o644)
-        os.utime(staged, (self.time() - age_s,) * 2)
         staged.replace(self.machine.directory / "cron.d" / name)
 
     def remove_crontab(self, name: str = "jobs") -> None:
@@ -156,7 +155,8 @@ class CronCluster(Cluster):
         (directory / "runs").touch()
         (directory / "runs").chmod(0o666)
         self._shim = compiled_shim(directory)
-        self._ahead_s = 0.0
+        self._ahead_s = 2.0 * MINUTE_S
+        """Ahead of file times, so that a starting agent finds the crontabs installed for a whole minute."""
 
     def __enter__(self) -> Self:
         return self
@@ -232,7 +232,7 @@ def cron_cluster(crontab: str = "", names: str = "abc", **settings: Any) -> Iter
         for name in names:
             node = cluster.add(name)
             if crontab:
-                node.write_crontab(crontab, age_s=60 * MINUTE_S)
+                node.write_crontab(crontab)
         yield cluster
 
 
