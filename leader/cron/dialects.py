@@ -47,6 +47,8 @@ class CronDialect:
     needs_final_newline: bool = True
     percent_ends_command: bool = True
     """Whether a bare % ends the command."""
+    escaped_characters: str = "%"
+    """The characters before which cron removes a backslash."""
     supports_variables: bool = True
     """Whether variables other than SHELL and MAILTO are supported."""
     allows_empty_values: bool = True
@@ -79,6 +81,7 @@ DEBIAN = CronDialect(
     allows_empty_commands=True,
     supports_time_zone=False,
     ignores_field_suffix=True,
+    escaped_characters="%\\",
     catches_up_summer_time=True,
     spool_mode=0o600,
 )

@@ -293,9 +293,9 @@ def _shell_text(
     character_fixes = tuple(_character_fixes(line, start, end))
     edits = {edit.start: edit for edit in character_fixes}
     edits |= {
-        percent.start(): TextEdit(*percent.span(), "%")
+        percent.start(): TextEdit(*percent.span(), percent.group()[1])
         for percent in percents
-        if percent.group() == r"\%" and percent.end() <= end
+        if percent.group() != "%" and percent.group()[1] in cron.escaped_characters and percent.end() <= end
     }
     if not edits:
         return SourceMappedText(line[start:end], range(start, end)), character_fixes, unescaped
