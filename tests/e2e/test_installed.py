@@ -57,12 +57,9 @@ def test_crontab_shell_works_in_a_path_with_spaces(programs: Path, tmp_path: Pat
     """Directly and through a link, `leader-once` receives the line unchanged."""
     link = tmp_path / "leader-once"
     link.symlink_to(programs / "leader-once")
-    leases = tmp_path / "leader.sock.leases"
-    leases.mkdir()
-    write(leases, good_words())
-    environment = {"LEADER_SOCKET": str(tmp_path / "leader.sock"), "PATH": str(programs)}
+    line = "leader once job -- echo 'a  b'"  # has its own guard, so it reaches the shell without an agent
     for command in (programs / "leader-once", link):
-        assert said(command, "-c", "leader is-leader && echo 'a  b'", **environment) == (0, "a  b\n", "")
+        assert said(command, "-c", line, LEADER_SHELL="/bin/echo") == (0, f"-c {line}\n", "")
 
 
 def test_the_process_is_called_by_its_name(programs: Path, tmp_path: Path) -> None:
