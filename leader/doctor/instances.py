@@ -184,8 +184,8 @@ def _speed(probe: RedisProbeResult, quorum: QuorumProbeResults) -> Iterator[Doct
             "connection took "
             f"{_ms(probe.connect_ns)} ms, the slowest answer {_ms(max(probe.heartbeats_ns, default=0))} ms",
             "requests time out after a tenth of the lease, so votes are missed, and the leader may change",
-            f"raise the lease to {format_duration(needed)} or more with `leader quorum --lease`, or find what is slow "
-            "with: redis-cli --latency",
+            f"raise the lease to {format_duration(needed)} or more with `leader quorum --lease`, "
+            "or find the cause with: redis-cli --latency",
         )
 
 
