@@ -109,3 +109,9 @@ def describe_cron_faults(node: str, reports: Mapping[str, CronReport]) -> str:
     """Summarize a node's most urgent faults in one line, or return "" if it has none."""
     faults = sorted(cron_faults(node, reports), key=lambda fault: fault.blocker is None)
     return "; ".join(list(dict.fromkeys(fault.message for fault in faults))[:MAX_DESCRIBED_FAULTS])
+
+
+def mentions_cron_fault(summary: str, node: str, election: str) -> bool:
+    """Return whether such a summary covers an election. The status schema has no other field for that."""
+    causes = summary.replace(";", ",").split(", ")
+    return any(state.describe(node, election) in causes for state in _CAUSES)

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable
 
+from leader.protocol.cron_readiness import mentions_cron_fault
 from leader.protocol.snapshot import AgentView, ElectionRole, ElectionView, LeadershipView, NodeView, VoteView
 from leader.protocol.successors import rank_key
 from leader.tui.formatting import cell, format_age, short_duration
@@ -55,7 +56,11 @@ def candidate_table(view: AgentView, election: ElectionView) -> TableData:
     """Build a table of the nodes in order of succession, with the reason for each that cannot lead."""
     name = election.election
     candidates = [node for node in view.nodes if name in node.priority]
-    candidates.sort(key=lambda node: rank_key(name, node.name, node.priority[name]))
+    candidates.sort(
+        key=lambda node: rank_key(
+            name, node.name, node.priority[name], ranks_last=_has_cron_fault(node, name)
+        )
+    )
     table = TableData(
         TableColumn("RANK"),
         TableColumn("CANDIDATE", min_width=9),
@@ -72,7 +77,7 @@ def candidate_table(view: AgentView, election: ElectionView) -> TableData:
             cell(str(node.priority[name])),
             cell(format_age(node.seen_ms_ago)),
             cell(*(("leads", "bold green") if leads else ("no", "yellow") if reason else ("yes", ""))),
-            cell("" if leads else reason),
+            cell(("" if leads else reason) or (node.reason if _has_cron_fault(node, name) else "")),
         )
     return table
 
@@ -147,6 +152,10 @@ def _vote(vote: VoteView, this_node: str) -> str:
     if vote.granted:
         return f"for {this_node}"
     return f"for {vote.holder}" if vote.state == "held" else ""
+
+
+def _has_cron_fault(node: NodeView, election: str) -> bool:
+    return mentions_cron_fault(node.reason, node.name, election)
 
 
 def _ineligibility_reason(view: AgentView, election: ElectionView, node: NodeView) -> str:

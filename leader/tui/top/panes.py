@@ -99,6 +99,8 @@ def _remarks(node: NodeView, this_node: str) -> Iterable[str]:
     state = [word for word, holds in (("paused", node.paused), ("unfit", not node.fit)) if holds]
     if state:
         yield " and ".join(state) + (f": {node.reason}" if node.reason else "")
+    elif node.reason:
+        yield node.reason
     if not node.sees_majority:
         yield "sees no majority"
 

@@ -1,0 +1,28 @@
+"""Cron reports in the registry are compact, and an unreadable one is no evidence."""
+
+import json
+
+import pytest
+
+from leader.instances.readiness_wire import decode_readiness, encode_readiness
+from leader.protocol.cron_readiness import CronReport, CronState, HandoverBlocker
+
+
+def test_many_elections_need_little_space() -> None:
+    """The exact text is a format that other versions read."""
+    reports = {f"e{number}": CronReport(CronState.NO_LINES) for number in range(500)}
+    reports["e7"] = CronReport(
+        CronState.SILENT, ranks_last=True, blocker=HandoverBlocker.HOOKS, silent_term=3
+    )
+    text = json.dumps(encode_readiness(reports))
+    assert text == '{"*": ["no-lines", 0, "", 0], "e7": ["silent", 1, "hooks", 3]}'
+    assert decode_readiness(json.loads(text), reports) == reports
+
+
+@pytest.mark.parametrize(
+    "fields", [None, [], ["new", 1, "", 0], ["silent", 1, "new", 0], ["silent", 1, "", -1]]
+)
+def test_an_unreadable_report_is_unknown(fields: object) -> None:
+    """That differs from an older agent, which publishes none."""
+    assert decode_readiness({"e": fields}, ["e"]) == {"e": CronReport()}
+    assert decode_readiness(None, ["e"]) is None

@@ -1,0 +1,123 @@
+"""A node's cron state follows from its inventory and cron's calls, and unknown is never evidence."""
+
+from dataclasses import replace
+
+import pytest
+
+from leader.clock import SECOND_NS
+from leader.protocol.cron_detector import (
+    EXTERNAL_JOB_TTL_NS,
+    MAX_EXTERNAL_JOBS,
+    CronEvidence,
+    CronStateDetector,
+    next_call_timeout,
+)
+from leader.protocol.cron_readiness import CronState
+from leader.protocol.inventory import (
+    CronStatus,
+    CrontabIssue,
+    GuardedLine,
+    GuardKind,
+    Inventory,
+    NodeInventory,
+)
+
+START_MS = 1_800_000_000_000
+LINE = GuardedLine("job")
+IS_LEADER = replace(LINE, guard=GuardKind.IS_LEADER)
+
+
+def node(*lines: GuardedLine, running: bool | None = True, **inventory: object) -> NodeInventory:
+    """Return a node with these lines."""
+    return NodeInventory("a", CronStatus(cron_running=running), Inventory(lines, **inventory))
+
+
+READY = node(LINE)
+
+
+def observe(
+    detector: CronStateDetector, first_s: int, last_s: int, facts: NodeInventory = READY
+) -> CronState:
+    """Observe every second and return the last state. A line is due at 60 s."""
+    return [detector.observe(facts, s * SECOND_NS, START_MS + s * 1000) for s in range(first_s, last_s + 1)][
+        -1
+    ]
+
+
+@pytest.fixture
+def detector() -> CronStateDetector:
+    """Return the detector of an agent that has just started."""
+    return CronStateDetector("default", CronEvidence(), 0)
+
+
+@pytest.mark.parametrize(
+    ("facts", "state"),
+    [
+        (READY, CronState.SILENT),
+        (node(IS_LEADER), CronState.READY),
+        (node(replace(LINE, is_predictable=False)), CronState.READY),
+        (node(LINE, scan_errors=(CrontabIssue("unreadable"),)), CronState.READY),
+        (node(LINE, running=False), CronState.NO_DAEMON),
+        (node(replace(LINE, may_claim=False)), CronState.NO_LINES),
+        (node(replace(LINE, election="other")), CronState.NO_LINES),
+        (node(LINE, running=None), CronState.UNKNOWN),
+        (node(running=False, scan_errors=(CrontabIssue("unreadable"),)), CronState.UNKNOWN),
+        (NodeInventory("a"), CronState.UNKNOWN),
+    ],
+)
+def test_state_without_any_call(detector: CronStateDetector, facts: NodeInventory, state: CronState) -> None:
+    """Only a line that was surely due makes a missing call evidence."""
+    assert observe(detector, 1, 80, facts) is state
+
+
+def test_silence_lasts_from_the_timeout_until_cron_calls(detector: CronStateDetector) -> None:
+    """A timer's call does not show that cron works again."""
+    assert next_call_timeout(60 * SECOND_NS, START_MS + 60_000) == 75 * SECOND_NS
+    assert observe(detector, 1, 74) is CronState.READY
+    assert observe(detector, 75, 75) is CronState.SILENT
+    detector.on_call("timer", 76 * SECOND_NS, leads=False)
+    assert observe(detector, 76, 120) is CronState.SILENT
+    detector.on_call("job", 121 * SECOND_NS, leads=False)
+    assert observe(detector, 121, 180) is CronState.READY
+
+
+def test_silence_expires_after_an_hour(detector: CronStateDetector) -> None:
+    """No further call is expected in that hour."""
+    observe(detector, 1, 75)
+    assert observe(detector, 3674, 3674, node(IS_LEADER)) is CronState.SILENT
+    assert observe(detector, 3675, 3675, node(IS_LEADER)) is CronState.READY
+
+
+def test_a_starting_or_stalled_agent_does_not_blame_cron(detector: CronStateDetector) -> None:
+    """It could not have received the call."""
+    assert observe(detector, 62, 119) is CronState.READY
+    assert observe(detector, 134, 150) is CronState.READY
+
+
+def test_a_cron_restart_or_a_clock_step_is_not_silence(detector: CronStateDetector) -> None:
+    """Cron skips the minute in both cases."""
+    observe(detector, 1, 61)
+    detector.on_cron_restarted(62 * SECOND_NS)
+    assert observe(detector, 62, 100) is CronState.READY
+    assert detector.observe(READY, 101 * SECOND_NS, START_MS + 136_000) is CronState.READY
+
+
+def test_a_line_that_is_skipped_while_it_runs_is_not_silence(detector: CronStateDetector) -> None:
+    """The run may have ended between the due time and the check."""
+    detector.on_job_running(58 * SECOND_NS)
+    assert observe(detector, 1, 80, node(LINE, skips_running_lines=True)) is CronState.READY
+
+
+def test_external_jobs_are_those_never_in_the_inventory(detector: CronStateDetector) -> None:
+    """A line that is scanned after its call, or removed before it, is not external."""
+    detector.on_call("job", 0, leads=True)
+    observe(detector, 1, 1)
+    observe(detector, 2, 2, node())
+    detector.on_call("job", 0, leads=True)
+    detector.on_call("on-a-follower", 0, leads=False)
+    assert not detector.has_external_jobs(0)
+    for number in range(100):
+        detector.on_call(f"timer-{number}", 0, leads=True)
+    assert len(detector.evidence.external_jobs) == MAX_EXTERNAL_JOBS
+    assert detector.has_external_jobs(EXTERNAL_JOB_TTL_NS - 1)
+    assert not detector.has_external_jobs(EXTERNAL_JOB_TTL_NS)
