@@ -13,6 +13,7 @@ import sys
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
+from leader.agent.logs import log
 from leader.instances.inventory_wire import MAX_INVENTORY_BYTES, decode_inventory
 from leader.protocol.inventory import SCAN_TIMEOUT_S, Inventory, ScanRequest
 
@@ -36,10 +37,13 @@ async def scan(root: Path, request: ScanRequest) -> ScanResult:
         OSError: the scanner could not start, failed or timed out.
     """
     if root == Path("/") and os.geteuid() != 0:
-        with contextlib.suppress(OSError), socket.socket(socket.AF_UNIX) as connection:
+        with socket.socket(socket.AF_UNIX) as connection:
             connection.setblocking(False)
-            connection.connect(SCAN_SOCKET)
-            return await _exchange(connection, request)
+            try:
+                if connection.connect_ex(SCAN_SOCKET) == 0:
+                    return await _exchange(connection, request)
+            except OSError:
+                log.warning("leader-scan@.service failed: the agent scans only the crontabs that it can read")
     connection, child_end = socket.socketpair()
     with connection:
         connection.setblocking(False)
@@ -62,7 +66,7 @@ async def _start_scanner(root: Path, connection: socket.socket) -> asyncio.subpr
         return await asyncio.create_subprocess_exec(
             *(sys.executable, "-I" if sys.flags.isolated else "-P", "-Xutf8", "-m", "leader.cli.scan", root),
             stdin=connection.fileno(),
-            stdout=connection.fileno(),
+            stdout=asyncio.subprocess.DEVNULL,
             stderr=asyncio.subprocess.DEVNULL,  # a traceback could quote a command
             env={name: value for name, value in os.environ.items() if not name.startswith("LEADER_")},
             process_group=0,

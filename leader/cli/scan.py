@@ -3,9 +3,12 @@
 It reads one line of JSON, a `ScanRequest`, and writes the time of the last crontab change, a newline and the
 inventory. The agent runs it as a child, or through `leader-scan.socket` with permission to read all crontabs.
 The request therefore names no file to read, and the reply contains no command text.
+
+Both travel on the socket at standard input, since a drop-in for all services may redirect standard output.
 """
 
 import json
+import os
 import resource
 import signal
 import sys
@@ -36,7 +39,8 @@ def main() -> None:
         request = ScanRequest(**json.loads(sys.stdin.readline(MAX_REQUEST_CHARS)))
     except (ValueError, TypeError):
         sys.exit("leader: the scan request is invalid: reload the agent if it was just upgraded")
-    sys.stdout.write(scan(Path((*sys.argv[1:], "/")[0]), request))
+    with os.fdopen(sys.stdin.fileno(), "w", encoding="ascii", closefd=False) as connection:
+        connection.write(scan(Path((*sys.argv[1:], "/")[0]), request))
 
 
 def scan(root: Path, request: ScanRequest) -> str:

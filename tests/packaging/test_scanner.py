@@ -31,7 +31,7 @@ def test_a_users_crontab_is_scanned_without_privileges_for_the_agent(node: Machi
     """Without the scanner's socket the inventory is incomplete, and the doctor's remedy completes it."""
     lead(node, '[jobs]\nusers = ["daemon"]\n')
     assert until(lambda: inventory(node)["inventory"], "the first scan ends", 60)
-    assert inventory(node)["scan_errors"] == []
+    assert inventory(node)["scan_errors"] == [], node.log("leader*")
     node.do("systemd-run --unit=test-cron cron -f")
     node.do("echo '@daily leader once report -- true' | crontab -u daemon -")
     (line,) = until(lambda: inventory(node)["lines"], "the crontab is scanned", 60)
