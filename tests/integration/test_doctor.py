@@ -265,7 +265,7 @@ def test_two_agents_of_one_name_and_a_file_that_the_agent_does_not_go_by_are_tol
             assert f"pid {node.pid}" in told
             assert "lease 2s there, 3s in the file" in told
             assert "default 100 there, default 7 in the file" in told
-            assert "use [quorum.previous], in two steps" in found["instance-other-configuration"][0]["remedy"]
+            assert "(generation 1, lease 2s)" in found["instance-other-configuration"][0]["remedy"]
 
 
 def put_out_of_step(quorum: EmbeddedQuorum, clone: Node) -> None:

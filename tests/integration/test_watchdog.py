@@ -182,8 +182,8 @@ def test_a_device_that_cannot_be_stopped_outlives_a_change_of_the_quorum(servers
         machine.device.say("nowayout")
         node = leading(machine).node
         machine.device.spare()
-        text = node.config.read_text()
-        node.config.write_text(text.replace("generation = 1", "generation = 2"))
+        old = node.settings
+        node.configure(Settings(old.urls, f"{LEASE_S + 1}s", more=old.more, generation=2, previous=old))
         node.signal(signal.SIGHUP)
         until(lambda: node.log().count("agent starts") == 2, "it has taken its own place")
         told = "cannot be stopped (nowayout): it is kept alive"
