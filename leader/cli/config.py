@@ -1,6 +1,5 @@
 """`leader config`: check, show or write the configuration."""
 
-import asyncio
 import contextlib
 import os
 import pwd
@@ -10,7 +9,6 @@ from typing import Annotated
 
 import typer
 
-from leader.agent.reload_check import check_reload
 from leader.config.keys import VARIABLES
 from leader.config.load import configuration_path, load
 from leader.config.model import Config
@@ -100,7 +98,11 @@ def _check_against_agent(config: Config) -> None:
         running = fetch_running_quorum()
     except (AgentUnreachable, ConfigurationError):
         return
-    if running is not None and is_agents_file(running, config):
+    if running and is_agents_file(running, config) and running.configuration != config.configuration():
+        import asyncio  # noqa: PLC0415 - slow to import, and most reloads leave [quorum] alone
+
+        from leader.agent.reload_check import check_reload  # noqa: PLC0415 - likewise
+
         asyncio.run(check_reload(running, config))
 
 

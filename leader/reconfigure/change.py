@@ -78,9 +78,10 @@ class QuorumChange:
         self._announce_plan(machines)
         if not is_committed:
             self._run_joint_step(machines, state)
-        self._progress.announce(
-            f"Step 2 of 2 (generation {plan.new.generation}): using the new settings alone"
-        )
+        if plan.has_joint_step:
+            self._progress.announce(f"Step 2 of 2 (generation {plan.new.generation}): using the new settings")
+        else:
+            self._progress.announce(f"Bringing all nodes to generation {plan.new.generation}")
         self._finish(plan.new, machines)
 
     def abort(self, forget: Sequence[str]) -> None:
@@ -255,7 +256,7 @@ class QuorumChange:
             if not (reasons := blockers()):
                 return
             if is_last_attempt:
-                raise Refused(f"gave up after {format_duration(timeout_ms)}: {reasons[0]}")
+                raise Refused(f"gave up after {format_duration(timeout_ms)} (run this again to continue): {reasons[0]}")
             self._progress.show_wait(reasons[0])
             sleep(POLL_INTERVAL_S)
 
