@@ -11,13 +11,21 @@ from typing import Any
 from leader import clock
 from leader.instances.wire import require_name, require_string
 from leader.protocol.gap import MAX_GAP_MS, MAX_OUTPUT_BYTES
-from leader.protocol.job_history import MAX_JOB_HISTORIES, SKIP_STATES, HistoryRun, JobHistory
+from leader.protocol.job_history import (
+    MAX_JOB_HISTORIES,
+    MAX_RUNNING_RUNS,
+    SKIP_STATES,
+    HistoryRun,
+    JobHistory,
+)
 from leader.protocol.job_status import MAX_REASON_CHARS, JobDisable
 from leader.protocol.records import RecordSchema
-from leader.protocol.runs import MAX_JOBS, JobKey, RunState
+from leader.protocol.runs import MAX_JOBS, MAX_STORED_RUNS, JobKey, RunState
 from leader.sanitize import printable
 
 _STATES = {state: state for state in (*RunState, *SKIP_STATES)}
+_MAX_RUNS = MAX_RUNNING_RUNS + 3 * MAX_STORED_RUNS
+"""More than a trimmed history has, and few enough to fit into a record when written again."""
 _MAX_NUMBER, _MAX_EXIT_CODE = 2**63, 255
 
 
@@ -66,6 +74,8 @@ def _encode_history(history: JobHistory) -> object:
 
 def _decode_history(values: list[Any]) -> JobHistory:
     job, election, runs, *totals = values
+    if len(runs) > _MAX_RUNS:
+        raise ValueError("too many runs")
     key = require_name(job), require_name(election)
     return JobHistory(key, tuple(map(_decode_run, runs)), *map(_number, totals))
 

@@ -137,8 +137,8 @@ class JobService:
     ) -> str:
         """Skip the jobs' scheduled runs on all nodes."""
         _require_once(jobs, "be disabled")
-        self._require_current_nodes("would still run a disabled job")
         await self._sync()
+        self._require_current_nodes("would still run a disabled job")
         now_ms = clock.wall_ms()
         disable = JobDisable(now_ms, now_ms + for_ms if for_ms else None, reason, _user(peer), self._node)
         for job in jobs:
@@ -165,8 +165,8 @@ class JobService:
 
     async def start_manual_run(self, request: ClaimRequest) -> RunRecord:
         """Record a manual run and return it, or return the run that it would overlap."""
-        self._require_current_nodes("cannot see a manual run")
         await self._sync()
+        self._require_current_nodes("cannot see a manual run")
         run = self._context.jobs.start_manual_run(request)
         self.history.write_due()
         await self._records.wait_replicated(WRITE_TIMEOUT_S)

@@ -202,7 +202,8 @@ class SharedRecordStore:
             replica.needs_sync, replica.is_syncing = False, True
             stamps = await replica.instance.read_record_stamps(self._timeout_ns)
             replica.is_syncing = False
-            for path in stamps.keys() | {record.path for record in self._records()}:
+            # Sorting puts the few disabled jobs, which claims need, before histories and output.
+            for path in sorted(stamps.keys() | {record.path for record in self._records()}):
                 if self._table_of(path) is not None:  # other tables belong to a newer release
                     self._reconcile(replica, path, stamps.get(path, ""))
 

@@ -1,0 +1,46 @@
+"""Calls of a real agent's job routes, without the cost of a process per job."""
+
+import json
+from typing import Any
+
+from leader.api.claims import ClaimAttempt, Headers, OnceCall, OnceRun, claim_tick, report_end
+from leader.api.transport import send_request
+from leader.clock import SECOND_NS, now_ns
+from tests.support.node import Node
+
+
+def request(node: Node, path: str, body: dict[str, object] | None = None) -> tuple[int, Any]:
+    """Send a GET, or a POST if there is a body; return the status and the document."""
+    data = None if body is None else json.dumps(body).encode()
+    status, content = send_request(str(node.socket), path, now_ns() + 20 * SECOND_NS, data)
+    return status, json.loads(content)
+
+
+def operate(node: Node, job: str, action: str, **body: object) -> Any:
+    """Disable, enable or clear a job, or read its output, and expect success."""
+    status, document = request(node, f"/v1/jobs/{job}/{action}", body)
+    assert status == 200, document
+    return document
+
+
+def status_of(node: Node, job: str) -> dict[str, Any]:
+    """Return a job's status, which is empty if the job is unknown."""
+    return request(node, f"/v1/job-status/{job}")[1].get("jobs", [{}])[0]
+
+
+def claim(
+    node: Node, job: str, *, gap_ms: int = 0, manual: bool = False, overlap: str = "allow"
+) -> tuple[Headers, OnceRun]:
+    """Claim a run; return the response and the run to report on."""
+    call = OnceCall(str(node.socket), job, "default", manual=manual)
+    response = claim_tick(ClaimAttempt(call, {"overlap": overlap}, gap_ms, None))
+    return response, OnceRun(call, int(response.get("leader-term", 0)))
+
+
+def run_job(node: Node, job: str, code: int = 0, output: bytes | None = None, **options: Any) -> str:
+    """Claim a run and, if it is granted, report this result. Return the decision."""
+    response, run = claim(node, job, **options)
+    if response["leader-claim"] == "yours":
+        run.output = output
+        report_end(run, "failed" if code else "done", code)
+    return response["leader-claim"]
