@@ -21,8 +21,8 @@ GRACE_NS = 9000 * NS_PER_MS
 MIN_READY_MS = 30_000
 SILENT_HANDOVER_INTERVAL_NS = 600_000 * NS_PER_MS
 """Silence is indirect evidence, and its cause may be the same on every node."""
-RANK_HOLD_NS = 60_000 * NS_PER_MS
-"""How long a node still ranks last without a better node, whose cron or agent may only be restarting."""
+RANK_HOLD_NS = 30_000 * NS_PER_MS
+"""How long a node still ranks last without evidence, as during a rescan or a restart of either node."""
 
 
 @dataclass(slots=True)
@@ -34,6 +34,7 @@ class CronHandoverMemory:
     silent_term: int = 0
     """The last term that any node gave up because its cron was silent."""
     silent_limit_until: Instant = 0
+    ranks_last_until: Instant = 0
 
 
 class CronPolicy:
@@ -49,7 +50,6 @@ class CronPolicy:
         """The first fault since the node was last ready. A rescan, which is unknown, does not reset it."""
         self._candidates: tuple[CandidateNode, ...] = ()
         self._ready: list[CandidateNode] = []
-        self._better_node_at: Instant | None = None
         self._chosen_at: Instant | None = None
         self._own_silent_term = 0
 
@@ -63,7 +63,8 @@ class CronPolicy:
         if term and self._chosen_at is not None and now - self._chosen_at < self._lease_ns + GRACE_NS:
             self.memory.pinned_term, self._chosen_at = term, None
         if observed.state is CronState.READY:
-            self.memory.pinned_term, self._fault_since = 0, None
+            self.memory.pinned_term = self.memory.ranks_last_until = 0
+            self._fault_since = None
         self._update_rank(now)
 
     def update_candidates(self, candidates: tuple[CandidateNode, ...], now: Instant) -> None:
@@ -84,15 +85,14 @@ class CronPolicy:
 
     def ranks_last(self, now: Instant) -> bool:
         """Return whether this node is not cron-ready, while another candidate is or may be."""
-        seen_at = self._better_node_at
-        hold_ns = max(RANK_HOLD_NS, 2 * self._lease_ns)
-        return self._observed.state.is_fault and seen_at is not None and now - seen_at < hold_ns
+        return now < self.memory.ranks_last_until
 
     def _update_rank(self, now: Instant) -> None:
-        if self._has_fault() and any(
-            is_live(other, now, self._lease_ns) and self._is_better(other.cron) for other in self._candidates
-        ):
-            self._better_node_at = now
+        hold_ns = max(RANK_HOLD_NS, self._lease_ns)
+        if self.ranks_last(now + hold_ns) or not self._has_fault():
+            return
+        if any(is_live(c, now, self._lease_ns) and self._is_better(c.cron) for c in self._candidates):
+            self.memory.ranks_last_until = now + 2 * hold_ns  # renewed halfway, as each change is saved
 
     def _is_better(self, other: CronReport | None) -> bool:
         """Return whether another node is more likely to start the jobs. A silent cron may have recovered."""

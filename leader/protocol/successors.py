@@ -237,7 +237,8 @@ class PreemptionPolicy:
         """Return the node to hand over to now, if any, given the candidates of the last update."""
         if not self._streaks or now - led_since < self.current_delay_ns:
             return None
-        return self.best_stable(candidates, now)
+        # An older registration of the previous leader does not yet show why that node handed over.
+        return self.best_stable((c for c in candidates if c.seen_at >= led_since), now)
 
     def best_stable(self, candidates: Iterable[CandidateNode], now: Instant) -> str | None:
         """Return the best of the nodes that have been eligible for the whole delay, if any."""

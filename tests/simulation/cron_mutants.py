@@ -52,7 +52,7 @@ CRON_MUTANTS = (
         "other.cron.silent_term > self.memory.silent_term",
     ),
     _mutant("no grace for cron", "cron restart", POLICY, "GRACE_NS = 9000", "GRACE_NS = 1000"),
-    _mutant("a new cron takes over", "late successor", POLICY, "= 30_000", "= 1000"),
+    _mutant("a new cron takes over", "late successor", POLICY, "READY_MS = 30_000", "READY_MS = 1000"),
     _mutant(
         "an unknown cron takes over",
         "unknown successor",

@@ -7,7 +7,7 @@ from leader.protocol.calls import LeaseHolder
 from leader.protocol.cron_policy import CronPolicy
 from leader.protocol.cron_readiness import CronReport, CronState, describe_cron_faults, mentions_cron_fault
 from leader.protocol.events import CandidateNode, CronObserved
-from leader.protocol.successors import SuccessorSelector
+from leader.protocol.successors import PreemptionPolicy, SuccessorSelector
 
 LEASE_NS = 10 * SECOND_NS
 READY, LAST = CronReport(CronState.READY), CronReport(CronState.NO_LINES, ranks_last=True)
@@ -90,6 +90,21 @@ def test_a_node_stays_last_while_the_only_crontab_is_replaced(policy: CronPolicy
     handover_s(policy, CronState.NO_LINES, range(1))
     handover_s(policy, CronState.NO_LINES, range(1, 10), CronReport(CronState.NO_LINES))
     assert policy.ranks_last(10 * SECOND_NS)
+
+
+def test_a_restarted_node_stays_last_until_its_first_scan(policy: CronPolicy) -> None:
+    """If its state remains unknown, it ranks as ready after a minute."""
+    handover_s(policy, CronState.NO_LINES, range(1))
+    restarted = CronPolicy("default", LEASE_NS)
+    restarted.memory = policy.memory
+    assert [restarted.ranks_last(s * SECOND_NS) for s in (29, 60)] == [True, False]
+
+
+def test_preemption_waits_for_a_new_registration_of_the_previous_leader() -> None:
+    """The old one still says that its cron is ready."""
+    preemption, previous = PreemptionPolicy("default", 50, 1000, LEASE_NS), [candidate("a", READY, 0)]
+    preemption.update_candidates(previous, 0)
+    assert preemption.choose(previous, SECOND_NS, 5 * SECOND_NS) is None
 
 
 def test_a_restarted_ready_node_is_a_better_successor_than_one_without_jobs() -> None:
