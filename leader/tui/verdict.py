@@ -1,0 +1,52 @@
+"""The verdict on a list of problems, as `leader health`, `top` and the page show it."""
+
+from enum import IntEnum
+
+from leader.protocol.problems import CRITICAL, MAX_LISTED_NAMES, Problem, ProblemReport
+from leader.protocol.snapshot import AgentView
+from leader.sanitize import printable
+from leader.tui.formatting import format_age
+
+
+class NagiosState(IntEnum):
+    """The severity of a check result; the value is the exit code."""
+
+    OK = 0
+    WARNING = 1
+    CRITICAL = 2
+    UNKNOWN = 3
+
+
+def verdict(view: AgentView, report: ProblemReport) -> tuple[NagiosState, list[str]]:
+    """Return the worst severity, and sentences: a few problems of each kind, or else the leaders."""
+    if not report.problems:
+        return NagiosState.OK, _healthy_summary(view)
+    by_kind: dict[str, list[Problem]] = {}
+    for problem in report.problems:
+        by_kind.setdefault(problem.key[0], []).append(problem)
+    sentences = []
+    for problems in by_kind.values():
+        sentences += [describe_problem(problem, report.now_ms) for problem in problems[:MAX_LISTED_NAMES]]
+        if len(problems) > MAX_LISTED_NAMES:
+            sentences.append(f"{len(problems) - MAX_LISTED_NAMES} more of this kind")
+    return max(map(severity_of, report.problems)), list(dict.fromkeys(sentences))
+
+
+def severity_of(problem: Problem) -> NagiosState:
+    """Return a problem's severity. An unknown one is a warning."""
+    return NagiosState.CRITICAL if problem.severity == CRITICAL else NagiosState.WARNING
+
+
+def describe_problem(problem: Problem, now_ms: int) -> str:
+    """Describe a problem in one printable line, with its age and crontab line."""
+    age = f", {format_age(max(0, now_ms - problem.at_ms))}" if problem.at_ms else ""
+    location = f" ({problem.location})" if problem.location else ""
+    return printable(f"{'job ' if problem.job else ''}{problem.message}{age}{location}")
+
+
+def _healthy_summary(view: AgentView) -> list[str]:
+    led = [
+        f"{e.election}: {'this node' if e.leader == view.node else e.leader} leads" for e in view.elections
+    ]
+    more = [f"{len(led) - MAX_LISTED_NAMES} more elections"] if len(led) > MAX_LISTED_NAMES else []
+    return list(map(printable, [*led[:MAX_LISTED_NAMES], *more, view.verdict]))
