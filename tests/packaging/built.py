@@ -1,4 +1,4 @@
-"""Packages of this project as it stands, or others that are to be tested instead."""
+"""Builds packages from the working tree, or finds prebuilt ones."""
 
 import os
 import subprocess

@@ -1,4 +1,4 @@
-"""What a Dockerfile and a compose file say, carried out by hand, for no container engine is at hand.
+"""Runs the Dockerfile and the compose file without a container engine.
 
 The steps of the Dockerfile run on a machine of the tests, whose Python stands for that of the image it begins
 with; each service becomes a unit of systemd with the same user, environment, volumes and restrictions.
@@ -35,7 +35,7 @@ ExecStart=/usr/bin/{command} --bind {address}
 
 @dataclass
 class Image:
-    """What the last stage of the Dockerfile leaves behind."""
+    """The settings of the Dockerfile's last stage."""
 
     user: str = "root"
     environment: dict[str, str] = field(default_factory=dict)
@@ -62,12 +62,12 @@ def build(booted: Machine) -> Image:
     booted.do("mkdir -p /usr/local/bin; ln -sf /usr/bin/python3 /usr/local/bin/python")
     image = Image()
     for step, rest in instructions():
-        carry_out(booted, image, step, rest)
+        run_step(booted, image, step, rest)
     return image
 
 
 def copy_context(booted: Machine) -> None:
-    """Copy what is sent to the engine: all that the file beside the Dockerfile lets through."""
+    """Copy the build context, as selected by the ignore file."""
     for line in (FOLDER / "Dockerfile.dockerignore").read_text().splitlines():
         if line.startswith("!"):
             source, target = PROJECT / line[1:], booted.shared / "context" / line[1:]
@@ -75,7 +75,7 @@ def copy_context(booted: Machine) -> None:
             (shutil.copytree if source.is_dir() else shutil.copy)(source, target)
 
 
-def carry_out(booted: Machine, image: Image, step: str, rest: str) -> None:
+def run_step(booted: Machine, image: Image, step: str, rest: str) -> None:
     """One step."""
     match step:
         case "RUN":
@@ -99,21 +99,21 @@ def carry_out(booted: Machine, image: Image, step: str, rest: str) -> None:
 def start(booted: Machine, image: Image) -> None:
     """Start all services of the compose file, and let their names be found."""
     services = composed()
-    for number, (name, told) in enumerate(services.items(), start=1):
-        if "build" in told:
-            booted.write(unit(name), node_unit(booted, image, told))
+    for number, (name, service) in enumerate(services.items(), start=1):
+        if "build" in service:
+            booted.write(unit(name), node_unit(booted, image, service))
         else:
-            words = " ".join(word or "''" for word in told["command"])
+            words = " ".join(word or "''" for word in service["command"])
             booted.do(f"echo 127.0.0.{number} {name} >> /etc/hosts")
             booted.write(unit(name), INSTANCE.format(command=words, address=f"127.0.0.{number}"))
     booted.do(f"systemctl daemon-reload; systemctl start {' '.join(services)}")
 
 
-def node_unit(booted: Machine, image: Image, told: dict[str, Any]) -> str:
+def node_unit(booted: Machine, image: Image, service: dict[str, Any]) -> str:
     """The unit of a service that runs the image; its volumes are made."""
-    environment = {**image.environment, **told["environment"]}
+    environment = {**image.environment, **service["environment"]}
     environment["PATH"] = environment["PATH"].replace("$PATH", "/usr/bin:/bin")
-    places = [volume.split(":") for volume in told["volumes"]]
+    places = [volume.split(":") for volume in service["volumes"]]
     for kept, _ in places:
         booted.do(f"install --directory --owner={image.user} /volumes/{kept}")
     return NODE.format(

@@ -29,7 +29,7 @@ COMPLETIONS = {
 
 @pytest.fixture(scope="module")
 def upgrade(deb: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The package of a later version, which tells its version as the real one would."""
+    """The same package with a higher version number."""
     folder = tmp_path_factory.mktemp("next")
     tree = folder / "tree"
     subprocess.run(["dpkg-deb", "--raw-extract", str(deb), str(tree)], check=True)
@@ -48,14 +48,14 @@ def upgrade(deb: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture
 def fresh(deb: Path, upgrade: Path) -> Iterator[Machine]:
-    """A machine with the package, and the next version at hand."""
+    """A machine with the package, and the next version in its shared directory."""
     with installed(deb) as booted:
         shutil.copy(upgrade, booted.shared / "next.deb")
         yield booted
 
 
 def files_of(booted: Machine) -> list[str]:
-    """What is left of the package, in the places of its files."""
+    """Return the package's paths that still exist."""
     places = "/etc/leader /var/lib/leader /run/leader /usr/lib/leader /usr/bin/leader /usr/share/doc/leader"
     units = "/etc/systemd/system/multi-user.target.wants/leader.service /lib/systemd/system/leader.service"
     return booted.do(f"for f in {places} {units}; do test ! -e $f -a ! -L $f || echo $f; done").split()
@@ -95,9 +95,9 @@ def test_upgrade_with_a_broken_configuration_leaves_the_old_agent_leading(fresh:
     lead(fresh)
     before = term(fresh)
     fresh.do(f"echo nonsense = 1 >> {FILE}")
-    told = fresh.run(f"dpkg --install {SHARED}/next.deb")
-    assert told.code == 0
-    assert "then: systemctl reload leader" in told.complaint
+    result = fresh.run(f"dpkg --install {SHARED}/next.deb")
+    assert result.code == 0
+    assert "then: systemctl reload leader" in result.complaint
     assert term(fresh) == before
     fresh.do(f"sed -i '/nonsense/d' {FILE}; systemctl reload leader")
     until(lambda: f"version={NEXT}" in fresh.log("leader"), "the new version runs")
@@ -106,7 +106,7 @@ def test_upgrade_with_a_broken_configuration_leaves_the_old_agent_leading(fresh:
 
 @pytest.mark.slow
 def test_package_copes_without_systemd(fresh: Machine) -> None:
-    """An agent that something else runs is told to take the new version, and stopped at removal."""
+    """An agent under another supervisor is reloaded on upgrade and stopped on removal."""
     lead(fresh)
     fresh.do("systemctl stop leader; mv /run/systemd/system /run/systemd/away")
     places = "LEADER_RUNTIME_DIR=/run/leader LEADER_STATE_DIR=/var/lib/leader"
@@ -130,8 +130,8 @@ def rebuilt(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.mark.slow
 @pytest.mark.xdist_group("packages-rebuilt")
-def test_one_source_makes_one_package(deb: Path, rebuilt: Path) -> None:
-    """Built twice, it is the same to the byte, however it is packed."""
+def test_build_is_reproducible(deb: Path, rebuilt: Path) -> None:
+    """Two builds have identical contents, regardless of compression."""
     for part in ("--ctrl-tarfile", "--fsys-tarfile"):
         first, second = (
             subprocess.run(["dpkg-deb", part, str(package)], check=True, capture_output=True).stdout
@@ -144,14 +144,14 @@ def test_one_source_makes_one_package(deb: Path, rebuilt: Path) -> None:
 @pytest.mark.xdist_group("packages-rebuilt")
 @pytest.mark.needs("lintian")
 def test_lintian_finds_no_error(rebuilt: Path) -> None:
-    """Beside those that the package itself says why it has them."""
+    """Apart from those explained in lintian-overrides."""
     command = ["lintian", "--fail-on", "error", "--allow-root", str(rebuilt)]
     checked = subprocess.run(command, capture_output=True, text=True, timeout=240, check=False)
     assert checked.returncode == 0, checked.stdout + checked.stderr
 
 
 @pytest.mark.xdist_group("packages-deb")
-def test_environment_is_of_one_python_and_leaves_the_systems_alone(node: Machine) -> None:
+def test_environment_is_isolated_and_tied_to_one_python(node: Machine) -> None:
     """The package depends on that version; a crontab's PYTHONPATH does not reach the command."""
     depends = node.do("dpkg-query --show --showformat '${Depends}' leader")
     python = node.do("python3 -c 'import sys; print(\"%d.%d\" % sys.version_info[:2])'")
@@ -164,7 +164,7 @@ def test_environment_is_of_one_python_and_leaves_the_systems_alone(node: Machine
 
 @pytest.mark.xdist_group("packages-deb")
 @pytest.mark.needs("man", "zsh", "fish")
-def test_pages_and_completions_are_found_by_those_who_look_for_them(node: Machine) -> None:
+def test_pages_and_completions_are_found(node: Machine) -> None:
     """A page for each command and for the file, with a description; each shell's file in its folder."""
     names = ["leader", *(f"leader-{name}" for name in COMMANDS)]
     node.do(f"man --where {' '.join(names)} leader.toml")
@@ -178,10 +178,7 @@ def test_pages_and_completions_are_found_by_those_who_look_for_them(node: Machin
 
 
 @pytest.mark.xdist_group("packages-deb")
-def test_command_compiles_nothing_anew(node: Machine) -> None:
-    """All modules come compiled: root's Python, which would keep what it compiles, has nothing to keep.
-
-    A user could keep nothing, and so would wait each time.
-    """
+def test_shipped_bytecode_is_valid(node: Machine) -> None:
+    """Running as root rewrites no bytecode. Other users cannot write it, and would compile on every call."""
     node.do("/usr/lib/leader/bin/python -c 'import leader.cli.main, leader.agent.agent'; leader --version")
     assert node.do("find /usr/lib/leader -newer /var/lib/dpkg/info/leader.list") == ""

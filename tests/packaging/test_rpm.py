@@ -1,4 +1,4 @@
-"""The RPM, as far as `rpm` itself can tell on a machine of another distribution: no RPM system is at hand."""
+"""The RPM, tested with `rpm` on Debian because no RPM distribution is available."""
 
 import subprocess
 from pathlib import Path
@@ -16,14 +16,14 @@ pytestmark = [
 ]
 
 
-def query(rpm: Path, *what: str) -> str:
-    """What `rpm` says of the package."""
-    command = ["rpm", "--query", "--package", *what, str(rpm)]
+def query(rpm: Path, *options: str) -> str:
+    """Query the package file."""
+    command = ["rpm", "--query", "--package", *options, str(rpm)]
     return subprocess.run(command, capture_output=True, text=True, check=True).stdout
 
 
-def test_rpm_is_whole_and_says_what_it_needs(rpm: Path) -> None:
-    """Its digests are right, and it wants the very Python that its environment is of."""
+def test_rpm_has_valid_digests_and_dependencies(rpm: Path) -> None:
+    """It requires the Python version that it was built for."""
     subprocess.run(["rpm", "--checksig", "--nosignature", str(rpm)], check=True, capture_output=True)
     python = subprocess.run(
         ["/usr/bin/python3", "-c", "import sys; print('%d.%d' % sys.version_info[:2])"],
@@ -49,7 +49,7 @@ def test_rpm_is_installed_upgraded_while_leading_and_erased(rpm: Path) -> None:
         lead(booted)
         before = term(booted)
         booted.do(f"rpm --upgrade --force --nodeps {SHARED}/leader.rpm")
-        until(lambda: booted.log("leader").count("agent starts") == 2, "it takes its own place")
+        until(lambda: booted.log("leader").count("agent starts") == 2, "the agent reloads")
         until(lambda: booted.says("leader is-leader"), "it answers")
         assert term(booted) == before
         booted.do("rpm --erase leader")
