@@ -15,6 +15,7 @@ from dataclasses import replace
 
 from leader.clock import SECOND_MS
 from leader.config import rules
+from leader.config.jobs_tables import merge_jobs_tables
 from leader.config.keys import VARIABLES
 from leader.config.model import (
     ApiConfig,
@@ -170,7 +171,7 @@ def configuration_path(path: str | None, environ: Mapping[str, str]) -> str:
 def _read_file(path: str) -> dict[str, object]:
     text = _read_text(path)
     try:
-        return tomllib.loads(text)
+        return tomllib.loads(merge_jobs_tables(text))
     except tomllib.TOMLDecodeError as error:
         raise ConfigurationError(f"{path} is not TOML: {_syntax_error(error, text)}") from None
     except RecursionError:

@@ -15,6 +15,7 @@ from leader.config.quorum import MIN_LEASE_MS
 from leader.doctor import DoctorFinding, FindingSeverity
 from leader.durations import format_duration
 from leader.instances.error_replies import RedisProblemKind
+from leader.instances.executable import MIN_VERSION
 from leader.instances.probe import RedisProbeResult
 from leader.protocol.calls import QuorumConfiguration
 from leader.protocol.events import NS_PER_MS
@@ -63,7 +64,6 @@ def _skewed(code: str, subject: str, ahead_ms: int, reference: str) -> DoctorFin
 TIMEOUTS_PER_LEASE = 10
 """The request timeout is a tenth of the lease; a new connection or two heartbeats must fit into it."""
 NEAR_LIMIT_RATIO = 0.9
-MIN_VERSION = (6, 2)
 DAY_MS = 24 * 60 * 60 * 1000
 CERTIFICATE_DAYS = 14
 

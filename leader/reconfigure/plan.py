@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from leader.config.address import RedisAddress, hide_password, parse_address
+from leader.config.jobs_tables import merge_jobs_tables
 from leader.config.load import from_document
 from leader.config.model import Config, InstanceConfig
 from leader.config.quorum import LEASE
@@ -42,7 +43,10 @@ class ConfigFile:
             ConfigurationError: the result is invalid.
         """
         text = write_step(self.text, step)
-        return ConfigFile(text, from_document(tomllib.loads(text), source or self.config.source, os.environ))
+        return ConfigFile(
+            text,
+            from_document(tomllib.loads(merge_jobs_tables(text)), source or self.config.source, os.environ),
+        )
 
 
 @dataclass(frozen=True, slots=True)

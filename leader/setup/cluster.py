@@ -6,6 +6,7 @@ from collections.abc import Callable, Sequence
 import tomlkit
 
 from leader.config.address import parse_address
+from leader.config.jobs_tables import merge_jobs_tables
 from leader.config.load import from_document, load
 from leader.config.model import Config, InstanceConfig
 from leader.errors import ConfigurationError, Refused, UsageError
@@ -44,7 +45,7 @@ def shared_files() -> files.SetupFiles:
     if missing := named - set(existing):
         raise Refused(f"a join token cannot include {min(missing)}: copy that and {files.FOLDER} by hand")
     shared = dict(existing[path] for path in sorted(named))
-    document = tomlkit.parse(shared[files.CONFIGURATION])
+    document = tomlkit.parse(merge_jobs_tables(shared[files.CONFIGURATION]))
     document.pop("node", None)
     return shared | {files.CONFIGURATION: tomlkit.dumps(document)}
 

@@ -2,6 +2,7 @@
 
 import tomlkit
 
+from leader.config.jobs_tables import merge_jobs_tables
 from leader.config.model import Config
 from leader.errors import Refused
 from leader.setup import files
@@ -60,6 +61,6 @@ def _check_same_cluster(own: Config, offered: Config, token: files.SetupFiles, *
 
 
 def _with_observer(text: str) -> str:
-    document = tomlkit.parse(text)
+    document = tomlkit.parse(merge_jobs_tables(text))
     document.setdefault("node", {})["observer"] = True
     return tomlkit.dumps(document)

@@ -10,6 +10,8 @@ from typing import Any
 import tomlkit
 from tomlkit.items import Comment, Table
 
+from leader.config.jobs_tables import merge_jobs_tables
+
 STEP_KEYS = ("instances", "lease", "generation", "previous")
 
 QuorumStep = Mapping[str, Any]
@@ -18,7 +20,7 @@ QuorumStep = Mapping[str, Any]
 
 def read_step(text: str) -> QuorumStep:
     """Extract the step from a valid configuration file."""
-    quorum = tomllib.loads(text).get("quorum", {})
+    quorum = tomllib.loads(merge_jobs_tables(text)).get("quorum", {})
     return {key: quorum[key] for key in STEP_KEYS if key in quorum}
 
 
@@ -32,7 +34,7 @@ def write_step(text: str, step: QuorumStep) -> str:
 
 def _replace_key(text: str, key: str, value: object) -> str:
     """Set a key of [quorum], or remove it if `value` is None."""
-    document = tomlkit.parse(text)
+    document = tomlkit.parse(merge_jobs_tables(text))
     quorum = document.setdefault("quorum", {})
     old = quorum.get(key)
     if isinstance(old, list) and isinstance(value, list):

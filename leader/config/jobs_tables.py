@@ -1,0 +1,35 @@
+"""Support for a file with several [jobs] tables, which TOML itself forbids.
+
+`leader setup` writes a [jobs] table. Provisioning scripts written for version 0.1, where it did not, append
+their own.
+"""
+
+import re
+import tomllib
+
+_TABLE_START = re.compile(r"^(?=[ \t]*\[[\w.\"-]+\][ \t]*(?:#|$))", re.MULTILINE)
+_JOBS_HEADER = re.compile(r"[ \t]*\[jobs\][ \t]*\n?")
+
+
+def merge_jobs_tables(text: str) -> str:
+    """Move the keys and comments of later [jobs] tables into the first.
+
+    A file with any other TOML error is returned unchanged, so that error messages name the right line.
+    """
+    tables = _TABLE_START.split(text if text.endswith("\n") else text + "\n")
+    jobs = [index for index, table in enumerate(tables) if _JOBS_HEADER.match(table)]
+    if len(jobs) <= 1 or not all(map(_is_toml, tables)):  # a header may be part of a multi-line string
+        return text
+    for index in jobs[1:]:
+        tables[jobs[0]] += _JOBS_HEADER.sub("", tables[index], count=1)
+        tables[index] = ""
+    merged = "".join(tables)
+    return merged if _is_toml(merged) else text
+
+
+def _is_toml(text: str) -> bool:
+    try:
+        tomllib.loads(text)
+    except (tomllib.TOMLDecodeError, RecursionError):
+        return False
+    return True
