@@ -137,6 +137,7 @@ class LeaderlessPeriodTracker:
 
     def on_released_at_start(self, term: int, node: str, at_ms: int) -> None:
         """Note a release from before this agent started. Its time is unknown, so assume the latest."""
+        self.on_end(term, at_ms)
         if self.last is not None and term > self.last.term and node != self._node:
             self._advance(LastKnownLeader(term, node, at_ms, has_ended=True))
 

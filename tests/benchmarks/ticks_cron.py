@@ -7,10 +7,10 @@ staggered. The faults of one kind are spread evenly over their period.
 import shutil
 import signal
 import sys
-import time
+import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import AbstractContextManager, ExitStack, contextmanager
 from dataclasses import dataclass
 from functools import partial
 from itertools import permutations
@@ -26,7 +26,9 @@ CRONTAB = """\
 * * * * * root {redis_cli} -s {socket} SET cron:job 1 NX PX 30000 | grep -q OK && record set-nx
 """
 SKEWS_S = list(permutations((-1, 0, 1)))
-REPAIR_AT_S = 24
+STARTING = threading.Semaphore(3)
+"""Limits the load, most of which is the start of the agents."""
+REPAIR_AT_S = 28
 """When a fault ends, in seconds after the minute."""
 
 
@@ -105,25 +107,30 @@ def measure(clusters: int, faults: tuple[CronFault, ...] = FAULTS) -> list[Outco
 
 
 def _run_cluster(faults: tuple[CronFault, ...], clusters: int, index: int) -> list[Outcome]:
-    time.sleep(index * MINUTE_S / clusters)
-    with cron_cluster(lease="10s") as cluster:
-        socket = cluster.settings.urls[0].removeprefix("unix://").partition("?")[0]
-        for node in cluster.nodes.values():
-            node.write_crontab(CRONTAB.format(redis_cli=shutil.which("redis-cli"), socket=socket))
-        cluster.start(45, dict(zip(cluster.nodes, SKEWS_S[index % len(SKEWS_S)], strict=True)))
-        trials = []
+    with ExitStack() as stack:
+        with STARTING:
+            cluster = stack.enter_context(cron_cluster(lease="10s"))
+            socket = cluster.settings.urls[0].removeprefix("unix://").partition("?")[0]
+            for node in cluster.nodes.values():
+                node.write_crontab(CRONTAB.format(redis_cli=shutil.which("redis-cli"), socket=socket))
+            skews_s = dict(zip(cluster.nodes, SKEWS_S[index % len(SKEWS_S)], strict=True))
+            cluster.start((index * MINUTE_S / clusters - cluster.time()) % MINUTE_S, skews_s)
+            for node in cluster.nodes.values():
+                node.tells("crontabs scanned")
+        outcomes = []
         for fault in faults:
             first_s, last_s = fault.period_s
             for number in range(fault.runs_per_cluster):
                 share = (number * clusters + index + 0.5) / (fault.runs_per_cluster * clusters)
                 offset_s = first_s + share * (last_s - first_s)
-                trials.append((fault, offset_s, _run_fault(cluster, fault, offset_s)))
-        outcomes = []
-        for fault, offset_s, minute in trials:
-            starts = {guard: sum(run.minute == minute for run in cluster.runs(guard)) for guard in GUARDS}
-            if set(starts.values()) != {1}:
-                print(f"{fault.name}, at {offset_s:+.1f} s: {starts}", file=sys.stderr)
-            outcomes.append((fault, starts))
+                try:
+                    minute = _run_fault(cluster, fault, offset_s)
+                except Exception as error:
+                    print(f"{fault.name}: {error!r}\n{cluster.logs()}", file=sys.stderr)
+                    raise
+                starts = {guard: sum(run.minute == minute for run in cluster.runs(guard)) for guard in GUARDS}
+                print(f"{fault.name}, at {offset_s:+.1f} s, skews {skews_s}: {starts}", file=sys.stderr)
+                outcomes.append((fault, starts))
         return outcomes
 
 
