@@ -15,7 +15,7 @@ from pathlib import Path, PurePath
 
 from leader.clock import MILLISECOND_NS
 from leader.cron.crontab_file import decode_crontab, load_crontab
-from leader.cron.dialects import DEBIAN
+from leader.cron.dialects import DEBIAN, CronDialect
 from leader.cron.host import MAX_CRONTAB_BYTES
 from leader.cron.inventory_lines import UnresolvedGuardError, inventory_lines
 from leader.cron.parser import CronHost, ParsedCrontab
@@ -71,7 +71,7 @@ class CrontabScanner:
         yield from self._list(CRON_D)
         spools = CRON_SPOOLS[:1] if self.host.cron.name == DEBIAN.name else CRON_SPOOLS
         for spool in {os.path.realpath(self._path(spool)): spool for spool in spools}.values():
-            yield from (name for name in self._list(spool) if self.host.is_user(_owner(name)))
+            yield from (name for name in self._list(spool) if self.host.is_user(spool_owner(name)))
 
     def _list(self, directory: str) -> list[str]:
         try:
@@ -119,12 +119,15 @@ class CrontabScanner:
         lines, unresolved, of_other_agents = self._resolve(crontab)
         if of_other_agents and not (lines or unresolved):
             return
-        if self._has_valid_name(crontab.name) and self._has_valid_permissions(crontab.name, status):
+        cron = self.host.cron
+        if has_valid_name(crontab.name, cron) and has_valid_permissions(
+            crontab.name, status, cron, self.root
+        ):
             malformed = sorted(set(_malformed_lines(crontab, content)))
             for code, numbers in ((ScanError.MALFORMED, malformed), (ScanError.UNRESOLVED, unresolved)):
                 for number in numbers[:1]:
                     self._add_error(code, crontab.name, number)
-            if not malformed or self.host.cron.ignored_on_error != DEBIAN.ignored_on_error:
+            if not malformed or cron.ignored_on_error != DEBIAN.ignored_on_error:
                 self._lines += [line for line in lines if line.number not in malformed]
             if self._is_privileged(crontab.name):
                 changed_ns = max(status.st_ctime_ns, self._path(crontab.name).lstat().st_ctime_ns)
@@ -151,34 +154,38 @@ class CrontabScanner:
                     unresolved.append(line.entry.number)
         return [line for line in lines if line.election in self.elections], unresolved, of_other_agents
 
-    def _has_valid_name(self, name: str) -> bool:
-        return bool(_owner(name) or self.host.cron.files.fullmatch(PurePath(name).name))
-
-    def _has_valid_permissions(self, name: str, status: os.stat_result) -> bool:
-        """Return whether cron accepts the file's owner and mode."""
-        cron, owners = self.host.cron, {0, self.root.stat().st_uid}
-        if user := _owner(name):
-            if cron.name == DEBIAN.name and stat.S_IMODE(status.st_mode) != SPOOL_MODE:
-                return False
-            if not cron.wraps_ranges:  # BusyBox accepts only root's files
-                owners.add(pwd.getpwnam(user).pw_uid)
-        return status.st_uid in owners and not status.st_mode & cron.forbidden_mode
-
     def _add_error(self, code: ScanError, name: str, number: int = 0) -> None:
-        if self._is_privileged(name) and self._has_valid_name(name):
+        if self._is_privileged(name) and has_valid_name(name, self.host.cron):
             self.errors.append(CrontabIssue(code, name, number))
 
     def _is_privileged(self, name: str) -> bool:
-        return not _owner(name) or self.host.may_claim(_owner(name))
+        return not spool_owner(name) or self.host.may_claim(spool_owner(name))
 
     def _path(self, name: str) -> Path:
         return self.root / name.lstrip("/")
 
 
-def _owner(name: str) -> str:
+def spool_owner(name: str) -> str:
     """Return the user of a per-user crontab, or "" for a system crontab."""
     directory, _, user = name.rpartition("/")
     return user if directory in CRON_SPOOLS else ""
+
+
+def has_valid_name(name: str, cron: CronDialect) -> bool:
+    """Return whether cron accepts the file's name."""
+    return bool(spool_owner(name) or cron.files.fullmatch(PurePath(name).name))
+
+
+def has_valid_permissions(name: str, status: os.stat_result, cron: CronDialect, root: Path) -> bool:
+    """Return whether cron accepts the owner and mode of a file below `root`."""
+    owners = {0, root.stat().st_uid}
+    if user := spool_owner(name):
+        if cron.name == DEBIAN.name and stat.S_IMODE(status.st_mode) != SPOOL_MODE:
+            return False
+        if not cron.wraps_ranges:  # BusyBox accepts only root's files
+            with contextlib.suppress(KeyError):
+                owners.add(pwd.getpwnam(user).pw_uid)
+    return status.st_uid in owners and not status.st_mode & cron.forbidden_mode
 
 
 def _malformed_lines(crontab: ParsedCrontab, content: bytes) -> Iterator[int]:

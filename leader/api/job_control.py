@@ -1,0 +1,119 @@
+"""Requests for the status and output of jobs, and for disabling, enabling and clearing them."""
+
+import json
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any, Literal, TypeVar
+
+from leader.api.queries import BaseClient
+from leader.api.transport import (
+    NOT_FOUND,
+    check_control_response,
+    parse_json_object,
+    send_request,
+    unreachable_error,
+)
+from leader.clock import SECOND_NS, now_ns
+from leader.errors import Refused, UsageError
+from leader.fastpath import quote
+from leader.protocol.job_status import (
+    JobDisable,
+    JobLineStatus,
+    JobOutputView,
+    JobRunStatus,
+    JobStatus,
+    JobStatusReport,
+)
+
+METHOD_NOT_ALLOWED = 405
+Model = TypeVar("Model")
+JobAction = Literal["disable", "enable", "clear"]
+FIELD_MODELS: dict[str, type] = {
+    "jobs": JobStatus,
+    "lines": JobLineStatus,
+    "disabled": JobDisable,
+    **dict.fromkeys(("failure", "running", "last_result", "run", "runs"), JobRunStatus),
+}
+"""The dataclass of each field that holds objects."""
+
+
+class UnknownJobError(UsageError):
+    """No job has the requested name; the message lists the closest matches."""
+
+
+class OutdatedAgentError(Refused):
+    """The running agent predates these routes."""
+
+
+@dataclass(frozen=True, slots=True)
+class JobChangeResult:
+    """The outcome of disabling, enabling or clearing a job."""
+
+    changed: bool
+    warning: str
+    jobs: tuple[JobStatus, ...]
+
+
+def fetch_job_status(client: BaseClient, job: str = "") -> JobStatusReport:
+    """Return all jobs, or the jobs with one name and their runs.
+
+    Raises:
+        LeaderError: the job is unknown, or the agent is unreachable or outdated.
+    """
+    return _request(client, JobStatusReport, f"/v1/job-status/{quote(job)}" if job else "/v1/job-status")
+
+
+def fetch_job_output(client: BaseClient, job: str, election: str | None = None) -> JobOutputView:
+    """Return the escaped output of a job's last failed run.
+
+    Raises:
+        LeaderError: as for `fetch_job_status`; Refused: there is no output, or the caller may not read it.
+    """
+    return _request(client, JobOutputView, f"/v1/jobs/{quote(job)}/logs", {"election": election})
+
+
+def change_job(
+    client: BaseClient,
+    action: JobAction,
+    job: str,
+    election: str | None = None,
+    *,
+    reason: str | None = None,
+    for_ms: int | None = None,
+) -> JobChangeResult:
+    """Disable, enable or clear a job, by default in all elections. The agent may need 5 s.
+
+    Raises:
+        LeaderError: as for `fetch_job_status`; Refused: the caller or the cluster cannot make the change.
+    """
+    body = {"election": election, "reason": reason, "for_ms": for_ms}
+    return _request(client, JobChangeResult, f"/v1/jobs/{quote(job)}/{action}", body)
+
+
+def _request(
+    client: BaseClient, model: type[Model], path: str, body: Mapping[str, object] | None = None
+) -> Model:
+    given = {name: value for name, value in (body or {}).items() if value is not None}
+    data = None if body is None else json.dumps(given).encode()
+    deadline_ns = now_ns() + int(client.timeout * SECOND_NS)
+    try:
+        status, response = send_request(client.socket_path, path, deadline_ns, data)
+        content = parse_json_object(response)
+        if status == NOT_FOUND and "matches" in content:
+            raise UnknownJobError(str(content["error"]))
+        if status in (NOT_FOUND, METHOD_NOT_ALLOWED):
+            raise OutdatedAgentError("the running agent is too old for this command: reload it")
+        result: Model = _decode(model, check_control_response(status, content, client.socket_path))
+    except (OSError, ValueError, TypeError, KeyError) as error:
+        raise unreachable_error(client.socket_path, error) from error
+    return result
+
+
+def _decode(model: Any, value: object) -> Any:  # noqa: ANN401 - any dataclass
+    """Convert lists to tuples and objects to `model`, ignoring the fields that a newer agent adds."""
+    if isinstance(value, list):
+        return tuple(_decode(model, item) for item in value) if model else tuple(value)
+    if model and isinstance(value, dict):
+        known = value.keys() & model.__dataclass_fields__.keys()
+        return model(**{name: _decode(FIELD_MODELS.get(name), value[name]) for name in known})
+    return value

@@ -1,0 +1,105 @@
+"""Read a job's lines from this machine's crontabs, with the caller's permissions.
+
+The agent supplies only a file name. It must be a crontab that cron would load, and the line is found by
+parsing that file again, so neither stale nor forged data in Redis can select a command.
+"""
+
+import contextlib
+import os
+import stat
+import subprocess
+from dataclasses import dataclass
+from pathlib import Path
+
+from leader.cron.crontab_file import decode_crontab, load_crontab
+from leader.cron.dialects import CronDialect
+from leader.cron.host import MAX_CRONTAB_BYTES, local_host
+from leader.cron.inventory_lines import UnresolvedGuardError, inventory_lines
+from leader.cron.parser import CrontabLine
+from leader.cron.scanner import has_valid_name, has_valid_permissions, spool_owner
+from leader.errors import Refused
+from leader.jobs.crontab_shell import current_user
+from leader.paths import CRON_D, SYSTEM_CRONTAB
+from leader.protocol.inventory import GuardedLine
+from leader.protocol.job_status import JobStatus
+from leader.protocol.schedule import TimeZone
+from leader.sanitize import printable
+
+CRONTAB_COMMAND = ("/usr/bin/crontab", "-l")
+CRONTAB_TIMEOUT_S = 10
+
+
+@dataclass(frozen=True)
+class LocalJobLine:
+    """A parsed crontab line, with the job's guard and the socket that it calls."""
+
+    line: CrontabLine
+    guard: GuardedLine
+    socket: str
+    cron: CronDialect
+
+
+def job_line_text(job: JobStatus, node: str) -> str:
+    """Return the job's first line on this node for display, or "" if there is none or it is unreadable."""
+    for file in dict.fromkeys(line.file for line in job.lines if node in line.nodes):
+        with contextlib.suppress(Refused):
+            for local in read_job_lines(file, job):
+                return printable(local.line.entry.line.strip().replace("\t", " "))
+    return ""
+
+
+def read_job_lines(file: str, job: JobStatus) -> list[LocalJobLine]:
+    """Return the lines of a crontab that call the job now.
+
+    Raises:
+        Refused: the file is unreadable, or cron would not load it.
+    """
+    host, found = local_host(), []
+    try:
+        crontab = load_crontab(file, decode_crontab(_read_crontab(file, host.cron)), host)
+        lines = crontab.guarded
+    except (OSError, ValueError, RecursionError, subprocess.SubprocessError) as error:
+        reason = error.strerror if isinstance(error, OSError) else error
+        raise Refused(f"the crontab {file} cannot be read: {reason}") from None
+    for line in lines:
+        with contextlib.suppress(UnresolvedGuardError, ValueError):
+            found += [
+                LocalJobLine(line, guard, socket, host.cron)
+                for socket, guard in inventory_lines(crontab, line, TimeZone())
+                if (guard.job, guard.election) == (job.job, job.election)
+            ]
+    return found
+
+
+def cron_root() -> Path:
+    """Return the directory below which crontabs are read."""
+    root = os.environ.get("LEADER_CRON_ROOT", "")
+    return Path("/" if root in ("", "none") else root)
+
+
+def _read_crontab(name: str, cron: CronDialect) -> bytes:
+    root, ignored = cron_root(), Refused(f"cron does not load {name}: see `leader doctor`")
+    is_crontab = name == SYSTEM_CRONTAB or name.rpartition("/")[0] == CRON_D or spool_owner(name)
+    if not is_crontab or not has_valid_name(name, cron):
+        raise ignored
+    try:
+        descriptor = os.open(root / name.lstrip("/"), os.O_RDONLY | os.O_NONBLOCK)
+    except PermissionError:
+        if spool_owner(name) != current_user() or root != Path("/"):
+            raise
+        # Users cannot enter the spool directory, even for their own crontab.
+        return subprocess.run(  # noqa: S603 - a fixed command
+            CRONTAB_COMMAND,
+            env={"CRONTAB_NOHEADER": "N"},  # Debian would omit three lines, which shifts the numbers
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            timeout=CRONTAB_TIMEOUT_S,
+            check=True,
+        ).stdout
+    with os.fdopen(descriptor, "rb") as file:
+        status = os.fstat(descriptor)
+        if not stat.S_ISREG(status.st_mode) or not has_valid_permissions(name, status, cron, root):
+            raise ignored
+        if status.st_size > MAX_CRONTAB_BYTES:
+            raise Refused(f"the crontab {name} is too large: split it")
+        return file.read()
