@@ -284,6 +284,7 @@ def test_a_job_that_is_to_stop_at_a_loss_does_so_before_the_next_leader(
     assert told.read_text() == "stopped\n"
     assert end(process)[0] == UNDECIDED
     assert state(cluster.others(leader)[0], job) in ("stopped", "running", "interrupted")
+    leader.wait()
 
 
 def test_a_job_that_runs_for_too_long_is_stopped(cluster: Cluster, job: str) -> None:
