@@ -1,0 +1,82 @@
+"""The stored formats of alerts, as tables of shared records. Decoders get untrusted data."""
+
+from dataclasses import asdict, replace
+from typing import Any
+
+from leader import clock
+from leader.agent.record_store import SharedRecordStore
+from leader.instances.wire import require_name
+from leader.protocol.alert_engine import AlertBaseline, AlertTables
+from leader.protocol.job_history import MAX_JOB_HISTORIES
+from leader.protocol.missed_runs import DueRun, ScheduleCheckpoint
+from leader.protocol.notification_policy import MAX_DELIVERIES, Alert, Delivery, Resolution
+from leader.protocol.problems import Problem
+from leader.protocol.records import RecordSchema
+
+MAX_FIELD_CHARS = 2000
+MAX_RECORD_CHARS = 400_000
+
+
+def open_alert_tables(records: SharedRecordStore) -> AlertTables:
+    """Create the tables with their saved records."""
+    return AlertTables(
+        records.table(ALERT_SCHEMA), records.table(CHECKPOINT_SCHEMA), records.table(BASELINE_SCHEMA)
+    )
+
+
+def _number(value: object) -> int:
+    if type(value) is not int:
+        raise TypeError("not an integer")
+    return max(0, min(value, clock.MAX_WALL_MS // 2))
+
+
+def _encode_alert(alert: Alert) -> object:
+    texts = alert.problem.message[:MAX_FIELD_CHARS], alert.problem.location[:MAX_FIELD_CHARS]
+    return asdict(replace(alert, problem=replace(alert.problem, message=texts[0], location=texts[1])))
+
+
+def _decode_alert(document: dict[str, Any]) -> Alert:
+    deliveries = {
+        require_name(receiver): Delivery(
+            _number(episode), run and require_name(run), bool(final), _number(at)
+        )
+        for receiver, (episode, run, final, at) in list(document["deliveries"].items())[:MAX_DELIVERIES]
+    }
+    problem = Problem.from_json(document["problem"])
+    if problem.at_ms < 0 or len(ascii(problem)) > MAX_RECORD_CHARS // 4:  # leave room to write it back
+        raise ValueError("invalid problem")
+    return Alert(
+        problem,
+        _number(document["raised_ms"]),
+        _number(document["episode"]),
+        bool(document["is_flapping"]),
+        Resolution(document["resolution"]) if document["resolution"] else None,
+        _number(document["resolved_ms"]),
+        bool(document["is_closed"]),
+        deliveries,
+    )
+
+
+def _decode_checkpoint(values: list[Any]) -> ScheduleCheckpoint:
+    checked_ms, deferred = values
+    runs = tuple(DueRun(require_name(job), _number(due_ms)) for job, due_ms in deferred)
+    return ScheduleCheckpoint(_number(checked_ms), runs)
+
+
+def _decode_baseline(values: list[Any]) -> AlertBaseline:
+    since_ms, has_lines, senders = values
+    return AlertBaseline(_number(since_ms), bool(has_lines), tuple(map(require_name, senders)))
+
+
+ALERT_SCHEMA = RecordSchema(
+    "alerts",
+    3 * MAX_JOB_HISTORIES,
+    MAX_RECORD_CHARS,
+    _encode_alert,
+    _decode_alert,
+    is_pinned=lambda alert: not alert.is_closed,
+)
+CHECKPOINT_SCHEMA: RecordSchema[ScheduleCheckpoint] = RecordSchema(
+    "schedule-checks", 1000, MAX_RECORD_CHARS, list, _decode_checkpoint
+)
+BASELINE_SCHEMA: RecordSchema[AlertBaseline] = RecordSchema("alert-baseline", 1, 1000, list, _decode_baseline)

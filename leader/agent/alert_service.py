@@ -1,0 +1,168 @@
+"""The agent's side of alerting: collect the cluster's state, run the alert engine, deliver its messages."""
+
+import asyncio
+import logging
+from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass
+from functools import cache, partial
+
+from leader import clock
+from leader.agent.alert_records import open_alert_tables
+from leader.agent.event_bus import AgentEvent, AgentEventBus
+from leader.agent.history import LeadershipHistory
+from leader.agent.job_service import JobService
+from leader.agent.membership import NodeRegistry
+from leader.agent.notifications import NotificationReceiver
+from leader.agent.record_store import SharedRecordStore
+from leader.agent.scheduling import HeartbeatSchedule
+from leader.config.model import Config
+from leader.errors import Refused
+from leader.instances.node_entry import JOB_CONTROL, NOTIFICATIONS
+from leader.protocol import notification_policy
+from leader.protocol.alert_engine import AlertEngine
+from leader.protocol.cluster_state import ClusterState
+from leader.protocol.cron_readiness import CronFault
+from leader.protocol.inventory import NodeInventory
+from leader.protocol.missed_runs import is_false_miss
+from leader.protocol.notification_policy import Notification
+from leader.protocol.problems import Problem, ProblemKind, ProblemReport
+from leader.protocol.runs import JobKey
+from leader.protocol.snapshot import AgentView
+from leader.protocol.tick_claim import ClaimRequest
+
+CHECKS_PER_MINUTE = 4
+
+
+@dataclass(frozen=True, slots=True)
+class AlertServiceContext:
+    """The agent components and queries that alerting uses."""
+
+    config: Config
+    records: SharedRecordStore
+    jobs: JobService
+    registry: NodeRegistry
+    event_bus: AgentEventBus
+    alive: Callable[[], Collection[str]]
+    inventories: Callable[[], Mapping[str, NodeInventory]]
+    cron_faults: Callable[[], Sequence[CronFault]]
+    view: Callable[[], AgentView]
+    history: LeadershipHistory
+
+
+class AlertService:
+    """List the cluster's problems, record missed runs and send notifications."""
+
+    def __init__(self, context: AlertServiceContext, environment: Mapping[str, str]) -> None:
+        self._context = context
+        self._node = context.config.node.name
+        self._receivers = [NotificationReceiver(text, environment) for text in context.config.jobs.on_trouble]
+        names = [receiver.name for receiver in self._receivers]
+        self._engine = AlertEngine(open_alert_tables(context.records), names)
+        context.event_bus.subscribe(self._on_event)
+
+    @property
+    def delivery_problem(self) -> str:
+        """A warning if notifications cannot be delivered, or an empty string."""
+        is_failing = any(receiver.failures for receiver in self._receivers)
+        return "alerts cannot be delivered: run leader config test-alert" if is_failing else ""
+
+    def problems(self) -> ProblemReport:
+        """Return the current problems. This uses no I/O."""
+        return self._engine.report(self._state(), _uptime_ms())
+
+    def is_false_miss(self, request: ClaimRequest) -> bool:
+        """Return whether the schedules show that the leader was not expected to make this call too."""
+        nodes, elections = self._context.inventories(), self._context.view().elections
+        leader = next((entry.leader for entry in elections if entry.election == request.election), "")
+        return is_false_miss(request.job_key, request.tick_ms, nodes[self._node], nodes.get(leader))
+
+    async def send_test(self) -> list[str]:
+        """Send a test message; return each command's error, which is empty on success.
+
+        Raises:
+            Refused: no command is configured.
+        """
+        if not self._receivers:
+            raise Refused("the agent has no [jobs] on_trouble command: add one and reload the agent")
+        text = f"test alert from {self._node} in cluster {self._context.config.cluster}: no action is needed"
+        return await asyncio.gather(*(receiver.send(text, text) for receiver in self._receivers))
+
+    async def run(self, heartbeats: HeartbeatSchedule) -> None:
+        """Check until cancelled. Deliveries run concurrently, so a hanging receiver delays nothing."""
+        interval_ns = notification_policy.MINUTE_MS * clock.MILLISECOND_NS // CHECKS_PER_MINUTE
+        async with asyncio.TaskGroup() as group:
+            while True:
+                await heartbeats.sleep(interval_ns)
+                state = self._state()
+                missed = self._engine.update(state, _uptime_ms())
+                for receiver in self._receivers:
+                    due = self._engine.due(state, receiver.name)
+                    if not due:
+                        receiver.failures = 0
+                    elif receiver.is_ready:
+                        receiver.is_busy = True
+                        group.create_task(self._deliver(receiver, due), name="notification")
+                for key, due_ms in missed:
+                    self._record_missed(state, key, due_ms)
+                    await asyncio.sleep(0)  # there may be thousands after an outage
+
+    async def _deliver(self, receiver: NotificationReceiver, notifications: Sequence[Notification]) -> None:
+        if await receiver.deliver(notifications):
+            self._engine.record_delivery(receiver.name, notifications, clock.wall_ms())
+        receiver.is_busy = False
+
+    def _record_missed(self, state: ClusterState, key: JobKey, due_ms: int) -> None:
+        leadership = state.leadership_at(key[1], due_ms)
+        self._context.jobs.history.record_missed(key, due_ms, leadership.node if leadership else self._node)
+        self._context.event_bus.publish(
+            "job-missed",
+            "no node called a scheduled run",
+            level=logging.WARNING,
+            job=key[0],
+            election=key[1],
+            due=clock.utc_iso(due_ms),
+        )
+
+    def _on_event(self, event: AgentEvent) -> None:
+        if event["event"] == "runs-uncertain" and self._notifiers():
+            problem = Problem(
+                ProblemKind.UNCERTAIN_RUNS,
+                str(event["reason"]),
+                election=str(event["election"]),
+                subject=str(event["term"]),
+                command="leader history",
+            )
+            self._engine.raise_alert(problem, clock.wall_ms())
+
+    def _nodes_with(self, feature: str) -> set[str]:
+        nodes = self._context.registry.nodes()
+        return {node for node, (_, entry) in nodes.items() if feature in entry.features}
+
+    def _notifiers(self) -> set[str]:
+        others = self._nodes_with(NOTIFICATIONS) - {self._node}
+        return others | {self._node} if self._receivers else others
+
+    def _state(self) -> ClusterState:
+        context, history = self._context, self._context.jobs.history
+        jobs = {key: history.get(key) for key in history.jobs()}
+        disables = ((name.partition(":"), disable) for name, disable in history.disables.items())
+        return ClusterState(
+            view=context.view(),
+            now_ms=clock.wall_ms(),
+            alive=context.alive(),
+            jobs=jobs,
+            incidents=context.history.incidents(),
+            leaderships=cache(partial(context.history.leaderships, clock.now_ns())),
+            inventories=context.inventories(),
+            disables={(job, election): disable for (job, _, election), disable in disables if disable},
+            cron_faults=context.cron_faults(),
+            storage_problem=context.records.problem,
+            limit_warning=context.jobs.limit_warning(),
+            outdated_nodes=context.registry.nodes().keys() - self._nodes_with(JOB_CONTROL) - {self._node},
+            notifiers=self._notifiers(),
+            is_synced=context.records.has_synced,
+        )
+
+
+def _uptime_ms() -> int:
+    return clock.now_ns() // clock.MILLISECOND_NS

@@ -1,0 +1,56 @@
+"""Requests for an agent's list of problems, and for a test notification."""
+
+from contextlib import suppress
+
+from leader import clock
+from leader.api.queries import QueryClient, fetch_document
+from leader.api.transport import parse_json_object, send_request, unreachable_error
+from leader.errors import AgentUnreachable, Refused
+from leader.protocol.problems import ProblemReport
+from leader.protocol.snapshot import AgentView, IncidentView
+from leader.sanitize import printable
+from leader.tui.decode import read_history, read_job
+
+TEST_TIMEOUT_NS = 40 * clock.SECOND_NS
+"""Longer than the agent lets a notification command run."""
+NOT_FOUND = 404
+
+
+def fetch_problems(agent: QueryClient, view: AgentView, *, refresh: bool = False) -> ProblemReport:
+    """Request the problems, or compute them for an older agent.
+
+    With `refresh`, the agent first reads the Redis servers, unless that exceeds the timeout.
+    """
+    for query in ("?refresh", "") if refresh else ("",):
+        with suppress(AgentUnreachable, KeyError, TypeError):
+            return ProblemReport.from_json(fetch_document(agent, f"/v1/problems{query}"))
+    from leader.protocol.problem_rules import report_from_status  # noqa: PLC0415 - slow to import
+
+    jobs, incidents = view.jobs, tuple[IncidentView, ...]()
+    with suppress(AgentUnreachable, ValueError):
+        jobs = tuple(map(read_job, agent.jobs()))
+    with suppress(AgentUnreachable, ValueError):
+        incidents = read_history(agent.history()).incidents
+    return report_from_status(view, jobs, incidents, clock.wall_ms())
+
+
+def send_test_alert(socket: str) -> bool:
+    """Have the agent send a test notification; print the results and return whether all succeeded.
+
+    Raises:
+        Refused: the agent has no receiver, is too old, or denies permission.
+        AgentUnreachable: the agent did not respond in time.
+    """
+    path = QueryClient(socket or None).socket_path
+    try:
+        status, body = send_request(path, "/v1/test-alert", clock.now_ns() + TEST_TIMEOUT_NS, b"{}")
+        document = parse_json_object(body)
+    except (OSError, ValueError) as error:
+        raise unreachable_error(path, error) from error
+    if status == NOT_FOUND:
+        raise Refused("the agent runs an older version without test alerts: reload it")
+    if "results" not in document:
+        raise Refused(printable(str(document.get("error"))))
+    for number, result in enumerate(document["results"], 1):
+        print(f"on_trouble command {number} {printable(result['error']) or 'sent the test alert'}")
+    return all(result["delivered"] for result in document["results"])
