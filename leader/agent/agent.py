@@ -16,6 +16,7 @@ from pathlib import Path
 from random import SystemRandom
 
 from leader import clock
+from leader.agent.alert_service import AlertService, AlertServiceContext
 from leader.agent.api_backend import AgentApiBackend, AgentComponents
 from leader.agent.cluster_inventory import ClusterInventory
 from leader.agent.control import ControlledComponents, OperatorCommandHandler
@@ -47,7 +48,6 @@ from leader.agent.notices import (
     LeaseNotificationBatcher,
     ReceivedNotification,
 )
-from leader.agent.notifications import NotificationSender
 from leader.agent.pause import PauseStore
 from leader.agent.record_store import SharedRecordStore
 from leader.agent.run_reports import JobRequestWorker
@@ -161,7 +161,6 @@ class Agent:
         self.inventories = ClusterInventory(config, self.inventory, self.registry, self.workers)
         self._jobs = self._make_jobs(instances, context)
         self.job_service = self._make_job_service()
-        self._notifications = NotificationSender(config.jobs.on_trouble, environment, self._jobs.led_jobs)
         self.cron_follower = CronFollower(
             CronFollowerContext(
                 config,
@@ -178,12 +177,13 @@ class Agent:
         self.uncertain_runs = UncertainRunRecorder(
             config, directories.state, self.driver, self.inventory, self.event_bus
         )
+        self._alerts = self._make_alerts(environment)
         self._controller = self._make_controller(PauseStore(directories.state))
         self._watchdog = self._make_watchdog()
         self._other_clusters = OtherClusterDetector(
             config.cluster, instances, self._alive_nodes, self.heartbeats, self._lease_ns
         )
-        self.api_backend = AgentApiBackend(
+        self.api_backend: AgentApiBackend = AgentApiBackend(
             AgentComponents(
                 config,
                 self.driver,
@@ -198,7 +198,7 @@ class Agent:
                 self._controller,
                 self._other_clusters,
                 self.inventories,
-                self._notifications,
+                self._alerts,
             )
         )
 
@@ -255,6 +255,23 @@ class Agent:
         service = JobService(JobServiceContext(self.config, self._jobs, self.records, *cluster))
         self.inventories.subscribe(service.on_inventory_change)
         return service
+
+    def _make_alerts(self, environment: Mapping[str, str]) -> AlertService:
+        context = AlertServiceContext(
+            self.config,
+            self.records,
+            self.job_service,
+            self.registry,
+            self.event_bus,
+            self._alive_nodes,
+            self.inventories.nodes,
+            self.cron_follower.faults,
+            lambda: self.api_backend.view(with_jobs=False),
+            self.history,
+        )
+        alerts = AlertService(context, environment)
+        self._jobs.is_false_miss = alerts.is_false_miss
+        return alerts
 
     def _make_controller(self, pauses: PauseStore) -> OperatorCommandHandler:
         components = ControlledComponents(
@@ -359,7 +376,7 @@ class Agent:
             tasks.append(group.create_task(self.inventory.run(), name="inventory"))
             tasks.append(group.create_task(self.cron_follower.run(), name="cron follower"))
             tasks.append(group.create_task(self.inventories.run(), name="cluster inventory"))
-            tasks.append(group.create_task(self._notifications.run(), name="notifications"))
+            tasks.append(group.create_task(self._alerts.run(self.heartbeats), name="alerts"))
             tasks.append(group.create_task(self.health_checker.run(), name="fitness"))
             tasks.append(group.create_task(self._controller.run(), name="control"))
             tasks.append(group.create_task(self._stall_detector.run(), name="stalls"))

@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 
 from leader import __version__, clock
 from leader.agent import view
+from leader.agent.alert_service import AlertService
 from leader.agent.cluster_inventory import ClusterInventory
 from leader.agent.control import OperatorCommandHandler
 from leader.agent.election_driver import ElectionDriver
@@ -20,7 +21,6 @@ from leader.agent.history import LeadershipHistory
 from leader.agent.instance_worker import InstanceWorker, responding_workers
 from leader.agent.job_service import JobService
 from leader.agent.membership import NodeRegistry, OtherClusterDetector
-from leader.agent.notifications import NotificationSender
 from leader.agent.reload_check import describe_running_quorum
 from leader.agent.runs import JobCoordinator
 from leader.agent.uncertain_runs import UncertainRunRecorder
@@ -28,6 +28,7 @@ from leader.config.model import Config
 from leader.protocol.events import NS_PER_MS, Instant
 from leader.protocol.gap import MAX_CLOCK_LAG_MS
 from leader.protocol.inventory import NodeInventory
+from leader.protocol.problems import ProblemReport
 from leader.protocol.reload_policy import RunningQuorum
 from leader.protocol.runs import RunRecord
 from leader.protocol.snapshot import AgentView, HistoryView, JobView, LeadershipStatus
@@ -54,7 +55,7 @@ class AgentComponents:
     controller: OperatorCommandHandler
     other_clusters: OtherClusterDetector
     inventories: ClusterInventory
-    notifications: NotificationSender
+    alerts: AlertService
 
 
 class AgentApiBackend:
@@ -76,7 +77,7 @@ class AgentApiBackend:
         self._controller = components.controller
         self._other_clusters = components.other_clusters
         self._inventories = components.inventories
-        self._notifications = components.notifications
+        self._alerts = components.alerts
         self._counts = AgentEventCounters(components.event_bus)
 
     def about(self) -> AgentIdentity:
@@ -159,7 +160,7 @@ class AgentApiBackend:
         """Return the quorum configuration that a reload is checked against."""
         return describe_running_quorum(self._config, self.view())
 
-    def view(self) -> AgentView:
+    def view(self, *, with_jobs: bool = True) -> AgentView:
         """Return a snapshot of elections, Redis servers, nodes and jobs."""
         now = clock.now_ns()
         quorum, pause = self._config.quorum, self._controller.current_pause
@@ -180,14 +181,26 @@ class AgentApiBackend:
             elections=elections,
             instances=tuple(view.instance_view(worker, now) for worker in self._workers.values()),
             nodes=view.with_current_roles(self._registry.views(now), elections),
-            jobs=self._jobs.views(limit=1),
+            jobs=self._jobs.views(limit=1) if with_jobs else (),
             other_clusters=self._other_clusters.names,
-            untold=self._notifications.problem,
+            untold=self._alerts.delivery_problem,
         )
 
     def inventories(self) -> Mapping[str, NodeInventory]:
         """Return the inventory of this node and of every registered node."""
         return self._inventories.nodes()
+
+    def problems(self) -> ProblemReport:
+        """Return the problems that this node sees."""
+        return self._alerts.problems()
+
+    async def refresh_jobs(self) -> None:
+        """Fetch the recent runs of all jobs from Redis."""
+        await self._jobs.refresh()
+
+    async def send_test_alert(self) -> list[str]:
+        """Send a test notification and return each receiver's error; raise Refused without receivers."""
+        return await self._alerts.send_test()
 
     def uncertain_runs(self) -> tuple[UncertainRunReport, ...]:
         """Return the `is-leader` lines that were due while no node led, newest first."""

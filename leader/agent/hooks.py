@@ -65,25 +65,15 @@ async def run_hook(
     timeout_s: float,
     environment: Mapping[str, str],
     fields: Mapping[str, object],
-    *,
-    timeout_name: str = "hook_timeout",
-    contained: bool = False,
-) -> bool:
-    """Run a shell command with a timeout, log any failure, and return whether it succeeded.
-
-    `timeout_name` names the timeout in the log. For `contained`, see `subprocesses.run`.
-    """
+) -> None:
+    """Run a shell command with a timeout, and log any failure."""
     extra = {"fields": fields}
     try:
-        result = await subprocesses.run(
-            ("/bin/sh", "-c", command), timeout_s, environment, contained=contained
-        )
+        result = await subprocesses.run(("/bin/sh", "-c", command), timeout_s, environment)
     except OSError as error:
         log.error("the hook %s cannot be started (%s)", command, error.strerror, extra=extra)
-        return False
+        return
     if result.code is None:
-        log.error("the hook %s was killed: it ran longer than %s", command, timeout_name, extra=extra)
+        log.error("the hook %s was killed: it ran longer than hook_timeout", command, extra=extra)
     elif result.code != 0:
-        output = f": {result.last_line}" if result.last_line else ""
-        log.warning("the hook %s %s%s", command, result.outcome, output, extra=extra)
-    return result.code == 0
+        log.warning("the hook %s %s", command, result.outcome, extra=extra)

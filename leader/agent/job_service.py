@@ -100,7 +100,7 @@ class JobService:
                     has_output=record_key(key) in self._outputs,
                 )
                 jobs.append(status)
-        problems = self._outdated_nodes(), self._records.problem, self._limit_warning()
+        problems = self._outdated_nodes(), self._records.problem, self.limit_warning()
         return JobStatusReport(self._node, now_ms, tuple(jobs), self._records.has_synced, *problems)
 
     def _current_lines(self) -> Mapping[JobKey, tuple[JobLineStatus, ...]]:
@@ -118,7 +118,8 @@ class JobService:
         alive, nodes = self._context.alive() - {self._node}, self._context.registry.nodes()
         return tuple(sorted(node for node in alive if JOB_CONTROL_FEATURE not in nodes[node][1].features))
 
-    def _limit_warning(self) -> str:
+    def limit_warning(self) -> str:
+        """Return a warning if the history is nearly full, or an empty string."""
         keys = self.history.jobs()
         if len(keys) < JOB_COUNT_WARNING:
             return ""

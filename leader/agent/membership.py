@@ -20,6 +20,7 @@ from leader.config.model import Config
 from leader.instances.instance import RedisInstance
 from leader.instances.node_entry import (
     FEATURES,
+    NOTIFICATIONS,
     NodeEntry,
     PublishedLeadershipEnd,
     decode,
@@ -270,7 +271,7 @@ class NodeEntryBuilder:
             ahead_s=self._ahead_s(),
             leaves=self.successor_waiter.is_waiting,
             cron=self.inventory.current.status,
-            features=FEATURES,
+            features=(*FEATURES, NOTIFICATIONS) if self.config.jobs.on_trouble else FEATURES,
         )
 
     def _ahead_s(self) -> int | None:

@@ -1,121 +1,116 @@
-"""Formatting and delivery of `[jobs] on_trouble` notifications.
+"""Formatting and delivery of `[jobs] on_trouble` notifications."""
 
-Only the leader sends them, so the cluster alerts once. `leader/protocol/notification_policy.py` decides
-which are due.
-"""
-
-import asyncio
-from collections.abc import Callable, Iterable, Mapping, Sequence
+import hashlib
+from collections.abc import Mapping, Sequence
 
 from leader import clock
-from leader.agent.hooks import run_hook
-from leader.protocol import notification_policy
-from leader.protocol.notification_policy import JobNotification, NotificationThrottle
-from leader.protocol.runs import CachedRun, JobKey, RunState
+from leader.agent import subprocesses
+from leader.agent.logs import log
+from leader.protocol.notification_policy import Notification, Resolution, may_retry
+from leader.protocol.problems import FAILURE_KINDS, ProblemKind, list_names
+from leader.sanitize import printable
 
 NOTIFICATION_TIMEOUT_S = 30
-MAX_TEXT_LENGTH = 100_000
+MAX_TEXT_BYTES = 100_000
 """The kernel starts no command with a variable of more than 128 KiB. Source: MAX_ARG_STRLEN, execve(2)."""
-CHECKS_PER_MINUTE = 4
-"""How many times per minute to check for due notifications."""
-MAX_NAMED_JOBS = 3
-"""How many jobs a summary names."""
-OUTCOME_PHRASES = {
-    RunState.FAILED: "failed",
-    RunState.STOPPED: "was stopped",
-    RunState.INTERRUPTED: "was interrupted",
-    RunState.MISSED: "was missed",
-    RunState.DONE: "has recovered",
+MAX_SUMMARY_CHARS = 1000
+NODE_VIEW_KINDS = (ProblemKind.NO_MAJORITY, ProblemKind.STORAGE)
+"""Their messages say "this node"."""
+JOB_RESOLUTIONS = {
+    Resolution.RECOVERED: "has recovered",
+    Resolution.CLEARED: "was cleared by an operator",
+    Resolution.REMOVED: "is no longer scheduled",
 }
 
 
-class NotificationSender:
-    """Send notifications about failing and recovered jobs to each `on_trouble` command."""
+class NotificationReceiver:
+    """One `on_trouble` command and its consecutive failed deliveries."""
 
-    def __init__(
-        self,
-        commands: Sequence[str],
-        environment: Mapping[str, str],
-        led_jobs: Callable[[], Iterable[tuple[JobKey, Sequence[CachedRun]]]],
-    ) -> None:
-        """Set up the receivers. `led_jobs` returns the recent runs of the jobs that this node leads."""
-        self._throttles = [
-            (command, NotificationThrottle(notification_policy.MINUTE_NS)) for command in commands
-        ]
+    def __init__(self, command: str, environment: Mapping[str, str]) -> None:
+        self.name = hashlib.blake2b(command.encode(), digest_size=3).hexdigest()
+        """Its name in shared records, which is too short to confirm a guess of a token in the command."""
+        self.failures = 0
+        self.is_busy = False
+        self._failed_ms = 0
+        self._command = command
         self._environment = environment
-        self._led_jobs = led_jobs
 
     @property
-    def problem(self) -> str:
-        """A warning if notifications cannot be delivered, or an empty string."""
-        is_failing = any(throttle.failures for _, throttle in self._throttles)
-        return "alerts about failing jobs cannot be delivered: see the agent's log" if is_failing else ""
+    def is_ready(self) -> bool:
+        """Whether neither a delivery nor a backoff is in progress."""
+        return not self.is_busy and may_retry(self.failures, self._failed_ms, clock.wall_ms())
 
-    async def run(self) -> None:
-        """Send due notifications until cancelled."""
-        while self._throttles:
-            await asyncio.sleep(notification_policy.MINUTE_NS / CHECKS_PER_MINUTE / 1e9)
-            for command, throttle in self._throttles:
-                notifications = throttle.due(self._led_jobs(), clock.now_ns())
-                if notifications:
-                    variables = {
-                        "LEADER_SUMMARY": format_summary(notifications),
-                        "LEADER_TEXT": format_text(notifications),
-                    }
-                    delivered = await run_hook(
-                        command,
-                        NOTIFICATION_TIMEOUT_S,
-                        {**self._environment, **variables},
-                        {"jobs": len(notifications)},
-                        timeout_name=f"{NOTIFICATION_TIMEOUT_S}s",
-                        contained=True,
-                    )
-                    throttle.record_delivery(notifications, clock.now_ns(), delivered=delivered)
+    async def send(self, summary: str, text: str, jobs: int = 0) -> str:
+        """Run the command; log and return the error, which is empty on success."""
+        environment = {**self._environment, "LEADER_SUMMARY": summary, "LEADER_TEXT": text}
+        try:
+            result = await subprocesses.run(
+                ("/bin/sh", "-c", self._command), NOTIFICATION_TIMEOUT_S, environment, contained=True
+            )
+        except OSError as cause:
+            error, write = f"cannot be started ({cause.strerror})", log.error
+        else:
+            if result.code == 0:
+                self.failures = 0
+                return ""
+            if result.code is None:
+                error, write = f"was killed: it ran longer than {NOTIFICATION_TIMEOUT_S}s", log.error
+            else:
+                error, write = ": ".join(filter(None, (result.outcome, result.last_line))), log.warning
+        write("the hook %s %s", self._command, error, extra={"fields": {"jobs": jobs}})
+        return error
+
+    async def deliver(self, notifications: Sequence[Notification]) -> bool:
+        """Send one message, and start a backoff if that fails."""
+        jobs = sum(bool(entry.alert.problem.job) for entry in notifications)
+        error = await self.send(format_summary(notifications), format_text(notifications), jobs)
+        if error:
+            self.failures, self._failed_ms = self.failures + 1, clock.wall_ms()
+        return not error
 
 
-def format_summary(notifications: Sequence[JobNotification]) -> str:
+def format_summary(notifications: Sequence[Notification]) -> str:
     """Summarize the notifications in one line for a chat or pager."""
     if len(notifications) == 1:
-        return format_outcome(notifications[0])
-    failing = [
-        notification.run.job for notification in notifications if notification.run.state is not RunState.DONE
-    ]
-    recovered = [
-        notification.run.job for notification in notifications if notification.run.state is RunState.DONE
-    ]
-    groups = (("jobs failing", failing), ("jobs recovered", recovered))
-    return "; ".join(f"{label}: {_format_names(names)}" for label, names in groups if names)
+        return format_line(notifications[0], with_detail=False)[:MAX_SUMMARY_CHARS]
+    parts, groups = [], dict[str, list[str]]()
+    for entry in notifications:
+        if entry.alert.problem.kind not in FAILURE_KINDS:
+            parts.append(_format_outcome(entry))
+            continue
+        label = f"{'failed and ' if entry.reports_problem else ''}{entry.alert.resolution}"
+        groups.setdefault(label if entry.is_final else "failing", []).append(entry.alert.problem.job)
+    jobs = [f"jobs {label}: {list_names(names)}" for label, names in groups.items()]
+    ordered = [*jobs, *parts] if "failing" in groups else [*parts, *jobs]
+    commands = (entry.alert.problem.command for entry in notifications if entry.reports_problem)
+    advice = next((f" (start with: {command})" for command in commands if command), "")
+    return printable("; ".join(ordered), MAX_SUMMARY_CHARS) + printable(advice, MAX_SUMMARY_CHARS)
 
 
-def _format_names(names: Sequence[str]) -> str:
-    more = len(names) - MAX_NAMED_JOBS
-    return ", ".join(names[:MAX_NAMED_JOBS]) + (f" and {more} more" if more > 0 else "")
+def _format_outcome(notification: Notification) -> str:
+    problem, resolution = notification.alert.problem, notification.alert.resolution
+    reporter = f"{problem.node} reports: " if problem.kind in NODE_VIEW_KINDS else ""
+    outcome = reporter + problem.message + (f" at {clock.utc_iso(problem.at_ms)}" if problem.at_ms else "")
+    if resolution is None or not notification.is_final:
+        return outcome
+    if not problem.job:
+        return f"{'resolved' if resolution is Resolution.RECOVERED else 'no longer monitored'}: {outcome}"
+    has_ended = problem.kind == ProblemKind.STUCK and resolution is Resolution.RECOVERED
+    ending = "is no longer stuck" if has_ended else JOB_RESOLUTIONS[resolution]
+    return f"{outcome}, and {ending}" if notification.reports_problem else f"{problem.job} {ending}"
 
 
-def format_outcome(notification: JobNotification) -> str:
-    """Describe a run's outcome with its node, exit code and time."""
-    run = notification.run
-    location = "" if run.state is RunState.MISSED else f" on {run.node}"
-    code = f" with exit code {run.code}" if run.code else ""
-    recovery = ", and has recovered" if notification.is_recovered and run.state is not RunState.DONE else ""
-    outcome = OUTCOME_PHRASES[run.state]
-    return f"{run.job} {outcome}{location}{code}, called at {clock.utc_iso(run.tick_ms)}{recovery}"
+def format_line(notification: Notification, *, with_detail: bool = True) -> str:
+    """Describe a notification with its crontab line and the command that shows more."""
+    problem, is_new = notification.alert.problem, notification.reports_problem
+    notes = "; ".join(filter(None, (problem.location, problem.detail if with_detail and is_new else "")))
+    command = f": {problem.command}" if problem.command and is_new else ""
+    return printable(_format_outcome(notification) + (f" ({notes})" if notes else "") + command)
 
 
-def format_line(notification: JobNotification) -> str:
-    """Describe a run's outcome, the job's recent failure count and the command that shows details."""
-    frequency = (
-        f" ({notification.failures} of its last {notification.runs} runs did not succeed)"
-        if notification.runs > 1
-        else ""
-    )
-    separator = "-- " if notification.run.job.startswith("-") else ""
-    return f"{format_outcome(notification)}{frequency}: leader jobs {separator}{notification.run.job}"
-
-
-def format_text(notifications: Sequence[JobNotification]) -> str:
-    """Return one line per job, truncated to fit in an environment variable."""
-    body = "\n".join(map(format_line, notifications))
-    if len(body) <= MAX_TEXT_LENGTH:
-        return body
-    return body[:MAX_TEXT_LENGTH].rpartition("\n")[0] + "\nand more: leader jobs"
+def format_text(notifications: Sequence[Notification]) -> str:
+    """Return one line per notification, truncated to fit in an environment variable."""
+    body = "\n".join(map(format_line, notifications)).encode()
+    if len(body) > MAX_TEXT_BYTES:
+        body = body[:MAX_TEXT_BYTES].rpartition(b"\n")[0] + b"\nand more: leader jobs"
+    return body.decode()

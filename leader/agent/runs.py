@@ -5,7 +5,7 @@ and detects a `once` client that died. Claims for the same job are made one at a
 """
 
 import asyncio
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
 
 from leader import clock
@@ -26,7 +26,6 @@ from leader.protocol.job_history import DISABLED, END_STATES, SKIPPED
 from leader.protocol.quorum import JointQuorum
 from leader.protocol.runs import (
     MAX_STORED_RUNS,
-    CachedRun,
     ClaimTick,
     JobKey,
     ReadRuns,
@@ -114,6 +113,7 @@ class JobCoordinator:
         self.ledger = JobRunLedger(self._run_cache, self.history)
         self.call_listeners: list[Callable[[ClaimRequest], None]] = []
         """Callbacks for each call of `once` that arrives, before it is decided."""
+        self.is_false_miss: Callable[[ClaimRequest], bool] = lambda _request: False
         self._quorum = quorum
         self._cluster = cluster
         self._guards = guards
@@ -288,7 +288,10 @@ class JobCoordinator:
     def _report_not_started(self, tick: TickClaimer) -> None:
         """Report the outcome of a tick that did not start here, if other nodes need it."""
         report = tick.report(clock.now_ns())
-        if report is not None:
+        if report is None:
+            return
+        is_followers_miss = report.run.state is RunState.MISSED and not tick.term
+        if not (is_followers_miss and self.is_false_miss(tick.request)):
             self.history.record(report.run, report.gap_ms)
             self._report(report, tick.called_at)
 
@@ -430,11 +433,6 @@ class JobCoordinator:
         for result in results:
             for known in self._run_cache.runs_to_rewrite(self._quorum.node, result.runs):
                 self._reports.put(ReportRun(known.run), known.since)
-
-    def led_jobs(self) -> Iterator[tuple[JobKey, list[CachedRun]]]:
-        """Return the recent runs of each job whose election this node leads."""
-        jobs = [job for job in self.ledger.jobs() if self._leads(job[1])]
-        return self.ledger.last_runs(jobs, self._cluster.alive())
 
     def views(self, only: str = "", limit: int = MAX_STORED_RUNS) -> tuple[JobView, ...]:
         """Return the jobs for display, each with up to `limit` recent runs."""

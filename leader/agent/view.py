@@ -10,7 +10,7 @@ from leader.protocol.elector import Elector
 from leader.protocol.electorate import QuorumTracker
 from leader.protocol.events import NS_PER_MS, ClaimBlockReason, ClaimsBlocked, Instant
 from leader.protocol.instance_tracker import InstanceTracker
-from leader.protocol.notification_policy import is_failing
+from leader.protocol.job_history import FAILURE_STATES, JOB_EXPIRY_MS
 from leader.protocol.runs import CachedRun, JobKey, RunState
 from leader.protocol.snapshot import (
     NO_LEADER_YET,
@@ -153,7 +153,9 @@ def job_view(job: JobKey, runs: Sequence[CachedRun], now: Instant, limit: int) -
     states = [known.run.state for known in runs]
     missed, interrupted = states.count(RunState.MISSED), states.count(RunState.INTERRUPTED)
     views = tuple(_run_view(known, now) for known in runs[:limit])
-    return JobView(*job, missed, interrupted, views, is_failing(runs, now))
+    last = next((state for state in states if state is not RunState.RUNNING), None)
+    is_failing = last in FAILURE_STATES and now - runs[0].since < JOB_EXPIRY_MS * NS_PER_MS
+    return JobView(*job, missed, interrupted, views, is_failing)
 
 
 def _run_view(known: CachedRun, now: Instant) -> RunView:

@@ -9,6 +9,7 @@ from typing import Annotated
 
 import typer
 
+from leader.cli.problems import send_test_alert
 from leader.config.keys import VARIABLES
 from leader.config.load import configuration_path, load
 from leader.config.model import Config
@@ -70,6 +71,16 @@ def init(config: ConfigOption = None, force: ForceOption = False) -> None:
     write_example(Path(path), force=force)
     option = f" --config {path}" if config else ""
     print(f"wrote {path}: list your Redis servers in quorum.instances, then run: leader config check{option}")
+
+
+@config.command("test-alert", short_help="Send a test alert through the agent.")
+def send_test(socket: str = typer.Option("", "--socket", help="The agent's socket.", metavar="PATH")) -> None:
+    """Send a test alert with each [jobs] on_trouble command; exit 1 if one fails.
+
+    The running agent sends it, as its own user and inside its sandbox. Reload it after editing the commands.
+    """
+    if not send_test_alert(socket):
+        raise typer.Exit(1)
 
 
 def write_example(path: Path, *, force: bool) -> None:

@@ -1,7 +1,7 @@
 """`leader status`, `jobs`, `history` and `health`, which parse their own arguments to avoid loading typer."""
 
 from collections.abc import Callable, Mapping
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from time import sleep
 from typing import Any, TypeVar
 
@@ -107,13 +107,15 @@ def show_history(agent: QueryClient, election: str, limit: str, *, as_json: bool
 
 def show_health(agent: QueryClient, election: str) -> int:
     """Print the health of one election, or of all, and return the exit code."""
-    from leader.tui.health import HealthInputs, evaluate_health  # noqa: PLC0415 - only needed here
+    from leader.cli.problems import fetch_problems  # noqa: PLC0415 - only needed here
+    from leader.tui.health import evaluate_health  # noqa: PLC0415 - only needed here
 
     view = wait_for_leaders(agent, fetch_status(agent), election)
-    jobs = tuple(job for job in fetch_jobs(agent, view) if election in ("", job.election))
-    severity, output = evaluate_health(
-        HealthInputs(view, select_elections(view, election), jobs, fetch_history(agent).incidents)
-    )
+    report = fetch_problems(agent, view, refresh=True).for_election(election)
+    led = {entry.election for entry in view.elections if entry.leader}  # a hand-over may have begun since
+    problems = tuple(p for p in report.problems if p.kind != "no-leader" or p.election not in led)
+    selected = replace(view, elections=select_elections(view, election))
+    severity, output = evaluate_health(selected, replace(report, problems=problems))
     print(output)
     return severity
 

@@ -57,6 +57,8 @@ MAX_PRIORITY = 10_000
 MAX_STRING_CHARS = 100
 MAX_PATH_CHARS = 4096
 
+NOTIFICATIONS = "notifications"
+"""The feature of a node that has `on_trouble` commands."""
 JOB_CONTROL = "job-control"
 FEATURES = (JOB_CONTROL,)
 """The features of this version that other nodes must check for, because older agents lack them."""

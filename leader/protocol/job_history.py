@@ -122,16 +122,15 @@ class JobHistory:
         return tuple(run for run in self.runs if run.state == RunState.RUNNING)
 
     @cached_property
+    def failures(self) -> tuple[HistoryRun, ...]:
+        """The unsuccessful runs that were not cleared, including those that a success has resolved."""
+        return tuple(r for r in self.runs if r.state in FAILURE_STATES and r.ended_ms > self.cleared_ms)
+
+    @cached_property
     def failure(self) -> HistoryRun | None:
         """The latest failure that was neither cleared nor resolved by a success."""
         successes = [run for run in self.runs if run.state == RunState.DONE]
-        unresolved = (
-            run
-            for run in self.runs
-            if run.state in FAILURE_STATES
-            and run.ended_ms > self.cleared_ms
-            and not any(_resolves(success, run) for success in successes)
-        )
+        unresolved = (run for run in self.failures if not any(_resolves(done, run) for done in successes))
         return max(unresolved, key=_end_order, default=None)
 
     @property

@@ -1,147 +1,114 @@
-"""The policy for notifications about failing jobs: batching, rate limit and retry.
+"""The life of one alert, and when each receiver gets a notification about it.
 
-It is computed from the recent runs that the instances store, newest first; time is passed in. Events within a
-minute are batched. A job's failures are reported at most once an hour, and its recovery once. A new leader
-repeats recent notifications, since a duplicate is better than none.
+An alert is a shared record, so a new sender continues where the last one stopped. Delivery is at least once.
+Noise is limited by delaying recoveries: after a recovery, the next failure is always sent at once.
+
+Times are Unix milliseconds. A time in the future counts as long ago, so a wrong clock withholds nothing.
 """
 
-from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import dataclass, field, replace
+from enum import StrEnum
+from typing import NamedTuple
 
-from leader.protocol.events import NS_PER_MS, Instant
-from leader.protocol.runs import FOREVER, MAX_STORED_RUNS, CachedRun, JobKey, RunRecord, RunState
+from leader.protocol.problems import EVENT_KINDS, Problem
 
-MINUTE_NS = 60_000_000_000
-HOUR, DAY = 60, 24 * 60
-"""In minutes."""
-JOB_EXPIRY_NS = 8 * DAY * MINUTE_NS
-"""A job not called for this long is assumed removed from the crontab and no longer failing."""
-FAILURE_STATES = (RunState.FAILED, RunState.STOPPED, RunState.INTERRUPTED, RunState.MISSED)
-
-
-def is_failing(runs: Sequence[CachedRun], now: Instant) -> bool:
-    """Return whether the job is still scheduled and its latest finished run was unsuccessful."""
-    last = _last_finished(runs)
-    return last is not None and last.run.state in FAILURE_STATES and now - runs[0].since < JOB_EXPIRY_NS
+MINUTE_MS = 60_000
+"""The unit of all alert delays."""
+BATCH_MINUTES, RECOVERY_MINUTES = 1, 1
+REPEAT_MINUTES = MAX_BACKOFF_MINUTES = FLAPPING_MINUTES = 60
+MAX_DELIVERIES = 100
 
 
-def _last_finished(runs: Iterable[CachedRun]) -> CachedRun | None:
-    return next((known for known in runs if known.run.state is not RunState.RUNNING), None)
+def has_elapsed(minutes: int, since_ms: int, now_ms: int) -> bool:
+    """Return whether a delay is over, allowing for a minute of clock skew between senders."""
+    return not -MINUTE_MS < now_ms - since_ms < minutes * MINUTE_MS
+
+
+class Resolution(StrEnum):
+    """The way in which a problem ended."""
+
+    RECOVERED = "recovered"
+    CLEARED = "cleared"
+    REMOVED = "removed"
+
+
+class Delivery(NamedTuple):
+    """The last notification that a receiver got about an alert. The fields are a stored format."""
+
+    episode: int
+    run: str
+    is_final: bool
+    at_ms: int
 
 
 @dataclass(frozen=True, slots=True)
-class JobNotification:
-    """A notification that a job has failed or recovered.
+class Alert:
+    """A problem that was raised, and its deliveries by receiver."""
 
-    `run` is the failed run, or the successful one if only a recovery is reported. `failures` of the last
-    `runs` runs were unsuccessful.
-    """
+    problem: Problem
+    raised_ms: int
+    episode: int = 1
+    """Increases when the problem returns after its recovery may have been sent."""
+    is_flapping: bool = False
+    resolution: Resolution | None = None
+    resolved_ms: int = 0
+    is_closed: bool = False
+    """Whether all receivers of some sender have had the final notification."""
+    deliveries: Mapping[str, Delivery] = field(default_factory=dict)
 
-    run: RunRecord
-    since: Instant
-    failures: int
-    runs: int
-    is_recovered: bool
+    def is_over(self, now_ms: int) -> bool:
+        """Return whether the problem has been gone for long enough to announce that."""
+        if self.is_closed or self.problem.kind in EVENT_KINDS:
+            return True
+        is_held = self.is_flapping and self.resolution is Resolution.RECOVERED
+        minutes = FLAPPING_MINUTES if is_held else RECOVERY_MINUTES
+        return self.resolution is not None and has_elapsed(minutes, self.resolved_ms, now_ms)
 
+    def reopened(self, problem: Problem, now_ms: int) -> "Alert":
+        """Return the alert after its problem was seen again."""
+        if not self.is_over(now_ms):
+            return replace(self, problem=problem, resolution=None, resolved_ms=0)
+        is_flapping = not has_elapsed(FLAPPING_MINUTES, self.resolved_ms, now_ms)
+        return Alert(problem, now_ms, self.episode + 1, is_flapping, deliveries=self.deliveries)
 
-@dataclass(slots=True)
-class _JobNotificationState:
-    """The failed runs of one job, by nonce, that have and have not been sent to a receiver."""
-
-    failing_since: Instant = FOREVER
-    """The call time of the last reported failure, or `FOREVER` after a reported recovery."""
-    sent: set[str] = field(default_factory=set)
-    unsent: dict[str, CachedRun] = field(default_factory=dict)
-    """The newest first."""
-    rate_limited_until: Instant = 0
-
-
-class NotificationThrottle:
-    """Batch, rate-limit and retry job notifications for one receiver.
-
-    `failures` counts consecutive failed deliveries.
-    """
-
-    def __init__(self, minute_ns: int = MINUTE_NS) -> None:
-        self.failures = 0
-        self._minute_ns = minute_ns
-        self._next_at = FOREVER
-        self._states: dict[JobKey, _JobNotificationState] = {}
-
-    def due(self, jobs: Iterable[tuple[JobKey, Sequence[CachedRun]]], now: Instant) -> list[JobNotification]:
-        """Return the notifications to send now, given all jobs whose election this node leads.
-
-        They stay due until `record_delivery` reports success; later events join the batch.
-        """
-        states: dict[JobKey, _JobNotificationState] = {}
-        notifications: list[JobNotification] = []
-        for job, runs in jobs:
-            if job not in self._states:
-                if not any(known.run.state in FAILURE_STATES for known in runs):
-                    continue
-                self._states[job] = _JobNotificationState(
-                    _failing_since(known for known in runs if self._is_old(known, now))
-                )
-            states[job] = self._states[job]
-            self._update_unsent(states[job], runs, now)
-            notifications += _due_notifications(states[job], runs, now)
-        self._states = states
-        if not notifications:
-            self.failures, self._next_at = 0, FOREVER
-        elif self._next_at == FOREVER:
-            self._next_at = now + self._minute_ns
-        return notifications if now >= self._next_at else []
-
-    def record_delivery(
-        self, notifications: Iterable[JobNotification], now: Instant, *, delivered: bool
-    ) -> None:
-        """Record a delivery attempt; failures back off exponentially from a minute to an hour."""
-        if not delivered:
-            self._next_at = now + min(2**self.failures, HOUR) * self._minute_ns
-            self.failures += 1
-            return
-        self.failures, self._next_at = 0, FOREVER
-        for notification in notifications:
-            state = self._states[notification.run.job, notification.run.election]
-            state.failing_since = FOREVER if notification.is_recovered else notification.since
-            state.sent.update(state.unsent)  # each notification counts all recent failures
-            state.unsent = {}
-            if notification.run.state in FAILURE_STATES:
-                state.rate_limited_until = now + HOUR * self._minute_ns
-
-    def _update_unsent(self, state: _JobNotificationState, runs: Sequence[CachedRun], now: Instant) -> None:
-        """Update the unsent failures: a missed tick may have started since, or a run been evicted."""
-        failures = {known.run.nonce: known for known in runs if known.run.state in FAILURE_STATES}
-        state.sent.intersection_update(failures)
-        unsent = {
-            nonce: known
-            for nonce, known in failures.items()
-            if nonce in state.unsent or (nonce not in state.sent and not self._is_old(known, now))
-        }
-        is_full = len(runs) == MAX_STORED_RUNS
-        evicted = {n: k for n, k in state.unsent.items() if is_full and k.since < runs[-1].since}
-        state.unsent = unsent or evicted
-
-    def _is_old(self, known: CachedRun, now: Instant) -> bool:
-        """Return whether a run ended an hour ago or, if interrupted (end unknown), began a day ago."""
-        minutes = DAY if known.run.state is RunState.INTERRUPTED else HOUR
-        return now - known.since - known.run.duration_ms * NS_PER_MS >= minutes * self._minute_ns
+    def delivered(self, receiver: str, delivery: Delivery, receivers: Collection[str]) -> "Alert":
+        """Return the alert after a delivery to one of the sender's receivers."""
+        others = [item for item in self.deliveries.items() if item[0] != receiver]
+        deliveries = dict([*others[1 - MAX_DELIVERIES :], (receiver, delivery)])
+        done = {name for name, last in deliveries.items() if last.is_final and last.episode == self.episode}
+        return replace(self, deliveries=deliveries, is_closed=self.is_closed or done.issuperset(receivers))
 
 
-def _failing_since(runs: Iterable[CachedRun]) -> Instant:
-    """Return the call time of the latest finished run if it failed, else `FOREVER`."""
-    last = _last_finished(runs)
-    return last.since if last is not None and last.run.state in FAILURE_STATES else FOREVER
+class Notification(NamedTuple):
+    """One entry of a message. It reports a problem, its end, or both if the receiver never got the first."""
+
+    alert: Alert
+    reports_problem: bool
+    is_final: bool
 
 
-def _due_notifications(
-    state: _JobNotificationState, runs: Sequence[CachedRun], now: Instant
-) -> Iterable[JobNotification]:
-    """Yield the notification that is due for one job, if any."""
-    last, failures = _last_finished(runs), sum(known.run.state in FAILURE_STATES for known in runs)
-    is_recovered = last is not None and last.run.state is RunState.DONE
-    subject = next(iter(state.unsent.values())) if state.unsent and now >= state.rate_limited_until else None
-    if subject is None and last is not None and is_recovered and last.since >= state.failing_since:
-        subject = last
-    if subject is not None:
-        yield JobNotification(subject.run, subject.since, failures, len(runs), is_recovered)
+def due_notifications(alerts: Iterable[Alert], receiver: str, now_ms: int) -> list[Notification]:
+    """Return a receiver's next message. A first alert waits a minute for others to join it."""
+    pending = [entry for alert in alerts if (entry := _pending_notification(alert, receiver, now_ms))]
+    if any(e.alert.episode > 1 or has_elapsed(BATCH_MINUTES, e.alert.raised_ms, now_ms) for e in pending):
+        return sorted(pending, key=lambda entry: (entry.is_final, entry.alert.problem.key[2:]))
+    return []
+
+
+def _pending_notification(alert: Alert, receiver: str, now_ms: int) -> Notification | None:
+    last, is_over = alert.deliveries.get(receiver), alert.is_over(now_ms)
+    if alert.is_closed and (last is None or last.is_final):
+        return None
+    if last is None or last.episode != alert.episode or (last.is_final and not is_over):
+        return Notification(alert, reports_problem=True, is_final=is_over)
+    if is_over:
+        return None if last.is_final else Notification(alert, reports_problem=False, is_final=True)
+    if last.run != alert.problem.run and has_elapsed(REPEAT_MINUTES, last.at_ms, now_ms):
+        return Notification(alert, reports_problem=True, is_final=False)
+    return None
+
+
+def may_retry(failures: int, failed_ms: int, now_ms: int) -> bool:
+    """Return whether the backoff after consecutive failed deliveries is over: 1, 2, 4 to 60 minutes."""
+    return not failures or has_elapsed(min(2 ** (failures - 1), MAX_BACKOFF_MINUTES), failed_ms, now_ms)

@@ -4,7 +4,7 @@ Names and units follow Prometheus conventions. There is no global registry. The 
 `routes` imports this module on the first scrape.
 """
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 
 from prometheus_client import CollectorRegistry, ProcessCollector, generate_latest
 from prometheus_client.exposition import CONTENT_TYPE_PLAIN_0_0_4
@@ -18,6 +18,8 @@ from prometheus_client.registry import Collector
 
 from leader.clock import SECOND_MS
 from leader.protocol.events import LeadershipEndCause
+from leader.protocol.job_status import JobStatus
+from leader.protocol.problems import EVENT_KINDS, FAILURE_KINDS, Problem, ProblemKind
 from leader.protocol.snapshot import AgentView, ElectionView, InstanceView
 from leader.server.http import HttpResponse
 from leader.server.source import INCIDENTS, AgentCounters, ApiSource
@@ -51,7 +53,10 @@ class AgentMetricsCollector(Collector):
         yield from _elections(view)
         yield from _transitions(view, counters)
         yield from _instances(view.instances, counters)
-        yield from _jobs(view, counters)
+        problems, jobs = self._source.problems().problems, self._source.job_operations().report().jobs
+        yield _problems(problems)
+        yield from _jobs(view, counters, problems)
+        yield from _job_status(jobs)
         yield _counter(
             "leader_clock_incidents_total",
             "How often the agent stalled, or the wall clock jumped, by kind.",
@@ -155,7 +160,47 @@ def _instances(instances: tuple[InstanceView, ...], counters: AgentCounters) -> 
     yield from (up, errors, trips)
 
 
-def _jobs(view: AgentView, counters: AgentCounters) -> Iterator[Metric]:
+def _problems(problems: Sequence[Problem]) -> Metric:
+    metric = GaugeMetricFamily(
+        "leader_problems", "Problems that `leader health` lists, by kind.", labels=["kind"]
+    )
+    for kind in ProblemKind:
+        if kind not in EVENT_KINDS:
+            metric.add_metric([kind], sum(problem.kind == kind for problem in problems))
+    return metric
+
+
+def _job_status(jobs: Sequence[JobStatus]) -> Iterator[Metric]:
+    labels = [JOB, "election"]
+    success, duration, next_run, disabled = (
+        GaugeMetricFamily(name, about, labels=labels)
+        for name, about in (
+            ("leader_job_last_success_timestamp_seconds", "When the job's last successful run ended."),
+            ("leader_job_last_duration_seconds", "How long the job's last finished run took."),
+            ("leader_job_next_run_timestamp_seconds", "When the job is next due."),
+            ("leader_job_disabled", "1 if an operator has disabled the job."),
+        )
+    )
+    skipped = CounterMetricFamily(
+        "leader_job_skipped_runs_total",
+        "Runs skipped because the job was running or disabled.",
+        labels=labels,
+    )
+    for job in (job for job in jobs if not job.removed):
+        key, duration_ms = [job.job, job.election], job.last_result.duration_ms if job.last_result else None
+        for metric, value in (
+            (success, job.last_success_ms),
+            (duration, duration_ms),
+            (next_run, job.next_run_ms),
+        ):
+            if value is not None:
+                metric.add_metric(key, value / SECOND_MS)
+        disabled.add_metric(key, job.disabled is not None)
+        skipped.add_metric(key, job.skipped_total)
+    yield from (success, duration, next_run, disabled, skipped)
+
+
+def _jobs(view: AgentView, counters: AgentCounters, problems: Sequence[Problem]) -> Iterator[Metric]:
     runs = CounterMetricFamily(
         "leader_job_runs_total",
         "Runs of `leader once` on any node that were reported to this node, by result.",
@@ -168,8 +213,9 @@ def _jobs(view: AgentView, counters: AgentCounters) -> Iterator[Metric]:
         "1 if the last run of a job under `leader once` went wrong.",
         labels=[JOB, "election"],
     )
-    for known in view.jobs:
-        trouble.add_metric([known.job, known.election], known.in_trouble)
+    failing = {(problem.job, problem.election) for problem in problems if problem.kind in FAILURE_KINDS}
+    for key in sorted(failing | {(known.job, known.election) for known in view.jobs}):
+        trouble.add_metric(key, key in failing)
     yield from (runs, trouble)
 
 

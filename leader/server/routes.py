@@ -5,7 +5,7 @@ from functools import partial
 
 from leader import clock
 from leader.protocol.snapshot import LeadershipStatus
-from leader.server import job_routes
+from leader.server import alert_routes, job_routes
 from leader.server.control_routes import route_control_request
 from leader.server.http import (
     READ_METHODS,
@@ -37,6 +37,7 @@ def respond(source: ApiSource, request: HttpRequest) -> HttpResponse:
     change = (
         job_routes.route_job_request(source, request, parts)
         or route_job_control_request(source, request, parts)
+        or alert_routes.route_test_alert(source, request, path)
         or route_control_request(source, request, parts)
     )
     if change is not None:
@@ -72,6 +73,8 @@ def route_read_request(source: ApiSource, parts: list[str], query: str) -> HttpR
             return json_response(200, document)
         case ["", "v1", "uncertain-runs"]:
             return json_response(200, {"reports": source.uncertain_runs()})
+        case ["", "v1", "problems"]:
+            return alert_routes.problems(source, query)
         case ["", "v1", "events"]:
             return HttpResponse(200, json_line(snapshot(source)), subscribe=source.subscribe)
         case ["", "v1", "elections", election, "guard"]:

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from typing import Protocol
 
 from leader.protocol.inventory import NodeInventory
+from leader.protocol.problems import ProblemReport
 from leader.protocol.reload_policy import RunningQuorum
 from leader.protocol.runs import RunRecord
 from leader.protocol.snapshot import AgentView, HistoryView, JobView, LeadershipStatus, PauseView
@@ -200,6 +201,15 @@ class ApiSource(Protocol):
 
     def inventories(self) -> Mapping[str, NodeInventory]:
         """Return the inventory of this node and of every registered node."""
+
+    def problems(self) -> ProblemReport:
+        """Return the problems that this node sees."""
+
+    async def refresh_jobs(self) -> None:
+        """Fetch the recent runs of all jobs from Redis."""
+
+    async def send_test_alert(self) -> list[str]:
+        """Send a test notification and return each receiver's error; raise Refused without receivers."""
 
     def uncertain_runs(self) -> tuple[UncertainRunReport, ...]:
         """Return the `is-leader` lines that were due while no node led, newest first."""

@@ -10,8 +10,9 @@ from tests.support.agents import Cluster, Node
 
 HASTY = """
 from leader.agent import notifications
-from leader.protocol import notification_policy
-notification_policy.MINUTE_NS, notifications.NOTIFICATION_TIMEOUT_S = {minute_ns}, 2
+from leader.protocol import alert_engine, notification_policy
+alert_engine.BOOT_MINUTES = 10**12  # the first election would count as an outage of several minutes
+notification_policy.MINUTE_MS, notifications.NOTIFICATION_TIMEOUT_S = {minute_ms}, 2
 from leader.__main__ import main
 main()
 """
@@ -71,7 +72,7 @@ def receiver() -> Iterator[Receiver]:
 @contextmanager
 def hasty(cluster: Cluster, minute_s: float = 1) -> Iterator[Node]:
     """The cluster's agents, for which a minute is that short; the node that leads."""
-    code = HASTY.format(minute_ns=int(minute_s * 1e9))
+    code = HASTY.format(minute_ms=int(minute_s * 1000))
     for node in cluster.nodes.values():
         node.program, usual = (sys.executable, "-c", code), node.program
         try:

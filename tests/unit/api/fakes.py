@@ -17,6 +17,9 @@ from pathlib import Path
 from leader.api.transport import LeadershipResponse
 from leader.errors import Refused
 from leader.protocol.inventory import NodeInventory
+from leader.protocol.job_status import JobStatusReport
+from leader.protocol.problem_rules import report_from_status
+from leader.protocol.problems import ProblemReport
 from leader.protocol.quorum import JointQuorum
 from leader.protocol.runs import RunCache, RunRecord
 from leader.protocol.snapshot import (
@@ -187,6 +190,22 @@ class HandmadeSource:
 
     def inventories(self) -> dict[str, NodeInventory]:
         return {self.about().node: NodeInventory(self.about().node)}
+
+    def problems(self) -> ProblemReport:
+        view = self.view()
+        return report_from_status(view, view.jobs, self.past.incidents, 1_800_000_000_000)
+
+    async def refresh_jobs(self) -> None:
+        """There is no Redis server to read."""
+
+    def job_operations(self) -> "HandmadeSource":
+        return self
+
+    async def wait_synced(self) -> None:
+        """There are no shared records to wait for."""
+
+    def report(self, _only: str = "") -> JobStatusReport:
+        return JobStatusReport(self.node, 1_800_000_000_000)
 
     def uncertain_runs(self) -> tuple[UncertainRunReport, ...]:
         return ()
