@@ -35,6 +35,7 @@ def explain_durations(command: Any) -> None:  # noqa: ANN401 - typer's own kind 
     for subcommand in getattr(command, "commands", {}).values():
         if any(parameter.metavar == "D" for parameter in subcommand.params):
             subcommand.epilog = DURATIONS
+        explain_durations(subcommand)
 
 
 def command_path(command: object, arguments: list[str]) -> list[str]:

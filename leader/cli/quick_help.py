@@ -94,6 +94,7 @@ def once(  # noqa: PLR0913, PLR0917 - one for each option
     stop_on_loss: bool = typer.Option(
         False, "--stop-on-loss", help="Stop the command when leadership is lost."
     ),
+    manual: bool = typer.Option(False, "--manual", help="Run it now on the leader, outside of the schedule."),
     max_run: str = typer.Option("", "--max-run", help="Stop the command after this time.", metavar="D"),
     skipped_exit: str = typer.Option(
         "0", "--skipped-exit", help="Exit code if another node runs it.", metavar="N"

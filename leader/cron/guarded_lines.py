@@ -24,7 +24,7 @@ from leader.durations import parse_duration_ms
 COMMANDS = ("is-leader", "run", "once", "wait", "fence", "status", "health", "jobs", "history")
 OTHER_COMMANDS = (
     *("setup", "redis", "agent", "top", "step-down", "pause", "resume", "doctor"),
-    *("quorum", "forget", "config", "demo", "help"),
+    *("quorum", "forget", "config", "job", "demo", "help"),
 )
 GUARDS = ("is-leader", "run", "once", "wait")
 WRAPPING_COMMANDS = ("run", "once", "fence")

@@ -2,6 +2,8 @@
 
 It acts as `leader once` with a job name derived from the line, and is silent if another node runs the job.
 Errors that prevent a run are rate-limited to one per hour and job, since cron mails them from every node.
+
+`leader job run` calls it as `leader-once --manual JOB -c LINE`.
 """
 
 import contextlib
@@ -45,18 +47,25 @@ RATE_LIMIT_MS = 55 * 60 * 1000
 def main(arguments: list[str]) -> int:
     """Run the crontab line if this node wins the tick, and return the exit code."""
     open_standard_streams()
-    if len(arguments) != 2 or arguments[0] != "-c":  # noqa: PLR2004 - the option and its value
-        print_error(PROGRAM, USAGE)
-        return EXIT_USAGE
-    line, args = os.fsencode(arguments[1]), ParsedArguments()
+    match arguments:
+        case ["-c", _]:
+            manual_job = None
+        case ["--manual", name, "-c", _]:
+            manual_job = name
+        case _:
+            print_error(PROGRAM, USAGE)
+            return EXIT_USAGE
+    line, args = os.fsencode(arguments[-1]), ParsedArguments()
     try:
         args = args_for_line(line, dict(os.environ))
+        if manual_job is not None:
+            args.positionals, args.values["--manual"] = [manual_job], ""
         if is_once_call(line):  # on every node: within another call it could miss its own tick
             return exec_or_report(PROGRAM, args.command, {})
         return once(args, PROGRAM)
     except LeaderError as error:
         code = exit_code_for(error)
-        if code != UNDECIDED:
+        if code != UNDECIDED or manual_job is not None or os.isatty(2):
             print_error(PROGRAM, str(error))
         elif should_report(
             f"{args.positionals[0]}.{'refused' if isinstance(error, Refused) else 'undecided'}"

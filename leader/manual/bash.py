@@ -6,9 +6,11 @@ from leader.manual.tree import CommandSpec, CompletionSource, completion_source
 
 HEAD = r"""# bash completion for leader
 
-# The first column of a table of `leader status`, by its heading.
+# The first column of a table of `leader status` or `leader jobs`, by its heading.
 _leader_names() {
-    "$1" status --timeout 500ms 2>/dev/null | awk -v table="$2" '
+    local listing=status
+    [ "$2" != JOB ] || listing=jobs
+    "$1" "$listing" --timeout 500ms 2>/dev/null | awk -v table="$2" '
         !NF { inside = 0 }
         inside { print $1 }
         $1 == table { inside = 1 }'

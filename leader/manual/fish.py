@@ -6,10 +6,12 @@ from leader.manual.tree import CommandSpec, CompletionSource, OptionSpec, comple
 
 HEAD = r"""# fish completion for leader
 
-# The first column of a table of `leader status`, by its heading.
+# The first column of a table of `leader status` or `leader jobs`, by its heading.
 function __leader_names
     set -l words (commandline -opc)
-    $words[1] status --timeout 500ms 2>/dev/null | awk -v table=$argv[1] '
+    set -l listing status
+    test $argv[1] != JOB; or set listing jobs
+    $words[1] $listing --timeout 500ms 2>/dev/null | awk -v table=$argv[1] '
         !NF { inside = 0 }
         inside { print $1 }
         $1 == table { inside = 1 }'

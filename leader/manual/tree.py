@@ -11,7 +11,7 @@ from leader.cli.app import build
 from leader.cli.main import COMMANDS
 
 NAMES = ("ELECTION", "NODE", "JOB")
-"""Metavars that are completed with the names under these headings of `leader status`."""
+"""Metavars that are completed with the names under these headings of `leader status` or `leader jobs`."""
 FILES = ("FILE", "PATH")
 
 

@@ -7,10 +7,12 @@ from leader.manual.tree import CommandSpec, CompletionSource, OptionSpec, comple
 
 HEAD = r"""#compdef leader leader-once
 
-# The first column of a table of `leader status`, by its heading, which stands behind what compadd takes.
+# The first column of a table of `leader status` or `leader jobs`, by its heading (the last argument).
 _leader_names() {
     local -a names
-    names=(${(f)"$($program status --timeout 500ms 2>/dev/null | awk -v table="$@[-1]" '
+    local listing=status
+    [[ $@[-1] != JOB ]] || listing=jobs
+    names=(${(f)"$($program $listing --timeout 500ms 2>/dev/null | awk -v table="$@[-1]" '
         !NF { inside = 0 }
         inside { print $1 }
         $1 == table { inside = 1 }')"})

@@ -1,0 +1,164 @@
+"""`leader job`: read a job's output, or run, disable, enable or clear it."""
+
+import json
+import re
+import sys
+from dataclasses import asdict
+from typing import Annotated
+
+import typer
+
+from leader.api.job_control import JobChangeResult, change_job, fetch_job_output
+from leader.cli.control import (
+    CONTROL_TIMEOUT,
+    SocketOption,
+    TimeoutOption,
+    make_client,
+    parse_duration_option,
+)
+from leader.cli.job_run import describe_run, print_note, run_job
+from leader.cron.job_lines import job_line_text
+from leader.errors import UsageError
+from leader.jobs.line_name import ALPHABET, HASH_LENGTH
+from leader.protocol.gap import MAX_OUTPUT_BYTES
+from leader.protocol.inventory import GuardKind
+from leader.protocol.job_status import JobStatus
+
+job = typer.Typer(rich_markup_mode=None)
+
+GENERATED_NAME = re.compile(rf".+-[{ALPHABET}]{{{HASH_LENGTH}}}")
+
+
+def _require_name(name: str) -> str:
+    if not name or "/" in name:
+        raise UsageError(f"there is no job {name!r}: see `leader jobs`")
+    return name
+
+
+JobArgument = Annotated[
+    str, typer.Argument(help="The job's name, from `leader jobs`.", metavar="JOB", callback=_require_name)
+]
+ElectionOption = Annotated[
+    str | None,
+    typer.Option("--election", help="The job's election, if several use the name.", metavar="ELECTION"),
+]
+
+
+@job.callback(invoke_without_command=True)
+def group(context: typer.Context) -> None:
+    """Read a job's output, or run, disable, enable or clear it.
+
+    `leader jobs` lists the jobs. Disable, enable and clear apply to the whole cluster, and need root or the
+    group in [api] group.
+    """
+    if context.invoked_subcommand is None:
+        print(context.get_help())
+        raise typer.Exit(UsageError.exit_code)
+
+
+@job.command(short_help="Print the output of the last failed run.")
+def logs(
+    name: JobArgument,
+    election: ElectionOption = None,
+    as_json: bool = typer.Option(False, "--json", help="Print JSON."),
+    socket: SocketOption = "",
+    timeout: TimeoutOption = CONTROL_TIMEOUT,
+) -> None:
+    """Print the last 8 KiB of the output of a job's last failed run, on any node.
+
+    It needs [jobs] keep_output = true, and root, [api] group or the job's user. Control characters are
+    escaped. The run's time, node and exit code go to standard error.
+    """
+    output = fetch_job_output(make_client(socket, timeout), name, election)
+    if as_json:
+        print(json.dumps(asdict(output)))
+        return
+    if not output.is_last_failure:
+        print_note(f"a later failure left no output: see `leader jobs {name}`")
+    extent = f"the last {MAX_OUTPUT_BYTES // 1024} KiB of its output:" if output.truncated else "its output:"
+    empty = "it printed nothing, or its command redirects the output"
+    print_note(f"{describe_run(name, output.run)}; {extent if output.text else empty}")
+    if output.text:
+        encoding = sys.stdout.encoding
+        print(output.text.removesuffix("\n").encode(encoding, "backslashreplace").decode(encoding))
+
+
+@job.command(short_help="Run a job's crontab line now.")
+def run(
+    name: JobArgument,
+    election: ElectionOption = None,
+    line: str = typer.Option(
+        "", "--line", help="The line to run, if the job has several or shares one.", metavar="LOCATION"
+    ),
+    socket: SocketOption = "",
+    timeout: TimeoutOption = CONTROL_TIMEOUT,
+) -> None:
+    """Run a job's line from this machine's crontab now, with cron's user, environment and shell.
+
+    Run it on the leader, as root or the line's user. The run is recorded as manual, replaces no scheduled
+    run, and is possible while the job is disabled. The exit code is the job's, or 75 if the line did not
+    start it, as when it would overlap.
+    """
+    raise typer.Exit(run_job(make_client(socket, timeout), name, election, line))
+
+
+@job.command(short_help="Skip a job's scheduled runs on all nodes.")
+def disable(
+    name: JobArgument,
+    for_: str | None = typer.Option(None, "--for", help="Enable the job after this time.", metavar="D"),
+    reason: str = typer.Option("", "--reason", help="The reason, which everyone can read.", metavar="TEXT"),
+    election: ElectionOption = None,
+    socket: SocketOption = "",
+    timeout: TimeoutOption = CONTROL_TIMEOUT,
+) -> None:
+    """Skip a job's scheduled runs on all nodes, even across reboots. A run in progress continues."""
+    for_ms = parse_duration_option("--for", for_)
+    if for_ms == 0:
+        raise UsageError("--for is zero: leave it out to disable the job until it is enabled")
+    result = change_job(make_client(socket, timeout), "disable", name, election, reason=reason, for_ms=for_ms)
+    period = f"for {for_}" if for_ms else f"until `leader job enable {name}`"
+    _print_result(result, f"{name} is disabled on all nodes {period}")
+    if nodes := sorted({run.node for status in result.jobs for run in status.running}):
+        print_note(f"its run on {', '.join(nodes)} continues")
+    if any(map(_has_generated_name, result.jobs)):
+        print_note(
+            "warning: editing the crontab line renames this job, and it then runs again: "
+            f"begin the command with LEADER_JOB={name} to keep the name"
+        )
+
+
+@job.command(short_help="Let a disabled job run again.")
+def enable(
+    name: JobArgument,
+    election: ElectionOption = None,
+    socket: SocketOption = "",
+    timeout: TimeoutOption = CONTROL_TIMEOUT,
+) -> None:
+    """Let a disabled job run on schedule again. Skipped runs are not made up."""
+    result = change_job(make_client(socket, timeout), "enable", name, election)
+    _print_result(result, f"{name} is enabled" if result.changed else f"{name} was not disabled")
+
+
+@job.command(short_help="End a job's current alert.")
+def clear(
+    name: JobArgument,
+    election: ElectionOption = None,
+    socket: SocketOption = "",
+    timeout: TimeoutOption = CONTROL_TIMEOUT,
+) -> None:
+    """End a job's current alert. Its history stays, and its next failure raises a new alert."""
+    result = change_job(make_client(socket, timeout), "clear", name, election)
+    _print_result(result, f"the alert for {name} is cleared" if result.changed else f"{name} has no alert")
+
+
+def _print_result(result: JobChangeResult, message: str) -> None:
+    print(message, flush=True)
+    if result.warning:
+        print_note(f"warning: {result.warning}")
+
+
+def _has_generated_name(status: JobStatus) -> bool:
+    """Judge by the name's form, unless the crontab shows that it was chosen."""
+    if not GENERATED_NAME.fullmatch(status.job) or any(line.guard == GuardKind.ONCE for line in status.lines):
+        return False
+    return status.disabled is None or "LEADER_JOB=" not in job_line_text(status, status.disabled.node)

@@ -1,0 +1,150 @@
+"""`leader job run`: select a job's local crontab line, check that it may run here, and report its result."""
+
+import os
+import shlex
+import sys
+
+from leader.api.client import Client
+from leader.api.job_control import fetch_job_status
+from leader.clock import utc_iso
+from leader.cron.job_lines import LocalJobLine, read_job_lines
+from leader.cron.manual_run import run_line
+from leader.errors import LeaderError, Refused, UsageError
+from leader.jobs.crontab_shell import current_user
+from leader.jobs.once import UNDECIDED
+from leader.protocol.inventory import GuardKind
+from leader.protocol.job_status import JobRunStatus, JobStatus
+from leader.protocol.runs import RunState
+from leader.sanitize import printable
+from leader.tui.formatting import short_duration
+
+RESULT_VERBS: dict[str, str] = {
+    RunState.DONE: "succeeded",
+    RunState.FAILED: "failed",
+    RunState.RUNNING: "is running",
+}
+
+
+def run_job(agent: Client, name: str, election: str | None, location: str) -> int:
+    """Run a job manually and return the exit code.
+
+    Raises:
+        LeaderError: the job is unknown or ambiguous, or this user cannot run it on this node.
+    """
+    report = fetch_job_status(agent, name)
+    job = _select_job(report.jobs, election)
+    if report.outdated_nodes:
+        nodes = ", ".join(report.outdated_nodes)
+        raise Refused(f"the older version of leader on {nodes} cannot see a manual run: upgrade it")
+    options = [f"--{key}={value}" for key, value in (("election", election), ("line", location)) if value]
+    _require_leadership(agent, job, shlex.join(["leader", "job", "run", name, *options]))
+    local = _select_line(_runnable_lines(job, report.node, agent.socket_path), location)
+    if local.line.stray_percents or local.line.character_fixes:
+        raise Refused(f"cron does not run {local.guard.location} as it is meant: see `leader doctor`")
+    print_note(f"running {local.guard.location} as {local.guard.user}")
+    return _report_result(agent, job, run_line(local))
+
+
+def describe_run(name: str, run: JobRunStatus) -> str:
+    """Describe a run's result, node and time."""
+    verb = RESULT_VERBS.get(run.state, f"was {run.state}")
+    code = f" with exit code {run.code}" if run.state == RunState.FAILED else ""
+    duration = "" if run.duration_ms is None else f" after {short_duration(run.duration_ms)}"
+    return f"{name} {verb} on {run.node}{code}{duration} (started {utc_iso(run.started_ms)})"
+
+
+def print_note(message: str) -> None:
+    """Print a message on standard error, which keeps it apart from a job's output."""
+    print(f"leader: {printable(message)}", file=sys.stderr, flush=True)
+
+
+def _select_job(jobs: tuple[JobStatus, ...], election: str | None) -> JobStatus:
+    name = jobs[0].job
+    scheduled = [job for job in jobs if job.lines]
+    if not scheduled:
+        raise Refused(
+            f"{name} is in no crontab that the agents can read: "
+            f"run `leader once --manual {name} -- COMMAND` on the leader"
+        )
+    selected = [job for job in scheduled if election in (None, job.election)]
+    if len(selected) != 1:
+        elections = ", ".join(job.election for job in scheduled)
+        raise UsageError(f"{name} is scheduled in {elections}: choose one with --election")
+    if all(line.guard == GuardKind.IS_LEADER for line in selected[0].lines):
+        raise Refused(
+            f"{name} is guarded by is-leader, so it has no manual runs: use leader once or leader-once"
+        )
+    return selected[0]
+
+
+def _require_leadership(agent: Client, job: JobStatus, command: str) -> None:
+    leadership = agent.leadership(job.election)
+    if leadership.leader:
+        return
+    if leadership.holder:
+        raise Refused(f"{leadership.holder} leads {job.election}, so run this there: {command}")
+    raise Refused(f"this node sees no leader for {job.election}, so no job can start: see `leader status`")
+
+
+def _runnable_lines(job: JobStatus, node: str, socket: str) -> list[LocalJobLine]:
+    """Return the job's local lines that call this agent and that the caller may run."""
+    listed = [line for line in job.lines if node in line.nodes]
+    if not listed:
+        nodes = ", ".join(sorted({other for line in job.lines for other in line.nodes}))
+        raise Refused(f"no crontab of {node} has {job.job}: copy its line from {nodes}")
+    # Any user can write a line with this name, so those who may not claim jobs are left out.
+    allowed = [line for line in listed if line.may_claim]
+    if not allowed:
+        raise Refused(f"{listed[0].user} may not run jobs: add that user to [jobs] users")
+    sources = {(line.file, line.user) for line in allowed if os.geteuid() == 0 or line.user == current_user()}
+    if not sources:
+        raise Refused(f"{job.job} runs as {allowed[0].user}: run this command as that user or with sudo")
+    lines = [
+        local
+        for file, user in sorted(sources)
+        for local in read_job_lines(file, job)
+        if local.guard.user == user
+        and local.guard.guard != GuardKind.IS_LEADER
+        and os.path.realpath(local.socket) == os.path.realpath(socket)
+    ]
+    if not lines:
+        raise Refused(f"{allowed[0].file} no longer has a line for {job.job}: see `leader jobs`")
+    return lines
+
+
+def _select_line(lines: list[LocalJobLine], location: str) -> LocalJobLine:
+    """Return the requested line. Without a request, all must do the same and run no other job."""
+    first, by_location = lines[0], {local.guard.location: local for local in lines}
+    if location in by_location:
+        return by_location[location]
+    if location or any(_effect(local) != _effect(first) for local in lines):
+        raise UsageError(f"{first.guard.job} is at {', '.join(by_location)}: choose one with --line")
+    guards = [first.line.job, *(call.parsed for _, call in first.line.calls if call.name == "once")]
+    if others := {name for guard in guards if guard for name in guard.names} - {first.guard.job}:
+        raise UsageError(
+            f"the line also runs {', '.join(sorted(others))}: to run all of it, add --line {first.guard.location}"
+        )
+    return first
+
+
+def _effect(local: LocalJobLine) -> object:
+    """Return everything about a line except its schedule."""
+    entry = local.line.entry
+    return local.guard.user, entry.line[entry.start : entry.end], entry.settings
+
+
+def _report_result(agent: Client, before: JobStatus, line_code: int) -> int:
+    """Print the recorded result, since the line may hide both the job's messages and its exit code."""
+    try:
+        jobs = [job for job in fetch_job_status(agent, before.job).jobs if job.election == before.election]
+    except LeaderError as error:
+        print_note(f"the line ended with exit code {line_code}, but the job's result is unknown: {error}")
+        return line_code
+    known = {run.id for run in before.runs}
+    for run in (run for job in jobs for run in job.runs if run.manual and run.id not in known):
+        print_note(describe_run(before.job, run))
+        return run.code or line_code
+    running = [describe_run("it", run) for job in jobs for run in job.running]
+    reason = running[0] if running else f"its exit code was {line_code}"
+    print_note(f"the line ended without starting {before.job}: {reason}")
+    return UNDECIDED

@@ -1,0 +1,143 @@
+"""Run a crontab line now, as cron would, with its guards marked as manual.
+
+The whole line runs, since a job may depend on its `cd`, wrappers and redirections. The mark is an option
+rather than a variable, which `sudo` or `env -i` would drop, turning the call into a scheduled run.
+"""
+
+import codecs
+import contextlib
+import os
+import pwd
+import re
+import signal
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+from leader.cron.dialects import DEBIAN
+from leader.cron.job_lines import LocalJobLine, cron_root
+from leader.cron.parser import PERCENT
+from leader.errors import Refused
+from leader.jobs.output_relay import OutputRelay
+from leader.jobs.start import SHELL
+from leader.jobs.supervisor import SIGNALLED, TERMINATING_SIGNALS
+from leader.protocol.job_status import escape_output
+
+CRON_UMASK = 0o022
+PAM_FILES = ("etc/pam.d/cron", "etc/pam.d/crond")
+PAM_ENV_FILE = re.compile(r"^[^#\n]*\bpam_env\.so\b.*\benvfile=(\S+)", re.MULTILINE)
+PAM_VARIABLE = re.compile(r"""^[ \t]*(?:export )?(\w+)=(["']?)([^#\n]*?)\2(?:#.*)?$""", re.MULTILINE)
+
+
+def run_line(local: LocalJobLine) -> int:
+    """Run the line and return its exit code.
+
+    It gets a session of its own and only pipes, so another user's code cannot reach the caller's terminal.
+
+    Raises:
+        Refused: the line's user does not exist, or its shell cannot be started.
+    """
+    try:
+        account = pwd.getpwnam(local.guard.user)
+    except KeyError:
+        raise Refused(f"the user {local.guard.user} of {local.guard.location} does not exist") from None
+    environment = cron_environment(local, account)
+    command, stdin = split_command(local)
+    shell, home = environment["SHELL"], environment["HOME"]
+    options = ["--manual", local.line.job.names[0]] if local.line.job else []
+    decoder = codecs.getincrementaldecoder("utf-8")("backslashreplace")
+    is_root = os.geteuid() == 0
+    try:
+        relay = OutputRelay(lambda data: escape_output(decoder.decode(data).encode()).encode())
+        with relay.capture():
+            process = subprocess.Popen(  # noqa: S603 - the crontab's line
+                [shell, *options, "-c", _encode(command)],
+                stdin=subprocess.PIPE,
+                env={_encode(name): _encode(value) for name, value in environment.items()},
+                cwd="/",
+                user=account.pw_uid if is_root else None,
+                group=account.pw_gid if is_root else None,
+                extra_groups=os.getgrouplist(account.pw_name, account.pw_gid) if is_root else None,
+                umask=CRON_UMASK,
+                start_new_session=True,
+                preexec_fn=lambda: _enter_home(home),  # noqa: PLW1509 - `cwd` would use root's permissions
+            )
+            with _forward_signals(process.pid):
+                process.communicate(_encode(stdin))
+    except (OSError, ValueError) as error:
+        raise Refused(f"the shell of {local.guard.location} cannot be started: {error}") from None
+    relay.wait_drained()
+    return process.returncode if process.returncode >= 0 else SIGNALLED - process.returncode
+
+
+def split_command(local: LocalJobLine) -> tuple[str, str]:
+    """Return the line's command, with `--manual` after each `leader once`, and its input after a `%`."""
+    entry, cron = local.line.entry, local.cron
+    calls = [(script, call) for script, call in local.line.calls if call.name == "once"]
+    edits = [script.text.insert_after(call.command.end, " --manual") for script, call in calls]
+    text = entry.line[: entry.end]
+    for edit in sorted(edits, key=lambda edit: edit.start, reverse=True):
+        text = text[: edit.start] + edit.text + text[edit.end :]
+    text = text[entry.start :]
+    if not cron.percent_ends_command:
+        return text, ""
+    command, _, stdin = _translate(text, {"%": "\n"}).partition("\n")
+    if stdin and not stdin.endswith("\n"):
+        stdin += "\n"
+    escapes = {f"\\{char}": char for char in cron.escaped_characters}
+    return _translate(command, escapes), _translate(stdin, {"\\%": "%"})
+
+
+def cron_environment(local: LocalJobLine, account: pwd.struct_passwd) -> dict[str, str]:
+    """Return the variables that cron gives the line; none comes from the caller."""
+    cron, settings = local.cron, local.line.entry.settings
+    defaults = {"SHELL": SHELL, "PATH": cron.path, "HOME": account.pw_dir}
+    identity = dict.fromkeys(
+        ("LOGNAME",) if cron.name == DEBIAN.name else ("LOGNAME", "USER"), account.pw_name
+    )
+    if not cron.supports_variables:
+        return defaults | {"SHELL": settings.get("SHELL", account.pw_shell or SHELL)} | identity
+    return {**_pam_environment(cron_root()), **defaults, **settings, **identity}
+
+
+def _pam_environment(root: Path) -> dict[str, str]:
+    """Return the variables in the files that pam_env(8) reads for cron."""
+    configuration = "\n".join(_read_text(root / file) for file in PAM_FILES).strip()
+    files = ["/etc/environment", *PAM_ENV_FILE.findall(configuration)] if configuration else []
+    text = "\n".join(_read_text(root / file.lstrip("/")) for file in files)
+    return {name: value for name, _, value in PAM_VARIABLE.findall(text)}
+
+
+def _read_text(path: Path) -> str:
+    with contextlib.suppress(OSError):
+        return path.read_text("utf-8", "surrogateescape")
+    return ""
+
+
+def _translate(text: str, replacements: dict[str, str]) -> str:
+    return PERCENT.sub(lambda match: replacements.get(match[0], match[0]), text)
+
+
+def _encode(text: str) -> bytes:
+    """Restore the crontab's bytes, whatever the caller's locale."""
+    return text.encode(errors="surrogateescape")
+
+
+def _enter_home(home: str) -> None:
+    with contextlib.suppress(OSError):  # Debian's cron also runs the lines of users without one
+        os.chdir(_encode(home))
+
+
+@contextlib.contextmanager
+def _forward_signals(group: int) -> Iterator[None]:
+    def forward(number: int, _frame: object) -> None:
+        with contextlib.suppress(ProcessLookupError, PermissionError):
+            os.killpg(group, number)
+
+    numbers = [number for number in TERMINATING_SIGNALS if signal.getsignal(number) != signal.SIG_IGN]
+    previous = {number: signal.signal(number, forward) for number in numbers}
+    try:
+        yield
+    finally:
+        for number, handler in previous.items():
+            signal.signal(number, handler)

@@ -1,0 +1,206 @@
+"""A process that forwards a job's output and keeps its tail.
+
+The relay never contacts the agent, so only the reader of the output can block a job. It is no descendant of
+the job's supervisor and lives until end of file, so background processes get no SIGPIPE.
+"""
+
+import _signal as signal  # type: ignore[import-not-found] # see options.py
+import contextlib
+import errno
+import fcntl
+import os
+import select
+import stat
+import sys
+import termios
+from collections.abc import Callable, Iterator
+from time import sleep
+
+from leader.protocol.gap import MAX_OUTPUT_BYTES
+
+TAIL_BYTES = MAX_OUTPUT_BYTES + 1
+"""The extra byte shows that the output was truncated."""
+PIPE_BYTES = 2**20
+"""The pipe size for a stream that has written this much. Linux limits each user's total."""
+BATCH_BYTES, BATCH_DELAY_S = 2**17, 0.0002
+"""After a smaller transfer the relay pauses, so that it does not wake for every write."""
+DRAIN_TIMEOUT_MS = 5_000
+"""How long a stalled reader may delay the report of a job's result."""
+OutputFilter = Callable[[bytes], bytes]
+
+
+class OutputRelay:
+    """The caller's handle on a relay process for its standard output and error."""
+
+    def __init__(self, terminal_filter: OutputFilter | None = None) -> None:
+        """Start the relay; `terminal_filter` converts the output that goes to a terminal.
+
+        Raises:
+            OSError: the system is out of processes or file descriptors.
+        """
+        self.tail: bytes | None = None
+        self.write_errno = 0
+        """The error that made the relay discard output, or 0."""
+        # Streams with one destination, as under cron, share a pipe to keep their order.
+        destinations = (1,) if os.path.sameopenfile(1, 2) else (1, 2)
+        with contextlib.ExitStack() as relay_ends, contextlib.ExitStack() as own_ends:
+            request, self._request = _open_pipe(relay_ends, own_ends)
+            self._response, response = _open_pipe(own_ends, relay_ends)
+            pipes = [_open_pipe(relay_ends, own_ends) for _ in destinations]
+            self._inputs = [writing for _, writing in pipes]
+            streams = [
+                _Stream(reading, destination, terminal_filter)
+                for (reading, _), destination in zip(pipes, destinations, strict=True)
+            ]
+            _run_detached(lambda: _relay(streams, request, response))
+            own_ends.pop_all()
+
+    @contextlib.contextmanager
+    def capture(self) -> Iterator[None]:
+        """Redirect this process's output to the relay, and afterwards fetch the tail."""
+        originals = os.dup(1), os.dup(2)
+        _replace_output(self._inputs[0], self._inputs[-1])
+        try:
+            yield
+        finally:
+            _replace_output(*originals)
+            with contextlib.suppress(BrokenPipeError):
+                os.write(self._request, b"\n")
+            os.close(self._request)
+            self.wait_drained(DRAIN_TIMEOUT_MS)
+
+    def wait_drained(self, timeout_ms: int | None = None) -> None:
+        """Wait until the output written during `capture` has been forwarded."""
+        if self._response >= 0 and _poll([self._response], select.POLLIN, timeout_ms):
+            with open(self._response, "rb") as file:  # noqa: PTH123 - a descriptor
+                response, self._response = file.read(), -1
+            if response:
+                self.write_errno, self.tail = response[0], response[1:]
+
+
+class _Stream:
+    """A pipe from the job, and the descriptor that its data goes to."""
+
+    def __init__(self, source: int, destination: int, terminal_filter: OutputFilter | None) -> None:
+        self.source = source
+        self.is_open = True
+        self.write_errno = 0
+        self.destination = destination
+        self._filter = terminal_filter if os.isatty(destination) else None
+        # Unlike write, splice does not lock a file's offset, which other processes may share.
+        self._can_splice = sys.platform == "linux" and stat.S_ISFIFO(os.fstat(destination).st_mode)
+        self._total_bytes = 0
+
+    def forward(self, tail: bytearray) -> int:
+        """Forward the contents of the readable pipe, update the tail, and return the number of bytes."""
+        size = int.from_bytes(fcntl.ioctl(self.source, termios.FIONREAD, bytes(4)), sys.byteorder)
+        data = os.read(self.source, size - self._splice(size - TAIL_BYTES))
+        tail += data[-TAIL_BYTES:]
+        del tail[:-TAIL_BYTES]
+        if self._total_bytes < PIPE_BYTES <= self._total_bytes + size:
+            self._enlarge_pipes()
+        self._total_bytes += size
+        try:
+            _write_all(self.destination, self._filter(data) if self._filter else data)
+        except ConnectionError:
+            data = b""  # the reader is gone: close the pipe, so that the job gets its SIGPIPE
+        except OSError as error:
+            self.write_errno = error.errno or errno.EIO
+        if not data:
+            self.is_open = False
+            os.close(self.source)
+            os.close(self.destination)
+        return size
+
+    def _splice(self, size: int) -> int:
+        """Move up to `size` bytes without copying them; errors are left to the write that follows."""
+        moved = 0
+        with contextlib.suppress(OSError, AttributeError):
+            while self._can_splice and moved < size:
+                moved += os.splice(self.source, self.destination, size - moved)
+        return moved
+
+    def _enlarge_pipes(self) -> None:
+        for descriptor in (self.source, self.destination):
+            with contextlib.suppress(OSError, AttributeError):
+                fcntl.fcntl(descriptor, fcntl.F_SETPIPE_SZ, PIPE_BYTES)
+
+
+def _relay(streams: list[_Stream], request: int, response: int) -> None:
+    """Forward the streams until end of file, and respond to one request for the tail."""
+    ends = {end for stream in streams for end in (stream.source, stream.destination)}
+    _close_all_except({request, response, *ends})
+    tail, requests = bytearray(), [request]
+    while watched := [stream.source for stream in streams if stream.is_open] + requests:
+        ready = _poll(watched, select.POLLIN)
+        if request in ready:
+            ready = _poll(watched, select.POLLIN, 0)  # includes everything written before the request
+        size = sum(stream.forward(tail) for stream in streams if stream.source in ready)
+        if request in ready:
+            with contextlib.suppress(BrokenPipeError):
+                _write_all(response, bytes([max(stream.write_errno for stream in streams)]) + tail)
+            os.close(response)
+            requests = []
+        elif 0 < size < BATCH_BYTES:
+            sleep(BATCH_DELAY_S)
+
+
+def _run_detached(function: Callable[[], None]) -> None:
+    """Run a function in an orphan that survives the signals that stop a job or its service."""
+    previous = signal.signal(signal.SIGCHLD, signal.SIG_DFL)  # if it is ignored, the exit code is lost
+    try:
+        if (child := os.fork()) == 0:
+            try:
+                os.setsid()
+                os.chdir("/")
+                for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT):
+                    signal.signal(number, signal.SIG_IGN)
+                if os.fork() == 0:
+                    function()
+                os._exit(0)
+            finally:
+                os._exit(1)
+        if os.waitpid(child, 0)[1]:
+            raise OSError(errno.EAGAIN, os.strerror(errno.EAGAIN))
+    finally:
+        signal.signal(signal.SIGCHLD, previous)
+
+
+def _open_pipe(reader: contextlib.ExitStack, writer: contextlib.ExitStack) -> tuple[int, int]:
+    reading, writing = os.pipe()
+    reader.callback(os.close, reading)
+    writer.callback(os.close, writing)
+    return reading, writing
+
+
+def _replace_output(stdout: int, stderr: int) -> None:
+    os.dup2(stdout, 1)
+    os.dup2(stderr, 2)
+    os.close(stdout)
+    if stderr != stdout:
+        os.close(stderr)
+
+
+def _close_all_except(kept: set[int]) -> None:
+    """Close the inherited descriptors, such as the lock of `flock`."""
+    first = 0
+    for descriptor in (*sorted(kept), os.sysconf("SC_OPEN_MAX")):
+        if first < descriptor:
+            os.closerange(first, descriptor)
+        first = descriptor + 1
+
+
+def _poll(descriptors: list[int], events: int, timeout_ms: int | None = None) -> set[int]:
+    poll = select.poll()
+    for descriptor in descriptors:
+        poll.register(descriptor, events)
+    return {descriptor for descriptor, _ in poll.poll(timeout_ms)}
+
+
+def _write_all(descriptor: int, data: bytes) -> None:
+    remaining = memoryview(data)
+    while remaining:
+        try:
+            remaining = remaining[os.write(descriptor, remaining) :]
+        except BlockingIOError:
+            _poll([descriptor], select.POLLOUT)
