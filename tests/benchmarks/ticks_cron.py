@@ -8,6 +8,7 @@ import shutil
 import signal
 import sys
 import threading
+from collections import deque
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, ExitStack, contextmanager
@@ -48,8 +49,9 @@ def stop(node: CronNode) -> Iterator[None]:
     """Stop the agent, and start it again once it has exited."""
     node.signal(signal.SIGTERM)
     assert node.wait() == 0
-    node.start()
+    node.start(wait=False)
     yield
+    until(node.answers, f"{node} is back")
 
 
 @contextmanager
@@ -118,7 +120,10 @@ def _run_cluster(faults: tuple[CronFault, ...], clusters: int, index: int) -> li
             for node in cluster.nodes.values():
                 node.tells("crontabs scanned")
         outcomes = []
-        for fault in faults:
+        # A restart takes the most CPU time, so the clusters have theirs in different minutes.
+        planned = deque(fault for fault in faults if fault.is_planned)
+        planned.rotate(index)
+        for fault in (*planned, *(fault for fault in faults if not fault.is_planned)):
             first_s, last_s = fault.period_s
             for number in range(fault.runs_per_cluster):
                 share = (number * clusters + index + 0.5) / (fault.runs_per_cluster * clusters)

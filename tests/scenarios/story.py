@@ -8,7 +8,7 @@ recorded; a test compares them, and writes them anew when asked. The idea is tha
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from leader.protocol.events import NS_PER_MS, ElectorEffect
+from leader.protocol.events import NS_PER_MS, ElectorEffect, PreemptionDeferred
 from tests.scenarios.crontab import Crontab, Diverged
 from tests.simulation import changes
 from tests.simulation.agent import Agent
@@ -231,6 +231,16 @@ class Story(Crontab):
     def do_job(self, name: str, amount: str, unit: str) -> None:
         """`job A 2 leases`: one begins under its leadership, if it may, and lasts so long."""
         self.world.nodes[name].begin_job("default", _duration(amount, unit))
+
+    def do_scheduled_run(self, name: str, amount: str, unit: str) -> None:
+        """`scheduled run A 2 leases`: start a plain `once` run of that length on a leader."""
+        self.world.nodes[name].begin_run("default", _duration(amount, unit))
+
+    def do_defer_preemption(self, name: str, amount: str, unit: str) -> None:
+        """`defer preemption A 2 leases`: an `is-leader` line is due there for so long."""
+        agent = self.world.nodes[name].agent
+        assert agent is not None
+        agent.tell(PreemptionDeferred(agent.now, agent.now + _duration(amount, unit)))
 
     def do_drain(self, name: str, amount: str, unit: str) -> None:
         """`drain A 2 leases`: it hands over once its jobs have ended; who asked gives up after so long."""

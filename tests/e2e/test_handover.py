@@ -1,0 +1,161 @@
+"""`leader is-leader && job` under real cron, around planned hand-overs and crashes."""
+
+import signal
+from collections.abc import Callable, Iterator
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from leader.api.queries import fetch_document
+from tests.support.cron_cluster import (
+    MINUTE_S,
+    CronCluster,
+    CronNode,
+    cron_cluster,
+    needs_cron_cluster,
+)
+from tests.support.polling import until
+from tests.support.schemas import check
+
+pytestmark = [needs_cron_cluster, pytest.mark.slow, pytest.mark.timeout(180)]
+CRONTAB = "* * * * * root leader is-leader && record job\n"
+WAITING = "the hand-over waits until"
+EVENT = "scheduled jobs may not have run"
+
+
+@pytest.fixture
+def cluster() -> Iterator[CronCluster]:
+    """Two nodes that are not started yet."""
+    with cron_cluster(CRONTAB, "ab", lease="6s") as nodes:
+        yield nodes
+
+
+def start(cluster: CronCluster, offset_s: float) -> tuple[CronNode, int]:
+    """Start the cluster, and return its leader and a minute at this offset from that minute."""
+    cluster.start(22)
+    for node in cluster.nodes.values():
+        node.tells("crontabs scanned")
+    minute = int((cluster.time() - min(0, offset_s)) // MINUTE_S) + 1
+    cluster.sleep_until(minute, offset_s)
+    return cluster.nodes[cluster.wait_for_leader().name], minute
+
+
+def reports(node: CronNode) -> list[dict[str, Any]]:
+    """Return the node's reports of uncertain runs."""
+    document = fetch_document(node.client(5), "/v1/uncertain-runs")
+    check(document, "uncertain-runs")
+    return list(document["reports"])
+
+
+@pytest.mark.parametrize("command", ["stop", "step-down", "step-down --drain"])
+def test_a_planned_handover_waits_for_the_due_line(cluster: CronCluster, command: str) -> None:
+    """The old leader runs it, and nobody is alarmed."""
+    leader, minute = start(cluster, -2.5)
+    if command == "stop":
+        assert leader.stop() == 0
+    else:
+        ended = leader.run(*command.split())
+        assert ended.code == 0
+        assert "/etc/cron.d/jobs:1 is due now" in ended.complaint
+    assert cluster.time() >= minute * MINUTE_S + 5
+    cluster.wait_for_leader(other_than=leader)
+    cluster.sleep_until(minute, 10)
+    assert [run.node for run in cluster.runs("job") if run.minute == minute] == [leader.name]
+    assert not any(reports(node) for node in cluster.nodes.values() if node.runs)
+
+
+INTERRUPTIONS: dict[str, Callable[[CronNode], object]] = {
+    "pause": lambda node: node.client(5).pause(),
+    "force": lambda node: node.client().step_down(force=True),
+    "timeout": lambda node: node.client().step_down(timeout=0),
+    "second signal": lambda node: node.signal(signal.SIGTERM),
+    "cron stops": CronNode.stop_cron,
+}
+
+
+@pytest.mark.parametrize("interruption", INTERRUPTIONS)
+def test_the_wait_ends_early(cluster: CronCluster, interruption: str) -> None:
+    """The stopping agent is gone before the window closes."""
+    leader, minute = start(cluster, -2.9)
+    leader.signal(signal.SIGTERM)
+    leader.tells(WAITING)
+    INTERRUPTIONS[interruption](leader)
+    leader.wait()
+    assert cluster.time() < minute * MINUTE_S + 5
+
+
+def test_preemption_waits_for_the_due_line(cluster: CronCluster) -> None:
+    """The preferred node becomes eligible just as the window opens."""
+    leader, preferred = cluster.nodes.values()
+    more = 'preempt = true\npreempt_delay = "1s"'
+    leader.configure(replace(cluster.settings, lease="3s", elections={"default": 50}, more=more))
+    preferred.configure(replace(cluster.settings, lease="3s"))
+    cluster.start(25)
+    preferred.client(5).pause()
+    until(leader.leads, "the other node leads")
+    leader.tells("crontabs scanned")
+    minute = int((cluster.time() + 3) // MINUTE_S) + 1
+    cluster.sleep_until(minute, -3)
+    preferred.client(5).resume()
+    until(preferred.leads, "the preferred node takes over")
+    assert cluster.time() >= minute * MINUTE_S + 5
+    assert [run.node for run in cluster.runs("job") if run.minute == minute] == [leader.name]
+
+
+def test_a_run_lost_to_a_crash_is_reported_once(cluster: CronCluster) -> None:
+    """Both surviving nodes show it, also after a restart; only the successor publishes the event."""
+    cluster.add("c").write_crontab(CRONTAB)
+    leader, _ = start(cluster, -0.2)
+    leader.power_off()
+    successor = cluster.wait_for_leader(other_than=leader)
+    for node in cluster.others(leader):
+        (report,) = until(lambda node=node: reports(node), f"{node} reports the run")
+        assert (report["previous"], report["successor"]) == (leader.name, successor.name)
+    successor.reload()
+    assert "(/etc/cron.d/jobs:1) may not have run" in successor.run("history").output
+    assert successor.log().count(EVENT) == cluster.logs().count(EVENT) == 1
+
+
+@pytest.mark.parametrize("stop", [CronNode.kill, CronNode.stop])
+def test_a_run_while_all_agents_were_down_is_reported(
+    cluster: CronCluster, stop: Callable[..., object]
+) -> None:
+    """The last leader remembers until when it led, whether it resumes its term or wins a new one."""
+    leader = cluster.start(55)
+    until((leader.state / "uncertain-runs.json").exists, "the leader saves its state")
+    for node in (*cluster.others(leader), leader):
+        stop(node)
+    cluster.skip_to_minute(1)
+    cluster.skip_to_minute(50)
+    leader.start()
+    leader.tells(EVENT)
+
+
+def test_a_run_during_a_redis_outage_is_reported(cluster: CronCluster) -> None:
+    """Whichever node leads afterwards."""
+    _, minute = start(cluster, -6)
+    assert cluster.quorum is not None
+    for index in range(2):
+        cluster.quorum.hang(index)
+    cluster.sleep_until(minute, 6)
+    for index in range(2):
+        cluster.quorum.resume(index)
+    cluster.wait_for_leader().tells(EVENT)
+    assert minute not in [run.minute for run in cluster.runs("job")]
+
+
+def test_a_followers_downtime_and_a_damaged_file_report_nothing(cluster: CronCluster) -> None:
+    """The follower misses a run that the leader starts, then takes over."""
+    cluster.nodes["a"].state.mkdir()
+    (cluster.nodes["a"].state / "uncertain-runs.json").write_text('{"cluster": "test", "leaders": [1]}')
+    leader, minute = start(cluster, -4)
+    (follower,) = cluster.others(leader)
+    follower.stop()
+    cluster.sleep_until(minute, 4)
+    follower.start()
+    leader.stop()
+    until(follower.leads, "the follower takes over")
+    until(lambda: follower.log().count("crontabs scanned") == 2, "it knows its lines")
+    assert follower.stop() == 0  # evaluates every pending period
+    assert EVENT not in cluster.logs()

@@ -1,0 +1,59 @@
+"""The hand-over checks pass on the real core, and fail on each mutant."""
+
+from typing import NamedTuple
+
+import pytest
+
+from tests.simulation import handover_checks
+from tests.simulation.loader import load
+
+HANDOVER, UNCERTAIN = "leader/protocol/handover.py", "leader/protocol/uncertain_runs.py"
+ELECTOR = "leader/protocol/elector.py"
+
+
+class HandoverMutant(NamedTuple):
+    """A deliberate bug, and the check that must catch it."""
+
+    check: str
+    file: str
+    old: str
+    new: str
+
+
+MUTANTS = (
+    HandoverMutant("planned_handover", HANDOVER, "BEFORE_DUE_MS = 3_000", "BEFORE_DUE_MS = 2_000"),
+    HandoverMutant("planned_handover", HANDOVER, "AFTER_DUE_MS = 5_000", "AFTER_DUE_MS = 4_000"),
+    HandoverMutant("planned_handover", HANDOVER, "(now_ms - AFTER_DUE_MS)", "now_ms"),
+    HandoverMutant("planned_handover", HANDOVER, "self.start_ms <= now_ms", "now_ms"),
+    HandoverMutant("planned_handover", UNCERTAIN, " + self._lease_ms // 2", ""),
+    HandoverMutant("needless_waits", HANDOVER, "node.status.cron_running is False", "False"),
+    HandoverMutant("needless_waits", HANDOVER, "cron_running is False", "cron_running is not True"),
+    HandoverMutant("needless_waits", HANDOVER, " if line.guard == GuardKind.IS_LEADER", ""),
+    HandoverMutant("needless_waits", HANDOVER, "if due_ms in line.due_times(due_ms - 1, due_ms)", ""),
+    HandoverMutant("crash", UNCERTAIN, "since_ms - MAX_CALL_DELAY_MS", "since_ms"),
+    HandoverMutant("crash", UNCERTAIN, "self._advance(replace(last, until_ms=at_ms))", "pass"),
+    HandoverMutant("outage", UNCERTAIN, " or at_ms - last.until_ms > self._lease_ms", ""),
+    HandoverMutant("outage", UNCERTAIN, "min(at_ms, last.until_ms", "max(at_ms, last.until_ms"),
+    HandoverMutant("outage", UNCERTAIN, "node.surely_due_times(line, ", "line.due_times("),
+    HandoverMutant("restart", UNCERTAIN, " and not was_down", ""),
+    HandoverMutant("restart", UNCERTAIN, "self._lease_ms // 4", "0"),
+    HandoverMutant("absent_follower", UNCERTAIN, " or not is_observed", ""),
+    HandoverMutant("absent_follower", UNCERTAIN, "if not self._is_restored:", "if True:"),
+    HandoverMutant("stories", ELECTOR, "self._deferral = event", "pass"),
+    HandoverMutant("stories", HANDOVER, " if nonce in self._nonces", ""),
+    HandoverMutant("stories", HANDOVER, "frozenset(nonces)", "frozenset()"),
+)
+
+
+@pytest.mark.parametrize("check", [name for name in vars(handover_checks) if name.startswith("check_")])
+def test_the_core_passes(check: str) -> None:
+    """Each check's docstring states its promise."""
+    getattr(handover_checks, check)()
+
+
+@pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.old.strip())
+def test_a_mutant_fails(mutant: HandoverMutant) -> None:
+    """A crash does not count."""
+    check = getattr(load(mutant, handover_checks.__name__), f"check_{mutant.check}")
+    with pytest.raises(AssertionError):
+        check()
