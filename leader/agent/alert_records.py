@@ -1,5 +1,6 @@
 """The stored formats of alerts, as tables of shared records. Decoders get untrusted data."""
 
+import json
 from dataclasses import asdict, replace
 from typing import Any
 
@@ -13,8 +14,8 @@ from leader.protocol.notification_policy import MAX_DELIVERIES, Alert, Delivery,
 from leader.protocol.problems import Problem
 from leader.protocol.records import RecordSchema
 
-MAX_FIELD_CHARS = 2000
-MAX_RECORD_CHARS = 400_000
+MAX_FIELD_CHARS = 1200
+MAX_ALERT_CHARS, MAX_CHECKPOINT_CHARS = 72_000, 400_000
 
 
 def open_alert_tables(records: SharedRecordStore) -> AlertTables:
@@ -43,7 +44,9 @@ def _decode_alert(document: dict[str, Any]) -> Alert:
         for receiver, (episode, run, final, at) in list(document["deliveries"].items())[:MAX_DELIVERIES]
     }
     problem = Problem.from_json(document["problem"])
-    if problem.at_ms < 0 or len(ascii(problem)) > MAX_RECORD_CHARS // 4:  # leave room to write it back
+    if problem.run:
+        require_name(problem.run)
+    if problem.at_ms < 0 or len(json.dumps(asdict(problem))) > MAX_ALERT_CHARS // 2:  # room for deliveries
         raise ValueError("invalid problem")
     return Alert(
         problem,
@@ -71,12 +74,12 @@ def _decode_baseline(values: list[Any]) -> AlertBaseline:
 ALERT_SCHEMA = RecordSchema(
     "alerts",
     3 * MAX_JOB_HISTORIES,
-    MAX_RECORD_CHARS,
+    MAX_ALERT_CHARS,
     _encode_alert,
     _decode_alert,
     is_pinned=lambda alert: not alert.is_closed,
 )
 CHECKPOINT_SCHEMA: RecordSchema[ScheduleCheckpoint] = RecordSchema(
-    "schedule-checks", 1000, MAX_RECORD_CHARS, list, _decode_checkpoint
+    "schedule-checks", 1000, MAX_CHECKPOINT_CHARS, list, _decode_checkpoint
 )
 BASELINE_SCHEMA: RecordSchema[AlertBaseline] = RecordSchema("alert-baseline", 1, 1000, list, _decode_baseline)

@@ -46,6 +46,7 @@ LOCAL_KINDS = (ProblemKind.NO_MAJORITY, ProblemKind.STORAGE)
 BOOT_MINUTES = 5
 SETTLE_MINUTES = 1
 """After a start or an outage, the other nodes' runs and inventories take time to arrive."""
+SENDER_EXPIRY_MS = 5 * MINUTE_MS
 BASELINE_KEY = "cluster"
 NO_JOBS = Problem(ProblemKind.NO_JOBS, "no node has a guarded crontab line any more", command="leader doctor")
 
@@ -90,7 +91,7 @@ class AlertEngine:
         self._receivers = receivers
         self._first_seen: dict[tuple[str, ...], int] = {}
         self._connected_at: int | None = None
-        self._is_settled = False
+        self._may_send = self._is_settled = False
         self._checked_minute = 0
 
     def report(self, state: ClusterState, uptime_ms: int) -> ProblemReport:
@@ -108,6 +109,8 @@ class AlertEngine:
             self._connected_at = None
         elif self._connected_at is None:
             self._connected_at = uptime_ms
+        # At the first check after an outage, the registry may not show the rightful sender yet.
+        self._may_send = self._connected_at not in (None, uptime_ms)
         self._is_settled = _has_lasted(SETTLE_MINUTES, self._connected_at, uptime_ms)
         problems = {problem.key: problem for problem in self._alertable_problems(state)}
         self._first_seen = {key: self._first_seen.get(key, uptime_ms) for key in problems}
@@ -133,6 +136,7 @@ class AlertEngine:
             alert
             for alert in self._tables.alerts.values()
             if not (alert.is_closed and all(last.is_final for last in alert.deliveries.values()))
+            and not (alert.resolution and alert.problem.key in self._first_seen)
             and self._is_sender(state, alert.problem)
         )
         return due_notifications(alerts, receiver, state.now_ms)
@@ -178,14 +182,18 @@ class AlertEngine:
         is_called_run = problem.kind in FAILURE_KINDS and not problem.run.startswith("due-")
         if is_called_run and state.leader_of(problem.election) in state.outdated_nodes:
             return False  # an older leader sends these itself
-        return _is_connected(state) and _choose_node(state, state.notifiers, problem.election) == node
+        return self._may_send and _choose_node(state, state.notifiers, problem.election) == node
 
     def _update_baseline(self, state: ClusterState, uptime_ms: int) -> None:
         if not self._is_sender(state, NO_JOBS):
             return
         old = self._tables.baseline.get(BASELINE_KEY) or AlertBaseline(state.now_ms - HOUR_MS)
         has_lines = _has_lines(state) or (old.has_lines and not self._is_raised(NO_JOBS, uptime_ms))
-        senders = _choose_outage_senders([node for node in state.notifiers if node in state.alive])
+        # Not `alive`: as an outage begins, each node can briefly see only itself alive.
+        recent = {node.name for node in state.view.nodes if node.seen_ms_ago < SENDER_EXPIRY_MS}
+        senders = old.outage_senders
+        if self._is_settled or not senders:
+            senders = _choose_outage_senders(recent.intersection(state.notifiers))
         baseline = AlertBaseline(min(old.since_ms, state.now_ms), has_lines, senders)
         self._tables.baseline.put(BASELINE_KEY, baseline)
 

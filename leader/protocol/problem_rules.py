@@ -12,6 +12,7 @@ from leader.protocol.job_problems import WARNING_WINDOW_MS, job_problems
 from leader.protocol.problems import CRITICAL, Problem, ProblemKind, ProblemReport, list_names
 from leader.protocol.snapshot import AgentView, IncidentView, JobView
 
+MAX_SUBJECT_CHARS = 200
 STATUS, DOCTOR = "leader status", "leader doctor"
 
 
@@ -94,7 +95,7 @@ def _crontabs(state: ClusterState) -> Iterator[Problem]:
         yield Problem(
             ProblemKind.USER_REFUSED if finding.code == "crontab-user-refused" else ProblemKind.CRONTAB,
             f"leader doctor reports {finding.code} on {list_names(nodes)}",
-            subject=f"{finding.code} {finding.file}",
+            subject=f"{finding.code} {finding.file[-MAX_SUBJECT_CHARS:]}",
             location=finding.location,
             command=DOCTOR,
         )

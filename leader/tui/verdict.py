@@ -2,7 +2,7 @@
 
 from enum import IntEnum
 
-from leader.protocol.problems import CRITICAL, MAX_LISTED_NAMES, Problem, ProblemReport
+from leader.protocol.problems import CRITICAL, MAX_LISTED_NAMES, Problem, ProblemKind, ProblemReport
 from leader.protocol.snapshot import AgentView
 from leader.sanitize import printable
 from leader.tui.formatting import format_age
@@ -25,10 +25,11 @@ def verdict(view: AgentView, report: ProblemReport) -> tuple[NagiosState, list[s
     for problem in report.problems:
         by_kind.setdefault(problem.key[0], []).append(problem)
     sentences = []
-    for problems in by_kind.values():
+    for kind, problems in by_kind.items():
         sentences += [describe_problem(problem, report.now_ms) for problem in problems[:MAX_LISTED_NAMES]]
         if len(problems) > MAX_LISTED_NAMES:
-            sentences.append(f"{len(problems) - MAX_LISTED_NAMES} more of this kind")
+            label = "failing" if kind == ProblemKind.FAILED else f"({kind})"
+            sentences.append(f"{len(problems) - MAX_LISTED_NAMES} more {label}")
     return max(map(severity_of, report.problems)), list(dict.fromkeys(sentences))
 
 

@@ -57,9 +57,9 @@ def test_a_missed_tick_is_a_warning(cluster: Cluster) -> None:
     def tells(words: str) -> bool:
         return only_line(standby.run("health")).startswith(f"LEADER WARNING - {words}")
 
-    until(lambda: tells("job report missed "), "it is told")
+    until(lambda: tells("job report was missed "), "it is told")
     assert leader.run("once", "report", "--gap", "0s", "--", "true").code == OK
-    until(lambda: tells("a scheduled run of job report missed in the last hour"), "it is still told")
+    until(lambda: tells("job report had 1 missed run in the last hour"), "it is still told")
 
 
 @pytest.mark.parametrize(

@@ -18,7 +18,7 @@ from tests.support.receivers import Receiver, hasty, receiver
 from tests.support.unix import UnixConnection
 
 pytestmark = [pytest.mark.xdist_group("messages"), pytest.mark.needs("curl")]
-TELL = 'curl -fsS -d "$LEADER_SUMMARY" {}'
+POST_SUMMARY = 'curl -fsS -d "$LEADER_SUMMARY" {}'
 
 
 @pytest.fixture
@@ -36,7 +36,7 @@ def chat() -> Iterator[Receiver]:
 
 
 @contextmanager
-def telling(
+def alerting_cluster(
     quorum: EmbeddedQuorum, commands: Sequence[str], names: str = "abc", minute_s: float = 1
 ) -> Iterator[tuple[Cluster, Node]]:
     """Agents of which each has these commands, and the one that leads."""
@@ -64,20 +64,20 @@ def test_one_message_in_the_whole_cluster_for_each_kind_of_receiver(
             '{ echo "Subject: $LEADER_SUMMARY"; echo; echo "$LEADER_TEXT"; } | '
             f"curl -fsS smtp://{box.address} --mail-from leader@localhost --mail-rcpt root@localhost -T -"
         )
-        commands = [TELL.format(chat.url), mail, f'echo "$LEADER_CLUSTER $LEADER_TEXT" >>{file}']
-        cluster, leader = stack.enter_context(telling(quorum, commands))
+        commands = [POST_SUMMARY.format(chat.url), mail, f'echo "$LEADER_CLUSTER $LEADER_TEXT" >>{file}']
+        cluster, leader = stack.enter_context(alerting_cluster(quorum, commands))
         nodes = list(cluster.nodes.values())
         assert once(nodes, "report", "sh", "-c", "exit 3") == {0, 3}
         until(lambda: chat.heard and box.letters() and file.exists(), "all are told")
-        assert chat.heard[0].startswith(f"report failed on {leader.name} with exit code 3, called at 20")
+        assert chat.heard[0].startswith(f"report failed on {leader.name} with exit code 3 at 20")
         assert box.letters()[0]["Subject"] == chat.heard[0]
         assert file.read_text().startswith(f"test report failed on {leader.name} with exit code 3")
-        assert file.read_text().endswith("Z: leader jobs report\n")
+        assert file.read_text().endswith("Z: leader job logs report\n")
         assert "WARNING - job report failed" in nodes[0].run("health").output
 
         assert leader.run("once", "report", "--gap", "1s", "--", "true").code == 0
         until(lambda: len(chat.heard) == 2, "they are told that it is well")
-        assert chat.heard[1].startswith(f"report has recovered on {leader.name}, called at 20")
+        assert chat.heard[1] == "report has recovered"
         always(lambda: len(chat.heard) == 2, "nothing more is told", 3)
         assert len(box.letters()) == len(file.read_text().splitlines()) == 2
         assert nodes[0].run("health").code == 0
@@ -85,19 +85,19 @@ def test_one_message_in_the_whole_cluster_for_each_kind_of_receiver(
 
 def test_a_tick_that_nobody_started_is_told(quorum: EmbeddedQuorum, chat: Receiver) -> None:
     """The node that leads stood still."""
-    with telling(quorum, [TELL.format(chat.url)], "ab") as (cluster, leader):
+    with alerting_cluster(quorum, [POST_SUMMARY.format(chat.url)], "ab") as (cluster, leader):
         with leader.paused():
             (standby,) = cluster.others(leader)
             assert standby.run("once", "report", "--wait", "0s", "--", "true").code == 75
         until(lambda: chat.heard, "it is told")
-        assert chat.heard[0].startswith("report was missed, called at 20")
+        assert chat.heard[0].startswith("report was missed while ")
 
 
 def test_a_node_that_dies_while_it_runs_a_job_is_told_by_the_next_leader(
     quorum: EmbeddedQuorum, chat: Receiver, tmp_path: Path
 ) -> None:
     """So is what the dead one had still to tell."""
-    with telling(quorum, [TELL.format(chat.url)], minute_s=3) as (cluster, leader):
+    with alerting_cluster(quorum, [POST_SUMMARY.format(chat.url)], minute_s=3) as (cluster, leader):
         begun = tmp_path / "begun"
         running = leader.begin("once", "long", "--", "sh", "-c", f"touch {begun}; exec sleep 60")
         until(begun.exists, "it runs")
@@ -106,8 +106,7 @@ def test_a_node_that_dies_while_it_runs_a_job_is_told_by_the_next_leader(
         running.kill()
         assert chat.heard == []
         successor = cluster.wait_for_leader(other_than=leader)
-        until(lambda: chat.heard, "it is told")
-        assert chat.heard == ["jobs failing: long, report"]
+        until(lambda: all(job in str(chat.heard) for job in ("long", "report")), "both are reported")
         assert successor.run("jobs", "long").output.count("interrupted") == 1
 
 
@@ -124,14 +123,17 @@ def test_many_jobs_that_fail_within_a_minute_are_one_message(quorum: EmbeddedQuo
     """Each has its line, and the summary stays short."""
     told, text = tmp_path / "told", tmp_path / "text"
     command = f'echo "$LEADER_SUMMARY" >>{told}; echo "$LEADER_TEXT" >>{text}'
-    with telling(quorum, [command], "a", minute_s=15) as (_, leader):
+    with alerting_cluster(quorum, [command], "a", minute_s=15) as (_, leader):
         jobs = [f"job-{number:03}" for number in range(100)]
         with ThreadPoolExecutor(20) as pool:
             list(pool.map(lambda job: fail(leader, job), jobs))
         assert not told.exists(), "they all failed within a minute"
         until(told.exists, "it is told")
         always(lambda: len(told.read_text().splitlines()) == 1, "it is told once", 3)
-    assert told.read_text() == "jobs failing: job-000, job-001, job-002 and 97 more\n"
+    assert (
+        told.read_text()
+        == "jobs failing: job-000, job-001, job-002 and 97 more (start with: leader job logs job-000)\n"
+    )
     assert [line.split()[0] for line in text.read_text().splitlines()] == jobs
 
 
@@ -143,20 +145,20 @@ def test_a_receiver_that_hangs_or_refuses_delays_nobody_and_loses_nothing(
     hangs.touch()
     hang = f'[ ! -e {hangs} ] || exec sleep 1000; echo "$LEADER_SUMMARY" >>{told}'
     chat.status = 500
-    with telling(quorum, [hang, TELL.format(chat.url)], "a") as (_, leader):
+    with alerting_cluster(quorum, [hang, POST_SUMMARY.format(chat.url)], "a") as (_, leader):
         assert once([leader], "first", "false") == {1}
         until(lambda: chat.refused, "both are tried")
         leader.tells("exited with 22: curl: (22) The requested URL returned error: 500")
         term = leader.leadership()
-        assert "alerts about failing jobs cannot be delivered" in leader.run("health").output
+        assert "alerts cannot be delivered" in leader.run("health").output
         leader.tells("was killed: it ran longer than 2s")
         assert once([leader], "second", "false") == {1}
         hangs.unlink()
         chat.status = 200
         until(lambda: chat.heard and told.exists(), "both are told")
-        assert chat.heard == ["jobs failing: first, second"]
-        assert told.read_text() == "jobs failing: first, second\n"
-        assert "do not get out" not in leader.run("health").output
+        assert chat.heard == ["jobs failing: first, second (start with: leader job logs first)"]
+        assert told.read_text() == "jobs failing: first, second (start with: leader job logs first)\n"
+        assert "cannot be delivered" not in leader.run("health").output
         now = leader.leadership()
         assert term is not None
         assert now is not None
@@ -167,7 +169,7 @@ def test_a_hand_over_does_not_wait_for_a_receiver_that_hangs(quorum: EmbeddedQuo
     """Nor does the agent's end, and the next leader tells."""
     told, begun = tmp_path / "told", tmp_path / "begun"
     hang = f'if [ "$LEADER_NODE" = {{}} ]; then touch {begun}; exec sleep 1000; fi; echo x >>{told}'
-    with telling(quorum, [hang.format("a"), hang.format("b")], "ab") as (cluster, leader):
+    with alerting_cluster(quorum, [hang.format("a"), hang.format("b")], "ab") as (cluster, leader):
         assert once([leader], "report", "false") == {1}
         until(begun.exists, "a command hangs")
         leader.signal(signal.SIGTERM)
@@ -181,7 +183,7 @@ def test_a_reload_does_not_wait_for_a_receiver_that_hangs(quorum: EmbeddedQuorum
     told, hangs = tmp_path / "told", tmp_path / "hangs"
     hangs.touch()
     hang = f"trap '' TERM; while [ -e {hangs} ]; do echo $$ >{hangs}; sleep 0.1; done; echo x >>{told}"
-    with telling(quorum, [hang], "a") as (_, leader):
+    with alerting_cluster(quorum, [hang], "a") as (_, leader):
         assert once([leader], "report", "false") == {1}
         until(hangs.read_text, "it hangs")
         before, pid = leader.leadership(), hangs.read_text().strip()

@@ -1,4 +1,4 @@
-"""Who is told of jobs in trouble: an HTTP server that keeps what it hears, and agents with short minutes."""
+"""An HTTP server that records notifications, and agents with shortened alert delays."""
 
 import sys
 import threading
@@ -11,7 +11,7 @@ from tests.support.agents import Cluster, Node
 HASTY = """
 from leader.agent import notifications
 from leader.protocol import alert_engine, notification_policy
-alert_engine.BOOT_MINUTES = 10**12  # the first election would count as an outage of several minutes
+alert_engine.BOOT_MINUTES = {boot_minutes}
 notification_policy.MINUTE_MS, notifications.NOTIFICATION_TIMEOUT_S = {minute_ms}, 2
 from leader.__main__ import main
 main()
@@ -69,16 +69,21 @@ def receiver() -> Iterator[Receiver]:
             thread.join()
 
 
+def start_with_short_minutes(node: Node, minute_s: float = 1, *, reports_outages: bool = False) -> None:
+    """Start an agent with shortened alert delays. At that pace even a first election is an outage."""
+    code = HASTY.format(minute_ms=int(minute_s * 1000), boot_minutes=0 if reports_outages else 10**12)
+    node.program, usual = (sys.executable, "-c", code), node.program
+    try:
+        node.start()
+    finally:
+        node.program = usual
+
+
 @contextmanager
 def hasty(cluster: Cluster, minute_s: float = 1) -> Iterator[Node]:
-    """The cluster's agents, for which a minute is that short; the node that leads."""
-    code = HASTY.format(minute_ms=int(minute_s * 1000))
+    """Run the cluster's agents with shortened alert delays, and yield the leader."""
     for node in cluster.nodes.values():
-        node.program, usual = (sys.executable, "-c", code), node.program
-        try:
-            node.start()
-        finally:
-            node.program = usual
+        start_with_short_minutes(node, minute_s)
     try:
         yield cluster.settle()
     finally:

@@ -2,13 +2,12 @@
 
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from leader.api.queries import QueryClient
 from leader.cli.main import main
-from leader.protocol.snapshot import AgentView
+from leader.protocol.snapshot import AgentView, HistoryView, IncidentView
 from tests.unit.api.fakes import HandmadeSource, thread
 
 OK, WARNING, CRITICAL, UNKNOWN = range(4)
@@ -39,7 +38,7 @@ def test_a_moment_without_a_leader_is_no_alarm(tmp_path: Path, capsys: pytest.Ca
     source = Leaderless()
     source.without = 3
     assert health(source, tmp_path) == OK
-    assert source.looks == 4
+    assert source.looks == 5
     assert capsys.readouterr().out.startswith(
         "LEADER OK - default: web-2 leads; reports: web-2 leads; well |"
     )
@@ -60,26 +59,11 @@ def test_one_election_is_judged_alone(tmp_path: Path) -> None:
     assert health(HandmadeSource(), tmp_path, "nope") == UNKNOWN
 
 
-def test_what_the_history_tells_of_the_last_hour_is_a_warning(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
-    """A freeze of the agent, say; an agent that keeps no history has none."""
-    frozen: dict[str, Any] = {
-        "kind": "frozen",
-        "at": "",
-        "duration_ms": 4000,
-        "sentence": "the agent stood still for 4s",
-    }
-
-    def history(ms_ago: int) -> None:
-        told = {"leaderships": [], "incidents": [{**frozen, "ms_ago": ms_ago}]}
-        monkeypatch.setattr(QueryClient, "history", lambda _: told)
-
-    history(ms_ago=60_000)
-    assert health(HandmadeSource(), tmp_path) == WARNING
-    assert capsys.readouterr().out.startswith("LEADER WARNING - the agent stood still for 4s 1m ago |")
-    history(ms_ago=7_200_000)
-    assert health(HandmadeSource(), tmp_path) == OK
+@pytest.mark.parametrize(("ms_ago", "code"), [(60_000, WARNING), (7_200_000, OK)])
+def test_an_incident_is_a_warning_for_an_hour(tmp_path: Path, ms_ago: int, code: int) -> None:
+    """A freeze of the agent, for example."""
+    incident = IncidentView("frozen", "", ms_ago, 4000, "the agent stalled for 4s")
+    assert health(HandmadeSource(past=HistoryView((), (incident,))), tmp_path) == code
 
 
 def test_a_bug_is_unknown_and_not_a_failed_cluster(

@@ -4,8 +4,11 @@ from dataclasses import replace
 
 import pytest
 
-from leader.protocol.snapshot import IncidentView, JobView, PauseView, RunView
-from leader.tui.health import HealthInputs, NagiosState, evaluate_health, format_plugin_output
+from leader.protocol.problem_rules import report_from_status
+from leader.protocol.problems import ProblemReport
+from leader.protocol.snapshot import AgentView, ElectionView, IncidentView, JobView, PauseView, RunView
+from leader.tui.health import evaluate_health, format_plugin_output
+from leader.tui.verdict import NagiosState
 from tests.unit.tui.examples import CLUSTER, DEFAULT, LED, instance
 
 MINUTE_MS = 60_000
@@ -13,10 +16,23 @@ ALL_UP = tuple(instance(name) for name in "abcde")
 WELL = replace(CLUSTER, tolerates=2, verdict="5 of 5 instances answer; 2 more may fail", instances=ALL_UP)
 
 
-def known(view: object = WELL, **changes: object) -> HealthInputs:
-    """What is judged where the election has a leader, and nothing else happened."""
-    base = HealthInputs(WELL, (DEFAULT,), (), ())
-    return replace(base, agent=view, **changes)
+HealthInputs = tuple[AgentView, ProblemReport]
+
+
+def known(
+    view: AgentView = WELL,
+    elections: tuple[ElectionView, ...] = (DEFAULT,),
+    jobs: tuple[JobView, ...] = (),
+    incidents: tuple[IncidentView, ...] = (),
+) -> HealthInputs:
+    """Return a status and its problems."""
+    view = replace(view, elections=elections)
+    return view, report_from_status(view, jobs, incidents, 1_800_000_000_000)
+
+
+def recovered(*jobs: JobView) -> JobView:
+    """Return a job with these jobs' runs and a later success."""
+    return job("done", 0, more=tuple(run for other in jobs for run in other.runs))
 
 
 def job(state: str, ms_ago: int, *, more: tuple[RunView, ...] = ()) -> JobView:
@@ -34,7 +50,7 @@ def jump(ms_ago: int) -> IncidentView:
 
 def test_a_standby_is_well_and_names_the_leader() -> None:
     """It leads nothing, and that is no fault."""
-    severity, said = evaluate_health(known())
+    severity, said = evaluate_health(*known())
     assert severity is NagiosState.OK
     assert said == (
         "LEADER OK - default: web-1 leads; 5 of 5 instances answer; 2 more may fail | "
@@ -44,7 +60,7 @@ def test_a_standby_is_well_and_names_the_leader() -> None:
 
 def test_a_leader_says_how_long_its_lease_lasts() -> None:
     """The shortest of all that it leads, in the performance data."""
-    severity, said = evaluate_health(known(elections=(LED, DEFAULT)))
+    severity, said = evaluate_health(*known(elections=(LED, DEFAULT)))
     assert severity is NagiosState.OK
     assert "default: this node leads" in said
     assert " led=1;;;0;2 " in said
@@ -54,7 +70,7 @@ def test_a_leader_says_how_long_its_lease_lasts() -> None:
 def test_many_elections_stay_one_short_line() -> None:
     """Only the first few are named."""
     many = tuple(replace(DEFAULT, election=f"e{number}") for number in range(50))
-    assert "e2: web-1 leads; 47 more elections; 5 of 5" in evaluate_health(known(elections=many))[1]
+    assert "e2: web-1 leads; 47 more elections; 5 of 5" in evaluate_health(*known(elections=many))[1]
 
 
 @pytest.mark.parametrize(
@@ -66,7 +82,7 @@ def test_many_elections_stay_one_short_line() -> None:
 )
 def test_no_leader_and_no_majority_are_critical(changed: HealthInputs, said: str) -> None:
     """Exit code 2."""
-    severity, text = evaluate_health(changed)
+    severity, text = evaluate_health(*changed)
     assert (severity, int(severity)) == (NagiosState.CRITICAL, 2)
     assert text.startswith(f"LEADER CRITICAL - {said}")
 
@@ -89,19 +105,19 @@ def test_no_leader_and_no_majority_are_critical(changed: HealthInputs, said: str
             "this node cannot become leader: instance a keeps another list",
         ),
         (
-            known(jobs=(job("missed", MINUTE_MS),)),
-            "a scheduled run of job report missed in the last hour, the last 1m ago",
+            known(jobs=(recovered(job("missed", MINUTE_MS)),)),
+            "job report had 1 missed run in the last hour, 1m ago",
         ),
         (
-            known(jobs=(job("interrupted", MINUTE_MS, more=job("interrupted", 2 * MINUTE_MS).runs),)),
-            "2 scheduled runs of job report interrupted in the last hour, the last 1m ago",
+            known(jobs=(recovered(job("interrupted", MINUTE_MS), job("interrupted", 2 * MINUTE_MS)),)),
+            "job report had 2 interrupted runs in the last hour, 1m ago",
         ),
-        (known(incidents=(jump(MINUTE_MS),)), "the wall clock jumped by 1m30s 1m ago"),
+        (known(incidents=(jump(MINUTE_MS),)), "the wall clock jumped by 1m30s, 1m ago"),
     ],
 )
 def test_what_is_to_be_looked_at_is_a_warning(changed: HealthInputs, said: str) -> None:
     """Exit code 1: an instance down, this node paused or unfit, something lost or odd in the last hour."""
-    severity, text = evaluate_health(changed)
+    severity, text = evaluate_health(*changed)
     assert (severity, int(severity)) == (NagiosState.WARNING, 1)
     assert text.split(" | ")[0] == f"LEADER WARNING - {said}"
 
@@ -109,28 +125,30 @@ def test_what_is_to_be_looked_at_is_a_warning(changed: HealthInputs, said: str) 
 def test_what_is_more_than_an_hour_ago_is_told_no_more() -> None:
     """An alarm that nobody can end is one that nobody reads."""
     hour_ms = 60 * MINUTE_MS
-    old = known(jobs=(job("missed", hour_ms), job("interrupted", hour_ms)), incidents=(jump(hour_ms),))
-    assert evaluate_health(old)[0] is NagiosState.OK
+    old = known(
+        jobs=(recovered(job("missed", hour_ms), job("interrupted", hour_ms)),), incidents=(jump(hour_ms),)
+    )
+    assert evaluate_health(*old)[0] is NagiosState.OK
 
 
 def test_a_job_in_trouble_is_a_warning_until_a_run_ends_well() -> None:
     """However long ago; of many jobs the first few are named. What the agent cannot send is told, too."""
     failed, running = job("failed", 5 * 60 * MINUTE_MS), job("running", MINUTE_MS)
-    assert evaluate_health(known(jobs=(failed,)))[0] is NagiosState.OK
+    assert evaluate_health(*known(jobs=(failed,)))[0] is NagiosState.OK
     failed = replace(failed, runs=(*running.runs, *failed.runs), in_trouble=True)
-    severity, said = evaluate_health(known(jobs=(failed,) * 3 + (replace(running, in_trouble=True),) * 2))
+    severity, said = evaluate_health(*known(jobs=tuple(replace(failed, job=name) for name in "abcde")))
     assert severity is NagiosState.WARNING
-    assert said.startswith("LEADER WARNING - job report failed 5h ago on web-1; job report failed 5h ago")
-    assert said.split(" | ")[0].endswith("; 2 more jobs are failing")
-    assert "job report is failing" in evaluate_health(known(jobs=(replace(running, in_trouble=True),)))[1]
+    assert said.startswith("LEADER WARNING - job a failed on web-1, 5h ago; job b failed")
+    assert said.split(" | ")[0].endswith("; 2 more failing")
+    assert "job report is failing" in evaluate_health(*known(jobs=(replace(running, in_trouble=True),)))[1]
     assert (
-        "WARNING - messages do" in evaluate_health(known(replace(WELL, untold="messages do not get out")))[1]
+        "WARNING - messages do" in evaluate_health(*known(replace(WELL, untold="messages do not get out")))[1]
     )
 
 
 def test_the_worst_comes_first_and_all_is_told() -> None:
     """One line has all that is wrong."""
-    severity, text = evaluate_health(known(CLUSTER, elections=(replace(DEFAULT, leader=""),)))
+    severity, text = evaluate_health(*known(CLUSTER, elections=(replace(DEFAULT, leader=""),)))
     assert severity is NagiosState.CRITICAL
     assert text.startswith("LEADER CRITICAL - nobody leads default; instance e does not answer")
 

@@ -1,0 +1,208 @@
+"""A cluster of real alert engines and job histories, in steps of one minute.
+
+Cron, elections and replication are models: a live node with a majority leads, and records reach all nodes at
+once. The cron model shares no code with the schedules under test.
+"""
+
+from collections.abc import Iterable
+from dataclasses import dataclass, replace
+from functools import cache
+from typing import Any, NamedTuple
+
+from leader.clock import utc_iso
+from leader.protocol.alert_engine import AlertEngine, AlertTables
+from leader.protocol.cluster_state import ClusterState
+from leader.protocol.gap import DEFAULT_GAP_MS
+from leader.protocol.inventory import CronStatus, GuardedLine, Inventory, NodeInventory
+from leader.protocol.job_history import DISABLED, SKIPPED, HistoryRun, JobHistory
+from leader.protocol.missed_runs import is_false_miss
+from leader.protocol.notification_policy import Notification
+from leader.protocol.schedule import DAY_MS, HOUR_MS, MINUTE_MS, UTC, Schedule, TimeZone
+from leader.protocol.snapshot import AgentView, LeadershipView
+from tests.unit.tui import examples
+
+START_MS = 20_000 * DAY_MS
+ELECTION = "default"
+
+
+class CronEntry(NamedTuple):
+    """A job that runs every few minutes, or daily at a minute of the local day."""
+
+    job: str
+    every: int = 0
+    daily_at: int = 0
+
+    def is_due(self, zone: TimeZone, now_ms: int) -> bool:
+        """Decide as Vixie cron does: a daily job runs when the clock first reaches or passes its time."""
+        local = (now_ms + zone.offset_at(now_ms)) // MINUTE_MS
+        if self.every:
+            return local % self.every == 0
+        earlier = [now_ms - 1, *(at - 1 for at, _ in zone.changes if at <= now_ms)]
+        reached = max((at + zone.offset_at(at)) // MINUTE_MS for at in earlier)
+        return any(minute % 1440 == self.daily_at for minute in range(reached + 1, local + 1))
+
+    def schedule(self) -> Schedule:
+        """Return the schedule that a scan would find."""
+        if self.every:
+            return Schedule(f"*/{self.every} * * * *", sum(1 << n for n in range(0, 60, self.every)))
+        hour, minute = divmod(self.daily_at, 60)
+        return Schedule(f"{minute} {hour} * * *", 1 << minute, 1 << hour, adjusts_for_dst=True)
+
+
+Crontab = tuple[CronEntry, ...]
+
+
+class MemoryTable(dict[str, Any]):
+    """A table that all nodes share."""
+
+    put = dict.__setitem__
+
+
+@dataclass
+class SimulatedMachine:
+    """A machine; its engine is None while it is off."""
+
+    inventory: NodeInventory
+    crontab: Crontab = ()
+    engine: AlertEngine | None = None
+    booted_ms: int = 0
+    is_cron_hung: bool = False
+
+
+class AlertCluster:
+    """The machines, their shared records and one receiver. Tests set the attributes to inject faults."""
+
+    def __init__(self, crontab: Iterable[CronEntry], names: str = "abc", zone: TimeZone = UTC) -> None:
+        self.now_ms, self.zone = START_MS - HOUR_MS, zone
+        self.tables = AlertTables(MemoryTable(), MemoryTable(), MemoryTable())
+        self.machines = {name: SimulatedMachine(NodeInventory(name)) for name in names}
+        self.jobs: dict[tuple[str, str], JobHistory] = {}
+        self.results: dict[str, str] = {}
+        """The state of a job's next runs, if not "done"."""
+        self.calls: dict[tuple[str, int], list[str]] = {}
+        """All recorded states, by job and minute."""
+        self.messages: list[tuple[int, Notification]] = []
+        self.overrides: dict[str, Any] = {}
+        self.has_majority = self.is_receiver_up = True
+        self.notifiers, self.leader = names, ""
+        self._leaderships: list[LeadershipView] = []
+        for name in names:
+            self.install(name, crontab)
+            self.boot(name)
+        self.now_ms = START_MS
+        self.run(3)
+
+    @property
+    def alive(self) -> str:
+        """The names of the machines that are on."""
+        return "".join(name for name, machine in self.machines.items() if machine.engine)
+
+    def install(self, names: str, crontab: Iterable[CronEntry], zone: TimeZone | None = None) -> None:
+        """Replace the crontab of these machines, late in the current minute."""
+        for machine in map(self.machines.__getitem__, names):
+            machine.crontab = tuple(crontab)
+            status = CronStatus("digest", self.now_ms + 50_000, cron_running=True)
+            machine.inventory = machine.inventory.updated(status, _scan(machine.crontab, zone or self.zone))
+
+    def power_off(self, names: str) -> None:
+        """Lose these machines' memory."""
+        for name in names:
+            self.machines[name].engine = None
+
+    def boot(self, names: str) -> None:
+        """Start these machines."""
+        for name in names:
+            self.machines[name].engine = AlertEngine(self.tables, ["pager"] * (name in self.notifiers))
+            self.machines[name].booted_ms = self.now_ms
+
+    def run(self, minutes: int) -> None:
+        """Advance the time."""
+        for _ in range(minutes):
+            self.now_ms += MINUTE_MS
+            self._elect()
+            self._run_cron()
+            for name in self.alive:
+                self._check(name)
+
+    def record(self, job: str, state: str, tick_ms: int, node: str = "") -> None:
+        """Add a call to a job's history."""
+        history = self.jobs.get((job, ELECTION)) or JobHistory((job, ELECTION))
+        in_crontab = any(entry.job == job for machine in self.machines.values() for entry in machine.crontab)
+        run = HistoryRun(f"run-{tick_ms}", state, node or self.leader, 1, tick_ms, tick_ms)
+        run = run._replace(gap_ms=DEFAULT_GAP_MS, in_crontab=in_crontab)
+        is_skip = state in (SKIPPED, DISABLED)
+        self.jobs[history.key] = history.with_skip(run) if is_skip else history.with_runs([run])
+        self.calls.setdefault((job, tick_ms - tick_ms % MINUTE_MS), []).append(state)
+
+    def finish(self, job: str, state: str = "done") -> None:
+        """End a job's running runs."""
+        history = self.jobs[job, ELECTION]
+        ended = (run._replace(state=state, duration_ms=self.now_ms - run.tick_ms) for run in history.running)
+        self.jobs[history.key] = history.with_runs(ended)
+
+    def state(self, name: str) -> ClusterState:
+        """Return a node's view, 40 seconds into the minute."""
+        return ClusterState(
+            _view(name, "".join(self.machines), self.alive, self.leader, has_majority=self.has_majority),
+            self.now_ms + 40_000,
+            set(self.alive),
+            self.jobs,
+            leaderships=lambda: self._leaderships,
+            inventories={name: machine.inventory for name, machine in self.machines.items()},
+            notifiers=set(self.notifiers),
+            **self.overrides,
+        )
+
+    def _elect(self) -> None:
+        candidates = list(self.alive) if self.has_majority else []
+        if self.leader in candidates:
+            return
+        now = utc_iso(self.now_ms - 5000)
+        if self.leader:
+            self._leaderships[0] = replace(self._leaderships[0], ended=now)
+        self.leader = next(iter(candidates), "")
+        if self.leader:
+            self._leaderships.insert(0, LeadershipView(ELECTION, 1, self.leader, now, "", 0, "", "", None))
+
+    def _run_cron(self) -> None:
+        tick_ms, leader = self.now_ms + 1000, self.machines.get(self.leader)
+        for name in sorted(self.alive, key=lambda name: name != self.leader):
+            machine = self.machines[name]
+            for entry in () if machine.is_cron_hung else machine.crontab:
+                key = entry.job, ELECTION
+                if (entry.job, self.now_ms) in self.calls or not entry.is_due(self.zone, self.now_ms):
+                    continue
+                if name == self.leader:
+                    overlaps = key in self.jobs and self.jobs[key].running
+                    self.record(
+                        entry.job, SKIPPED if overlaps else self.results.get(entry.job, "done"), tick_ms
+                    )
+                elif not is_false_miss(key, tick_ms, machine.inventory, leader and leader.inventory):
+                    self.record(entry.job, "missed", tick_ms, name)
+
+    def _check(self, name: str) -> None:
+        machine, state = self.machines[name], self.state(name)
+        for (job, _), due_ms in machine.engine.update(state, self.now_ms - machine.booted_ms):
+            self.record(job, "missed", due_ms, name)
+        if self.is_receiver_up and name in self.notifiers:
+            due = machine.engine.due(state, "pager")
+            self.messages += [(self.now_ms, entry) for entry in due]
+            machine.engine.record_delivery("pager", due, state.now_ms)
+
+
+@cache
+def _scan(crontab: Crontab, zone: TimeZone) -> Inventory:
+    return Inventory(tuple(GuardedLine(e.job, schedule=e.schedule(), zone=zone) for e in crontab), zone)
+
+
+@cache
+def _view(name: str, names: str, alive: str, leader: str, *, has_majority: bool) -> AgentView:
+    """Build a node's status. Each machine also runs a Redis server."""
+    return replace(
+        examples.CLUSTER,
+        node=name,
+        tolerates=0 if has_majority else -1,
+        elections=(replace(examples.DEFAULT, leader=leader),),
+        instances=tuple(examples.instance(other, "" if other in alive else "down") for other in names),
+        nodes=tuple(examples.node(other, "holder" if other == leader else "candidate") for other in names),
+    )

@@ -1,0 +1,146 @@
+"""A simulated month of maintenance and faults, with a checker for the promises of alerting.
+
+The zone has both changes of summer time. Operations follow one another; they do not overlap.
+"""
+
+from random import Random
+
+import pytest
+
+from leader.protocol import alert_engine, missed_runs, notification_policy
+from leader.protocol.problems import FAILURE_KINDS
+from leader.protocol.schedule import DAY_MS, HOUR_MS, TimeZone
+from tests.simulation import alert_cluster
+from tests.simulation.alert_cluster import START_MS, AlertCluster, CronEntry
+
+CHANGES = ((START_MS + 8 * DAY_MS + HOUR_MS, 2 * HOUR_MS), (START_MS + 22 * DAY_MS + HOUR_MS, HOUR_MS))
+CRONTAB = CronEntry("app-0", 2), CronEntry("poll", 5), CronEntry("sync", 3), CronEntry("night", daily_at=150)
+
+
+class AlertMonth:
+    """Random operations on a cluster, and the checks."""
+
+    def __init__(self, seed: int) -> None:
+        self.random = Random(seed)
+        self.cluster = AlertCluster(CRONTAB, zone=TimeZone("Test", HOUR_MS, CHANGES))
+        self.surely_due: list[tuple[str, int]] = []
+
+    def simulate(self, days: float, *, faults: bool) -> None:
+        """Run operations in random order, then check the promises."""
+        operations = [self._rename, self._reschedule, self._reboot]
+        if faults:
+            operations += [self._hang_cron, self._power_cut, self._outage, self._fail, self._skip]
+        while self.cluster.now_ms < START_MS + days * DAY_MS:
+            for operation in self.random.sample(operations, len(operations)):
+                operation()
+                self._wait(15, 30)
+        self._wait(70, 70)
+        self._check_calls()
+        assert faults or not self.cluster.messages, "promise: no false alert"
+
+    def _wait(self, least: int, most: int) -> None:
+        cluster = self.cluster
+        for _ in range(self.random.randint(least, most)):
+            failing = {key[0] for key, job in cluster.jobs.items() if job.failure}
+            sent = len(cluster.messages)
+            cluster.run(1)
+            if all(abs(cluster.now_ms - at) > 3 * HOUR_MS for at, _ in CHANGES):
+                entries = set.intersection(*(set(machine.crontab) for machine in cluster.machines.values()))
+                due = (entry.job for entry in entries if entry.is_due(cluster.zone, cluster.now_ms))
+                self.surely_due += [(job, cluster.now_ms) for job in due]
+            for _, entry in cluster.messages[sent:]:
+                problem = entry.alert.problem
+                if entry.is_final and entry.alert.resolution == "recovered" and problem.job in failing:
+                    assert problem.kind == "stuck", "promise: no recovery while failing"
+
+    def _check_calls(self) -> None:
+        calls = self.cluster.calls
+        for key in self.surely_due:
+            assert len(calls.get(key, ())) == 1, f"promise: {key} starts once or is reported"
+        for (job, at_ms), states in calls.items():
+            if states[0] in FAILURE_KINDS:
+                entries = [
+                    (at, entry) for at, entry in self.cluster.messages if entry.alert.problem.job == job
+                ]
+                was_open = [not entry.is_final for at, entry in entries if at <= at_ms][-1:] == [True]
+                is_sent = any(0 <= at - at_ms < HOUR_MS and entry.reports_problem for at, entry in entries)
+                assert was_open or is_sent, f"promise: the failure of {job} at {at_ms} is sent"
+
+    def _deploy(self, index: int, entry: CronEntry) -> None:
+        crontab = list(self.cluster.machines["a"].crontab)
+        crontab[index] = entry
+        for name in self.random.sample("abc", 3):
+            self.cluster.install(name, crontab)
+            self._wait(0, 4)
+
+    def _rename(self) -> None:
+        self._deploy(0, CronEntry(f"app-{self.random.randrange(20)}", 2))
+
+    def _reschedule(self) -> None:
+        self._deploy(1, CronEntry("poll", self.random.choice((1, 2, 3, 5, 10))))
+
+    def _reboot(self) -> None:
+        for name in self.random.sample("abc", 3):
+            self.cluster.power_off(name)
+            self._wait(1, 4)
+            self.cluster.boot(name)
+            self._wait(0, 3)
+
+    def _hang_cron(self) -> None:
+        for name in self.random.choice((self.cluster.leader, "abc")):
+            self.cluster.machines[name].is_cron_hung = True
+        self._wait(1, 20)
+        for machine in self.cluster.machines.values():
+            machine.is_cron_hung = False
+
+    def _power_cut(self) -> None:
+        self.cluster.power_off("abc")
+        self._wait(3, 7)  # of a longer one, only each job's last ten runs are recorded
+        self.cluster.boot("abc")
+
+    def _outage(self) -> None:
+        self.cluster.has_majority = False
+        self._wait(1, 30)
+        self.cluster.has_majority = True
+
+    def _fail(self) -> None:
+        self.cluster.is_receiver_up = self.random.random() < 0.5
+        for state in ("failed", "done") * 3:
+            self.cluster.results["sync"] = state
+            self._wait(3, 8)
+        self.cluster.is_receiver_up = True
+
+    def _skip(self) -> None:
+        self.cluster.results["sync"] = self.random.choice(("running", "disabled"))
+        self._wait(5, 50)
+        self.cluster.results.clear()
+        self.cluster.finish("sync")
+
+
+@pytest.mark.parametrize("faults", [False, True])
+@pytest.mark.parametrize("days", [0.3, pytest.param(30, marks=[pytest.mark.slow, pytest.mark.timeout(900)])])
+def test_the_promises_hold(days: float, *, faults: bool) -> None:
+    """Maintenance alone sends nothing; with faults, every surely due run starts once or is reported."""
+    AlertMonth(1).simulate(days, faults=faults)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("target", "name", "mutant", "faults"),
+    [
+        (alert_cluster, "is_false_miss", lambda *_: False, False),
+        (missed_runs, "_is_accounted_for", lambda *_: False, False),
+        (missed_runs, "_has_other_version_run", lambda *_: False, False),
+        (missed_runs, "_has_other_version_run", lambda *_: True, True),
+        (alert_engine.AlertEngine, "_is_raised", lambda *_: True, False),
+        (alert_engine.AlertEngine, "_raise_overtaken_failures", lambda *_: None, True),
+        (notification_policy.Alert, "reopened", lambda alert, *_: alert, True),
+    ],
+)
+def test_the_checker_catches_mutants(
+    monkeypatch: pytest.MonkeyPatch, target: object, name: str, mutant: object, *, faults: bool
+) -> None:
+    """Each rule is needed for a promise."""
+    monkeypatch.setattr(target, name, mutant)
+    with pytest.raises(AssertionError, match="promise"):
+        AlertMonth(1).simulate(1.5, faults=faults)

@@ -1,0 +1,56 @@
+"""The text of notifications, and the stored format of alerts."""
+
+import json
+import subprocess
+from dataclasses import replace
+
+import pytest
+
+from leader.agent.alert_records import ALERT_SCHEMA
+from leader.agent.notifications import format_line, format_summary, format_text
+from leader.agent.record_table import RecordTable
+from leader.protocol.notification_policy import Alert, Delivery, Notification, Resolution
+from leader.protocol.problems import Problem
+from leader.protocol.records import SharedRecord
+
+FAILED = Problem("failed", "pay failed", job="pay", location="/etc/crontab:3", command="leader job logs pay")
+
+
+def test_a_failure_names_its_line_and_the_command_for_its_output() -> None:
+    """The summary alone is enough."""
+    summary = format_summary([Notification(Alert(FAILED, 0), True, False)])
+    assert summary == "pay failed (/etc/crontab:3): leader job logs pay"
+
+
+@pytest.mark.parametrize("resolution", Resolution)
+@pytest.mark.parametrize("count", [1, 5])
+def test_only_a_success_is_called_a_recovery(resolution: Resolution, count: int) -> None:
+    """A cleared or removed job may still be broken."""
+    summary = format_summary([Notification(Alert(FAILED, 0, resolution=resolution), False, True)] * count)
+    assert ("recovered" in summary) == (resolution is Resolution.RECOVERED)
+
+
+def test_any_message_fits_into_the_environment() -> None:
+    """Otherwise the command could not be started, at any retry."""
+    entries = [Notification(Alert(Problem("drift", "\0\n\udcff" + "語" * 300), 0), True, False)] * 500
+    subprocess.run(["true"], env={"A": format_text(entries), "B": format_summary(entries)}, check=True)
+    assert set(format_text(entries).splitlines()) == {format_line(entries[0]), "and more: leader jobs"}
+
+
+def test_an_alert_survives_storage() -> None:
+    """An overlong message is cut instead of refused."""
+    writer, reader = RecordTable(ALERT_SCHEMA), RecordTable(ALERT_SCHEMA)
+    writer.put("a", Alert(FAILED, 5, 2, True, Resolution.CLEARED, 9, False, {"r": Delivery(1, "n", True, 7)}))
+    writer.put("b", Alert(replace(FAILED, message="😀" * 10**5, location="😀" * 4096), 5))
+    for record in writer.records.values():
+        reader.receive(record)
+    assert reader["a"] == writer["a"]
+
+
+@pytest.mark.parametrize("field", ["problem", "raised_ms", "episode", "resolution", "deliveries"])
+@pytest.mark.parametrize("value", ["x", [1], {"a": 1}, 1.5])
+def test_a_malformed_alert_is_rejected(field: str, value: object) -> None:
+    """The record store handles ValueError."""
+    text = json.dumps({**ALERT_SCHEMA.encode(Alert(FAILED, 0)), field: value})
+    with pytest.raises(ValueError, match="valid"):
+        RecordTable(ALERT_SCHEMA).receive(SharedRecord.create("alerts/a", 1, text, pinned=False))
