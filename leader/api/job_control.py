@@ -3,7 +3,7 @@
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Any, Literal, TypeVar
+from typing import Literal, TypeVar
 
 from leader.api.queries import BaseClient
 from leader.api.transport import (
@@ -16,25 +16,11 @@ from leader.api.transport import (
 from leader.clock import SECOND_NS, now_ns
 from leader.errors import Refused, UsageError
 from leader.fastpath import quote
-from leader.protocol.job_status import (
-    JobDisable,
-    JobLineStatus,
-    JobOutputView,
-    JobRunStatus,
-    JobStatus,
-    JobStatusReport,
-)
+from leader.protocol.job_status import JobOutputView, JobStatus, JobStatusReport, decode_job_document
 
 METHOD_NOT_ALLOWED = 405
 Model = TypeVar("Model")
 JobAction = Literal["disable", "enable", "clear"]
-FIELD_MODELS: dict[str, type] = {
-    "jobs": JobStatus,
-    "lines": JobLineStatus,
-    "disabled": JobDisable,
-    **dict.fromkeys(("failure", "running", "last_result", "run", "runs"), JobRunStatus),
-}
-"""The dataclass of each field that holds objects."""
 
 
 class UnknownJobError(UsageError):
@@ -103,17 +89,7 @@ def _request(
             raise UnknownJobError(str(content["error"]))
         if status in (NOT_FOUND, METHOD_NOT_ALLOWED):
             raise OutdatedAgentError("the running agent is too old for this command: reload it")
-        result: Model = _decode(model, check_control_response(status, content, client.socket_path))
+        result = decode_job_document(model, check_control_response(status, content, client.socket_path))
     except (OSError, ValueError, TypeError, KeyError) as error:
         raise unreachable_error(client.socket_path, error) from error
     return result
-
-
-def _decode(model: Any, value: object) -> Any:  # noqa: ANN401 - any dataclass
-    """Convert lists to tuples and objects to `model`, ignoring the fields that a newer agent adds."""
-    if isinstance(value, list):
-        return tuple(_decode(model, item) for item in value) if model else tuple(value)
-    if model and isinstance(value, dict):
-        known = value.keys() & model.__dataclass_fields__.keys()
-        return model(**{name: _decode(FIELD_MODELS.get(name), value[name]) for name in known})
-    return value

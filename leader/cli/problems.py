@@ -9,14 +9,16 @@ from leader.errors import AgentUnreachable, Refused
 from leader.protocol.problems import ProblemReport
 from leader.protocol.snapshot import AgentView, IncidentView
 from leader.sanitize import printable
-from leader.tui.decode import read_history, read_job
+from leader.tui.decode import read_agent, read_history, read_job
 
 TEST_TIMEOUT_NS = 40 * clock.SECOND_NS
 """Longer than the agent lets a notification command run."""
 NOT_FOUND = 404
 
 
-def fetch_problems(agent: QueryClient, view: AgentView, *, refresh: bool = False) -> ProblemReport:
+def fetch_problems(
+    agent: QueryClient, view: AgentView | None = None, *, refresh: bool = False
+) -> ProblemReport:
     """Request the problems, or compute them for an older agent.
 
     With `refresh`, the agent first reads the Redis servers, unless that exceeds the timeout.
@@ -26,6 +28,7 @@ def fetch_problems(agent: QueryClient, view: AgentView, *, refresh: bool = False
             return ProblemReport.from_json(fetch_document(agent, f"/v1/problems{query}"))
     from leader.protocol.problem_rules import report_from_status  # noqa: PLC0415 - slow to import
 
+    view = view or read_agent(agent.status())
     jobs, incidents = view.jobs, tuple[IncidentView, ...]()
     with suppress(AgentUnreachable, ValueError):
         jobs = tuple(map(read_job, agent.jobs()))

@@ -131,7 +131,7 @@ def fence(
 def jobs(
     job: str = typer.Argument(
         "",
-        help="One job with its last ten runs; by default, the last run of each job.",
+        help="One job with its crontab lines and recent runs; by default, all jobs, problems first.",
         metavar="JOB",
         show_default=False,
     ),

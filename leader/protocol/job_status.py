@@ -3,8 +3,9 @@
 These classes are the JSON of `/v1/job-status`. Points in time are Unix milliseconds.
 """
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
+from typing import Any, TypeVar
 
 from leader.protocol.inventory import GuardedLine, NodeInventory
 from leader.protocol.job_history import END_STATES, HistoryRun, JobHistory
@@ -104,6 +105,38 @@ class JobOutputView:
     is_last_failure: bool
     truncated: bool
     text: str
+
+
+Model = TypeVar("Model")
+FIELD_MODELS: dict[str, type] = {
+    "jobs": JobStatus,
+    "lines": JobLineStatus,
+    "disabled": JobDisable,
+    **dict.fromkeys(("failure", "running", "last_result", "run", "runs"), JobRunStatus),
+}
+"""The dataclass of each field that holds objects."""
+
+
+def decode_job_document(model: type[Model], document: Mapping[str, Any]) -> Model:
+    """Decode a response, ignoring the fields that a newer agent adds; raise ValueError if it is invalid."""
+    known, values = vars(model)["__dataclass_fields__"], {}
+    try:
+        for name, value in document.items():
+            if name not in known:
+                continue
+            if value and name in FIELD_MODELS:
+                values[name] = _decode_field(FIELD_MODELS[name], value)
+            else:
+                values[name] = tuple(value) if type(value) is list else value
+        return model(**values)
+    except (TypeError, AttributeError) as error:
+        raise ValueError(f"not the jobs of an agent: {error}") from error
+
+
+def _decode_field(model: type, value: Any) -> object:  # noqa: ANN401 - JSON
+    if isinstance(value, list):
+        return tuple([decode_job_document(model, item) for item in value])
+    return decode_job_document(model, value)
 
 
 def run_status(run: HistoryRun) -> JobRunStatus:

@@ -3,6 +3,7 @@
 import json
 from collections.abc import Awaitable, Callable, Collection
 from dataclasses import dataclass, fields
+from functools import cache
 from http import HTTPStatus
 from typing import Any
 from urllib.parse import unquote
@@ -83,7 +84,12 @@ def json_line(content: object) -> bytes:
 
 def _fields(value: Any) -> dict[str, object]:  # noqa: ANN401 - dataclasses have no common type
     """Return a dataclass's fields without the deep copy of `asdict`, which would stall the event loop."""
-    return {field.name: getattr(value, field.name) for field in fields(value)}
+    return {name: getattr(value, name) for name in _field_names(value.__class__)}
+
+
+@cache
+def _field_names(model: type) -> tuple[str, ...]:
+    return tuple(field.name for field in fields(model))
 
 
 def split_path(target: str) -> list[str]:

@@ -150,7 +150,7 @@ def page(source: ApiSource, query: str) -> HttpResponse:
                 400, f"/?{query} is not a page: use /, or /?every=10 for one that reloads itself"
             )
         headers.append(("Refresh", every))
-    text = write_page(source.view(), source.history(), clock.utc_iso(clock.wall_ms()))
+    text = write_page(source.view(), source.history(), source.job_operations().report(), source.problems())
     return HttpResponse(200, text.encode(), tuple(headers), content_type="text/html; charset=utf-8")
 
 

@@ -194,7 +194,7 @@ def test_what_an_agent_does_not_know_is_told(tmp_path: Path) -> None:
     with fakes.process(tmp_path / "leader.sock"):
         assert leader(tmp_path, "jobs", "nope") == (
             REFUSED,
-            "leader: no run of job 'nope' is known: `leader jobs` lists the known ones\n",
+            "leader: there is no job 'nope': see leader jobs\n",
         )
     body = b"{}"
     with answering(
