@@ -6,13 +6,14 @@ from time import sleep
 from typing import Any, TypeVar
 
 from leader.api.queries import QueryClient, fetch_document
+from leader.cli.job_list import job_section, show_jobs
 from leader.cli.output import show, show_json
 from leader.clock import SECOND_MS, SECOND_NS, now_ns
-from leader.errors import AgentUnreachable, Refused, UnknownElection, UsageError
+from leader.errors import AgentUnreachable, UnknownElection, UsageError
 from leader.jobs.options import parse_arguments
-from leader.protocol.snapshot import AgentView, ElectionView, HistoryView, JobView
-from leader.tui.decode import read_agent, read_history, read_job
-from leader.tui.status import job_table, run_table, status_report
+from leader.protocol.snapshot import AgentView, ElectionView, HistoryView
+from leader.tui.decode import read_agent, read_history
+from leader.tui.status import status_report
 
 TIMEOUT = "1s"
 LONG_TIMEOUT = "5s"
@@ -67,19 +68,7 @@ def show_status(agent: QueryClient, election: str, *, as_json: bool) -> None:
 
         show(*election_report(view, find_election(view, election), fetch_history(agent).leaderships))
     else:
-        show(*status_report(view))
-
-
-def show_jobs(agent: QueryClient, job: str, *, as_json: bool) -> None:
-    """Show the last runs of one job, or the last run of each."""
-    found = agent.jobs(job)
-    if job and not found:
-        raise Refused(f"no run of job {job!r} is known: `leader jobs` lists the known ones")
-    if as_json:
-        show_json(found[0] if job else {"jobs": found})
-        return
-    views = [read_job(entry) for entry in found]
-    show(run_table(views[0]) if job else job_table(views))
+        show(*status_report(view), *job_section(agent, view))
 
 
 def show_history(agent: QueryClient, election: str, limit: str, *, as_json: bool) -> None:
@@ -157,14 +146,6 @@ def wait_for_leaders(agent: QueryClient, view: AgentView, election: str = "") ->
         sleep(POLL_INTERVAL_S)
         view = fetch_status(agent)
     return view
-
-
-def fetch_jobs(agent: QueryClient, view: AgentView) -> tuple[JobView, ...]:
-    """Request the jobs with their recent runs; on failure, fall back to the latest runs in `view`."""
-    try:
-        return tuple(read_job(entry) for entry in agent.jobs())
-    except (AgentUnreachable, ValueError):
-        return view.jobs
 
 
 def fetch_history(agent: QueryClient) -> HistoryView:

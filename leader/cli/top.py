@@ -5,16 +5,28 @@ import json
 import os
 import sys
 from collections.abc import AsyncIterator, Mapping
-from http import HTTPStatus
+from contextlib import suppress
 from typing import Any
 
 import typer
 
 from leader.api.async_transport import fetch
-from leader.api.transport import election_path, encode_request, parse_json_object, unreachable_error
+from leader.api.transport import (
+    NOT_FOUND,
+    OK,
+    check_control_response,
+    election_path,
+    encode_request,
+    parse_json_object,
+    unreachable_error,
+)
 from leader.cli.control import SocketOption, TimeoutOption, make_client
+from leader.cli.crontab_commands import read_commands
 from leader.clock import SECOND_NS, now_ns
-from leader.errors import AgentUnreachable, UsageError
+from leader.errors import AgentUnreachable, LeaderError, UsageError
+from leader.fastpath import parse_response, quote
+from leader.protocol.job_status import JobStatusReport
+from leader.tui.jobs import CrontabCommands
 from leader.tui.top.following import AgentOfflineError, RequestDeclinedError
 
 DUMB_TERMINALS = ("", "dumb", "unknown")
@@ -40,6 +52,10 @@ def top(socket: SocketOption = "", timeout: TimeoutOption = "1s") -> None:
     raise typer.Exit(app.return_code or 0)
 
 
+class UnknownRouteError(RequestDeclinedError):
+    """Raised when the agent is too old to have a route."""
+
+
 class TopSocketClient:
     """An asynchronous client for the agent's Unix socket, so that requests never block the screen."""
 
@@ -59,6 +75,26 @@ class TopSocketClient:
         """Request the jobs with their recent runs."""
         return await self._request("/v1/jobs")
 
+    async def job_status(self, job: str = "") -> Mapping[str, Any] | None:
+        """Request the status of all jobs, or of one with its runs; return None for an older agent."""
+        with suppress(UnknownRouteError):
+            return await self._request(f"/v1/job-status/{quote(job)}" if job else "/v1/job-status")
+        return None
+
+    async def problems(self) -> Mapping[str, Any] | None:
+        """Request the list of problems; return None for an older agent."""
+        with suppress(UnknownRouteError):
+            return await self._request("/v1/problems")
+        return None
+
+    async def job_action(self, job: str, election: str, action: str) -> Mapping[str, Any]:
+        """Disable, enable or clear a job, or request its output (`logs`)."""
+        return await self._request(f"/v1/jobs/{quote(job)}/{action}", {"election": election, "reason": ""})
+
+    def read_commands(self, report: JobStatusReport) -> CrontabCommands:
+        """Read the jobs' commands from the local crontabs."""
+        return read_commands(report)
+
     async def events(self) -> AsyncIterator[Mapping[str, Any]]:
         """Stream a status snapshot followed by change events."""
         try:
@@ -67,9 +103,11 @@ class TopSocketClient:
             try:
                 writer.write(encode_request("/v1/events"))
                 async with asyncio.timeout(self._timeout_s):
-                    await reader.readuntil(b"\r\n\r\n")
+                    status, _, _ = parse_response(await reader.readuntil(b"\r\n\r\n"))
+                if status != OK:
+                    raise AgentOfflineError(f"the agent responded with status {status}")
                 while line := await reader.readline():
-                    yield json.loads(line)
+                    yield parse_json_object(line)
             finally:
                 writer.close()
         except (OSError, ValueError, EOFError, asyncio.LimitOverrunError) as error:
@@ -99,6 +137,9 @@ class TopSocketClient:
             raise AgentOfflineError(str(error)) from error
         except ValueError as error:
             raise AgentOfflineError(str(unreachable_error(self._path, error))) from error
-        if status >= HTTPStatus.BAD_REQUEST:
-            raise RequestDeclinedError(str(content.get("error", f"the agent answered {status}")))
-        return content
+        if status == NOT_FOUND and not content.keys() & {"matches", "elections"}:
+            raise UnknownRouteError("the agent runs an older version that cannot do this: reload it")
+        try:
+            return check_control_response(status, content, self._path)
+        except LeaderError as error:
+            raise RequestDeclinedError(str(error)) from error

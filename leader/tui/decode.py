@@ -5,9 +5,11 @@ default, or is an error if it has none.
 """
 
 from collections.abc import Callable, Mapping
-from dataclasses import MISSING, fields
-from typing import Any, TypeVar
+from dataclasses import fields
+from functools import cache
+from typing import Any, TypeVar, cast
 
+from leader.protocol.problems import Problem, ProblemReport
 from leader.protocol.snapshot import (
     AgentView,
     ElectionRole,
@@ -29,7 +31,7 @@ FieldDecoder = Callable[[Any], object]
 
 
 def _tuple_of(model: type) -> FieldDecoder:
-    return lambda value: tuple(_decode_dataclass(model, item) for item in value)
+    return lambda value: tuple([_decode_dataclass(model, item) for item in value]) if value else ()
 
 
 def _optional(model: type) -> FieldDecoder:
@@ -49,6 +51,7 @@ FIELD_DECODERS: dict[type, dict[str, FieldDecoder]] = {
     HistoryView: {"leaderships": _tuple_of(LeadershipView), "incidents": _tuple_of(IncidentView)},
     InstanceView: {"last_round_trips_ms": tuple},
     JobView: {"runs": _tuple_of(RunView)},
+    ProblemReport: {"problems": _tuple_of(Problem)},
     NodeView: {"vitals": _optional(VitalsView)},
 }
 """Converters for the fields whose JSON value cannot be used directly."""
@@ -68,6 +71,11 @@ def read_job(document: Mapping[str, Any]) -> JobView:
     return _decode_response(JobView, document, "a job")
 
 
+def read_problems(document: Mapping[str, Any]) -> ProblemReport:
+    """Decode the response of `/v1/problems`; raise ValueError if it is invalid."""
+    return _decode_response(ProblemReport, document, "the problems")
+
+
 def read_history(document: Mapping[str, Any]) -> HistoryView:
     """Decode the response of `/v1/history`; raise ValueError if it is invalid."""
     return _decode_response(HistoryView, document, "the history")
@@ -80,9 +88,13 @@ def _decode_response(model: type[Value], document: Mapping[str, Any], descriptio
         raise ValueError(f"not {description} of an agent: {error}") from error
 
 
+@cache
+def _field_names(model: type) -> tuple[str, ...]:
+    return tuple(field.name for field in fields(model))
+
+
 def _decode_dataclass(model: type[Value], document: Mapping[str, Any]) -> Value:
-    known = [f.name for f in fields(model) if f.name in document or f.default is MISSING]  # type: ignore[arg-type]  # a dataclass
-    values = {name: document[name] for name in known}
+    values = {name: document[name] for name in _field_names(cast("type", model)) if name in document}
     for name, read in FIELD_DECODERS.get(model, {}).items():
         if name in values:
             values[name] = read(values[name])

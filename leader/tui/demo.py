@@ -127,7 +127,7 @@ def _bar(remaining_ms: int, lease_ms: int) -> Text:
 
 def _instance_table(view: DemoFrame) -> RichTable:
     """Build a table with one column per Redis server."""
-    table = borderless_table("INSTANCE", *(instance.name for instance in view.instances))
+    table = borderless_table("REDIS SERVER", *(instance.name for instance in view.instances))
     states = (cell(instance.state, "green" if instance.state == "up" else BAD) for instance in view.instances)
     table.add_row(cell("STATE", "bold"), *states)
     table.add_row(cell("RECORD", "bold"), *(cell(instance.record) for instance in view.instances))

@@ -31,9 +31,9 @@ def vote_table(view: AgentView, election: ElectionView) -> TableData:
     """Build a table with each Redis server's lease record and vote in this election."""
     problems = {instance.name: instance.problem for instance in view.instances}
     table = TableData(
-        TableColumn("INSTANCE", min_width=8),
+        TableColumn("REDIS SERVER", min_width=8, piped_title="INSTANCE"),
         TableColumn("RECORD"),
-        TableColumn("HOLDER", rank=2, min_width=8),
+        TableColumn("LEADER", rank=2, min_width=8, piped_title="HOLDER"),
         TableColumn("HIGHEST TERM", rank=3),
         TableColumn("STANDS FOR", rank=1),
         TableColumn("VOTE", min_width=10),

@@ -1,4 +1,4 @@
-"""The output of `leader status` and `leader jobs`, as pure functions of the read model.
+"""The output of `leader status`, as pure functions of the read model.
 
 They depend on neither the agent nor the terminal, so values look the same wherever they are shown.
 """
@@ -11,10 +11,8 @@ from leader.protocol.snapshot import (
     AgentView,
     ElectionRole,
     ElectionView,
-    JobView,
     NodeView,
     PauseView,
-    RunView,
     VitalsView,
     describe_clock_skew,
 )
@@ -26,33 +24,17 @@ from leader.tui.formatting import (
     role_cell,
     short_duration,
 )
-from leader.tui.table import EMPTY_VALUE, OutputPart, StyledText, TableColumn, TableData
-
-STATE_STYLES = {
-    "running": "bold green",
-    "failed": "red",
-    "stopped": "yellow",
-    "interrupted": "bold red",
-    "missed": "bold red",
-}
-RUN_COLUMNS = (
-    TableColumn("STATE"),
-    TableColumn("NODE", min_width=8),
-    TableColumn("AGO"),
-    TableColumn("TOOK", rank=2),
-    TableColumn("CODE", rank=3),
-)
+from leader.tui.table import OutputPart, StyledText, TableColumn, TableData
 
 
 def status_report(view: AgentView) -> list[OutputPart]:
-    """Build the report on the whole cluster as one node sees it."""
+    """Build the report on elections, Redis servers and nodes as one node sees them."""
     return [
         headline(view),
         *summary_lines(view),
         *section(election_table(view)),
         *section(instance_table(view)),
         *section(node_table(view)),
-        *section(job_table(view.jobs)),
     ]
 
 
@@ -143,12 +125,12 @@ def remark(election: ElectionView) -> str:
 def instance_table(view: AgentView) -> TableData:
     """Build a table with each Redis server's voting state, latency and current problem."""
     table = TableData(
-        TableColumn("INSTANCE", min_width=8),
+        TableColumn("REDIS SERVER", min_width=8, piped_title="INSTANCE"),
         TableColumn("VOTES"),
         TableColumn("MEDIAN", rank=1),
         TableColumn("P99", rank=3),
         TableColumn("ANSWERED", rank=2),
-        TableColumn("SERVER", rank=4),
+        TableColumn("VERSION", rank=4, piped_title="SERVER"),
         TableColumn("PROBLEM", is_note=True),
     )
     for instance in view.instances:
@@ -255,40 +237,3 @@ def _vitals(vitals: VitalsView | None) -> tuple[StyledText, StyledText, StyledTe
         cell(f"{vitals.memory_percent:.0f}%"),
         cell(f"{free:.0f}% {path}" if path else ""),
     )
-
-
-# Jobs.
-
-
-def job_table(jobs: Iterable[JobView]) -> TableData:
-    """Build a table with each job's latest run and its counts of retained missed and interrupted runs."""
-    table = TableData(
-        TableColumn("JOB", min_width=12),
-        *RUN_COLUMNS,
-        TableColumn("MISSED", rank=1),
-        TableColumn("INTERRUPTED", rank=1),
-    )
-    for job in jobs:
-        if job.runs:
-            counts = (cell(str(count or EMPTY_VALUE)) for count in (job.missed, job.interrupted))
-            table.add_row(cell(job.job), *_run_cells(job.runs[0]), *counts)
-    return table
-
-
-def run_table(job: JobView) -> TableData:
-    """Build a table of one job's recent runs, newest first."""
-    table = TableData(TableColumn("TICK"), *RUN_COLUMNS, TableColumn("TERM", rank=4))
-    for run in job.runs:
-        table.add_row(cell(run.tick), *_run_cells(run), cell(str(run.term) if run.term else ""))
-    return table
-
-
-def _run_cells(run: RunView) -> list[StyledText]:
-    code = EMPTY_VALUE if run.code is None else str(run.code)
-    return [
-        cell(run.state, STATE_STYLES.get(run.state, "")),
-        cell(run.node),
-        cell(short_duration(run.ms_ago)),
-        cell(short_duration(run.duration_ms)),
-        cell(code),
-    ]

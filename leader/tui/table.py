@@ -6,18 +6,20 @@ and the agent's status page do not pay for loading it. `terminal.py` draws the s
 
 from collections.abc import Iterator
 from dataclasses import dataclass
+from typing import NamedTuple
 from unicodedata import combining, east_asian_width
 
 EMPTY_VALUE = "-"
 GAP = "  "
 
 
-@dataclass(frozen=True, slots=True)
-class StyledText:
+class StyledText(NamedTuple):
     """Literal text, never markup, with a rich style such as `bold red`."""
 
     text: str
     style: str = ""
+    piped_text: str = ""
+    """The cell's value in piped tables, if scripts expect a different one."""
 
 
 TableRow = tuple[StyledText, ...]
@@ -31,12 +33,14 @@ class TableColumn:
         rank: Columns of the highest rank are dropped first, those of rank 0 never.
         min_width: The width to which the column may be truncated; 0 forbids truncation.
         is_note: Whether the text may move below its row. Only for the last column.
+        piped_title: The header in piped output, if scripts expect a different one.
     """
 
     title: str
     rank: int = 0
     min_width: int = 0
     is_note: bool = False
+    piped_title: str = ""
 
 
 class TableData:
@@ -64,10 +68,19 @@ def _plain_lines(part: OutputPart) -> Iterator[str]:
     if isinstance(part, StyledText):
         yield part.text
         return
-    rows = [[column.title for column in part.columns], *([cell.text for cell in row] for row in part.rows)]
-    widths = [max(map(_width, column)) for column in zip(*rows, strict=True)]
-    for row in rows:
-        yield GAP.join(text + " " * (width - _width(text)) for text, width in zip(row, widths, strict=True))
+    columns = (
+        [column.piped_title or column.title, *[cell.piped_text or cell.text for cell in cells]]
+        for column, *cells in zip(part.columns, *part.rows, strict=True)
+    )
+    yield from map(GAP.join, zip(*map(_pad, columns), strict=True))
+
+
+def _pad(texts: list[str]) -> list[str]:
+    """Pad the cells of a column to the same width."""
+    widths = {text: _width(text) for text in set(texts)}
+    widest = max(widths.values())
+    padded = {text: text + " " * (widest - width) for text, width in widths.items()}
+    return [padded[text] for text in texts]
 
 
 def _width(text: str) -> int:

@@ -4,16 +4,20 @@ All text reaches rich as `Text`, so it is never parsed as markup or emoji codes,
 """
 
 from collections.abc import Collection, Iterable, Iterator
+from functools import cache
 
 from rich import table as rich_table
-from rich.cells import cell_len
+from rich.cells import cell_len, set_cell_size
 from rich.console import Console, ConsoleOptions, RenderResult
 from rich.segment import Segment
+from rich.style import Style
 from rich.text import Text
 
 from leader.tui.table import EMPTY_VALUE, GAP, OutputPart, StyledText, TableData
 
 INDENT = "  "
+MAX_LAYOUT_ROWS = 40
+"""Longer tables bypass the layout of `rich.table`, which is too slow for hundreds of rows."""
 
 
 class TerminalPage:
@@ -30,8 +34,11 @@ class TerminalPage:
                 _table(console, part, width) if isinstance(part, TableData) else _wrap(console, part, width)
             )
             for line in lines:
-                length = cell_len("".join(segment.text for segment in line).rstrip())
-                yield from Segment.adjust_line_length(line, length)
+                while line and not line[-1].text.strip():
+                    line.pop()
+                if line:
+                    yield from line[:-1]
+                    yield Segment(line[-1].text.rstrip(), line[-1].style)
                 yield Segment.line()
 
 
@@ -55,7 +62,7 @@ def fit_columns(table: TableData, width: int) -> dict[int, int]:
     """
     columns = table.columns
     full = {
-        index: max(map(cell_len, [column.title, *(row[index].text for row in table.rows)]))
+        index: max(map(cell_len, {column.title, *[row[index].text for row in table.rows]}))
         for index, column in enumerate(columns)
         if not (column.rank or column.is_note) or any(row[index].text != EMPTY_VALUE for row in table.rows)
     }
@@ -66,9 +73,14 @@ def fit_columns(table: TableData, width: int) -> dict[int, int]:
         for index, size in full.items()
         if not columns[index].is_note
     }
+    min_widths = dict(widths)
     for index in sorted(widths, key=lambda index: -columns[index].rank):
         if columns[index].rank and _total(widths.values()) > width:
             del widths[index]
+    for index in sorted(min_widths, key=lambda index: columns[index].rank):  # a narrower one may still fit
+        if index not in widths and _total([*(full[kept] for kept in widths), full[index]]) <= width:
+            widths[index] = full[index]
+    widths = dict(sorted(widths.items()))
     for index, size in widths.items():
         widths[index] = min(full[index], size + max(0, width - _total(widths.values())))
     return widths
@@ -101,16 +113,35 @@ def _grid(console: Console, table: TableData, widths: dict[int, int]) -> list[li
     grid = rich_table.Table(box=None, padding=(0, len(GAP), 0, 0))
     for index, width in widths.items():
         grid.add_column(Text(table.columns[index].title), width=width, no_wrap=True)
-    for row in table.rows:
-        cells = (
-            (*row[:-1], StyledText("")) if table.columns[-1].is_note and row[-1].text == EMPTY_VALUE else row
-        )
-        grid.add_row(*(to_text(cells[index]) for index in widths))
-    return console.render_lines(grid, console.options.update_width(_total(widths.values()) + len(GAP)))
+    rows = [
+        (*row[:-1], StyledText("")) if table.columns[-1].is_note and row[-1].text == EMPTY_VALUE else row
+        for row in table.rows
+    ]
+    options = console.options.update_width(_total(widths.values()) + len(GAP))
+    if len(rows) > MAX_LAYOUT_ROWS:
+        segment = cache(_cell_segment)
+        lines = [[segment(row[index], width) for index, width in widths.items()] for row in rows]
+        return console.render_lines(grid, options) + lines
+    for row in rows:
+        grid.add_row(*(to_text(row[index]) for index in widths))
+    return console.render_lines(grid, options)
+
+
+def _cell_segment(cell: StyledText, width: int) -> Segment:
+    text = set_cell_size(truncate(cell.text, width), width) + GAP
+    return Segment(text, Style.parse(cell.style) if cell.style else None)
+
+
+def truncate(text: str, width: int) -> str:
+    """Shorten text that is wider than `width`, ending it with an ellipsis."""
+    return text if cell_len(text) <= width else set_cell_size(text, width - 1) + "…"
 
 
 def _wrap(console: Console, cell: StyledText, width: int, prefix: str = "") -> Iterator[list[Segment]]:
     """Wrap a paragraph with a hanging indent after `prefix`."""
+    if cell_len(cell.text) <= width - len(prefix):
+        yield [Segment(prefix), Segment(cell.text, Style.parse(cell.style))]
+        return
     options = console.options.update_width(max(1, width - len(prefix)))
     for index, line in enumerate(console.render_lines(to_text(cell), options, pad=False)):
         yield [Segment(" " * len(prefix) if index else prefix), *line]

@@ -30,6 +30,8 @@ from leader.agent.membership import NodeRegistry
 from leader.clock import now_ns
 from leader.instances.node_entry import NodeEntry, encode
 from leader.protocol.calls import NodeRegistration
+from leader.protocol.job_status import JobStatusReport
+from leader.protocol.problems import ProblemReport
 from leader.protocol.snapshot import AgentView, HistoryView
 from leader.server.binding import bind_socket
 from leader.server.http import json_line
@@ -187,7 +189,13 @@ def hold(times: int) -> None:
     view = large(elections, nodes)
     registry = heard_of(view)
     no_history = HistoryView((), ())
-    for kind, write in (("JSON", json_line), ("the page", lambda known: write_page(known, no_history, ""))):
+    for kind, write in (
+        ("JSON", json_line),
+        (
+            "the page",
+            lambda known: write_page(known, no_history, JobStatusReport("", 0), ProblemReport("", 0)),
+        ),
+    ):
         took = measured(
             lambda write=write: write(replace(view, nodes=registry.views(now_ns()))),
             times,

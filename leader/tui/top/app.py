@@ -20,7 +20,8 @@ from leader.clock import SECOND_NS, wall_ms
 from leader.protocol.snapshot import AgentView, ElectionView
 from leader.sanitize import printable
 from leader.tui.election import election_report
-from leader.tui.status import headline, verdict_line
+from leader.tui.job_list import JobSummary
+from leader.tui.status import headline
 from leader.tui.terminal import TerminalPage, to_text
 from leader.tui.top import dialogs
 from leader.tui.top.dialogs import HELP, ConfirmationDialog, TextDialog
@@ -31,17 +32,18 @@ from leader.tui.top.following import (
     RequestDeclinedError,
     TopAgentClient,
 )
+from leader.tui.top.job_dialog import JobDialog
 from leader.tui.top.lines import ScreenLine
 from leader.tui.top.model import AgentStateCache
-from leader.tui.top.overview import OverviewData, render_overview
-from leader.tui.top.panes import PANES, filter_and_sort
+from leader.tui.top.overview import OverviewData, render_overview, verdict_text
+from leader.tui.top.panes import PANES, PaneData, filter_and_sort, job_key
 from leader.tui.top.widgets import AsciiFilter, LiveTable, OverviewWidget, update_if_changed
 
 REDRAW_INTERVAL_S = 0.5
 NOTIFICATION_S = 10
 MIN_HEIGHT_FOR_EVENTS = 30
 LATEST_EVENTS = 7
-OVERVIEW, ELECTIONS, EVENTS = 0, 1, 4
+OVERVIEW, ELECTIONS, EVENTS, JOBS = 0, 1, 4, 5
 """The number keys of these panes, which are also their indexes in `PANES`."""
 BLOCK_ORDER = (1, 5, 2, 3, 4)
 """The keys of the overview's blocks in reading order."""
@@ -65,7 +67,7 @@ Input, Input:focus { border: none; padding: 0; display: none; }
 ModalScreen { align: center middle; background: ansi_default; }
 .dialog { width: 56; height: auto; border: round; padding: 0 1; }
 .page { height: 1fr; background: ansi_default; scrollbar-size: 0 0; }
-.page Static { height: auto; }
+.page Static, .hint { height: auto; }
 """
     BINDINGS: ClassVar[list[BindingType]] = [
         ("q", "quit"),
@@ -79,6 +81,8 @@ ModalScreen { align: center middle; background: ansi_default; }
         ("d", "step_down"),
         ("p", "pause"),
         ("u", "resume"),
+        ("x", "toggle_job"),
+        ("c", "clear_job"),
         ("question_mark", "help"),
     ]
 
@@ -147,7 +151,11 @@ ModalScreen { align: center middle; background: ansi_default; }
         verdict = Text(OFFLINE_MESSAGE, style="bold red")
         if view is not None:
             update_if_changed(screen.query_one("#head", Static), to_text(headline(view)))
-            verdict = verdict_text(view) if is_online else verdict
+            verdict = (
+                verdict_text(view, self.state.problems_at(view, self._now(), self._wall_ms()))
+                if is_online
+                else verdict
+            )
         is_overview = self._pane == OVERVIEW
         if is_overview and view is not None:
             verdict = Text("")
@@ -167,15 +175,16 @@ ModalScreen { align: center middle; background: ansi_default; }
             return
         pane = PANES[self._pane]
         column, reverse = self._sorts[self._pane]
-        rows = filter_and_sort(
-            pane.rows(view, self.state.events), self._row_filters[self._pane], column, reverse=reverse
-        )
+        data = PaneData(view, self.state.events, self._jobs() if self._pane == JOBS else ())
+        rows = filter_and_sort(pane.rows(data), self._row_filters[self._pane], column, reverse=reverse)
         mark = "v" if reverse else "^"
         titles = tuple(f"{t}{mark}" if i == column else t for i, t in enumerate(pane.titles))
         screen.query_one("#pane", LiveTable).show(titles, rows, dimmed=not is_online)
         if events_table.display:
             latest = [*islice(self.state.events, LATEST_EVENTS)]
-            events_table.show(PANES[EVENTS].titles, PANES[EVENTS].rows(view, latest), dimmed=not is_online)
+            events_table.show(
+                PANES[EVENTS].titles, PANES[EVENTS].rows(PaneData(view, latest)), dimmed=not is_online
+            )
 
     def _overview(self, view: AgentView) -> Callable[[Size], list[ScreenLine]]:
         """Return a function that lays out the overview for a given size."""
@@ -184,6 +193,8 @@ ModalScreen { align: center middle; background: ansi_default; }
         data = OverviewData(
             agent,
             self.state.history_at(now),
+            self.state.jobs_at(view, now, self._wall_ms()),
+            self.state.problems_at(view, now, self._wall_ms()),
             self._wall_ms(),
             "" if self.state.is_online else OFFLINE_MESSAGE,
         )
@@ -222,7 +233,9 @@ ModalScreen { align: center middle; background: ansi_default; }
         self._pane, self._notification = number, ""
         self.screen.set_class(number == OVERVIEW, "overview")
         self.query_one("#keys", Static).update(
-            dialogs.key_hints(dialogs.OVERVIEW_KEYS if number == OVERVIEW else dialogs.KEYS)
+            dialogs.key_hints(
+                {OVERVIEW: dialogs.OVERVIEW_KEYS, JOBS: dialogs.JOB_KEYS}.get(number, dialogs.KEYS)
+            )
         )
         self.query_one("#pane", LiveTable).reset()
         self._focus()
@@ -298,13 +311,32 @@ ModalScreen { align: center middle; background: ansi_default; }
         self.push_screen(TextDialog(lambda: HELP))
 
     def action_explain(self) -> None:
-        """Show details of the selected election or, in the overview, open the selected block."""
+        """Show details of the selected election or job or, in the overview, open the selected block."""
         election = self._selected_election()
         if self._pane == OVERVIEW:
             self._open_selected_block()
         elif election is not None:
             name = election.election
             self.push_screen(TextDialog(lambda: self._election_details(name)))
+        elif job := self._selected_job():
+            key = job_key(job)
+            self.push_screen(JobDialog(self._agent, lambda: self._find_job(key), self._dialog_status))
+
+    def _dialog_status(self) -> str:
+        return self._status_line(Text("" if self.state.is_online else OFFLINE_MESSAGE)).plain
+
+    def _jobs(self) -> list[JobSummary]:
+        view = self.state.status_at(self._now())
+        return [] if view is None else self.state.jobs_at(view, self._now(), self._wall_ms())
+
+    def _find_job(self, key: str) -> JobSummary | None:
+        return next((job for job in self._jobs() if job_key(job) == key), None)
+
+    def _selected_job(self) -> JobSummary | None:
+        """Return the job that is open or under the cursor."""
+        if isinstance(self.screen, JobDialog):
+            return self.screen.find_job()
+        return self._find_job(self.query_one("#pane", LiveTable).selected) if self._pane == JOBS else None
 
     def _election_details(self, name: str) -> RenderableType:
         view, election = self.state.status_at(self._now()), self._find_election(name)
@@ -363,6 +395,27 @@ ModalScreen { align: center middle; background: ansi_default; }
                 lambda response: message[bool(response.get("resumed"))],
             )
 
+    def action_toggle_job(self) -> None:
+        """Disable or enable the selected job after confirmation."""
+        job = self._selected_job()
+        self._change_job(job, "enable" if job and job.status.disabled else "disable")
+
+    def action_clear_job(self) -> None:
+        """Clear the selected job's alert after confirmation."""
+        self._change_job(self._selected_job(), "clear")
+
+    def _change_job(self, job: JobSummary | None, action: str) -> None:
+        if job is None:
+            self._show_notification("choose a job in pane 5 first")
+            return
+        name, election = job.status.job, job.status.election
+        result = {"disable": "disabled; x enables it", "enable": "enabled", "clear": "cleared"}[action]
+        self._confirm_and_send(
+            dialogs.job_prompt(job.status, action),
+            lambda: self._agent.job_action(name, election, action),
+            lambda response: response.get("warning") or f"{name} is {result}",
+        )
+
     def _confirm_and_send(
         self,
         prompt: str,
@@ -381,13 +434,3 @@ ModalScreen { align: center middle; background: ansi_default; }
             self._poller.refresh_now()
 
         self.run_worker(confirm())
-
-
-def verdict_text(view: AgentView) -> Text:
-    """Return the quorum summary, with a warning if this node is paused or fails its health check."""
-    line = to_text(verdict_line(view))
-    if view.pause is not None:
-        line.append(f"; {view.node} is paused: {printable(view.pause.reason) or 'no reason given'}", "yellow")
-    if view.unfit:
-        line.append(f"; {view.node} fails its health check: {printable(view.unfit)}", "yellow")
-    return line

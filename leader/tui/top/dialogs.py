@@ -11,7 +11,10 @@ from textual.containers import VerticalScroll
 from textual.screen import ModalScreen
 from textual.widgets import Static
 
+from leader.protocol.job_status import JobStatus
 from leader.protocol.snapshot import AgentView, ElectionRole, ElectionView
+from leader.sanitize import printable
+from leader.tui.job_list import RUN_MARKS_LEGEND
 
 
 def step_down_error(view: AgentView, election: ElectionView) -> str:
@@ -45,19 +48,33 @@ def resume_prompt(view: AgentView) -> str:
     return f"{view.node} may lead again, and contends by its priority."
 
 
+def job_prompt(job: JobStatus, action: str) -> str:
+    """Return the confirmation prompt for disabling, enabling or clearing a job."""
+    prompts = {
+        "disable": f"Disable {job.job}? All nodes skip its scheduled runs until it is enabled.",
+        "enable": f"Enable {job.job}? It runs again at its next scheduled time.",
+        "clear": f"Clear the alert of {job.job}? Its next failure alerts again.",
+    }
+    if any(line.guard == "leader-once" for line in job.lines):
+        prompts["disable"] += " Without LEADER_JOB, editing its line renames the job, and it runs again."
+    return printable(prompts[action])
+
+
+JOB_KEYS = "? help enter open x disable/enable c clear / filter q quit"
 KEYS = "? help / filter s sort d step-down p pause u resume q quit"
 OVERVIEW_KEYS = "? help 1-5 open d step-down p pause u resume q quit"
-HELP = """\
+HELP = f"""\
 0, escape             the overview;  enter: open the block
 tab, shift+tab, 1-5   next, previous or that pane
 arrows, page keys     move;  home, end: first, last
-enter                 explain the election
+enter                 open the election or job
+x, c                  disable or enable, clear a job (asks)
 /                     filter this pane; empty shows all
 s, r                  sort by the next column; reverse
 d                     step down from the election (asks)
 p, u                  pause, resume this node (asks)
 ?                     help;  q, ctrl+c: quit
-runs of jobs          ✔ done  ✘ failed  ○ missed  ▸ running"""
+{RUN_MARKS_LEGEND}"""
 
 
 def key_hints(line: str) -> Text:
@@ -91,21 +108,25 @@ class TextDialog(ModalScreen[None]):
     """A scrollable text dialog whose content is regenerated at each `draw`."""
 
     BINDINGS: ClassVar[list[BindingType]] = [("escape,q,enter,question_mark", "leave")]
+    KEYS = "escape back"
 
-    def __init__(self, content: Callable[[], RenderableType]) -> None:
+    def __init__(self, content: Callable[[], RenderableType], status_line: Callable[[], str] = str) -> None:
         super().__init__()
-        self._content = content
+        self._content, self._status_line = content, status_line
+        self._footer = Static(key_hints(self.KEYS), classes="hint")
         self._text = Static(content(), markup=False)
 
     def compose(self) -> ComposeResult:
         """Create the scrolling text and the key hint."""
         with VerticalScroll(classes="page"):
             yield self._text
-        yield Static("escape: back", classes="hint")
+        yield self._footer
 
     def draw(self) -> None:
         """Refresh the content."""
         self._text.update(self._content())
+        status = self._status_line()
+        self._footer.update(Text.assemble((status and f"{status}\n", "bold"), key_hints(self.KEYS)))
 
     def action_leave(self) -> None:
         """Close the dialog."""

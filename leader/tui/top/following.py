@@ -9,6 +9,8 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequenc
 from typing import Any, Protocol
 
 from leader.clock import SECOND_NS
+from leader.protocol.job_status import JobStatusReport
+from leader.tui.jobs import CrontabCommands
 from leader.tui.top.model import AgentStateCache
 
 REFRESH_S = 1.0
@@ -42,6 +44,18 @@ class TopAgentClient(Protocol):
     async def jobs(self) -> Mapping[str, Any]:
         """Request the jobs with their recent runs."""
 
+    async def job_status(self, job: str = "") -> Mapping[str, Any] | None:
+        """Request the status of all jobs, or of one with its runs; return None for an older agent."""
+
+    async def problems(self) -> Mapping[str, Any] | None:
+        """Request the list of problems; return None for an older agent."""
+
+    async def job_action(self, job: str, election: str, action: str) -> Mapping[str, Any]:
+        """Disable, enable or clear a job, or request its output (`logs`)."""
+
+    def read_commands(self, report: JobStatusReport) -> CrontabCommands:
+        """Read the jobs' commands from the local crontabs."""
+
     def events(self) -> AsyncIterator[Mapping[str, Any]]:
         """Stream a status snapshot followed by change events, until the agent closes the stream."""
 
@@ -68,7 +82,7 @@ class AgentPoller:
     ) -> None:
         self._agent, self._state, self._now = agent, state, now
         self._draw, self._notify = draw, notify
-        self._changes = [asyncio.Event(), asyncio.Event()]
+        self._changes = [asyncio.Event() for _ in range(3)]
 
     def refresh_now(self) -> None:
         """Trigger an immediate refresh of status, history and jobs."""
@@ -77,10 +91,15 @@ class AgentPoller:
 
     async def run(self) -> None:
         """Follow the agent until cancelled."""
-        status, history = self._changes
+        status, history, jobs = self._changes
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._follow())
-            tasks.create_task(self._refresh(status, REFRESH_S, [(self._status, self._state.update_status)]))
+            problems = self._agent.problems, self._state.update_problems
+            job_status = self._agent.job_status, self._state.update_job_status
+            tasks.create_task(
+                self._refresh(status, REFRESH_S, [(self._status, self._state.update_status), problems])
+            )
+            tasks.create_task(self._refresh(jobs, REFRESH_S, [job_status]))
             requests = [
                 (self._agent.history, self._state.update_history),
                 (self._agent.jobs, self._state.update_jobs),
@@ -91,7 +110,7 @@ class AgentPoller:
         while True:
             with contextlib.suppress(AgentOfflineError):
                 async for event in self._agent.events():
-                    self._handle_event(event)
+                    await self._handle_event(event)
             self._mark_offline()
             await asyncio.sleep(RETRY_S)
 
@@ -107,10 +126,14 @@ class AgentPoller:
         self._state.is_online = False
         self._draw()
 
-    def _handle_event(self, event: Mapping[str, Any]) -> None:
+    async def _handle_event(self, event: Mapping[str, Any]) -> None:
         if event.get("event") == "snapshot":
+            with contextlib.suppress(RequestDeclinedError):  # so that the first screen has the right verdict
+                self._apply_response(await self._agent.problems(), self._state.update_problems)
             self._apply_response(event["status"], self._state.update_status)
-            self._changes[1].set()
+            self._draw()
+            for change in self._changes[1:]:
+                change.set()
         elif event.get("event") not in ("dropped", "ended"):
             self._state.add_event(event)
             self.refresh_now()
@@ -135,10 +158,12 @@ class AgentPoller:
                     before = self._now()
                     self._apply_response(document, store)
                     cost_s += (self._now() - before) / SECOND_NS
+            before = self._now()
+            self._draw()
+            cost_s += (self._now() - before) / SECOND_NS
 
     def _apply_response(self, document: Any, store: Callable[[Any, int], None]) -> None:  # noqa: ANN401 - JSON
         try:
             store(document, self._now())
         except ValueError as error:
             self._notify(f"the agent runs a different version ({error}): restart it")
-        self._draw()

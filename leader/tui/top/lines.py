@@ -2,13 +2,14 @@
 
 from collections.abc import Iterable
 
-from rich.cells import cell_len, set_cell_size
+from rich.cells import cell_len
 from rich.console import Console
 from rich.text import Text
 
 from leader.tui.table import GAP, StyledText, TableData
-from leader.tui.terminal import fit_columns
+from leader.tui.terminal import fit_columns, truncate
 
+WRAP_CONSOLE = Console()
 ScreenLine = tuple[StyledText, ...]
 """Adjacent cells without separators."""
 
@@ -18,14 +19,11 @@ def line_width(line: ScreenLine) -> int:
     return sum(cell_len(cell.text) for cell in line)
 
 
-def truncate(text: str, width: int) -> str:
-    """Shorten text that is wider than `width`, ending it with an ellipsis."""
-    return text if cell_len(text) <= width else set_cell_size(text, width - 1) + "…"
-
-
 def wrap(text: str, width: int) -> list[str]:
     """Break text into lines of at most `width` columns."""
-    return [line.plain.rstrip() for line in Text(text).wrap(Console(), width)]
+    if cell_len(text) <= width:
+        return [text]
+    return [line.plain.rstrip() for line in Text(text).wrap(WRAP_CONSOLE, width)]
 
 
 def align(cells: Iterable[StyledText], widths: Iterable[int]) -> ScreenLine:
@@ -37,7 +35,18 @@ def align(cells: Iterable[StyledText], widths: Iterable[int]) -> ScreenLine:
     return tuple(line)
 
 
-def table_lines(table: TableData, width: int) -> list[ScreenLine]:
-    """Return one line per row, with the columns that fit and no header."""
+def table_lines(table: TableData, width: int, spare_lines: int = 0) -> list[ScreenLine]:
+    """Return the rows with the columns that fit and no header. The last column wraps into spare lines."""
     widths = fit_columns(table, width)
-    return [align((row[index] for index in widths), widths.values())[:-1] for row in table.rows]
+    last = max(widths)
+    lines: list[ScreenLine] = []
+    for row in table.rows:
+        cells, (text, style, _) = [row[index] for index in widths][:-1], row[last]
+        parts = wrap(text, widths[last]) if spare_lines else [text]
+        if len(parts) > spare_lines + 1:
+            parts[spare_lines:] = [" ".join(parts[spare_lines:])]
+        spare_lines -= len(parts) - 1
+        for part in parts:
+            lines.append(align((*cells, StyledText(part, style)), widths.values())[:-1])
+            cells = [StyledText("")] * len(cells)
+    return lines

@@ -9,6 +9,9 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from leader.clock import MILLISECOND_NS
+from leader.protocol.job_status import JobStatusReport, decode_job_document
+from leader.protocol.problem_rules import report_from_status
+from leader.protocol.problems import ProblemReport
 from leader.protocol.snapshot import (
     AgentView,
     ElectionView,
@@ -18,7 +21,8 @@ from leader.protocol.snapshot import (
     NodeView,
     RunView,
 )
-from leader.tui.decode import read_agent, read_history, read_job
+from leader.tui.decode import read_agent, read_history, read_job, read_problems
+from leader.tui.job_list import JobSummary, report_from_views, summarize_jobs
 from leader.tui.top.past import StreamEvent, past_events
 
 MAX_EVENTS = 500
@@ -41,6 +45,9 @@ class AgentStateCache:
     jobs: tuple[JobView, ...] = ()
     """All jobs with their recent runs; the status contains only the latest runs."""
     jobs_ns: int = 0
+    job_status: JobStatusReport | None = None
+    problems: ProblemReport | None = None
+    """Like `job_status`, None for an older agent: both are then derived from its other documents."""
 
     def update_status(self, document: Mapping[str, Any], now: int) -> None:
         """Store a status response.
@@ -70,6 +77,27 @@ class AgentStateCache:
             ValueError: The response is incompatible with this version.
         """
         self.jobs, self.jobs_ns = tuple(map(read_job, document.get("jobs", ()))), now
+
+    def update_job_status(self, document: Mapping[str, Any] | None, _now: int) -> None:
+        """Store a job status response; raise ValueError if it is incompatible."""
+        self.job_status = None if document is None else decode_job_document(JobStatusReport, document)
+
+    def update_problems(self, document: Mapping[str, Any] | None, _now: int) -> None:
+        """Store a problems response; raise ValueError if it is incompatible."""
+        self.problems = None if document is None else read_problems(document)
+
+    def problems_at(self, view: AgentView, now: int, wall_ms: int) -> ProblemReport:
+        """Return the current problems."""
+        return self.problems or report_from_status(
+            view, self.with_earlier_runs(view.jobs, now), self.history_at(now).incidents, wall_ms
+        )
+
+    def jobs_at(self, view: AgentView, now: int, wall_ms: int) -> list[JobSummary]:
+        """Return the jobs, those with problems first."""
+        report = self.job_status or report_from_views(
+            view.node, self.with_earlier_runs(view.jobs, now), wall_ms
+        )
+        return summarize_jobs(replace(report, now_ms=wall_ms), self.problems_at(view, now, wall_ms).problems)
 
     def add_event(self, event: StreamEvent) -> None:
         """Add an event to the front of the list."""

@@ -10,15 +10,19 @@ from itertools import zip_longest
 from typing import TypeVar
 
 from rich.cells import cell_len, set_cell_size
+from rich.text import Text
 
 from leader.clock import utc_iso
+from leader.protocol.problems import ProblemReport
 from leader.protocol.snapshot import AgentView, HistoryView
 from leader.sanitize import printable
-from leader.tui.health import HealthInputs, NagiosState, find_problems
+from leader.tui.job_list import JobSummary
 from leader.tui.table import StyledText, TableColumn, TableData, TableRow
+from leader.tui.terminal import truncate
 from leader.tui.top import rows
-from leader.tui.top.lines import ScreenLine, line_width, table_lines, truncate, wrap
+from leader.tui.top.lines import ScreenLine, line_width, table_lines, wrap
 from leader.tui.top.past import build_timeline
+from leader.tui.verdict import NagiosState, describe_problem, severity_of
 
 BADGES = {
     NagiosState.OK: (" healthy  ", "bold black on green"),
@@ -26,12 +30,12 @@ BADGES = {
     NagiosState.CRITICAL: (" CRITICAL ", "bold white on red"),
 }
 HEADING_HEIGHT_DIVISOR = 7
-"""The heading may use one in this many screen lines to list problems."""
+"""The heading may use one in this many screen lines to list problems, and any that the blocks leave."""
 MIN_WIDTH_FOR_CLUSTER = 80
 """On narrower screens the heading omits the cluster name."""
 MIN_HEIGHT_FOR_SPACING = 30
-MIN_TWO_COLUMN_WIDTH = 120
-"""The minimum screen width for two columns of blocks."""
+MIN_TIMELINE_HEIGHT = 3
+"""The timeline gets more lines than this only if the other blocks do not need them."""
 GAP = 3
 RULE = "─"
 MIN_BLOCK_HEIGHT = 2
@@ -41,10 +45,12 @@ Item = TypeVar("Item")
 
 @dataclass(frozen=True, slots=True)
 class OverviewData:
-    """The input of the overview: status, history, wall-clock time, and an error if the agent is offline."""
+    """The input of the overview: the agent's documents, the time, and an error if it is offline."""
 
     agent: AgentView
     history: HistoryView
+    jobs: Sequence[JobSummary]
+    problems: ProblemReport
     wall_ms: int
     offline_message: str = ""
 
@@ -67,22 +73,25 @@ class OverviewBlock:
     def lines(self, height: int, width: int, selected: int) -> list[ScreenLine]:
         """Return the title and the rows that fit; the title counts the omitted rows."""
         rows, shown = self._rows(height - 1, width)
-        name = f"{self.key} {self.title}"
+        name, key = self.title, f" press {self.key}"
+        width -= len(key)
         counted = f"{self.count - shown} more" if shown < self.count else "" if self.count else "none yet"
-        note = truncate("  ".join(filter(None, (counted, self.note))), max(1, width - len(name) - 2))
+        note = truncate("  ".join(filter(None, (counted, self.note))), max(1, width - len(name) - 3))
         rule = RULE * (width - len(name) - cell_len(note) - 2 - bool(note))
         title = (
             StyledText(name, "bold reverse" if self.key == selected else "bold"),
             StyledText(f"  {note} " if note else "  "),
-            StyledText(rule, "dim"),
+            StyledText(rule + key, "dim"),
         )
         return [title, *rows]
 
     def _rows(self, height: int, width: int) -> tuple[list[ScreenLine], int]:
         """Return the lines and the number of rows shown, placing short rows side by side if necessary."""
-        lines = table_lines(self.head(min(self.count, height)), width)
+        if self.count <= height:
+            return table_lines(self.head(self.count), width, height - self.count), self.count
+        lines = table_lines(self.head(height), width)
         per_line = (width + GAP) // (max(map(line_width, lines), default=width) + GAP)
-        if self.count <= height or per_line < 2:  # noqa: PLR2004 - there is nothing to put beside
+        if per_line < 2:  # noqa: PLR2004 - there is nothing to put beside
             return lines, len(lines)
         column_width = (width + GAP) // per_line - GAP
         lines = table_lines(self.head(min(self.count, height * per_line)), column_width)
@@ -93,19 +102,19 @@ class OverviewBlock:
 def render_overview(data: OverviewData, size: tuple[int, int], selected: int) -> list[ScreenLine]:
     """Lay out the overview for a (width, height), highlighting the selected block's title."""
     width, height = size
-    heading = _heading(data, width, max(1, height // HEADING_HEIGHT_DIVISOR))
-    if height >= MIN_HEIGHT_FOR_SPACING:
-        heading.append(())
-    blocks, timeline = _blocks(data)
-    return [*heading, *arrange_blocks(blocks, timeline, (width, height - len(heading)), selected)]
+    blocks = _blocks(data)
+    spacing: list[ScreenLine] = [()] if height >= MIN_HEIGHT_FOR_SPACING else []
+    spare = height - len(spacing) - sum(_requested_heights(blocks))
+    heading = _heading(data, width, max(1, height // HEADING_HEIGHT_DIVISOR, spare)) + spacing
+    return [*heading, *_stack(blocks, height - len(heading), width, selected)]
 
 
-def _blocks(data: OverviewData) -> tuple[list[list[OverviewBlock]], OverviewBlock]:
-    """Return the two columns of upper blocks and the timeline block below them."""
+def _blocks(data: OverviewData) -> list[OverviewBlock]:
+    """Return the blocks from top to bottom. The timeline is the last."""
     agent, history = data.agent, data.history
     leaders = rows.LeadershipSummary.from_views(agent, history, data.wall_ms)
     today = utc_iso(data.wall_ms)
-    jobs = [job for job in agent.jobs if job.runs]
+    jobs = _block(5, "JOBS", rows.JOB_COLUMNS, data.jobs, None, rows.job_row)
     elections = _block(
         1,
         "ELECTIONS",
@@ -124,7 +133,7 @@ def _blocks(data: OverviewData) -> tuple[list[list[OverviewBlock]], OverviewBloc
     )
     servers = _block(
         3,
-        "SERVERS",
+        "REDIS SERVERS",
         rows.SERVER_COLUMNS,
         agent.instances,
         rows.is_server_healthy,
@@ -135,14 +144,11 @@ def _blocks(data: OverviewData) -> tuple[list[list[OverviewBlock]], OverviewBloc
         4,
         "RECENT EVENTS",
         rows.TIMELINE_COLUMNS,
-        build_timeline(history, jobs),
+        build_timeline(history, agent.jobs),
         None,
         partial(rows.timeline_row, today),
     )
-    return [
-        [elections, _block(5, "JOBS", rows.JOB_COLUMNS, jobs, rows.is_job_healthy, rows.job_row)],
-        [nodes, servers],
-    ], timeline
+    return [elections, jobs, nodes, servers, timeline]
 
 
 def _block(  # noqa: PLR0913, PLR0917 - one argument per property of a block
@@ -169,10 +175,9 @@ def _block(  # noqa: PLR0913, PLR0917 - one argument per property of a block
 def _heading(data: OverviewData, width: int, max_lines: int) -> list[ScreenLine]:
     """Summarize the cluster's health in at most `max_lines`, with node and time on the right."""
     agent = data.agent
-    health = HealthInputs(agent, agent.elections, agent.jobs, data.history.incidents)
-    problems = (
-        [(NagiosState.CRITICAL, data.offline_message)] if data.offline_message else find_problems(health)
-    )
+    problems = [(severity_of(each), describe_problem(each, data.wall_ms)) for each in data.problems.problems]
+    if data.offline_message:
+        problems = [(NagiosState.CRITICAL, data.offline_message)]
     origin = truncate(
         printable(f"{agent.cluster}  {agent.node}" if width >= MIN_WIDTH_FOR_CLUSTER else agent.node),
         width // 4,
@@ -197,34 +202,32 @@ def _heading(data: OverviewData, width: int, max_lines: int) -> list[ScreenLine]
     return lines
 
 
+def verdict_text(view: AgentView, report: ProblemReport) -> Text:
+    """Return the heading of the panes: the worst problem, or the state of the Redis servers."""
+    if not report.problems:
+        return Text.assemble(BADGES[NagiosState.OK], " ", printable(view.verdict))
+    worst, *others = report.problems
+    more = f"; {len(others)} more" if others else ""
+    return Text.assemble(BADGES[severity_of(worst)], f" {printable(worst.message)}{more}")
+
+
 # Layout.
 
 
-def arrange_blocks(
-    sides: Sequence[Sequence[OverviewBlock]], below: OverviewBlock, size: tuple[int, int], selected: int
-) -> list[ScreenLine]:
-    """Arrange the blocks in columns on a wide screen, or in one stack on a narrow one."""
-    width, height = size
-    if width < MIN_TWO_COLUMN_WIDTH:
-        return _stack([*(block for side in sides for block in side), below], height, width, selected)
-    available = height - min(below.height, height // 3)
-    column_width = (width - GAP * (len(sides) - 1)) // len(sides)
-    columns = [_stack(side, available, column_width, selected) for side in sides]
-    upper = [_join(lines, column_width) for lines in zip_longest(*columns, fillvalue=())]
-    gap: list[ScreenLine] = [()] if len(upper) + below.height < height else []
-    return [*upper, *gap, *_stack([below], height - len(upper) - len(gap), width, selected)]
+def _requested_heights(blocks: Sequence[OverviewBlock]) -> list[int]:
+    *upper, timeline = blocks
+    return [*(block.height for block in upper), min(timeline.height, MIN_TIMELINE_HEIGHT)]
 
 
 def _stack(blocks: Sequence[OverviewBlock], height: int, width: int, selected: int) -> list[ScreenLine]:
-    """Stack blocks vertically, separated by blank lines if everything fits."""
-    blocks = blocks[: max(0, height // MIN_BLOCK_HEIGHT)]
-    has_spacing = sum(block.height for block in blocks) + len(blocks) - 1 <= height
-    lines: list[ScreenLine] = []
-    for block, available in zip(blocks, fair_shares([block.height for block in blocks], height), strict=True):
-        if lines and has_spacing:
-            lines.append(())
-        lines += block.lines(available, width, selected)
-    return lines
+    """Stack the blocks. Spare lines go to wrapped rows and the timeline, then between the blocks."""
+    shares = fair_shares(_requested_heights(blocks)[: max(0, height // MIN_BLOCK_HEIGHT)], height)
+    spare, sections = height - sum(shares), []
+    for block, share in zip(blocks, shares, strict=False):
+        sections.append(block.lines(share + spare, width, selected))
+        spare -= len(sections[-1]) - share
+    gap: list[ScreenLine] = [()] if spare >= len(sections) - 1 else []
+    return [line for section in sections for line in (*gap, *section)][len(gap) :]
 
 
 def fair_shares(requested: Sequence[int], available: int) -> list[int]:

@@ -3,9 +3,9 @@
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 
-from leader.protocol.snapshot import AgentView, ElectionRole, ElectionView, InstanceView, JobView, NodeView
+from leader.protocol.snapshot import AgentView, ElectionRole, ElectionView, InstanceView, NodeView
 from leader.tui.formatting import cell, leader_cell, role_cell, short_duration
-from leader.tui.status import STATE_STYLES
+from leader.tui.job_list import JobSummary
 from leader.tui.table import EMPTY_VALUE, StyledText
 from leader.tui.top.past import StreamEvent
 
@@ -27,12 +27,21 @@ class PaneRow:
 
 
 @dataclass(frozen=True, slots=True)
+class PaneData:
+    """The input from which panes build their rows."""
+
+    view: AgentView
+    events: Sequence[StreamEvent]
+    jobs: Sequence[JobSummary] = ()
+
+
+@dataclass(frozen=True, slots=True)
 class PaneDefinition:
     """A pane's name, headers and row builder. Narrow terminals crop it, so important columns come first."""
 
     name: str
     titles: tuple[str, ...]
-    rows: Callable[[AgentView, Sequence[StreamEvent]], list[PaneRow]]
+    rows: Callable[[PaneData], list[PaneRow]]
 
 
 def filter_and_sort(
@@ -133,18 +142,24 @@ def _event_row(event: StreamEvent) -> PaneRow:
     )
 
 
-def _job_row(job: JobView) -> PaneRow:
-    run = job.runs[0]
+def job_key(job: JobSummary) -> str:
+    """Return the key of a job's row. Several elections can have a job with the same name."""
+    return f"{job.status.job}/{job.status.election}"
+
+
+def _job_row(job: JobSummary) -> PaneRow:
+    status, run, result = job.status, job.displayed_run, job.result()
     return _row(
-        job.job,
-        _text(job.job),
-        _text(run.state, STATE_STYLES.get(run.state, "")),
-        _text(run.node),
-        _duration(run.ms_ago, f"{short_duration(run.ms_ago)} ago"),
-        _duration(run.duration_ms),
-        (cell(EMPTY_VALUE if run.code is None else str(run.code)), -1 if run.code is None else run.code),
-        _number(job.missed),
-        _number(job.interrupted),
+        job_key(job),
+        _text(status.job),
+        (job.recent(), status.recent.count("done") - len(status.recent)),
+        (result, result.text),
+        _duration(max(0, job.now_ms - run.started_ms) if run else None),
+        _text(run.node if run and run.state != "missed" else ""),
+        _duration(run.duration_ms if run else None),
+        (job.next_run(), status.next_run_ms if status.next_run_ms and not status.disabled else float("inf")),
+        _text(job.schedule),
+        _text(job.short_location),
     )
 
 
@@ -154,27 +169,27 @@ PANES = (
     PaneDefinition(
         "elections",
         ("ELECTION", "LEADER", "THIS NODE IS", "FOR", "LEASE LEFT", "TERM", "WHY IT DOES NOT LEAD"),
-        lambda view, _: [_election_row(election) for election in view.elections],
+        lambda data: [_election_row(election) for election in data.view.elections],
     ),
     PaneDefinition(
         "nodes",
         ("NODE", "LEADS", "SEEN", "VERSION", "LOAD", "REMARK"),
-        lambda view, _: [_node_row(node, view.node) for node in view.nodes],
+        lambda data: [_node_row(node, data.view.node) for node in data.view.nodes],
     ),
     PaneDefinition(
-        "instances",
-        ("INSTANCE", "VOTE", "MEDIAN", "P99", "ANSWERED", "SERVER", "PROBLEM"),
-        lambda view, _: [_instance_row(instance) for instance in view.instances],
+        "servers",
+        ("REDIS SERVER", "VOTE", "MEDIAN", "P99", "ANSWERED", "VERSION", "PROBLEM"),
+        lambda data: [_instance_row(instance) for instance in data.view.instances],
     ),
     PaneDefinition(
         "events",
         ("UTC", "EVENT", "ELECTION", "CAUSE", "WHY"),
-        lambda _, events: [_event_row(event) for event in events] or [NO_EVENTS],
+        lambda data: [_event_row(event) for event in data.events] or [NO_EVENTS],
     ),
     PaneDefinition(
         "jobs",
-        ("JOB", "STATE", "NODE", "AGO", "TOOK", "CODE", "MISSED", "INTERRUPTED"),
-        lambda view, _: [_job_row(job) for job in view.jobs if job.runs],
+        ("JOB", "RECENT", "RESULT", "AGO", "NODE", "TOOK", "NEXT", "SCHEDULE", "LINE"),
+        lambda data: [_job_row(job) for job in data.jobs],
     ),
 )
 """The panes, indexed by their number key. The first is the overview, which has blocks instead of rows."""

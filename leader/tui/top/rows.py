@@ -1,7 +1,7 @@
 """The rows of the overview's blocks and their sort order, as pure functions of the read model."""
 
 import math
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from datetime import datetime
 
@@ -12,13 +12,12 @@ from leader.protocol.snapshot import (
     ElectionView,
     HistoryView,
     InstanceView,
-    JobView,
     NodeView,
-    RunView,
 )
 from leader.sanitize import printable
 from leader.tui.formatting import cell, leader_cell, short_duration
-from leader.tui.status import STATE_STYLES, NodeState, node_state
+from leader.tui.job_list import JobSummary
+from leader.tui.status import NodeState, node_state
 from leader.tui.table import StyledText, TableColumn, TableRow
 from leader.tui.top.past import TimelineEntry, clock_time
 
@@ -29,15 +28,21 @@ NAME = TableColumn("", min_width=10)
 ELECTION_COLUMNS = (NAME, NAME, TableColumn(""), TableColumn(""), REMARK)
 NODE_COLUMNS = (NAME, TableColumn(""), TableColumn("", rank=2), REMARK)
 SERVER_COLUMNS = (NAME, TableColumn(""), TableColumn(""), TableColumn("", rank=2), REMARK)
-JOB_COLUMNS = (NAME, TableColumn(""), TableColumn(""), REMARK)
+JOB_COLUMNS = (
+    TableColumn("", min_width=20),
+    TableColumn("", rank=2),
+    TableColumn(""),
+    TableColumn("", rank=3),
+    TableColumn("", rank=5),
+    TableColumn("", rank=1),
+    TableColumn("", rank=4),
+    TableColumn("", rank=6),
+)
 TIMELINE_COLUMNS = (TableColumn(""), TableColumn("", min_width=8), TableColumn("", min_width=12))
 BAR_WIDTH = 10
 SPARKLINE_LEVELS = "▁▂▃▄▅▆▇█"
 SPARKLINE_BASE_MS = 0.5
 """The latency at the sparkline's lowest level; each further level doubles it."""
-MAX_RUN_MARKS = 10
-RUN_MARKS = {"done": "✔", "running": "▸", "missed": "○"}
-BAD_RUN = "✘"
 
 
 @dataclass(frozen=True, slots=True)
@@ -181,21 +186,18 @@ def server_row(view: InstanceView) -> TableRow:
 # Jobs.
 
 
-def is_job_healthy(view: JobView) -> bool:
-    """Return whether the job's latest finished run succeeded, or none has finished yet."""
-    return next((run.state for run in view.runs if run.state != "running"), "done") == "done"
-
-
-def job_row(view: JobView) -> TableRow:
-    """Build a row with a job's recent results and the node and time of its latest run."""
-    run = view.runs[0]
-    code = f", exit {run.code}" if run.code else ""
-    took = "" if run.duration_ms is None else f", took {short_duration(run.duration_ms)}"
+def job_row(job: JobSummary) -> TableRow:
+    """Build a row with a job's recent results, last and next run, schedule and crontab line."""
+    run = job.displayed_run
     return (
-        cell(view.job),
-        StyledText(f"{run_marks(view.runs):>{BAR_WIDTH}}", "" if is_job_healthy(view) else "bold red"),
-        _text(f"{run.state}{code}", STATE_STYLES.get(run.state, "")),
-        cell(f"{short_duration(run.ms_ago)} ago on {run.node}{took}"),
+        cell(job.status.job),
+        job.recent(),
+        job.result(),
+        cell(job.describe_run()),
+        cell(f"took {short_duration(run.duration_ms)}" if run and run.duration_ms is not None else ""),
+        job.next_run(prefix="next in "),
+        cell(job.schedule),
+        cell(job.short_location),
     )
 
 
@@ -220,8 +222,3 @@ def sparkline(round_trips_ms: Iterable[float]) -> str:
     """Draw round-trip times on a logarithmic scale, newest last."""
     steps = (math.ceil(math.log2(max(ms, SPARKLINE_BASE_MS) / SPARKLINE_BASE_MS)) for ms in round_trips_ms)
     return "".join(SPARKLINE_LEVELS[min(step, len(SPARKLINE_LEVELS) - 1)] for step in steps)
-
-
-def run_marks(runs: Sequence[RunView]) -> str:
-    """Return one symbol per run for its result, newest last."""
-    return "".join(RUN_MARKS.get(run.state, BAD_RUN) for run in reversed(runs[:MAX_RUN_MARKS]))

@@ -1,8 +1,7 @@
 """The widgets of `leader top`, which repaint only changed regions, and a filter for ASCII terminals."""
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import replace
-from itertools import zip_longest
+from itertools import accumulate, zip_longest
 from typing import ClassVar
 
 from rich.cells import cell_len
@@ -17,13 +16,14 @@ from textual.strip import Strip
 from textual.widget import Widget
 from textual.widgets import Static
 
-from leader.tui.table import StyledText
-from leader.tui.top.lines import ScreenLine, align, line_width, truncate
+from leader.tui.table import EMPTY_VALUE, GAP, StyledText
+from leader.tui.terminal import truncate
+from leader.tui.top.lines import ScreenLine, align, line_width, wrap
 from leader.tui.top.panes import PaneRow
 
 MAX_COLUMN_WIDTH = 32
-"""The maximum width of a table column other than the last."""
-ASCII_REPLACEMENTS = dict(zip("✔✘▸○─│…╭╮╰╯▁▂▃▄▅▆▇█", "+x>o-|~++++_.:-=+#@", strict=True))
+"""The maximum width of a table column other than the last, unless all columns fit."""
+ASCII_REPLACEMENTS = dict(zip("·✔✘▸○─│…╭╮╰╯▁▂▃▄▅▆▇█", ".+x>o-|~++++_.:-=+#@", strict=True))
 
 
 class LineDiffWidget(Widget, can_focus=True):
@@ -154,17 +154,42 @@ class LiveTable(LineDiffWidget):
             return ()
         height = max(1, self.size.height - 1)
         self._top = max(self._cursor - height + 1, min(self._top, self._cursor, len(self._rows) - height), 0)
-        widths = [
-            min(MAX_COLUMN_WIDTH, max([len(title), *(cell_len(row.cells[index].text) for row in self._rows)]))
-            for index, title in enumerate(self._titles)
-        ]
-        titles = self._line([StyledText(title) for title in self._titles], widths)
-        lines = [self._line(row.cells, widths) for row in self._rows[self._top : self._top + height]]
-        if self._has_cursor and lines:
-            index = self._cursor - self._top
-            rest = StyledText(" " * (self.size.width - line_width(lines[index])))
-            lines[index] = _styled((*lines[index], rest), "reverse")
-        return [_styled(titles, "bold underline not dim"), *lines]  # also while the rows are dimmed
+        header = [StyledText(title) for title in self._titles]
+        columns = zip(header, *(row.cells for row in self._rows), strict=True)
+        widths = [max(cell_len(cell.text) for cell in column) for column in columns]
+        if sum(widths) + len(GAP) * (len(widths) - 1) > self.size.width:
+            if wrapped := self._wrapped_lines(header, widths):
+                return wrapped
+            widths = [min(MAX_COLUMN_WIDTH, width) for width in widths]
+        rows = [header, *(row.cells for row in self._rows[self._top : self._top + height])]
+        return self._highlight([[self._line(cells, widths)] for cells in rows])
+
+    def _wrapped_lines(self, header: Sequence[StyledText], widths: Sequence[int]) -> list[ScreenLine]:
+        """Continue each row's remaining columns below it; return nothing if the screen is too short."""
+        ends = accumulate(width + len(GAP) for width in widths)
+        count = sum(end - len(GAP) <= self.size.width for end in ends)
+        if not count or len(self._rows) >= self.size.height:
+            return []
+        rows = []
+        for cells in (header, *(row.cells for row in self._rows)):
+            line = (*align(cells[:-1], widths[:-1]), cells[-1])
+            if count == len(cells) - 1 and line_width(line) <= self.size.width:
+                rows.append([line])
+                continue
+            rest = GAP.join(cell.text for cell in cells[count:] if cell.text != EMPTY_VALUE)
+            parts = wrap(rest, max(1, self.size.width - len(GAP))) if rest else []
+            more = ((StyledText(GAP + part, cells[-1].style),) for part in parts)
+            rows.append([self._line(cells[:count], widths[:count]), *more])
+        return self._highlight(rows) if sum(map(len, rows)) <= self.size.height else []
+
+    def _highlight(self, rows: list[list[ScreenLine]]) -> list[ScreenLine]:
+        """Join the lines of the header and the visible rows, marking the header and the cursor."""
+        rows[0] = [_styled(line, "bold underline not dim") for line in rows[0]]
+        if self._has_cursor and self._rows:
+            index = 1 + self._cursor - self._top
+            padded = ((*line, StyledText(" " * (self.size.width - line_width(line)))) for line in rows[index])
+            rows[index] = [_styled(line, "reverse") for line in padded]
+        return [line for row in rows for line in row]
 
     def _line(self, cells: Sequence[StyledText], widths: Sequence[int]) -> ScreenLine:
         line = align(cells[:-1], widths[:-1])
@@ -172,7 +197,7 @@ class LiveTable(LineDiffWidget):
 
 
 def _styled(line: ScreenLine, style: str) -> ScreenLine:
-    return tuple(replace(cell, style=f"{cell.style} {style}") for cell in line)
+    return tuple(cell._replace(style=f"{cell.style} {style}") for cell in line)
 
 
 def _clipped(line: ScreenLine, width: int) -> ScreenLine:
@@ -182,7 +207,7 @@ def _clipped(line: ScreenLine, width: int) -> ScreenLine:
     kept: list[StyledText] = []
     for cell in line:
         if cell_len(cell.text) >= width:
-            return (*kept, replace(cell, text=truncate(f"{cell.text} ", width)))
+            return (*kept, cell._replace(text=truncate(f"{cell.text} ", width)))
         kept.append(cell)
         width -= cell_len(cell.text)
     return line

@@ -47,9 +47,9 @@ def test_each_tick_is_a_character() -> None:
 
 def test_instances_stand_side_by_side_with_state_and_record() -> None:
     """One column each."""
-    start = next(number for number, line in enumerate(drawn()) if line.startswith("INSTANCE"))
+    start = next(number for number, line in enumerate(drawn()) if line.startswith("REDIS SERVER"))
     assert [line.split() for line in drawn()[start : start + 3]] == [
-        ["INSTANCE", "a", "b"],
+        ["REDIS", "SERVER", "a", "b"],
         ["STATE", "up", "killed"],
         ["RECORD", "node-2", "-"],
     ]

@@ -1,0 +1,40 @@
+"""Read the commands of jobs from the local crontabs for display. The agent never serves them."""
+
+import os
+from collections.abc import Sequence
+from functools import cache
+
+from leader.paths import CRON_ROOT_VARIABLE, NO_CRON_ROOT
+from leader.protocol.job_status import JobLineStatus, JobStatusReport
+
+MAX_CRONTAB_BYTES = 2 * 1024 * 1024
+
+
+def read_commands(report: JobStatusReport) -> dict[JobLineStatus, str]:
+    """Return the command of each line that this node has and the user may read."""
+    root = os.environ.get(CRON_ROOT_VARIABLE, "")
+    if root == NO_CRON_ROOT:
+        return {}
+    read = cache(_read_lines)
+    local = (line for job in report.jobs for line in job.lines if report.node in line.nodes)
+    return {line: command for line in local if (command := _command(line, read(root + line.file)))}
+
+
+def _read_lines(path: str) -> list[str]:
+    """Read a file's lines, or none if that fails. A FIFO does not block."""
+    try:
+        with open(path, "rb", opener=lambda name, flags: os.open(name, flags | os.O_NONBLOCK)) as file:
+            return (file.read(MAX_CRONTAB_BYTES) or b"").decode(errors="replace").split("\n")
+    except (OSError, ValueError):
+        return []
+
+
+def _command(line: JobLineStatus, lines: Sequence[str]) -> str:
+    """Strip the schedule and user; return "" if the schedule has changed since the agent's scan."""
+    schedule = line.schedule.split()
+    text = lines[line.number - 1] if 0 < line.number <= len(lines) else ""
+    words = text.replace("\t", " ").strip().removeprefix("-").split(maxsplit=len(schedule))
+    if not words or words[:-1] != schedule:
+        return ""
+    has_user = line.file == "/etc/crontab" or line.file.startswith("/etc/cron.d/")
+    return words[-1].partition(" ")[2].lstrip() if has_user else words[-1]

@@ -1,0 +1,105 @@
+"""`leader jobs`, and the jobs in `leader status`."""
+
+import sys
+from collections.abc import Iterator, Sequence
+
+from leader.api.job_control import OutdatedAgentError, UnknownJobError, fetch_job_status
+from leader.api.queries import QueryClient
+from leader.cli.crontab_commands import read_commands
+from leader.cli.output import show, show_json
+from leader.cli.problems import fetch_problems
+from leader.clock import wall_ms
+from leader.errors import AgentUnreachable, Refused
+from leader.protocol.job_status import JobStatusReport
+from leader.protocol.snapshot import AgentView
+from leader.sanitize import MAX_NAME_LENGTH, printable
+from leader.tui.decode import read_job
+from leader.tui.formatting import cell
+from leader.tui.job_list import JobSummary, report_from_views, summarize_jobs
+from leader.tui.jobs import (
+    BLANK,
+    CrontabCommands,
+    cluster_warnings,
+    job_details,
+    job_notes,
+    job_table,
+    piped_job_table,
+    run_table,
+)
+from leader.tui.status import section
+from leader.tui.table import OutputPart
+
+
+def show_jobs(agent: QueryClient, name: str, *, as_json: bool) -> None:
+    """Show all jobs, or the one with this name and its runs.
+
+    Raises:
+        Refused: there is no such job or, for JSON, it has no scheduled run.
+    """
+    if as_json:
+        found = agent.jobs(name)
+        if name and not found:
+            raise _no_runs_error(name)
+        show_json(found[0] if name else {"jobs": found})
+        return
+    report = _fetch_report(agent, name)
+    problems = fetch_problems(agent).problems
+    jobs = summarize_jobs(report, problems)
+    if not sys.stdout.isatty():
+        show(run_table(*jobs) if name else piped_job_table(jobs))
+        return
+    warnings = list(cluster_warnings(report, problems))
+    parts = (_details if name else _listing)(jobs, read_commands(report))
+    show(*warnings, *([BLANK] if warnings else []), *parts)
+
+
+def job_section(agent: QueryClient, view: AgentView) -> list[OutputPart]:
+    """Build the last part of `leader status`; if a request fails, use the latest runs in `view`."""
+    try:
+        report = _fetch_report(agent)
+    except AgentUnreachable:
+        report = report_from_views(view.node, view.jobs, wall_ms())
+    if not report.jobs:
+        return []
+    jobs = summarize_jobs(report, fetch_problems(agent, view).problems)
+    return [BLANK, *(_listing(jobs, {}) if sys.stdout.isatty() else [piped_job_table(jobs)])]
+
+
+def _fetch_report(agent: QueryClient, name: str = "") -> JobStatusReport:
+    """Request the status of all jobs or of one, also from an older agent.
+
+    Raises:
+        Refused: there is no such job.
+        AgentUnreachable: the agent did not respond in time, or its response is invalid.
+    """
+    try:
+        return fetch_job_status(agent, name[: MAX_NAME_LENGTH + 1])
+    except UnknownJobError as error:
+        raise Refused(printable(str(error))) from None
+    except OutdatedAgentError:
+        report = report_from_views("", map(read_job, agent.jobs(name)), wall_ms())
+    if name and not report.jobs:
+        raise _no_runs_error(name)
+    return report
+
+
+def _no_runs_error(name: str) -> Refused:
+    return Refused(f"no run of job {name!r} is known: `leader jobs` lists the known ones")
+
+
+def _listing(jobs: Sequence[JobSummary], commands: CrontabCommands) -> Iterator[OutputPart]:
+    if not jobs:
+        yield cell("no jobs yet: guard a crontab line with leader-once, leader once or leader is-leader")
+        return
+    yield job_table(jobs, commands)
+    if notes := list(job_notes(jobs)):
+        yield from (BLANK, *notes)
+
+
+def _details(jobs: Sequence[JobSummary], commands: CrontabCommands) -> Iterator[OutputPart]:
+    for index, job in enumerate(jobs):
+        if index:
+            yield BLANK
+        yield from (*job_details(job, commands), *section(run_table(job)))
+        if job.status.has_output:
+            yield from (BLANK, cell(f"output of the last failure: leader job logs {job.status.job}"))

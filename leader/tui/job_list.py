@@ -1,0 +1,150 @@
+"""Each job's status joined with its problem, in the order and wording that all displays share."""
+
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from leader.clock import SECOND_MS
+from leader.protocol.job_status import JobRunStatus, JobStatus, JobStatusReport
+from leader.protocol.problems import FAILURE_KINDS, Problem, ProblemKind
+from leader.protocol.snapshot import JobView
+from leader.tui.formatting import cell, short_duration
+from leader.tui.table import StyledText
+
+STATE_STYLES = {
+    "running": "bold green",
+    "failed": "red",
+    "stopped": "yellow",
+    "interrupted": "bold red",
+    "missed": "bold red",
+    "skipped": "yellow",
+    "disabled": "yellow",
+}
+RUN_MARKS = {"done": "✔", "running": "▸", "missed": "○", "skipped": "·", "disabled": "·"}
+FAILURE_MARK = "✘"
+RUN_MARKS_LEGEND = "✔ done  ✘ failed  ○ missed  ▸ running  · skipped"
+
+
+class JobSummary(NamedTuple):
+    """A job with its current problem, if any. `now_ms` is the Unix time from which ages count."""
+
+    status: JobStatus
+    problem: Problem | None
+    now_ms: int
+
+    @property
+    def last_run(self) -> JobRunStatus | None:
+        """The newest run that was not skipped. Of a cleared miss or interruption only the call is known."""
+        job = self.status
+        for state in job.recent:
+            if state not in ("skipped", "disabled"):
+                for run in (*job.running, job.last_result, job.failure, *job.runs):
+                    if run and run.state == state:
+                        return run
+                return JobRunStatus(
+                    "", state, "", 0, job.last_call_ms or self.now_ms, None, None, manual=False
+                )
+        runs = filter(None, (*job.running, job.last_result, job.failure))
+        return max(runs, key=lambda run: run.started_ms, default=None)
+
+    @property
+    def displayed_run(self) -> JobRunStatus | None:
+        """The run that causes the problem, so that a later run cannot hide it, or else the last run."""
+        if self.problem and self.problem.kind in FAILURE_KINDS and self.status.failure:
+            return self.status.failure
+        return self.last_run
+
+    @property
+    def is_untracked(self) -> bool:
+        """Whether only `is-leader` guards the job, which reports no runs."""
+        job = self.status
+        return not job.recent and {line.guard for line in job.lines} == {"is-leader"}
+
+    def result(self) -> StyledText:
+        """Describe the displayed run's result, or why there is none."""
+        run = self.displayed_run
+        if run is None:
+            return StyledText("unknown" if self.is_untracked else "never run", "dim")
+        if self.problem and self.problem.kind == ProblemKind.STUCK:
+            return StyledText("stuck", "bold red")
+        if not self.problem and self.status.cleared_ms and run.state in FAILURE_KINDS:
+            return StyledText("cleared")
+        text = f"exit {run.code}" if run.state == "failed" and run.code else run.state
+        return cell(text, STATE_STYLES.get(run.state, ""))
+
+    def recent(self) -> StyledText:
+        """Return one symbol per recent run, newest last."""
+        marks = [RUN_MARKS.get(state, FAILURE_MARK) for state in reversed(self.status.recent)]
+        return cell("".join(marks), "red" if self.problem else "")
+
+    def next_run(self, prefix: str = "in ") -> StyledText:
+        """Return the time until the next run, or why there is none."""
+        job = self.status
+        if job.disabled:
+            return StyledText("disabled", "bold yellow")
+        if job.next_run_ms is None:
+            return cell("removed" if job.removed else "")
+        return StyledText(prefix + short_duration(max(SECOND_MS, job.next_run_ms - self.now_ms)))
+
+    def age(self, run: JobRunStatus | None) -> str:
+        """Format the time since a run started, which another node's clock may put in the future."""
+        return short_duration(max(0, self.now_ms - run.started_ms) if run else None)
+
+    @property
+    def schedule(self) -> str:
+        """The distinct schedules of the job's lines."""
+        return "; ".join({line.schedule: None for line in self.status.lines})
+
+    @property
+    def location(self) -> str:
+        """The file and number of the job's first line."""
+        lines = self.status.lines
+        return f"{lines[0].file}:{lines[0].number}" if lines else ""
+
+    @property
+    def short_location(self) -> str:
+        """The location without cron's usual parent directories."""
+        return (
+            self.location.removeprefix("/etc/")
+            .removeprefix("/var/spool/")
+            .replace("cron/crontabs", "crontabs")
+        )
+
+    def describe_run(self) -> str:
+        """Describe when and where the displayed run started. A missed run started nowhere."""
+        run = self.displayed_run
+        if run is None:
+            return ""
+        return f"{self.age(run)} ago" + (f" on {run.node}" if run.node and run.state != "missed" else "")
+
+    def describe_disable(self) -> str:
+        """Describe who disabled the job, for how long and why; return "" if it is enabled."""
+        disable = self.status.disabled
+        if disable is None:
+            return ""
+        until = disable.until_ms
+        left = "" if until is None else f" for another {short_duration(max(0, until - self.now_ms))}"
+        reason = f": {disable.reason}" if disable.reason else ""
+        return f"disabled by {disable.user} on {disable.node}{left}{reason}"
+
+
+def summarize_jobs(report: JobStatusReport, problems: Iterable[Problem] = ()) -> list[JobSummary]:
+    """Return the jobs with problems first, then disabled ones, and removed ones last."""
+    by_job = {(problem.job, problem.election): problem for problem in problems}
+    jobs = [JobSummary(job, by_job.get((job.job, job.election)), report.now_ms) for job in report.jobs]
+    return sorted(jobs, key=lambda job: (not job.problem, not job.status.disabled, job.status.removed))
+
+
+def report_from_views(node: str, views: Iterable[JobView], now_ms: int) -> JobStatusReport:
+    """Convert the jobs of an agent that is too old to have `/v1/job-status`."""
+    from leader.protocol.cluster_state import parse_utc  # noqa: PLC0415 - slow to import
+
+    jobs = []
+    for view in views:
+        runs = tuple(
+            JobRunStatus(
+                r.tick, r.state, r.node, r.term, parse_utc(r.tick), r.duration_ms, r.code, manual=False
+            )
+            for r in view.runs
+        )
+        jobs.append(JobStatus(view.job, view.election, recent=tuple(run.state for run in runs), runs=runs))
+    return JobStatusReport(node, now_ms, tuple(jobs))

@@ -1,0 +1,156 @@
+"""The output of `leader jobs` and `leader jobs NAME`, as pure functions of the read model.
+
+Scripts read the piped tables by position, so new columns are only appended, and only the last has spaces.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+
+from leader.clock import utc_iso
+from leader.protocol.job_status import JobLineStatus, JobRunStatus, JobStatusReport
+from leader.protocol.problems import Problem, ProblemKind, list_names
+from leader.tui.formatting import cell, short_duration
+from leader.tui.job_list import STATE_STYLES, JobSummary
+from leader.tui.table import EMPTY_VALUE, OutputPart, StyledText, TableColumn, TableData
+from leader.tui.verdict import describe_problem
+
+CrontabCommands = Mapping[JobLineStatus, str]
+"""The commands of the lines that the user may read on this machine."""
+BLANK, EMPTY = StyledText(""), StyledText(EMPTY_VALUE)
+UNTRACKED_NOTE = "the results of is-leader lines are unknown: leader-once records them"
+NODE_PROBLEMS = (ProblemKind.SERVER_DOWN, ProblemKind.PAUSED, ProblemKind.UNFIT, ProblemKind.INCIDENT)
+"""The problems that stop no job."""
+RUN_COLUMNS = (
+    TableColumn("STATE"),
+    TableColumn("NODE", min_width=8),
+    TableColumn("AGO"),
+    TableColumn("TOOK", rank=2),
+    TableColumn("CODE", rank=3),
+)
+
+
+def job_table(jobs: Sequence[JobSummary], commands: CrontabCommands) -> TableData:
+    """Build the table of jobs for a terminal."""
+    table = TableData(
+        TableColumn("JOB", min_width=28),
+        TableColumn("ELECTION", rank=4),
+        TableColumn("RECENT", rank=3),
+        TableColumn("RESULT"),
+        TableColumn("AGO"),
+        TableColumn("NODE", rank=5, min_width=8),
+        TableColumn("TOOK", rank=6),
+        TableColumn("NEXT", rank=1),
+        TableColumn("SCHEDULE", rank=2, min_width=14),
+        TableColumn("LINE", rank=2),
+        TableColumn("COMMAND", is_note=True),
+    )
+    has_several_elections = len({job.status.election for job in jobs}) > 1
+    for job in jobs:
+        status, run = job.status, job.displayed_run
+        table.add_row(
+            cell(status.job),
+            cell(status.election) if has_several_elections else EMPTY,
+            job.recent(),
+            job.result(),
+            StyledText(job.age(run)),
+            cell(run.node) if run and run.state != "missed" else EMPTY,
+            StyledText(short_duration(run.duration_ms)) if run else EMPTY,
+            job.next_run(),
+            cell(job.schedule),
+            cell(job.short_location),
+            cell(commands.get(status.lines[0], ""), "dim") if status.lines else EMPTY,
+        )
+    return table
+
+
+def piped_job_table(jobs: Iterable[JobSummary]) -> TableData:
+    """Build the table of jobs for scripts."""
+    titles = "MISSED", "INTERRUPTED", "PROBLEM", "NEXT", "ELECTION", "LINE", "SCHEDULE"
+    table = TableData(TableColumn("JOB"), *RUN_COLUMNS, *map(TableColumn, titles))
+    for job in jobs:
+        status, run = job.status, job.last_run
+        missed, interrupted = status.recent.count("missed"), status.recent.count("interrupted")
+        table.add_row(
+            cell(status.job),
+            *(_run_cells(job, run) if run else (job.result() if job.is_untracked else EMPTY, *[EMPTY] * 4)),
+            StyledText(str(missed)) if missed else EMPTY,
+            StyledText(str(interrupted)) if interrupted else EMPTY,
+            cell(job.problem.kind) if job.problem else EMPTY,
+            job.next_run(prefix=""),
+            cell(status.election),
+            cell(job.location.replace(" ", "?")),
+            cell(job.schedule),
+        )
+    return table
+
+
+def job_notes(jobs: Sequence[JobSummary]) -> Iterator[StyledText]:
+    """Explain the entries of the job table that a column cannot."""
+    for job in jobs:
+        if job.problem and job.problem.kind not in ("failed", "stopped", "interrupted"):
+            yield cell(job.problem.message, "red")
+        if job.status.disabled:
+            yield cell(f"{job.status.job} is {job.describe_disable()}", "yellow")
+    if any(job.is_untracked for job in jobs):
+        yield StyledText(UNTRACKED_NOTE, "dim")
+
+
+def cluster_warnings(report: JobStatusReport, problems: Iterable[Problem]) -> Iterator[StyledText]:
+    """Describe the problems that can affect any job."""
+    for problem in problems:
+        if not problem.job and problem.kind not in NODE_PROBLEMS:
+            yield StyledText(describe_problem(problem, report.now_ms), "bold red")
+    if not report.synced:
+        yield StyledText("this may be out of date: the agent has not yet read the Redis servers", "yellow")
+    if report.outdated_nodes and any(job.disabled for job in report.jobs):
+        nodes = list_names(list(report.outdated_nodes))
+        yield cell(f"the older version of leader on {nodes} still runs disabled jobs", "bold red")
+
+
+def job_details(job: JobSummary, commands: CrontabCommands) -> list[OutputPart]:
+    """Describe a job's problem, next run and crontab lines."""
+    status = job.status
+    parts: list[OutputPart] = [cell(f"job {status.job}, election {status.election}", "bold")]
+    if job.problem:
+        parts.append(cell(job.problem.message, "bold red"))
+    if status.disabled:
+        parts.append(cell(job.describe_disable(), "bold yellow"))
+    elif status.next_run_ms is not None:
+        parts.append(StyledText(f"next run {job.next_run().text}, at {utc_iso(status.next_run_ms)}"))
+    if status.removed:
+        parts.append(StyledText("its line was removed from all crontabs"))
+    if not status.recent:
+        parts.append(StyledText(UNTRACKED_NOTE if job.is_untracked else "it has never run"))
+    for line in status.lines:
+        origin = f"{line.file}:{line.number} on {list_names(list(line.nodes))}"
+        parts += BLANK, cell(f"{origin} (user {line.user}, {line.guard}, {line.time_zone})")
+        parts.append(cell(f"{line.schedule}  {commands.get(line, '')}".rstrip(), "bold"))
+        if not line.may_claim and line.guard != "is-leader":
+            parts.append(cell(f"this line cannot run: add {line.user} to [jobs] users", "red"))
+    return parts
+
+
+def run_table(*jobs: JobSummary) -> TableData:
+    """Build a table of the recent runs of the jobs with one name, newest first."""
+    table = TableData(
+        TableColumn("STARTED", piped_title="TICK"),
+        *RUN_COLUMNS,
+        TableColumn("TERM", rank=4),
+        TableColumn("MANUAL", rank=1),
+        TableColumn("ELECTION", rank=1),
+    )
+    for job in jobs:
+        election = cell(job.status.election if len(jobs) > 1 else "")
+        for run in job.status.runs:
+            term, manual = cell(str(run.term or "")), cell("yes" if run.manual else "")
+            table.add_row(cell(utc_iso(run.started_ms)), *_run_cells(job, run), term, manual, election)
+    return table
+
+
+def _run_cells(job: JobSummary, run: JobRunStatus) -> tuple[StyledText, ...]:
+    return (
+        cell(run.state, STATE_STYLES.get(run.state, "")),
+        cell(run.node),
+        StyledText(job.age(run)),
+        StyledText(short_duration(run.duration_ms)),
+        EMPTY if run.code is None else StyledText(str(run.code)),
+    )

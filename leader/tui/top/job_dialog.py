@@ -1,0 +1,84 @@
+"""The dialog of `leader top` that shows one job's crontab lines, output and runs."""
+
+import asyncio
+from collections.abc import Callable, Iterator
+from typing import ClassVar
+
+from textual.binding import BindingType
+
+from leader.clock import utc_iso
+from leader.protocol.job_status import JobOutputView, JobStatus, JobStatusReport, decode_job_document
+from leader.tui.formatting import cell
+from leader.tui.job_list import JobSummary
+from leader.tui.jobs import BLANK, CrontabCommands, job_details, run_table
+from leader.tui.status import section
+from leader.tui.table import OutputPart
+from leader.tui.terminal import TerminalPage
+from leader.tui.top.dialogs import TextDialog
+from leader.tui.top.following import REFRESH_S, AgentOfflineError, RequestDeclinedError, TopAgentClient
+
+
+class JobDialog(TextDialog):
+    """A live view of the job that `find` returns. `status_line` supplies the result of the last action."""
+
+    BINDINGS: ClassVar[list[BindingType]] = [("x", "app.toggle_job"), ("c", "app.clear_job")]
+    KEYS = "escape back arrows scroll x disable/enable c clear"
+
+    def __init__(
+        self, agent: TopAgentClient, find: Callable[[], JobSummary | None], status_line: Callable[[], str]
+    ) -> None:
+        self.find_job, self._agent = find, agent
+        self._with_runs: JobStatus | None = None
+        self._commands: CrontabCommands = {}
+        self._output: list[OutputPart] = []
+        self._output_version: object = None
+        super().__init__(lambda: TerminalPage(self._parts()), status_line)
+
+    def on_mount(self) -> None:
+        """Poll the job until the dialog closes."""
+        self.run_worker(self._poll())
+
+    def _parts(self) -> Iterator[OutputPart]:
+        job = self.find_job()
+        if job is None:
+            yield cell("this job no longer exists")
+            return
+        yield from job_details(job, self._commands)
+        yield from section(run_table(job._replace(status=self._with_runs or job.status)))
+        yield from self._output
+
+    async def _poll(self) -> None:
+        while True:
+            try:
+                if job := self.find_job():
+                    await self._fetch(job.status)
+            except (AgentOfflineError, RequestDeclinedError, ValueError) as error:
+                self._output, self._output_version = [BLANK, cell(str(error), "yellow")], None
+            self.draw()
+            await asyncio.sleep(REFRESH_S)
+
+    async def _fetch(self, job: JobStatus) -> None:
+        """Request the runs, and the output only after a new failure, since the agent logs each denial."""
+        document = await self._agent.job_status(job.job)
+        if document is None:
+            self._with_runs, self._output = None, []
+            return
+        report = decode_job_document(JobStatusReport, document)
+        self._with_runs = job = next((each for each in report.jobs if each.election == job.election), job)
+        self._commands = self._agent.read_commands(report)
+        failures = [run.id for run in job.runs if run.state in ("failed", "stopped")]
+        if self._output_version != (job.has_output, failures):
+            self._output = await self._fetch_output(job) if job.has_output or failures else []
+            self._output_version = job.has_output, failures
+
+    async def _fetch_output(self, job: JobStatus) -> list[OutputPart]:
+        try:
+            output = decode_job_document(
+                JobOutputView, await self._agent.job_action(job.job, job.election, "logs")
+            )
+        except RequestDeclinedError as error:
+            return [BLANK, cell(str(error), "dim")]
+        title = "end of the output" if output.truncated else "output"
+        origin = f"of the failed run at {utc_iso(output.run.started_ms)} on {output.run.node}"
+        lines = [cell(line.expandtabs() or " ") for line in output.text.splitlines()]
+        return [BLANK, cell(f"{title} {origin}", "bold"), *(lines or [cell("(empty)", "dim")])]
