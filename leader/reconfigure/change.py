@@ -256,7 +256,9 @@ class QuorumChange:
             if not (reasons := blockers()):
                 return
             if is_last_attempt:
-                raise Refused(f"gave up after {format_duration(timeout_ms)} (run this again to continue): {reasons[0]}")
+                raise Refused(
+                    f"gave up after {format_duration(timeout_ms)} (run this again to continue): {reasons[0]}"
+                )
             self._progress.show_wait(reasons[0])
             sleep(POLL_INTERVAL_S)
 

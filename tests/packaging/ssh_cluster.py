@@ -1,0 +1,102 @@
+"""Machines with the package, sshd and cron, and an observer of their leaders and job runs."""
+
+import threading
+from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, suppress
+from itertools import pairwise
+from pathlib import Path
+
+from leader.api.client import Client
+from leader.clock import wall_ms
+from leader.errors import AgentUnreachable
+from tests.packaging.bare import ADDRESSES, PACKAGE, bare_machines
+from tests.packaging.machine import SHARED, Machine
+from tests.support.polling import until
+
+CRONTAB = f"* * * * * root leader once minutely -- sh -c 'date +\\%s >> {SHARED}/runs' 2>> /var/log/job.log\n"
+SSHD_CONFIG = """\
+HostKey /run/host_key
+AuthorizedKeysFile /etc/ssh/test_keys
+StrictModes no
+PasswordAuthentication no
+UsePAM no
+"""
+PREPARE = f"""
+set -e
+dpkg --install {SHARED}/{PACKAGE}
+rm -f /etc/crontab /var/spool/cron/crontabs/*
+useradd --no-user-group --password '*' deploy
+useradd --no-user-group --password '*' guest
+usermod --password '*' root
+echo "127.0.1.1 $(hostname)" >> /etc/hosts
+mkdir -p /run/sshd /root/.ssh
+mount -t tmpfs -o mode=700 tmpfs /root/.ssh
+echo 'StrictHostKeyChecking accept-new' > /root/.ssh/config
+for key in /run/host_key /root/.ssh/id_ed25519; do ssh-keygen -q -t ed25519 -N '' -f $key; done
+/usr/sbin/sshd -f /etc/ssh/test_config
+"""
+"""The user deploy may use sudo, and guest may not."""
+
+
+@contextmanager
+def ssh_machines(package: Path, count: int) -> Iterator[list[Machine]]:
+    """Boot unconfigured machines whose root users can log in to each other."""
+    with bare_machines(package, ADDRESSES[:count]) as machines:
+        for machine in machines:
+            machine.write("/etc/ssh/test_config", SSHD_CONFIG)
+            machine.write("/etc/sudoers.d/deploy", "deploy ALL=(ALL) NOPASSWD: /usr/bin/leader\n", 0o440)
+            machine.do(PREPARE, within_s=180)
+        keys = "".join(machine.do("cat /root/.ssh/id_ed25519.pub") + "\n" for machine in machines)
+        for machine in machines:
+            machine.write("/etc/ssh/test_keys", keys)
+        yield machines
+
+
+@contextmanager
+def minutely_job(machines: Sequence[Machine]) -> Iterator[list[int]]:
+    """Run a job from every machine's cron, and check that each minute has one run. Yield those minutes."""
+    for machine in machines:
+        machine.write("/etc/cron.d/minutely", CRONTAB)
+        machine.do("systemctl restart cron")
+    first = (wall_ms() + 5000) // 60_000 + 1
+    minutes: list[int] = []
+    yield minutes
+    last = wall_ms() // 60_000
+
+    def recorded() -> list[int]:
+        files = [file for machine in machines for file in machine.shared.glob("runs")]
+        return sorted(int(second) // 60 for file in files for second in file.read_text().split())
+
+    until(lambda: last in recorded(), "the current minute's run is recorded")
+    minutes += [minute for minute in recorded() if first <= minute <= last]
+    report = f"hostname; cat {SHARED}/runs /var/log/job.log /var/log/leader.log; leader jobs minutely"
+    assert minutes == list(range(first, last + 1)), "\n".join(
+        [f"minutes {first} to {last}: {minutes}", *(machine.run(report).output for machine in machines)]
+    )
+
+
+@contextmanager
+def single_leader(machines: Sequence[Machine]) -> Iterator[None]:
+    """Ask all agents in turn, and check that none leads again after a later term has been seen."""
+    clients = [Client(f"/proc/{machine.first}/root/run/leader/leader.sock", 0.2) for machine in machines]
+    stopped = threading.Event()
+
+    def poll() -> list[tuple[int, str]]:
+        leaders = []
+        while not stopped.wait(0.1):
+            for client in clients:
+                with suppress(AgentUnreachable):
+                    if (status := client.leadership()).leader:
+                        leaders.append((status.term, status.node))
+        return leaders
+
+    with ThreadPoolExecutor() as pool:
+        polling = pool.submit(poll)
+        try:
+            yield
+        finally:
+            stopped.set()
+    assert len(set(polling.result())) > 1, "the observer saw no hand-over"
+    for before, after in pairwise(polling.result()):
+        assert before == after or before[0] < after[0], f"two leaders: {before}, {after}"
