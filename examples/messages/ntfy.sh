@@ -5,4 +5,9 @@
 # That file has the line `url = "https://ntfy.example.org/ops"`. Anybody who knows the address can write there: give the
 # file mode 0640 and the group leader.
 set -eu
-curl -fsS -K "$1" -H "Title: Jobs of cluster $LEADER_CLUSTER" -d "$LEADER_SUMMARY"
+status=$(curl -sS -o /dev/null -w '%{http_code}' -K "$1" -H "Title: Jobs of cluster $LEADER_CLUSTER" \
+    --data-raw "$LEADER_SUMMARY")
+case $status in # `curl -f` would accept a redirect, which delivers nothing
+2??) ;;
+*) echo "the server responded with HTTP status $status" >&2 && exit 1 ;;
+esac

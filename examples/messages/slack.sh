@@ -5,5 +5,9 @@
 # That file has the line `url = "https://hooks.slack.com/services/…"`, an incoming webhook. Anybody who knows the address
 # can write there: give the file mode 0640 and the group leader. Slack accepts at most 40,000 characters.
 set -eu
-python3 -c 'import json, os; print(json.dumps({"text": os.environ["LEADER_TEXT"][:30000]}))' |
-    curl -fsS -K "$1" -H "Content-Type: application/json" --data-binary @-
+status=$(python3 -c 'import json, os; print(json.dumps({"text": os.environ["LEADER_TEXT"][:30000]}))' |
+    curl -sS -o /dev/null -w '%{http_code}' -K "$1" -H "Content-Type: application/json" --data-binary @-)
+case $status in # `curl -f` would accept a redirect, which delivers nothing
+2??) ;;
+*) echo "the server responded with HTTP status $status" >&2 && exit 1 ;;
+esac

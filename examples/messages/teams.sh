@@ -18,4 +18,9 @@ card = {
 kind = "application/vnd.microsoft.card.adaptive"
 print(json.dumps({"type": "message", "attachments": [{"contentType": kind, "content": card}]}))
 ')
-printf '%s\n' "$message" | curl -fsS -K "$1" -H "Content-Type: application/json" --data-binary @-
+status=$(printf '%s\n' "$message" |
+    curl -sS -o /dev/null -w '%{http_code}' -K "$1" -H "Content-Type: application/json" --data-binary @-)
+case $status in # `curl -f` would accept a redirect, which delivers nothing
+2??) ;;
+*) echo "the server responded with HTTP status $status" >&2 && exit 1 ;;
+esac

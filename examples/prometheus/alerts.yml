@@ -1,5 +1,7 @@
 # Alerts for leader's agents; scrape every node's `[api] listen` port under the job name "leader".
 # Run: name alerts.yml in rule_files of prometheus.yml; promtool check rules examples/prometheus/alerts.yml
+#
+# With several clusters, give every target a `cluster` label, or the leader of one hides that another has none.
 groups:
   - name: leader
     rules:
@@ -11,8 +13,17 @@ groups:
           summary: "The agent on {{ $labels.instance }} does not answer"
           description: "This node cannot lead, and its guarded jobs do not run: see the agent's log."
 
+      - alert: LeaderAllAgentsAbsent
+        # A failed scrape removes an agent's series, so LeaderMissing cannot fire then.
+        expr: max by (cluster) (up{job="leader"}) == 0 or absent(up{job="leader"})
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "No agent of the cluster responds"
+          description: "If the agents are down, no guarded job runs and none can send an alert: check the nodes."
+
       - alert: LeaderMissing
-        expr: max by (election) (leader_is_leader) < 1
+        expr: max by (cluster, election) (leader_is_leader) < 1
         for: 30s
         labels: { severity: critical }
         annotations:
@@ -36,7 +47,7 @@ groups:
           description: "Fix the servers that `leader status` names."
 
       - alert: LeaderInstanceDown
-        expr: max by (redis_instance) (leader_instance_up) == 0
+        expr: max by (cluster, redis_instance) (leader_instance_up) == 0
         for: 2m
         labels: { severity: warning }
         annotations:
@@ -44,7 +55,7 @@ groups:
           description: "`leader doctor` says what is wrong with it, and what to do."
 
       - alert: LeaderJobInTrouble
-        expr: max by (leader_job) (leader_job_in_trouble) == 1
+        expr: max by (cluster, leader_job) (leader_job_in_trouble) == 1
         for: 1m
         labels: { severity: warning }
         annotations:
@@ -52,20 +63,20 @@ groups:
           description: "`leader jobs {{ $labels.leader_job }}` shows how, and on which node."
 
       - alert: LeaderTickMissed
-        # the second half: a job whose first tick that this agent heard of was missed has no earlier value
+        # the second half: the counter has no earlier value if the first run that an agent saw was missed
         expr: |
-          max by (leader_job) (increase(leader_job_runs_total{result=~"missed|interrupted"}[1h])) > 0
-          or max by (leader_job) (
+          max by (cluster, leader_job) (increase(leader_job_runs_total{result=~"missed|interrupted"}[1h])) > 0
+          or max by (cluster, leader_job) (
             leader_job_runs_total{result=~"missed|interrupted"} > 0
             unless leader_job_runs_total{result=~"missed|interrupted"} offset 1h
           )
         labels: { severity: warning }
         annotations:
-          summary: "A tick of {{ $labels.leader_job }} was missed or interrupted in the last hour"
+          summary: "A scheduled run of {{ $labels.leader_job }} was missed or interrupted in the last hour"
           description: "`leader jobs {{ $labels.leader_job }}` shows which, and on which node."
 
       - alert: LeaderFlapping
-        expr: sum by (election) (increase(leader_leaderships_gained_total[1h])) > 4
+        expr: sum by (cluster, election) (increase(leader_leaderships_gained_total[1h])) > 4
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.election }} has changed its leader more than four times in an hour"
@@ -85,7 +96,7 @@ groups:
         expr: increase(leader_clock_incidents_total[1h]) > 0
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} stood still, or its clock jumped ({{ $labels.kind }})"
+          summary: "{{ $labels.instance }} was paused, or its clock jumped ({{ $labels.kind }})"
           description: "The agent's log says for how long: look at the host, its hypervisor and its time service."
 
       - alert: LeaderPausedForLong

@@ -50,6 +50,57 @@ tests:
               summary: "Nobody leads default"
               description: "`leader status default` on any node says why."
 
+  - name: LeaderMissing
+    interval: 15s
+    input_series:
+      - series: 'leader_is_leader{cluster="prod", election="default", instance="a"}'
+        values: '0x20'
+      - series: 'leader_is_leader{cluster="staging", election="default", instance="b"}'
+        values: '1x20'
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: LeaderMissing
+        exp_alerts:
+          - exp_labels: { severity: critical, cluster: prod, election: default }
+            exp_annotations:
+              summary: "Nobody leads default"
+              description: "`leader status default` on any node says why."
+
+  - name: LeaderAllAgentsAbsent
+    interval: 15s
+    input_series:
+      - series: 'up{job="leader", cluster="prod", instance="a"}'
+        values: '0x20'
+      - series: 'up{job="leader", cluster="prod", instance="b"}'
+        values: '1x8 0x12'
+      - series: 'up{job="leader", cluster="staging", instance="c"}'
+        values: '1x20'
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: LeaderAllAgentsAbsent
+        exp_alerts: []
+      - eval_time: 4m
+        alertname: LeaderAllAgentsAbsent
+        exp_alerts:
+          - exp_labels: { severity: critical, cluster: prod }
+            exp_annotations:
+              summary: "No agent of the cluster responds"
+              description: "If the agents are down, no guarded job runs and none can send an alert: check the nodes."
+
+  - name: LeaderAllAgentsAbsent
+    interval: 15s
+    input_series:
+      - series: 'up{job="leader", instance="a"}'
+        values: '1x4 stale'
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: LeaderAllAgentsAbsent
+        exp_alerts:
+          - exp_labels: { severity: critical, job: leader }
+            exp_annotations:
+              summary: "No agent of the cluster responds"
+              description: "If the agents are down, no guarded job runs and none can send an alert: check the nodes."
+
   - name: LeaderNoMajority
     interval: 15s
     input_series:
@@ -170,7 +221,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, leader_job: report }
             exp_annotations:
-              summary: "A tick of report was missed or interrupted in the last hour"
+              summary: "A scheduled run of report was missed or interrupted in the last hour"
               description: "`leader jobs report` shows which, and on which node."
       - eval_time: 3h
         alertname: LeaderTickMissed
@@ -190,7 +241,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, leader_job: first }
             exp_annotations:
-              summary: "A tick of first was missed or interrupted in the last hour"
+              summary: "A scheduled run of first was missed or interrupted in the last hour"
               description: "`leader jobs first` shows which, and on which node."
       - eval_time: 2h25m
         alertname: LeaderTickMissed
@@ -269,7 +320,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, kind: clock-jumped, instance: a }
             exp_annotations:
-              summary: "a stood still, or its clock jumped (clock-jumped)"
+              summary: "a was paused, or its clock jumped (clock-jumped)"
               description: "The agent's log says for how long: look at the host, its hypervisor and its time service."
       - eval_time: 2h
         alertname: LeaderClockIncident

@@ -1,6 +1,9 @@
-"""The examples that tell somebody of jobs: run by a real agent, each to a server of our own."""
+"""The notification examples, with receivers on loopback."""
 
 import json
+import os
+import re
+import subprocess
 from collections.abc import Iterator
 from email.message import Message
 from pathlib import Path
@@ -21,6 +24,8 @@ NTFY, SLACK, TEAMS, MAIL = (
     example("messages/teams.sh"),
     example("messages/mail.sh"),
 )
+APPRISE = example("messages/apprise.sh")
+SUMMARY, TEXT = "-job failed", '-job failed: "$HOME" für 100%'
 MONITOR = example("messages/monitor.crontab")
 
 
@@ -31,7 +36,7 @@ def chat() -> Iterator[Receiver]:
         yield found
 
 
-def test_each_receiver_is_told_of_a_failed_job(chat: Receiver, mailbox: Mailbox, tmp_path: Path) -> None:
+def test_each_receiver_is_notified_of_a_failed_job(chat: Receiver, mailbox: Mailbox, tmp_path: Path) -> None:
     """A line for a pager, a text for a chat, a card, and a mail."""
     secret = tmp_path / "url"
     secret.write_text(f'url = "{chat.url}"\n')
@@ -45,18 +50,56 @@ def test_each_receiver_is_told_of_a_failed_job(chat: Receiver, mailbox: Mailbox,
         settings = Settings(quorum.urls, more=f"[jobs]\non_trouble = {json.dumps(commands)}")
         with hasty(Cluster(directory, settings, "a", quorum)) as leader:
             assert leader.run("once", "report", "--", "false").code == 1
-            until(lambda: len(chat.heard) == 3 and letters(), f"all are told:\n{leader.log()}")
-    summary, slack, teams = chat.heard
-    assert summary.startswith("report failed on a with exit code 1, called at 20")
+            until(lambda: len(chat.heard) == 3 and letters(), f"all are notified:\n{leader.log()}")
+    summary, slack, teams = sorted(chat.heard)  # the commands run concurrently
+    assert summary.startswith("report failed on a with exit code 1 at 20")
     text = json.loads(slack)["text"]
-    assert text == f"{summary}: leader jobs report"
+    assert text.endswith(": leader jobs report")
     (card,) = json.loads(teams)["attachments"]
     assert card["contentType"] == "application/vnd.microsoft.card.adaptive"
     assert [block["text"] for block in card["content"]["body"]] == [summary, text]
-    assert chat.kinds[1:] == ["application/json"] * 2
+    assert chat.kinds.count("application/json") == 2
     (letter,) = letters()
     assert letter["Subject"] == summary
+    assert letter["Date"].datetime.tzinfo
+    assert re.fullmatch(r"<[0-9a-f]{32}@a>", letter["Message-ID"])
     assert letter.get_content().strip() == text
+
+
+def notify(script: Path, settings: Path) -> subprocess.CompletedProcess[str]:
+    """Run a script with the variables of a notification."""
+    message = {"LEADER_SUMMARY": SUMMARY, "LEADER_TEXT": TEXT, "LEADER_CLUSTER": "test"}
+    environment = {"PATH": os.environ["PATH"], "HOME": str(settings.parent), **message}
+    return subprocess.run([script, settings], env=environment, capture_output=True, text=True, check=False)
+
+
+@pytest.mark.parametrize("script", [NTFY, SLACK, TEAMS], ids=lambda script: script.name)
+def test_only_a_2xx_status_counts_as_delivered(script: Path, chat: Receiver, tmp_path: Path) -> None:
+    """The agent retries only if the script fails."""
+    (tmp_path / "url").write_text(f'url = "{chat.url}"\n')
+    for status, code in ((202, 0), (308, 1), (500, 1)):
+        chat.status = status
+        assert notify(script, tmp_path / "url").returncode == code
+
+
+@pytest.mark.needs("apprise")
+def test_apprise_delivers_to_every_service_or_fails(chat: Receiver, mailbox: Mailbox, tmp_path: Path) -> None:
+    """A missing file and a rejected message are failures, so that the agent retries."""
+    urls, address = tmp_path / "apprise", chat.url.removeprefix("http://")
+    assert notify(APPRISE, urls).returncode != 0
+    urls.write_text(
+        f"ntfy://{address}/ops?mode=private\nmmost://{address}/token\n"
+        f"mailto://{mailbox.address}?from=leader@example.org&to=apprise@example.org\n"
+    )
+    result = notify(APPRISE, urls)
+    assert result.returncode == 0, result.stderr
+    assert [json.dumps(TEXT)[1:-1] in body for body in chat.heard] == [True, True]
+    (letter,) = (letter for letter in mailbox.letters() if letter["To"] == "apprise@example.org")
+    assert letter["Subject"] == SUMMARY
+    chat.status = 500
+    result = notify(APPRISE, urls)
+    assert result.returncode != 0
+    assert "500" in result.stderr
 
 
 def test_the_monitor_is_called_by_one_node_and_only_after_a_good_run(agents: Cluster, chat: Receiver) -> None:

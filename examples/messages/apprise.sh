@@ -1,0 +1,19 @@
+#!/bin/sh
+# Sends notifications to Slack, Teams, ntfy, mail and many other services, with the `apprise` command.
+# Run by the agent: on_trouble = ["/usr/local/bin/apprise.sh /etc/leader/apprise"] in [jobs] of leader.toml
+#
+# Install apprise for all users, as with `apt install apprise`. The file has one URL per line, for example:
+#
+#     slack://TOKEN_A/TOKEN_B/TOKEN_C
+#     workflows://HOST/WORKFLOW/SIGNATURE
+#     ntfys://ntfy.example.org/ops?mode=private
+#     mailto://example.org?smtp=localhost&from=leader@example.org&to=ops@example.org
+#
+# The URLs are secrets: give the file mode 0640 and the group leader. Check it with `leader config test-alert`.
+#
+# - Without mode=private, apprise may take your ntfy server's name for a topic of the public service.
+# - workflows:// is for Teams, and needs a newer apprise than Debian 12's.
+# - If one service fails, the retry goes to all of them. An invalid URL beside valid ones is skipped.
+# - For a private certificate authority, set REQUESTS_CA_BUNDLE.
+set -eu
+printf '%s\n' "$LEADER_TEXT" | apprise --verbose --config "$1" --title "$LEADER_SUMMARY" >&2
