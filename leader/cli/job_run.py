@@ -122,7 +122,8 @@ def _select_line(lines: list[LocalJobLine], location: str) -> LocalJobLine:
     guards = [first.line.job, *(call.parsed for _, call in first.line.calls if call.name == "once")]
     if others := {name for guard in guards if guard for name in guard.names} - {first.guard.job}:
         raise UsageError(
-            f"the line also runs {', '.join(sorted(others))}: to run all of it, add --line {first.guard.location}"
+            f"the line also runs {', '.join(sorted(others))}: "
+            f"to run all of it, add --line {first.guard.location}"
         )
     return first
 

@@ -24,6 +24,10 @@ from leader.jobs.supervisor import SIGNALLED, TERMINATING_SIGNALS
 from leader.protocol.job_status import escape_output
 
 CRON_UMASK = 0o022
+CRON_OPTION_FILES = ("lib/systemd/system/cron.service", "etc/default/cron", "etc/sysconfig/crond")
+INHERITS_PATH = re.compile(r"""^(?:ExecStart|EXTRA_OPTS|CRONDARGS)=(?:.*[ "'])?-P\b""", re.MULTILINE)
+"""With -P, as on Ubuntu, cron sets no PATH, so that of pam_env or of its service applies."""
+SERVICE_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 PAM_FILES = ("etc/pam.d/cron", "etc/pam.d/crond")
 PAM_ENV_FILE = re.compile(r"^[^#\n]*\bpam_env\.so\b.*\benvfile=(\S+)", re.MULTILINE)
 PAM_VARIABLE = re.compile(r"""^[ \t]*(?:export )?(\w+)=(["']?)([^#\n]*?)\2(?:#.*)?$""", re.MULTILINE)
@@ -97,7 +101,11 @@ def cron_environment(local: LocalJobLine, account: pwd.struct_passwd) -> dict[st
     )
     if not cron.supports_variables:
         return defaults | {"SHELL": settings.get("SHELL", account.pw_shell or SHELL)} | identity
-    return {**_pam_environment(cron_root()), **defaults, **settings, **identity}
+    root = cron_root()
+    inherited = _pam_environment(root)
+    if any(INHERITS_PATH.search(_read_text(root / file)) for file in CRON_OPTION_FILES):
+        defaults["PATH"] = inherited.get("PATH", SERVICE_PATH)
+    return {**inherited, **defaults, **settings, **identity}
 
 
 def _pam_environment(root: Path) -> dict[str, str]:

@@ -13,6 +13,7 @@ import pytest
 from leader.manual.__main__ import main
 from tests.e2e.terminal import on_terminal
 from tests.support.agents import PROJECT, Cluster, Node, Settings, quorum_of, short_directory
+from tests.support.job_api import run_job
 from tests.support.polling import until
 
 pytestmark = [pytest.mark.xdist_group("completions"), pytest.mark.needs("zsh", "fish")]
@@ -43,6 +44,8 @@ def node() -> Iterator[Node]:
             found = cluster.add("web-1")
             found.start()
             until(lambda: found.status()["nodes"], "the node has been seen")
+            until(found.leads, "the node leads")
+            run_job(found, "nightly")
             yield found
 
 
@@ -95,6 +98,8 @@ def complete(request: pytest.FixtureRequest, directory: Path, environment: dict[
         ("leader once x --election d", {"default"}),
         ("leader step-down --to w", {"web-1"}),
         ("leader forget ", {"web-1"}),
+        ("leader job ", {"logs", "run", "disable", "enable", "clear"}),
+        ("leader job logs ", {"nightly"}),
         ("leader pause --reason ", set()),
     ],
 )
