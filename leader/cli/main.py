@@ -24,6 +24,7 @@ COMMANDS = {
     "run": ("leader.cli.quick_help", "Run a command only while this node leads."),
     "once": ("leader.cli.quick_help", "Run a scheduled command once in the whole cluster."),
     "jobs": ("leader.cli.quick_help", "Show what `once` ran, and what was missed."),
+    "job": ("leader.cli.job", "Show a job's output; run, disable or clear it."),
     "history": ("leader.cli.quick_help", "Show past leaderships and why each ended."),
     "fence": ("leader.cli.quick_help", "Run a command only if FILE has not seen a higher term."),
     "wait": ("leader.cli.control", "Wait until this node leads."),

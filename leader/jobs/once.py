@@ -5,6 +5,7 @@ there; the other callers see the claim and exit. The claim outlives the command 
 until the gap has passed. See `leader/protocol/__init__.py` for the safety argument.
 """
 
+import contextlib
 import os
 
 from leader.api.claims import (
@@ -43,10 +44,13 @@ from leader.protocol.gap import DEFAULT_GAP_MS, MAX_GAP_MS, max_wait_ms
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from leader.jobs.lease import JobLease
+    from leader.jobs.output_relay import OutputRelay
 
 PROGRAM = "leader once"
 UNDECIDED = 75
 """Exit code EX_TEMPFAIL: leadership was lost, the wait timed out, or no decision was possible."""
+OUTPUT_LOST = 74
+"""Exit code EX_IOERR: the job succeeded, but only because the relay hid a write error from it."""
 REQUEST_TIMEOUT_NS = 1_000_000_000
 RESTART_TIMEOUT_NS = 5_000_000_000
 """How long an agent that was restarted after the claim has to resume its leadership."""
@@ -58,7 +62,7 @@ WITH_VALUE = (
     *("--election", "--gap", "--wait", "--overlap"),
     *("--max-run", "--skipped-exit", "--socket", "-c"),
 )
-FLAGS = ("--rerun-interrupted", "--stop-on-loss")
+FLAGS = ("--rerun-interrupted", "--stop-on-loss", "--manual")
 
 
 class OnceOptions:
@@ -115,14 +119,30 @@ def once(args: ParsedArguments, program: str = PROGRAM) -> int:
         # Load it before waiting for the claim, during which an upgrade may replace the files.
         import leader.jobs.lease  # noqa: F401, PLC0415 - too slow to load for every job
     path = client_socket(os.environ, args.values.get("--socket"))
-    call = OnceCall(path, job_argument(args), args.values.get("--election", "default"))
-    if os.isatty(2):
+    election = args.values.get("--election", "default")
+    call = OnceCall(path, job_argument(args), election, manual="--manual" in args.values)
+    if os.isatty(2) and not call.is_manual:
         options.claim_options["by_hand"] = True
         explain_wait(call, program)
     response = claim_tick(ClaimAttempt(call, options.claim_options, options.gap_ms, options.wait_ms))
-    return (
-        run_claimed_job(call, response, args, options) if is_claim_granted(response) else options.skipped_exit
-    )
+    if is_claim_granted(response):
+        return run_claimed_job(call, response, args, options)
+    if os.isatty(2):
+        print_error(program, f"{call.job} was not started: {skip_reason(call.job, response, options)}")
+    return options.skipped_exit
+
+
+def skip_reason(job: str, response: Headers, options: OnceOptions) -> str:
+    """Explain to an interactive user why a claim was not granted."""
+    if "leader-disabled" in response:
+        return f"it is disabled; see `leader jobs {job}`"
+    other = "another run"
+    if "leader-node" in response:
+        other = f"its run of {response['leader-tick']} on {response['leader-node']}"
+    if response["leader-claim"] == "overlaps":
+        return f"{other} is still active, and overlapping runs are skipped"
+    advice = "add --manual" if options.program == PROGRAM else f"use `leader job run {job}`"
+    return f"{other} is within the gap of {format_duration(options.gap_ms)}; to run it again, {advice}"
 
 
 def explain_wait(call: OnceCall, program: str) -> None:
@@ -204,16 +224,30 @@ def run_claimed_job(call: OnceCall, response: Headers, args: ParsedArguments, op
         print_error(options.program, "the command was not started: this node no longer leads")
         report_end(run, "stopped", UNDECIDED)
         return UNDECIDED
+    relay = start_relay() if "leader-keep-output" in response else None
     run_connection = RunConnection(run)
     try:
         foreground = ForegroundProcess(options.program, ignored_signals(), *limits, run_connection)
-        result = foreground.run(args.command, environment)
+        with relay.capture() if relay else contextlib.nullcontext():
+            result = foreground.run(args.command, environment)
     except OSError:
         report_end(run, "stopped", UNDECIDED)
         raise
     finally:
         run_connection.close()
-    return report_result(run, result, options.program)
+    return report_result(run, result, options.program, relay)
+
+
+def start_relay() -> "OutputRelay | None":
+    """Start the output relay, unless the job has a terminal. If that fails, the job runs without it."""
+    if os.isatty(1) or os.isatty(2):
+        return None
+    try:
+        from leader.jobs.output_relay import OutputRelay  # noqa: PLC0415 - only keep_output needs it
+
+        return OutputRelay()
+    except (OSError, ImportError):  # an upgrade may be replacing the files
+        return None
 
 
 def create_policy(
@@ -241,11 +275,21 @@ def create_policy(
     return policy, lease
 
 
-def report_result(run: OnceRun, result: JobExitStatus, program: str) -> int:
+def report_result(run: OnceRun, result: JobExitStatus, program: str, relay: "OutputRelay | None") -> int:
     """Report the job's result to the agent and return the exit code."""
+    code, message = result.exit_code, ""
     if result.stop_reason:
-        print_error(program, f"the command was stopped: {result.stop_reason}")
-        report_end(run, "stopped", UNDECIDED)
-        return UNDECIDED
-    report_end(run, "failed" if result.exit_code else "done", result.exit_code)
-    return result.exit_code
+        code, message = UNDECIDED, f"the command was stopped: {result.stop_reason}"
+    elif relay and relay.write_errno:
+        code, message = code or OUTPUT_LOST, f"the output cannot be written: {os.strerror(relay.write_errno)}"
+    if message:
+        print_error(program, message)
+    if relay and relay.tail is not None:
+        run.output = relay.tail + (f"{program}: {message}\n".encode() if message else b"")
+    if result.stop_reason:
+        report_end(run, "stopped", code)
+        return code
+    report_end(run, "failed" if code else "done", code)
+    if relay:
+        relay.wait_drained()
+    return code

@@ -78,7 +78,8 @@ async def _execute(
     if selected := [job for job in jobs if election in (None, job.election)]:
         return json_response(200, await action(operations, selected, body, peer))
     elections = ", ".join(job.election for job in jobs)
-    return error_response(404, f"election {election} has no job {name}: it is in {elections}")
+    message = f"election {election} has no job {name}: it is in {elections}"
+    return json_response(404, {"error": message, "matches": []})
 
 
 def _no_such_job(operations: JobOperations, name: str) -> HttpResponse:
