@@ -155,15 +155,16 @@ class CronFollower:
         If the operator chose that node, notify it, so that it keeps leading. The notification is an
         announcement of a hand-over from the successor to itself, which older agents can read too.
         """
-        fault = next((f for f in self.faults() if (f.election, f.node) == (election, successor)), None)
-        if fault is None:
+        state = self._electors[election].cron_policy.fault_of(successor)
+        if state is None:
             return ""
+        cause = state.describe(successor, election)
         if not is_chosen:
-            return f"{fault.message}: no cron job runs until a node that is ready takes over"
+            return f"{cause}: no cron job runs until a node that is ready takes over"
         announcement = HandoverAnnouncement(successor, {election: successor})
         workers = responding_workers(self._context.driver.workers, clock.now_ns())
         await asyncio.gather(*(self._announce(worker, announcement) for worker in workers))
-        return f"{fault.message}: no cron job runs until you fix that or run `leader step-down` there"
+        return f"{cause}: no cron job runs until you fix that or run `leader step-down` there"
 
     async def _announce(self, worker: InstanceWorker, announcement: HandoverAnnouncement) -> None:
         with contextlib.suppress(NoReplyError, IneligibleServerError):

@@ -102,10 +102,16 @@ class CronPolicy:
 
     def _has_fault(self) -> bool:
         """Return whether this node is not cron-ready in an election that is known to have cron jobs."""
+        return self._observed.state.is_fault and self._has_cron_jobs()
+
+    def fault_of(self, node: str) -> CronState | None:
+        """Return another node's state if it is not cron-ready and the election has cron jobs."""
+        report = next((other.cron for other in self._candidates if other.node == node), None)
+        return report.state if report and report.state.is_fault and self._has_cron_jobs() else None
+
+    def _has_cron_jobs(self) -> bool:
         state = self._observed.state
-        return state.is_fault and (
-            state.has_lines or any(other.cron and other.cron.state.has_lines for other in self._candidates)
-        )
+        return state.has_lines or any(other.cron and other.cron.state.has_lines for other in self._candidates)
 
     # Rules 2 and 3.
 

@@ -107,6 +107,13 @@ def test_preemption_waits_for_a_new_registration_of_the_previous_leader() -> Non
     assert preemption.choose(previous, SECOND_NS, 5 * SECOND_NS) is None
 
 
+def test_a_successors_fault_is_known_before_it_ranks_itself_last(policy: CronPolicy) -> None:
+    """A step-down warns of it, but not in an election without cron jobs."""
+    for own, expected in ((CronState.NO_LINES, None), (CronState.READY, CronState.NO_LINES)):
+        handover_s(policy, own, range(1), CronReport(CronState.NO_LINES))
+        assert policy.fault_of("b") is expected
+
+
 def test_a_restarted_ready_node_is_a_better_successor_than_one_without_jobs() -> None:
     """During a quorum change, the leader waits for it."""
     nodes = candidate("b", LAST, LEASE_NS, 900), candidate("c", READY, LEASE_NS)
