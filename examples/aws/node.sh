@@ -1,10 +1,10 @@
 #!/bin/sh
-# User data for the machines of an auto scaling group, on Debian: nodes that come and go, and hand over before they do.
+# User data for the machines of an auto scaling group, on Debian: each node hands over before it is terminated.
 # Run: aws ec2 create-launch-template --launch-template-data "{\"UserData\": \"$(base64 -w0 examples/aws/node.sh)\", …}"
 #
 # It uses the three Redis servers of redis.sh. The package of leader is in a bucket; the instance profile may read that,
 # and the parameter /leader/password. The group shuts a machine down before it removes it, so the agent hands over at
-# SIGTERM, and the others forget the node. Before a spot instance is taken away, leader-spot does the same two minutes
+# SIGTERM, and the others forget the node. Before a spot instance is interrupted, leader-spot does the same two minutes
 # earlier, while jobs can still finish.
 set -eu
 export DEBIAN_FRONTEND=noninteractive AWS_DEFAULT_REGION=eu-west-1
@@ -24,7 +24,7 @@ END
 
 cat >/usr/local/sbin/leader-spot <<'END'
 #!/bin/sh
-# Waits for the notice that this spot instance is to be taken away, in two minutes, and hands over.
+# Waits for the two-minute spot interruption notice, and hands over.
 set -eu
 until notice=$(leader-metadata spot/instance-action); do
     sleep 5
@@ -42,7 +42,7 @@ chmod 755 /usr/local/sbin/leader-metadata /usr/local/sbin/leader-spot
 
 cat >/etc/systemd/system/leader-spot.service <<'END'
 [Unit]
-Description=Hands leadership over before this spot instance is taken away
+Description=Hands leadership over before this spot instance is interrupted
 After=leader.service
 [Service]
 ExecStart=/usr/local/sbin/leader-spot

@@ -1,4 +1,4 @@
-"""The settings of a Django project that has the app `reports` and a database, and no more.
+"""Minimal Django settings: the `reports` app and a database.
 
 Run: see reports/management/commands/report.py; in a project of your own, add "reports" to INSTALLED_APPS
 """

@@ -2,7 +2,7 @@
 # Writes a row of a PostgreSQL table, unless a later leader has written it.
 # Run: leader run -- examples/fencing/postgres.sh daily TEXT
 #
-# PGHOST, PGDATABASE and the like say where the server is, and postgres-table.sql has the table.
+# PGHOST, PGDATABASE and related variables select the server, and postgres-table.sql has the table.
 set -eu
 : "${LEADER_TERM:?is not set: start this under leader run}"
 
@@ -11,7 +11,7 @@ sql() {
         --set name="$1" --set value="$2" --set term="$LEADER_TERM"
 }
 
-# The condition is judged when the row is locked, so of two that write at once the later term stays.
+# The condition is evaluated under the row lock, so the higher term wins between concurrent writers.
 written=$(sql "$1" "$2" <<'END'
 UPDATE report SET value = :'value', token = :'term' WHERE name = :'name' AND token <= :'term' RETURNING token;
 END

@@ -3,11 +3,11 @@
 
 Run: leader run -- examples/fencing/s3.py https://s3.eu-west-1.amazonaws.com/my-bucket/report.json TEXT
 
-The term stands in the object's content, so that its ETag changes with the term: an ETag says nothing of
+The term is stored in the object's content, so that its ETag changes with the term: an ETag excludes
 metadata. The store must honour If-Match and If-None-Match. AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY,
-AWS_SESSION_TOKEN and AWS_REGION count; without the first, requests are not signed.
-The key needs s3:GetObject, s3:PutObject, and s3:ListBucket of the bucket: without that one, S3 says 403 of an
-object that is not there yet.
+AWS_SESSION_TOKEN and AWS_REGION are used; without the first, requests are not signed.
+The key needs s3:GetObject, s3:PutObject, and s3:ListBucket on the bucket. Without that, S3 returns 403 for an
+object that does not exist yet.
 """
 
 import hashlib
@@ -28,7 +28,7 @@ OVERTAKEN = (HTTPStatus.NOT_FOUND, HTTPStatus.CONFLICT, HTTPStatus.PRECONDITION_
 
 
 def main() -> None:
-    """Write the object; end with a sentence and 1 if that is not to be."""
+    """Write the object, or exit 1 with an error message."""
     term = int(
         os.environ.get("LEADER_TERM")
         or sys.exit("s3.py: LEADER_TERM is not set: start this under leader run")
@@ -60,7 +60,7 @@ def look(url: SplitResult) -> tuple[str, int]:
 
 
 def put(url: SplitResult, etag: str, body: bytes) -> bool:
-    """Whether the object was written: only if it is still the one that was read, or still is not there."""
+    """Write the object if it is unchanged since it was read; return whether that succeeded."""
     condition = {"If-Match": etag} if etag else {"If-None-Match": "*"}
     status, _, _ = ask(url, "PUT", condition, body)
     if status in OVERTAKEN:
@@ -71,7 +71,7 @@ def put(url: SplitResult, etag: str, body: bytes) -> bool:
 
 
 def ask(url: SplitResult, method: str, headers: dict[str, str], body: bytes) -> tuple[int, str, bytes]:
-    """Status, ETag and body of the answer."""
+    """Send a request and return the response's status, ETag and body."""
     secure = url.scheme == "https"
     connection = (HTTPSConnection if secure else HTTPConnection)(url.netloc, timeout=TIMEOUT_S)
     try:

@@ -1,4 +1,4 @@
-"""A Flask application with a command that works on the node that leads, and is silent on the others.
+"""A Flask application with a command that runs on the leader and exits silently on followers.
 
 Run from every node's crontab: flask --app examples/flask/app.py report NAME…
 """
@@ -29,7 +29,7 @@ def leader_only(command: Callable[..., None]) -> Callable[..., None]:
             with ExitStack() as stack:
                 try:
                     lead = stack.enter_context(leader.Client().run_while_leader(timeout=0))
-                except TimeoutError:  # another node leads: there is nothing to do here, and nothing to say
+                except TimeoutError:  # another node leads, so exit silently
                     return
                 command(lead, *words, **options)
         except leader.LeadershipLost as error:
@@ -46,7 +46,7 @@ def leader_only(command: Callable[..., None]) -> Callable[..., None]:
 @click.argument("names", nargs=-1)
 @leader_only
 def report(lead: leader.Leading, names: tuple[str, ...]) -> None:
-    """Write one report after the other, and begin none once the leadership is lost."""
+    """Write the reports in order, stopping when leadership is lost."""
     for name in names:
         if lead.lost.is_set():
             return

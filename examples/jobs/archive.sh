@@ -2,8 +2,8 @@
 # Archives data outside the usual backups: one checked archive a day, of which it keeps the newest 30.
 # Run: leader once archive --overlap skip --max-run 4h -- examples/jobs/archive.sh DIRECTORY ARCHIVES [COUNT]
 #
-# Writes ARCHIVES/NAME-DAY.tar.gz with its SHA-256 beside it. Run twice, it checks what is there and leaves it,
-# or writes it anew if it is damaged. Nothing old is removed before the new archive has been read back.
+# Writes ARCHIVES/NAME-DAY.tar.gz with its SHA-256 beside it. A repeated run verifies the archive,
+# and rewrites it if it is damaged. Nothing old is removed before the new archive has been read back.
 set -eu
 
 directory=$1

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""A health check: asks services for their state, and reports once if one goes down or comes back.
+"""A health check: polls services, and reports once if one goes down or recovers.
 
 Run: leader is-leader && examples/jobs/health-check.py STATE URL…
 
@@ -15,13 +15,13 @@ import urllib.request
 from http.client import HTTPException
 from pathlib import Path
 
-PATIENCE_S = 5
+TIMEOUT_S = 5
 
 
 def complaint(url: str) -> str:
     """Return the error of a service, or nothing if it is healthy."""
     try:
-        with urllib.request.urlopen(url, timeout=PATIENCE_S):  # noqa: S310 - the URLs are the administrator's
+        with urllib.request.urlopen(url, timeout=TIMEOUT_S):  # noqa: S310 - the URLs are the administrator's
             return ""
     except (OSError, HTTPException) as error:
         return str(error) or type(error).__name__
@@ -41,7 +41,7 @@ def known(state: Path) -> dict[str, str]:
 
 
 def main(state: Path, urls: list[str]) -> int:
-    """1 if a service is down."""
+    """Check the services; return 1 if a service is down."""
     before = known(state)
     now = {url: lasting_complaint(url) for url in urls}
     for url in urls:

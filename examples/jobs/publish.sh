@@ -1,8 +1,8 @@
 #!/bin/sh
-# Publishes a directory on a distributed file system, in one step, and never over a later leader's work.
+# Publishes a directory on a distributed file system, atomically, and never overwrites a later leader's work.
 # Run: leader is-leader && leader run --timeout 10s -- examples/jobs/publish.sh SOURCE SHARED
 #
-# SHARED becomes a symbolic link to a copy of SOURCE among SHARED.versions; whoever reads it sees the old version
+# SHARED becomes a symbolic link to a copy of SOURCE in SHARED.versions; readers see the old version
 # or the new one. SHARED.term keeps the term: a machine that froze while it led, and continues when another one leads,
 # is refused. Run twice, it finds that nothing has changed.
 set -eu
@@ -26,7 +26,7 @@ mv -T "$shared.versions/.new" "$shared.versions/$version"
 ln -s "$(basename "$shared").versions/$version" "$shared.new"
 mv -T "$shared.new" "$shared"
 
-# The last three stay, for readers that are in the middle of one, and for the way back.
+# Keep the last three versions, for active readers and for rollback.
 set -- "$shared.versions"/*
 while [ $# -gt 3 ]; do
     rm -rf "$1"

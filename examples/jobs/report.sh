@@ -3,7 +3,7 @@
 # Run: leader once report -- examples/jobs/report.sh LOGS REPORTS [YYYY-MM-DD]
 #
 # Reads LOGS/SERVER/DAY.log in the common log format and writes REPORTS/DAY.txt, on file systems that the nodes
-# share. Run twice, it writes the same again: the file is there whole or not at all.
+# share. The file is replaced atomically, so a repeated run is harmless.
 set -eu
 
 logs=$1

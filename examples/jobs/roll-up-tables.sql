@@ -1,4 +1,4 @@
--- The tables of roll-up.sh: visits one by one, the same by month and page, and the highest term that wrote.
+-- The tables of roll-up.sh: individual visits, totals by month and page, and the highest term that wrote.
 -- Run: psql -f examples/jobs/roll-up-tables.sql, once; a term fits into a bigint.
 CREATE TABLE IF NOT EXISTS visit (at timestamptz NOT NULL, page text NOT NULL, took_ms integer NOT NULL);
 CREATE TABLE IF NOT EXISTS visits_by_month (

@@ -2,8 +2,8 @@
 # The monthly roll-up of analytics data in PostgreSQL: last month's visits by page, in one fenced transaction.
 # Run: leader once roll-up --rerun-interrupted -- examples/jobs/roll-up.sh [YYYY-MM]
 #
-# PGHOST, PGDATABASE and the like say where the server is; roll-up-tables.sql has the tables. Run twice, it counts
-# the month anew and puts that in the place of what was there; an earlier leader is refused. So it can
+# PGHOST, PGDATABASE and related variables select the server; roll-up-tables.sql has the tables. Run twice, it counts
+# the month again and replaces the totals; an earlier leader is refused. So it can
 # safely run again if its machine has died: --rerun-interrupted.
 set -eu
 : "${LEADER_TERM:?is not set: start this under leader once or leader run}"
@@ -11,7 +11,7 @@ export PGTZ=UTC
 
 month=${1:-$(date -u -d "$(date -u +%Y-%m-01) -1 day" +%Y-%m)}
 
-# The row of the term is locked first and until the end, so a later leader waits for this one or goes before it.
+# The term's row is locked first and until commit, which serializes old and new leaders.
 seen=$(psql --no-psqlrc --quiet --tuples-only --no-align --set ON_ERROR_STOP=1 \
     --set month="$month-01" --set term="$LEADER_TERM" <<'END'
 BEGIN;

@@ -1,11 +1,11 @@
 #!/usr/bin/env python3
-"""Sends the e-mails that wait in a directory, each once.
+"""Sends the e-mails queued in a directory, each once.
 
 Run: SMTP_SERVER=mail.example.org:25 leader once send-mail --overlap skip -- examples/jobs/send-mail.py OUTBOX
 
-OUTBOX is on a file system that the nodes share. Whatever puts a message there writes it under another name,
-and renames it to NAME.eml. What is sent goes to OUTBOX/sent, so a second run finds nothing left. Whatever a
-machine sent and could not move before it died is sent again, with the same Message-ID, so it can be told.
+OUTBOX is on a file system that the nodes share. Producers write a message under a temporary name and
+rename it to NAME.eml. Sent messages move to OUTBOX/sent. If a machine dies between sending and moving,
+the message is sent again with the same Message-ID, so receivers can detect the duplicate.
 """
 
 import os
@@ -15,7 +15,7 @@ from email import message_from_bytes, policy
 from email.message import EmailMessage
 from pathlib import Path
 
-PATIENCE_S = 30
+TIMEOUT_S = 30
 
 
 def message_in(file: Path, host: str) -> EmailMessage:
@@ -29,14 +29,14 @@ def message_in(file: Path, host: str) -> EmailMessage:
 
 
 def send_all(outbox: Path, server: str) -> list[str]:
-    """Send and move one after the other; what could not be sent stays, and is named."""
+    """Send and move each message; keep and report those that fail."""
     sent, complaints = outbox / "sent", []
     sent.mkdir(exist_ok=True)
     host, _, port = server.partition(":")
     for file in sorted(outbox.glob("*.eml")):
         try:
             message = message_in(file, host)
-            with smtplib.SMTP(host, int(port or 25), timeout=PATIENCE_S) as smtp:
+            with smtplib.SMTP(host, int(port or 25), timeout=TIMEOUT_S) as smtp:
                 smtp.send_message(message)
         except (OSError, ValueError, smtplib.SMTPException) as error:
             complaints.append(f"{file.name} was not sent, and stays: {error}")
@@ -46,7 +46,7 @@ def send_all(outbox: Path, server: str) -> list[str]:
 
 
 def main(outbox: str) -> int:
-    """1 if something could not be sent."""
+    """Send the queue; return 1 if a message could not be sent."""
     complaints = send_all(Path(outbox), os.environ.get("SMTP_SERVER", "localhost:25"))
     for complaint in complaints:
         print(f"send-mail.py: {complaint}", file=sys.stderr)

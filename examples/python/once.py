@@ -1,10 +1,9 @@
-"""Does its work every PERIOD seconds, on one of the nodes: start it on every node.
+"""Runs a task every PERIOD seconds, on one of the nodes: start it on every node.
 
 Run: python examples/python/once.py [PERIOD]
 
-It is what a crontab with `leader once` is, for a program that keeps its own time. The clocks of the nodes may
-differ by three quarters of the period; `term` is what a database or a file would be given, to refuse what
-comes from an older leadership.
+This is `leader once` for a program with its own scheduler. The nodes' clocks may differ by three quarters
+of the period. Pass `term` to your storage as a fencing token.
 """
 
 import sys
@@ -14,15 +13,15 @@ import leader
 
 
 def work(tick: "leader.ClaimedTick") -> None:
-    """Do what is to be done once."""
+    """Run the scheduled task."""
     print(f"{tick.node} does {tick.at} with term {tick.term}", flush=True)
 
 
 def main(period_s: float) -> None:
-    """Wait for the next tick, and work if it is this node's."""
+    """Wait for each scheduled time, and run the task if this node claims it."""
     client = leader.Client()
     while True:
-        time.sleep(period_s - time.time() % period_s)  # noqa: TID251 - ticks are of the wall clock
+        time.sleep(period_s - time.time() % period_s)  # noqa: TID251 - schedules use the wall clock
         try:
             with client.once("example", gap=period_s * 3 / 4) as tick:
                 if tick is not None:

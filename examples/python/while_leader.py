@@ -1,9 +1,9 @@
-"""Does its work piece by piece on whichever node leads: start it on every node.
+"""Works in small steps while this node leads: start it on every node.
 
 Run: python examples/python/while_leader.py [ELECTION]
 
 It finds the agent as `leader is-leader` does. Each line that it prints stands for a piece of work that only
-the leader may do; `term` is what a database or a file would be given, to refuse what comes from an older one.
+the leader may do. Pass `term` to your storage as a fencing token.
 """
 
 import sys
@@ -22,7 +22,7 @@ def work(lead: "leader.Leading") -> None:
 
 
 def main(election: str) -> None:
-    """Wait to lead, work, and contend again when it was lost."""
+    """Wait to lead, work, and repeat after each loss of leadership."""
     client = leader.Client()
     while True:
         try:

@@ -12,7 +12,7 @@ PIECE_S = 0.05
 
 
 async def work(lead: "leader.AsyncLeading") -> None:
-    """Work for ever; the end comes as a cancellation, wherever this waits."""
+    """Work until the task is cancelled."""
     piece = 0
     while True:
         await asyncio.sleep(PIECE_S)
@@ -21,7 +21,7 @@ async def work(lead: "leader.AsyncLeading") -> None:
 
 
 async def main(election: str) -> None:
-    """Wait to lead, work, and contend again when it was lost."""
+    """Wait to lead, work, and repeat after each loss of leadership."""
     client = leader.AsyncClient()
     while True:
         try:

@@ -1,5 +1,5 @@
 #!/bin/sh
-# A daemon that runs only once in the cluster: it works through a shared directory of files, one after the other.
+# A singleton daemon that processes the files in a shared directory in order.
 # Run on every node, by the service manager: leader run --forever -- examples/queue/consumer.sh /srv/queue HANDLER
 #
 # To add work, write a file elsewhere on that file system, and rename it into QUEUE/new. HANDLER gets its path. If the

@@ -1,9 +1,9 @@
 #!/bin/sh
-# A long loop that asks before each step whether this node still leads, and for long enough to finish the step.
+# A long loop that checks before each step whether this node still leads, and for long enough to finish the step.
 # Run from every node's crontab: leader is-leader && examples/steps/steps.sh COMMAND ITEM...
 #
 # COMMAND gets one ITEM after the other; one call may take STEP (2s), which is well below the lease. If the loop may
-# not go on, it exits 75. A planned hand-over does not wait for a step that has begun. If that matters, start the whole
+# not continue, it exits 75. A planned hand-over does not wait for a step that has begun. If that matters, start the whole
 # loop with `leader run`, which ends it before another node leads.
 set -eu
 command=$1

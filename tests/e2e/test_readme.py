@@ -1,4 +1,4 @@
-"""What README and guide say is so: commands exist, configurations are good, targets are there."""
+"""The commands, configurations and make targets in the README and the guide are valid."""
 
 import re
 import subprocess
@@ -13,7 +13,7 @@ from tests.support.certificates import Authority
 from tests.support.node import PROJECT
 from tests.support.pages import blocks, whole
 
-SAID = whole()
+MANUAL = whole()
 QUORUM = (
     '[quorum]\ninstances = ["redis://10.0.0.11:6379", "redis://10.0.1.11:6379", "redis://10.0.2.11:6379"]\n'
 )
@@ -25,12 +25,12 @@ def commands(text: str) -> set[str]:
         *re.findall(r"(?<!`)`([^`\n]+)`(?!`)", text),
         *re.findall(r"```\w+\n(.*?)```", text, re.DOTALL),
     ]
-    return set(re.findall(r"\bleader ([a-z][a-z-]+)", "\n".join(code)))
+    return set(re.findall(r"\bleader ([a-z][a-z-]+)", re.sub(r"# .*", "", "\n".join(code))))
 
 
 def test_every_command_that_is_named_is_there() -> None:
     """Nobody types a command from the README or the guide in vain."""
-    assert commands(SAID) <= set(COMMANDS)
+    assert commands(MANUAL) <= set(COMMANDS)
 
 
 def completed(text: str) -> str:
@@ -63,17 +63,17 @@ def test_the_rights_are_those_that_agents_need() -> None:
 
 def test_install_commands_match_any_version() -> None:
     """The package's file name changes with each commit."""
-    assert set(re.findall(r"leader_(\S+)_\w+\.deb", SAID)) == {"*"}
+    assert set(re.findall(r"leader_(\S+)_\w+\.deb", MANUAL)) == {"*"}
 
 
-@pytest.mark.parametrize("target", sorted(set(re.findall(r"^make ([a-z]+)", SAID, re.MULTILINE))))
+@pytest.mark.parametrize("target", sorted(set(re.findall(r"^make ([a-z]+)", MANUAL, re.MULTILINE))))
 def test_every_make_target_is_there(target: str) -> None:
     """`make` knows what users are told to call."""
     assert re.search(rf"^{target}:", (PROJECT / "Makefile").read_text(), re.MULTILINE)
 
 
 def test_both_ways_to_guard_are_shown_first() -> None:
-    """Whoever reads no further has seen the question in front of a line, and the shell above several."""
+    """The README's first screen shows both guards."""
     plain, shell = re.findall(r"```crontab\n(.*?)```", (PROJECT / "README.md").read_text(), re.DOTALL)[:2]
     assert "leader is-leader && " in plain
     assert shell.startswith("SHELL=/usr/bin/leader-once\n")
@@ -85,5 +85,11 @@ def test_every_crontab_line_has_five_fields_and_a_guard(block: str) -> None:
     guard = r"leader (?:is-leader && \S|once \S.* (?:--|-c) \S)"
     first, _, rest = block.partition("\n")
     if first == "SHELL=/usr/bin/leader-once":
-        guard, block = r"\S", rest
+        guard, block = r"\S", re.sub(r"(?m)^[A-Z_]+=.*\n", "", rest)
     assert all(re.match(rf"(?:[\d*/,-]+\s+){{5}}{guard}", line) for line in block.splitlines())
+
+
+@pytest.mark.parametrize("block", blocks("crontab"))
+def test_no_crontab_hides_a_failure_behind_a_pipe(block: str) -> None:
+    """A copied example must report its job's exit code."""
+    assert all("set -o pipefail;" in line for line in block.splitlines() if " | " in line)

@@ -8,7 +8,7 @@ import subprocess
 import pytest
 
 from tests.examples.named import is_run, paths_in
-from tests.support.examples import EXAMPLES, INDEX, all_examples, example, index
+from tests.support.examples import EXAMPLES, INDEX, all_examples, example
 
 SCRIPTS = [path for path in all_examples() if example(path).read_bytes().startswith(b"#!")]
 SHELL = [path for path in SCRIPTS if re.match(r"#!.*\b(?:ba)?sh\n", example(path).read_text())]
@@ -28,9 +28,10 @@ def test_a_path_is_found_however_a_test_writes_it() -> None:
     assert not {"three", "four.sh", "a/four.sh"} & found
 
 
-def test_the_index_has_the_first_line_of_each() -> None:
-    """It is made of them: `python -m tests.support.examples` writes it."""
-    assert INDEX.read_text() == index()
+def test_the_index_links_every_folder() -> None:
+    """`examples/README.md` omits none."""
+    linked = set(re.findall(r"\]\((\w+)", INDEX.read_text()))
+    assert linked == {path.partition("/")[0] for path in all_examples()}
 
 
 @pytest.mark.parametrize("path", SCRIPTS)

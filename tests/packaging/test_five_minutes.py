@@ -1,12 +1,10 @@
-"""The README's five minutes, word by word: from three bare machines to a crontab that runs on one of them."""
+"""The README's quick start, as typed: from three bare machines to a recorded run and a test alert."""
 
 import re
-from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 
-from leader.clock import now_ns
 from tests.packaging.bare import bare_machines, typed
 from tests.packaging.machine import Machine
 from tests.support.pages import blocks
@@ -15,50 +13,79 @@ from tests.support.polling import until
 pytestmark = [
     pytest.mark.slow,
     pytest.mark.needs(
-        "root", "ip", "nsenter", "openssl", "redis-check-rdb", "script", "systemctl", "unshare"
+        "root",
+        "apprise",
+        "cron",
+        "ip",
+        "nsenter",
+        "openssl",
+        "redis-check-rdb",
+        "script",
+        "systemctl",
+        "unshare",
     ),
-    pytest.mark.timeout(300),
+    pytest.mark.timeout(420),
 ]
-SECTION = "Five minutes to a guarded crontab"
-LINE = '"$(sed "s/^.* root *//" /etc/cron.d/report)"'
-AS_CRON = f"env -i HOME=/root SHELL=/bin/sh PATH=/usr/bin:/bin /bin/sh -c {LINE}"
-"""The line as cron runs it, without waiting for the minute."""
-LONGEST_WAIT_S = 30
+SECTION = "Quick start"
+RUN_TIMEOUT_S = 150
+"""Cron may need one minute to load the file and another to start its job."""
+EXAMPLE_SERVER, LOCAL_SERVER = "ntfys://ntfy.example.org/", "ntfy://127.0.0.1:8099/"
+RECEIVER = """
+from http.server import BaseHTTPRequestHandler, HTTPServer
+
+class Handler(BaseHTTPRequestHandler):
+    def do_POST(self):
+        print(self.rfile.read(int(self.headers["Content-Length"])).decode())
+        self.send_response(200)
+        self.end_headers()
+
+server = HTTPServer(("127.0.0.1", 8099), Handler)
+print("listening")
+server.serve_forever()
+"""
 
 
 def pasted(node: Machine, block: str, token: str) -> str:
-    """What a terminal shows while somebody types the block and pastes the token."""
+    """Type the block on a terminal, paste the token, and return the output."""
     node.write("/root/typed", typed(block))
     node.write("/root/pasted", f"{token}\n", 0o600)
     return node.do("(sleep 3; cat /root/pasted) | script -qec 'sh /root/typed' /dev/null; rm /root/pasted")
 
 
-def runs(nodes: list[Machine]) -> list[Machine]:
-    """The machines where the job has run, once each has come to its line."""
-    for node in nodes:
-        node.run(AS_CRON)
-    return [node for node in nodes if node.says("test -s /var/tmp/report")]
+def run_minutes(nodes: list[Machine]) -> list[str]:
+    """Return the hour and minute of every run on any machine."""
+    dates = "".join(node.run("cat /var/tmp/report").output for node in nodes)
+    return re.findall(r"(\d\d:\d\d):\d\d", dates)
 
 
-def test_three_bare_machines_guard_a_crontab(deb: Path, figures: Callable[[str], None]) -> None:
-    """Each block is typed where the README says; the line runs on the leader alone, then on another."""
-    installing, beginning, joining, guarding, looking, handing_over = blocks("sh", SECTION)
+def test_quick_start_ends_with_a_recorded_run_and_a_test_alert(deb: Path) -> None:
+    """Real cron starts the job on one machine, and apprise delivers from inside the agent's sandbox."""
+    install, set_up, join, guard, configure_alerts, check = blocks("sh", SECTION)
+    assert EXAMPLE_SERVER in configure_alerts
     with bare_machines(deb) as nodes:
         for node in nodes:
-            node.do(typed(installing))
-        began = now_ns()
-        said = nodes[0].do(typed(beginning))
-        assert "1 of 3 Redis servers answer." in said
-        token = said.splitlines()[-1]
-        for answering, node in enumerate(nodes[1:], start=2):
-            shown = pasted(node, joining, token)
-            assert f"{answering} of 3 Redis servers answer." in shown
-            assert token not in shown
+            node.do("rm -f /etc/crontab /var/spool/cron/crontabs/*; systemctl start cron")
+            node.do(typed(install))
+        output = nodes[0].do(typed(set_up))
+        assert "1 of 3 Redis servers" in output
+        token = output.splitlines()[-1]
+        for count, node in enumerate(nodes[1:], start=2):
+            output = pasted(node, join, token)
+            assert f"{count} of 3 Redis servers" in output
+            assert token not in output
         for node in nodes:
-            node.do(typed(guarding))
-        (first,) = until(lambda: runs(nodes), "the line runs on one machine", LONGEST_WAIT_S)
-        figures(f"from `leader setup` to the first guarded run: {(now_ns() - began) / 1e9:.0f} s")
-        looked = first.run(typed(looking).replace("set -e;", "")).output
-        assert "CRITICAL" not in looked
-        assert re.search(r"web\d has stepped down from default", first.do(typed(handing_over)))
-        until(lambda: len(runs(nodes)) == 2, "the line runs on another machine")
+            node.do(typed(guard))
+        for node in nodes:
+            node.do(typed(configure_alerts.replace(EXAMPLE_SERVER, LOCAL_SERVER)))
+
+        last = nodes[-1]
+        last.write("/run/receiver.py", RECEIVER)
+        last.do("systemd-run --unit=receiver python3 -u /run/receiver.py")
+        until(lambda: "listening" in last.log("receiver"), "the receiver listens")
+        until(lambda: run_minutes(nodes), "cron starts the job", RUN_TIMEOUT_S)
+        until(lambda: re.search(r"report .*done", last.run("leader jobs").output), "the run is recorded")
+        assert "report" in last.do(typed(check))
+        assert "test" in last.log("receiver").lower()
+        minutes = run_minutes(nodes)
+        assert len(minutes) == len(set(minutes))
+        assert "CRITICAL" not in last.run("leader doctor").output

@@ -13,7 +13,6 @@ NONE = {"__pycache__", "pictures"}
 COMMENTS = ("# ", "-- ", "// ")
 BEFORE_A_HEADER = ("#!", "#cloud-config", "---")
 """What must stand first, where it stands."""
-INTRODUCTION = "# Examples\n\nThe second line of each says how to run it. A test runs each of them.\n"
 
 
 def example(path: str) -> Path:
@@ -52,20 +51,3 @@ def _first_comments(lines: list[str]) -> Iterator[str]:
         if not line.startswith(COMMENTS):
             return
         yield line.partition(" ")[2].strip()
-
-
-def index() -> str:
-    """What `examples/README.md` is: the first line of each, and the pages that explain a folder."""
-    pages = [str(page.relative_to(EXAMPLES)) for page in EXAMPLES.glob("*/README.md")]
-    rows = "".join(f"| [{path}]({path}) | {_what(path)} |\n" for path in sorted([*pages, *all_examples()]))
-    return f"{INTRODUCTION}\n| example | what it is |\n| --- | --- |\n{rows}"
-
-
-def _what(path: str) -> str:
-    """Of a page its title."""
-    is_page = path.endswith(".md")
-    return example(path).read_text().partition("\n")[0].removeprefix("# ") if is_page else header_of(path)[0]
-
-
-if __name__ == "__main__":
-    INDEX.write_text(index())

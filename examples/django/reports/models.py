@@ -22,7 +22,7 @@ class Report(models.Model):
 
     @classmethod
     def write(cls, name: str, text: str, term: int) -> None:
-        """Write it in one statement that checks the term.
+        """Write the report in one statement that checks the term.
 
         Raises:
             Overtaken: nothing was written.

@@ -13,7 +13,12 @@ from leader.manual.pages import CHAPTERS
 from leader.manual.tree import CommandSpec, read_tree
 
 PACKAGE = Path(__file__).parents[3] / "leader"
-OF_OURS = {"LEADER_INHERITED", "LEADER_INHERITED_TCP", "LEADER_INHERITED_WATCHDOG", "LEADER_TEST_SERVER"}
+INTERNAL_VARIABLES = {
+    "LEADER_INHERITED",
+    "LEADER_INHERITED_TCP",
+    "LEADER_INHERITED_WATCHDOG",
+    "LEADER_TEST_SERVER",
+}
 """Variables that nobody sets by hand: from one agent to the next, and for the tests."""
 
 
@@ -69,7 +74,7 @@ def test_a_page_says_what_help_says(directory: Path, tree: CommandSpec) -> None:
 
 
 @pytest.mark.needs("mandoc")
-def test_mandoc_has_nothing_to_say_about_any_page(directory: Path) -> None:
+def test_pages_pass_mandoc_lint(directory: Path) -> None:
     """But for the date of a release, which is the packager's."""
     done = subprocess.run(
         ["mandoc", "-T", "lint", "-W", "warning", *map(str, sorted(directory.iterdir()))],
@@ -80,18 +85,20 @@ def test_mandoc_has_nothing_to_say_about_any_page(directory: Path) -> None:
     assert not [line for line in done.stdout.splitlines() if 'missing date, using "": TH' not in line]
 
 
-def test_every_variable_of_the_environment_that_the_program_reads_is_told(directory: Path) -> None:
+def test_every_environment_variable_is_documented(directory: Path) -> None:
     """In leader(1)."""
     read = {
         name
         for file in PACKAGE.rglob("*.py")
         for name in re.findall(r"\bLEADER_[A-Z]+(?:_[A-Z]+)*\b", file.read_text())
     }
-    assert read - OF_OURS <= set(re.findall(r"LEADER_[A-Z_]+", (directory / "leader.1").read_text()))
+    assert read - INTERNAL_VARIABLES <= set(
+        re.findall(r"LEADER_[A-Z_]+", (directory / "leader.1").read_text())
+    )
 
 
 def test_every_chapter_belongs_to_a_page() -> None:
-    """What no page takes would be read by nobody."""
+    """A chapter without a command would not be installed as a man page."""
     assert {file.stem for file in CHAPTERS.glob("*.md")} <= {"leader", "configuration", *COMMANDS}
 
 
@@ -104,9 +111,7 @@ def test_every_command_that_a_chapter_refers_to_is_there(directory: Path) -> Non
 
 
 @pytest.mark.parametrize("words", [[], ["man"], ["manual", "build"], ["man", "build", "more"]])
-def test_who_asks_for_something_else_is_told_what_there_is(
-    words: list[str], capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_invalid_arguments_print_the_usage(words: list[str], capsys: pytest.CaptureFixture[str]) -> None:
     """Exit code 2, as all commands have it, and the usage."""
     with pytest.raises(SystemExit) as end:
         main(words)

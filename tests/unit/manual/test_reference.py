@@ -34,6 +34,7 @@ def test_the_reference_has_every_command_option_and_key() -> None:
 
 def test_every_metric_is_explained_and_no_other() -> None:
     """On the guide's page on operating."""
-    there = set(re.findall(r'"(leader_[a-z_]+)"', (PROJECT / "leader" / "server" / "metrics.py").read_text()))
+    source = "".join(file.read_text() for file in (PROJECT / "leader" / "server").glob("*metrics.py"))
+    exported = set(re.findall(r'"(leader_[a-z_]+)"', source))
     _, _, table = (GUIDE / "operating.md").read_text().partition("## Metrics")
-    assert set(re.findall(r"leader_[a-z_]+", table)) == there
+    assert set(re.findall(r"leader_[a-z_]+", table)) == exported

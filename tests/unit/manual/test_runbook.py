@@ -10,19 +10,19 @@ from leader.manual.pages import CHAPTERS
 
 PROJECT = Path(__file__).parents[3]
 SOURCES = (*sorted((PROJECT / "leader" / "doctor").glob("*.py")), PROJECT / "leader" / "cli" / "doctor.py")
-CODE = re.compile(r"(?:agent|configuration|crontab|host|instance|node)-[a-z-]*[a-z]")
+CODE = re.compile(r"(?:agent|configuration|crontab|host|instance|leader-cron|node)-[a-z-]*[a-z]")
 INCIDENTS = {"agent-frozen", "agent-suspended", "agent-clock-jumped"}
 
 
 def codes_of(file: Path) -> Iterator[str]:
-    """The names of findings that a file words."""
+    """Yield the finding codes in a source file."""
     for node in ast.walk(ast.parse(file.read_text())):
         if isinstance(node, ast.Constant) and isinstance(node.value, str) and CODE.fullmatch(node.value):
             yield node.value
 
 
 def rows(chapter: str) -> dict[str, str]:
-    """What a chapter says of each name that begins a row of its tables."""
+    """Map each name in a chapter's tables to its description."""
     lines = (CHAPTERS / f"{chapter}.md").read_text().splitlines()
     cells = [line.strip("| ").split(" | ") for line in lines if line.startswith("| `")]
     return {name: text for names, text in cells for name in re.findall(r"`([^`]+)`", names)}
@@ -31,8 +31,8 @@ def rows(chapter: str) -> dict[str, str]:
 def test_every_finding_has_its_meaning_and_remedy() -> None:
     """Those with a name of their own, those of instances that give no vote, and incidents."""
     written = {code for file in SOURCES for code in codes_of(file)}
-    told = {f"instance-{kind}" for kind in RedisProblemKind} | INCIDENTS
-    assert rows("doctor").keys() == written | told
+    generated = {f"instance-{kind}" for kind in RedisProblemKind} | INCIDENTS
+    assert rows("doctor").keys() == written | generated
 
 
 def test_every_alert_has_its_meaning_and_remedy() -> None:

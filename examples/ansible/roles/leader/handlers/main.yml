@@ -1,5 +1,5 @@
 ---
-# Reloads the agent after a change of its configuration; it goes on leading.
+# Reloads the agent after a configuration change; it keeps leading.
 # Run: site.yml does so
 - name: Reload leader
   ansible.builtin.systemd_service:

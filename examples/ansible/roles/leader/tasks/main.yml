@@ -1,5 +1,5 @@
 ---
-# A role that installs the package, configures a node, starts its agent, and checks that somebody leads.
+# A role that installs the package, configures a node, starts its agent, and checks for a leader.
 # Run: site.yml applies it to the group `nodes`
 - name: Bring the package
   ansible.builtin.copy:

@@ -1,4 +1,4 @@
-"""A Django management command that works on the node that leads, and is silent on the others.
+"""A Django management command that runs on the leader and exits silently on followers.
 
 Run in examples/django, from every node's crontab: python -m django report --settings settings NAME…
 """
@@ -19,17 +19,17 @@ class Command(BaseCommand):
     help = "Writes reports, on the node that leads."
 
     def add_arguments(self, parser: CommandParser) -> None:
-        """Say what there is to report, and whose leadership counts."""
+        """Add the report names and the election."""
         parser.add_argument("names", nargs="+")
         parser.add_argument("--election", default="default")
 
     def handle(self, *_: object, names: list[str], election: str, **__: object) -> None:
-        """Work if this node leads."""
+        """Write the reports if this node leads."""
         try:
             with ExitStack() as stack:
                 try:
                     lead = stack.enter_context(leader.Client().run_while_leader(election, timeout=0))
-                except TimeoutError:  # another node leads: there is nothing to do here, and nothing to say
+                except TimeoutError:  # another node leads, so exit silently
                     return
                 self.report(lead, names)
         except (leader.LeadershipLost, Overtaken) as error:
@@ -38,7 +38,7 @@ class Command(BaseCommand):
             raise CommandError(str(error), returncode=error.exit_code) from error
 
     def report(self, lead: leader.Leading, names: list[str]) -> None:
-        """Write one after the other, and begin none once the leadership is lost."""
+        """Write the reports in order, stopping when leadership is lost."""
         for name in names:
             if lead.lost.is_set():
                 return
