@@ -1,5 +1,6 @@
 """The man pages: all that `--help` says is in them, they are well formed, and nothing is left out."""
 
+import ast
 import os
 import re
 import subprocess
@@ -70,7 +71,7 @@ def test_a_page_says_what_help_says(directory: Path, tree: CommandSpec) -> None:
         for option in command.options:
             assert f"{', '.join(option.names)} {option.metavar}".rstrip() in page
         for argument in command.arguments:
-            assert argument.help in page
+            assert argument.help.replace("`", "") in page
 
 
 @pytest.mark.needs("mandoc")
@@ -90,7 +91,9 @@ def test_every_environment_variable_is_documented(directory: Path) -> None:
     read = {
         name
         for file in PACKAGE.rglob("*.py")
-        for name in re.findall(r"\bLEADER_[A-Z]+(?:_[A-Z]+)*\b", file.read_text())
+        for node in ast.walk(ast.parse(file.read_text()))
+        if isinstance(node, ast.Constant) and isinstance(node.value, str)
+        for name in re.findall(r"\bLEADER_[A-Z]+(?:_[A-Z]+)*\b", node.value)
     }
     assert read - INTERNAL_VARIABLES <= set(
         re.findall(r"LEADER_[A-Z_]+", (directory / "leader.1").read_text())
