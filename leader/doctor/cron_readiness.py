@@ -9,7 +9,7 @@ from leader.protocol.cron_readiness import CronState, cron_faults
 REMEDIES = {
     CronState.NO_LINES: "install the other nodes' crontab on {node}",
     CronState.NO_DAEMON: "start cron on {node}",
-    CronState.SILENT: "on {node}, read cron's log, check that the job's account has not expired, and restart cron",
+    CronState.SILENT: "on {node}, read cron's log, check for an expired account, and restart cron",
 }
 
 

@@ -33,8 +33,9 @@ def test_random_cron_faults_keep_every_promise(seed: int) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(600)
 def test_many_seeds_keep_every_promise_and_reach_every_case() -> None:
     """Every fault and every blocker occurs."""
-    outcomes = [run_seed(seed) for seed in range(60)]
+    outcomes = [run_seed(seed) for seed in range(25)] + [*map(run_scenario, SCENARIOS.values())]
     assert not {outcome.seed: outcome.what for outcome in outcomes if outcome.broken}
     assert not [case for case in MUST_HAPPEN if not any(outcome.counts[case] for outcome in outcomes)]
