@@ -26,7 +26,7 @@ MEGABYTE = 1_000_000
 SIZE = 200 * MEGABYTE
 ONCE_SHELL = str(Path(sys.executable).with_name("leader-once"))
 PRODUCERS = {
-    "log lines": f"""awk 'BEGIN {{ for (n = 0; n < {SIZE // 100}; n++) printf "%-90s%9d\\n", "row", n }}'""",
+    "text": f"seq {10**8} {10**8 + SIZE // 10 - 1}",
     "zeros": f"head -c {SIZE} /dev/zero",
 }
 
