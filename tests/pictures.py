@@ -2,12 +2,15 @@
 
 `make pictures` draws them anew, on an embedded quorum, into leader/manual/pictures. They are what the
 programs print and draw, in Rich's drawing of a terminal, without the font that it would fetch from elsewhere.
+It needs root and cron, which runs in private namespaces where this machine's crontabs are hidden.
 """
 
 import asyncio
 import io
 import json
 import re
+import subprocess
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -23,18 +26,26 @@ from leader.tui.demo import render_frame
 from leader.tui.top.app import TopApp
 from tests.e2e.terminal import on_terminal
 from tests.support.agents import PROJECT, Cluster, Settings, quorum_of, short_directory
+from tests.support.example_jobs import CRONTAB, install_crontab
+from tests.support.inventories import inventory_of
 from tests.support.node import CLUSTER, Node
 from tests.support.polling import eventually, until
 
 PICTURES = PROJECT / "leader" / "manual" / "pictures"
 WIDTH = 100
-TOP_SIZE = (120, 20)
-ELECTIONS = ("archive", "default", "mail", "reports")
-JOBS = ("report", "archive")
+TOP_SIZE = (110, 27)
+ELECTIONS = ("default", "mail")
+JOBS = ("invoices", "report", "db-backup")
+START_CRON = """\
+for directory in /etc/cron.d /var/spool/cron /run; do mount -t tmpfs tmpfs "$directory"; done
+mount --bind /dev/null /etc/crontab
+/usr/sbin/cron
+"$@"
+"""
 NAMES = ("redis-1", "redis-2", "redis-3")
 FONT = re.compile(r"@font-face \{.*?\}\s*", re.DOTALL)
 FAMILY = "ui-monospace, Menlo, Consolas, 'DejaVu Sans Mono', monospace"
-RUNS = 7
+RUNS = 6
 FAIL_OVERS = 3
 """So many has the demo played when it is drawn."""
 
@@ -69,15 +80,17 @@ def without_font(svg: str) -> str:
 
 @contextmanager
 def nodes() -> Iterator[list[Node]]:
-    """Three nodes of a cluster with some elections and two jobs that have run, the leader first."""
+    """Three nodes of a cluster with some elections and jobs that have run, the leader first."""
     with quorum_of(3) as quorum, short_directory() as directory:
         settings = Named(quorum.urls, lease="10s", elections=dict.fromkeys(ELECTIONS, 100))
         with Cluster(directory, settings, "") as cluster:
             found = [cluster.add(f"web-{number}") for number in (1, 2, 3)]
             for node in found:
+                install_crontab(node, "".join(CRONTAB.splitlines(keepends=True)[:4]))
                 node.start(wait=False)
             until(lambda: _all_led(found), "each election has its leader")
             leader = next(node for node in found if node.leads())
+            inventory_of(leader)
             for job in JOBS:
                 assert leader.run("once", job, "--", "true").code == 0
             until(lambda: _seen_to_lead(leader) == set(ELECTIONS), "it is seen who leads")
@@ -104,11 +117,12 @@ def draw_status(node: Node) -> str:
     return picture(Text.from_ansi(f"$ leader status\n{printed.rstrip()}"), "leader status")
 
 
-def make_history(node: Node) -> None:
-    """Let jobs run some times, the last one in vain, and hand an election over."""
+def make_history(node: Node, others: list[Node]) -> None:
+    """Run the jobs several times, hand an election over, disable one job and let another fail."""
     for job in JOBS:
         until(lambda job=job: _ran(node, job, "true") >= RUNS, f"{job} has run some times")
-    assert node.run("step-down", next(e for e in ELECTIONS if e != "default" and node.leads(e))).code == 0
+    assert next(each for each in (node, *others) if each.leads("mail")).run("step-down", "mail").code == 0
+    assert node.run("job", "disable", JOBS[0]).code == 0
     ran = _ran(node, JOBS[-1], "false")
     until(lambda: _ran(node, JOBS[-1], "false") > ran, "a job has failed")
 
@@ -123,7 +137,7 @@ async def draw_top(node: Node) -> str:
     """The screen of `leader top`."""
     app = TopApp(TopSocketClient(str(node.socket), 1.0), clock.now_ns)
     async with app.run_test(size=TOP_SIZE) as pilot:
-        await eventually(lambda: app.state.history.leaderships and app.state.jobs)
+        await eventually(lambda: app.state.history.leaderships and app.state.jobs and app.state.job_status)
         await pilot.pause()
         return without_font(app.export_screenshot(title="leader top"))
 
@@ -144,10 +158,14 @@ def _fail_overs(events: DemoEventLog) -> int:
 
 def main() -> None:
     """Draw all of them."""
+    if sys.argv[1:] != ["--cron-is-running"]:
+        unshare = ["unshare", "--pid", "--mount-proc", "--propagation", "private", "--kill-child"]
+        program = [sys.executable, "-m", "tests.pictures", "--cron-is-running"]
+        sys.exit(subprocess.call([*unshare, "sh", "-ec", START_CRON, "sh", *program]))
     PICTURES.mkdir(parents=True, exist_ok=True)
-    with nodes() as (leader, *_):
+    with nodes() as (leader, *others):
         (PICTURES / "status.svg").write_text(draw_status(leader))
-        make_history(leader)
+        make_history(leader, others)
         (PICTURES / "top.svg").write_text(asyncio.run(draw_top(leader)))
     (PICTURES / "demo.svg").write_text(draw_demo())
 

@@ -11,6 +11,7 @@ from typing import Any
 import typer
 
 from leader.api.async_transport import fetch
+from leader.api.job_control import METHOD_NOT_ALLOWED
 from leader.api.transport import (
     NOT_FOUND,
     OK,
@@ -89,7 +90,7 @@ class TopSocketClient:
 
     async def job_action(self, job: str, election: str, action: str) -> Mapping[str, Any]:
         """Disable, enable or clear a job, or request its output (`logs`)."""
-        return await self._request(f"/v1/jobs/{quote(job)}/{action}", {"election": election, "reason": ""})
+        return await self._request(f"/v1/jobs/{quote(job)}/{action}", {"election": election})
 
     def read_commands(self, report: JobStatusReport) -> CrontabCommands:
         """Read the jobs' commands from the local crontabs."""
@@ -137,7 +138,7 @@ class TopSocketClient:
             raise AgentOfflineError(str(error)) from error
         except ValueError as error:
             raise AgentOfflineError(str(unreachable_error(self._path, error))) from error
-        if status == NOT_FOUND and not content.keys() & {"matches", "elections"}:
+        if status in (NOT_FOUND, METHOD_NOT_ALLOWED) and not content.keys() & {"matches", "elections"}:
             raise UnknownRouteError("the agent runs an older version that cannot do this: reload it")
         try:
             return check_control_response(status, content, self._path)

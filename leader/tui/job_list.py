@@ -66,9 +66,9 @@ class JobSummary(NamedTuple):
             return StyledText("unknown" if self.is_untracked else "never run", "dim")
         if self.problem and self.problem.kind == ProblemKind.STUCK:
             return StyledText("stuck", "bold red")
-        if not self.problem and self.status.cleared_ms and run.state in FAILURE_KINDS:
+        if not self.status.failure and self.status.cleared_ms and run.state in FAILURE_KINDS:
             return StyledText("cleared")
-        text = f"exit {run.code}" if run.state == "failed" and run.code else run.state
+        text = f"failed ({run.code})" if run.state == "failed" and run.code else run.state
         return cell(text, STATE_STYLES.get(run.state, ""))
 
     def recent(self) -> StyledText:

@@ -24,7 +24,7 @@ from leader.tui.job_list import (
 )
 from leader.tui.jobs import cluster_warnings, job_notes
 from leader.tui.status import election_table, headline, instance_table, node_table, summary_lines
-from leader.tui.table import StyledText, TableData
+from leader.tui.table import EMPTY_VALUE, StyledText, TableData
 from leader.tui.verdict import NagiosState, verdict
 
 MAX_HISTORY_ROWS = 20
@@ -131,4 +131,5 @@ def _section(title: str, table: TableData) -> Iterator[str]:
 def _element(tag: str, cell: StyledText) -> str:
     """Render a cell as an HTML element with its text escaped."""
     text = cell.text.replace("&", "&amp;").replace("<", "&lt;").replace(">", "&gt;")
-    return f'<{tag} class="{cell.style}">{text}</{tag}>' if cell.style else f"<{tag}>{text}</{tag}>"
+    has_style = cell.style and text != EMPTY_VALUE
+    return f'<{tag} class="{cell.style}">{text}</{tag}>' if has_style else f"<{tag}>{text}</{tag}>"

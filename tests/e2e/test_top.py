@@ -131,7 +131,7 @@ def test_without_colour_nothing_is_coloured(cluster: Cluster) -> None:
     with top_of(leader, cluster.directory, NO_COLOR="1") as screen:
         screen.shows("ELECTIONS")
         screen.press("1")
-        screen.shows("default", "holder")
+        screen.shows("default", "THIS NODE IS")
         told = screen.tmux("capture-pane", "-p", "-e")
         assert re.search(r"\x1b\[[0-9;]*7m(\x1b\[[0-9;]*m)*default ", told), repr(told)
         assert "\x1b[32m" not in told

@@ -3,6 +3,7 @@
 import sys
 from pathlib import Path
 
+from leader.api.claims import report_end
 from tests.support.inventories import CrontabTree, inventory_of
 from tests.support.job_api import claim, operate, run_job
 from tests.support.node import Node
@@ -26,11 +27,12 @@ def install_crontab(node: Node, lines: str = CRONTAB) -> None:
 
 
 def record_runs(leader: Node) -> None:
-    """Leave db-backup failing, invoices disabled, report successful, and sync running after a skip."""
+    """Leave db-backup failing, invoices disabled, report successful, and sync with a skipped run."""
     inventory_of(leader)
     for job in ("db-backup", "invoices", "report", "sync") * 4:
         run_job(leader, job)
     run_job(leader, "db-backup", 3, OUTPUT)
     operate(leader, "invoices", "disable", reason="tax rates change")
-    claim(leader, "sync")
+    _, run = claim(leader, "sync")
     claim(leader, "sync", overlap="skip")
+    report_end(run, "done", 0)

@@ -11,7 +11,7 @@ SAYS = {
     "demo.svg": "each ran once, on node-",
     "how-it-works.svg": "watch whether the",
     "status.svg": "3 of 3 instances answer; 1 more may fail",
-    "top.svg": "4 RECENT EVENTS",
+    "top.svg": "next in",
 }
 """What each shows, among other things."""
 

@@ -208,7 +208,9 @@ def verdict_text(view: AgentView, report: ProblemReport) -> Text:
         return Text.assemble(BADGES[NagiosState.OK], " ", printable(view.verdict))
     worst, *others = report.problems
     more = f"; {len(others)} more" if others else ""
-    return Text.assemble(BADGES[severity_of(worst)], f" {printable(worst.message)}{more}")
+    return Text.assemble(
+        BADGES[severity_of(worst)], f" {'job ' if worst.job else ''}{printable(worst.message)}{more}"
+    )
 
 
 # Layout.

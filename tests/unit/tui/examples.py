@@ -188,6 +188,7 @@ HEALTHY = replace(
             1,
             0,
             (RunView("2026-11-25T07:45:00Z", "failed", "web-1", TERM, 61_000, 900, 75),),
+            in_trouble=True,
         ),
     ),
 )

@@ -1,20 +1,22 @@
 """An agent for top that says what it is told to say, and what stands on top's screen, as plain text."""
 
 import asyncio
+import json
 from collections.abc import AsyncIterator, Mapping
 from dataclasses import asdict, replace
 from typing import Any
 
 from textual.pilot import Pilot
 
+from leader.protocol.job_status import JobStatusReport
 from leader.protocol.snapshot import AgentView, HistoryView
+from leader.server.http import json_line
 from leader.tui.top.app import TopApp
 from leader.tui.top.following import AgentOfflineError, RequestDeclinedError
 from tests.support.polling import eventually
 from tests.unit.tui.examples import CLUSTER, DEFAULT, LED, node
+from tests.unit.tui.job_examples import WALL_MS
 
-WALL_MS = 1_795_593_130_000
-"""2026-11-25, 07:52:10."""
 NAMES = [f"election-{number:02}" for number in range(50)]
 LARGE = replace(
     CLUSTER,
@@ -38,6 +40,7 @@ class FakeAgent:
         self.view = view
         self.is_away = False
         self.sentence = ""
+        self.job_report: JobStatusReport | None = None
         self.calls: list[str] = []
         self.past = HistoryView((), ())
         self._queue: asyncio.Queue[Mapping[str, Any] | None] = asyncio.Queue()
@@ -56,6 +59,21 @@ class FakeAgent:
         if self.is_away:
             raise AgentOfflineError("nobody")
         return {"jobs": [asdict(job) for job in self.view.jobs]}
+
+    async def job_status(self, job: str = "") -> Mapping[str, Any] | None:
+        if self.job_report is None:
+            return None
+        jobs = tuple(each for each in self.job_report.jobs if job in ("", each.job))
+        return json.loads(json_line(replace(self.job_report, jobs=jobs)))
+
+    async def problems(self) -> None:
+        """Let top derive the problems from `view`."""
+
+    async def job_action(self, job: str, election: str, action: str) -> Mapping[str, Any]:
+        return self._done(f"{action} {job} {election}", {"changed": True, "warning": ""})
+
+    def read_commands(self, _report: JobStatusReport) -> dict:
+        return {}
 
     async def events(self) -> AsyncIterator[Mapping[str, Any]]:
         yield {"event": "snapshot", "status": await self.status()}

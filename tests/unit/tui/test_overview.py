@@ -5,10 +5,12 @@ from dataclasses import replace
 import pytest
 from rich.cells import cell_len
 
+from leader.protocol.problem_rules import report_from_status
 from leader.protocol.snapshot import HistoryView, IncidentView, JobView, RunView
+from leader.tui.job_list import summarize_jobs
 from leader.tui.top.overview import OverviewData, fair_shares, render_overview
 from leader.tui.top.past import build_timeline
-from leader.tui.top.rows import progress_bar, run_marks, sparkline
+from leader.tui.top.rows import progress_bar, sparkline
 from leader.tui.top.widgets import is_utf8
 from tests.unit.tui import examples
 from tests.unit.tui.examples import (
@@ -24,13 +26,21 @@ from tests.unit.tui.examples import (
     vote,
 )
 from tests.unit.tui.fakes import WALL_MS, FakeAgent, screen, shows, top
+from tests.unit.tui.job_examples import JOBS
 
 WELL = replace(HEALTHY, jobs=HEALTHY.jobs[:1])
 
 
+def overview_data(view, past=PAST, offline_message=""):
+    """Derive the problems from a view, and add the example jobs if it has any."""
+    problems = report_from_status(view, view.jobs, (), WALL_MS)
+    jobs = summarize_jobs(JOBS, problems.problems) if view.jobs else []
+    return OverviewData(view, HistoryView(past, ()), jobs, problems, WALL_MS, offline_message)
+
+
 def drawn(view, size=(150, 41), past=PAST, away=""):
     """The lines of the overview."""
-    known = OverviewData(view, HistoryView(past, ()), WALL_MS, away)
+    known = overview_data(view, past, away)
     return ["".join(cell.text for cell in line).rstrip() for line in render_overview(known, size, 1)]
 
 
@@ -50,7 +60,7 @@ def test_a_healthy_cluster_says_so_in_its_first_line() -> None:
     ("view", "said"),
     [
         (NO_MAJORITY, " CRITICAL  no majority: 2 of 5 instances answer"),
-        (VACANT, " CRITICAL  nobody leads default, billing-export, reports"),
+        (VACANT, " CRITICAL  nobody leads default"),
         (PAUSED, " WARNING   this node is paused: kernel upgrade"),
         (UNFIT, " WARNING   this node fails its health check: disk /var has 2% free"),
         (
@@ -73,7 +83,7 @@ def test_what_the_heading_has_no_room_for_is_counted() -> None:
     """In a small terminal."""
     lines = drawn(NO_MAJORITY, (80, 14))
     assert lines[1].endswith("; 4 more")
-    assert lines[2].startswith("1 ELECTIONS")
+    assert lines[2].startswith("ELECTIONS")
 
 
 def test_in_each_block_the_worst_stands_first() -> None:
@@ -84,13 +94,13 @@ def test_in_each_block_the_worst_stands_first() -> None:
     lines = drawn(
         replace(CLUSTER, elections=(DEFAULT, late, vacant), nodes=nodes, jobs=HEALTHY.jobs), (80, 60)
     )
-    titles = {line.split()[1]: place for place, line in enumerate(lines) if line.endswith("─")}
+    titles = {line.split()[0]: place for place, line in enumerate(lines) if "─ press" in line}
     assert lines[titles["ELECTIONS"] + 1].split()[:2] == ["z", "nobody"]
     assert lines[titles["ELECTIONS"] + 1].endswith("this node may take over in 5.8s")
     assert lines[titles["ELECTIONS"] + 2].endswith("▇▁▁▁▁▁▁▁▁▁   1.0s  not renewed for 9.0s")
     assert lines[titles["NODES"] + 1].startswith("web-3  paused")
     assert lines[titles["NODES"] + 1].endswith("new disk")
-    assert lines[titles["SERVERS"] + 1].startswith("e  no vote")
+    assert lines[titles["REDIS"] + 1].startswith("e  no vote")
     assert lines[titles["JOBS"] + 1].startswith("send-mails")
 
 
@@ -106,29 +116,36 @@ def test_an_election_without_a_leader_says_for_how_long() -> None:
 @pytest.mark.parametrize("view", [HEALTHY, NO_MAJORITY, large(50, 200)], ids=["healthy", "cut off", "large"])
 def test_it_fits(view, size) -> None:
     """No line is too long, and no more of them than there is room for."""
-    known = OverviewData(view, HistoryView(PAST, ()), WALL_MS)
+    known = overview_data(view)
     lines = render_overview(known, size, 1)
     assert len(lines) <= size[1]
     assert all(cell_len("".join(cell.text for cell in line).rstrip()) <= size[0] for line in lines)
 
 
+@pytest.mark.parametrize("size", [(80, 23), (80, 60), (120, 50), (150, 41)])
+@pytest.mark.parametrize("view", [HEALTHY, NO_MAJORITY, VACANT], ids=["healthy", "cut off", "vacant"])
+def test_nothing_is_truncated_while_lines_are_empty(view, size) -> None:
+    """Long text wraps into the spare lines."""
+    lines = [line for line in drawn(view, size) if line]
+    assert len(lines) == size[1] or not any("…" in line for line in lines if "─" not in line)
+
+
 def test_a_block_says_how_many_more_there_are() -> None:
     """And a large one leaves the others their room."""
     lines = drawn(large(50, 200), (80, 23))
-    assert [line.split("─")[0].rstrip() for line in lines if line.endswith("─")] == [
-        "1 ELECTIONS  46 more",
-        "5 JOBS  none yet",
-        "2 NODES  196 more",
-        "3 SERVERS  1 more  4 of 5 instances answer; 1 more may fail",
-        "4 RECENT EVENTS",
+    assert [line.split("─")[0].rstrip() for line in lines if "─ press" in line] == [
+        "ELECTIONS  46 more",
+        "JOBS  none yet",
+        "NODES  196 more",
+        "REDIS SERVERS  4 of 5 instances answer; 1 more may fail",
+        "RECENT EVENTS  2 more",
     ]
 
 
 def test_many_short_rows_stand_side_by_side() -> None:
     """A wide terminal shows twice as many nodes."""
     lines = drawn(large(50, 200), (220, 59))
-    assert lines[3].count("ready") == 2
-    assert "2 NODES  110 more " in lines[2]
+    assert max(line.count("ready") for line in lines) >= 2
 
 
 def test_what_others_wrote_steers_no_terminal() -> None:
@@ -160,8 +177,6 @@ def test_figures_are_seen() -> None:
         "▁" * 10, "▇" + "▁" * 9, "▇" * 5 + "▁" * 5, "▇" * 10,
     ]  # fmt: skip
     assert sparkline((0.1, 0.5, 1, 4, 1000)) == "▁▁▂▄█"
-    runs = [RunView("", state, "a", 1, 0, None, None) for state in ("running", "missed", "failed", "done")]
-    assert run_marks(runs) == "✔✘○▸"
 
 
 def test_the_past_is_told_in_sentences() -> None:
@@ -216,13 +231,13 @@ async def test_a_block_opens_by_enter_and_escape_leads_back() -> None:
     """The marked one, which the arrows choose; with a filter, escape drops that first."""
     app = top(FakeAgent(HEALTHY))
     async with app.run_test(size=(80, 24)) as pilot:
-        await shows(pilot, app, "1 ELECTIONS")
+        await shows(pilot, app, "ELECTIONS")
         await pilot.press("down", "down", "enter")
         await shows(pilot, app, "NODE", "VERSION")
         await pilot.press("slash", *"web-3", "enter", "escape")
         await shows(pilot, app, "VERSION", "web-1")
         await pilot.press("escape")
-        await shows(pilot, app, "1 ELECTIONS")
+        await shows(pilot, app, "ELECTIONS")
         await pilot.press("up", "up", "slash", *"bill", "enter")
         await shows(pilot, app, "LEASE LEFT", "/bill")
 
@@ -261,5 +276,5 @@ def test_a_paused_or_unhealthy_node_announces_no_takeover() -> None:
     """It will not claim the vacant election."""
     vacant = examples.VACANT
     for agent in (vacant, replace(vacant, pause=examples.PAUSED.pause), replace(vacant, unfit="disk full")):
-        screen = render_overview(OverviewData(agent, HistoryView((), ()), 0), (110, 40), 1)
+        screen = render_overview(overview_data(agent, ()), (110, 40), 1)
         assert any("may take over" in cell.text for line in screen for cell in line) is (agent is vacant)

@@ -5,9 +5,15 @@ from dataclasses import replace
 from hashlib import sha256
 from html.parser import HTMLParser
 
-from leader.protocol.snapshot import HistoryView, IncidentView, JobView, PauseView, RunView
+import pytest
+
+from leader.protocol.job_status import JobDisable, JobStatus
+from leader.protocol.problems import Problem
+from leader.protocol.snapshot import HistoryView, IncidentView, PauseView
+from leader.tui.health import evaluate_health
 from leader.tui.page import POLICY, write_page
 from tests.unit.tui.examples import DEFAULT, HEALTHY, PAST, instance, node
+from tests.unit.tui.job_examples import FAILED, JOBS, LINE, PROBLEMS
 
 HOSTILE = """</td></table><script src="//x.example">&lt;'"""
 AT = "2026-11-25T08:00:00Z"
@@ -35,10 +41,12 @@ class Read(HTMLParser):
             self.tables.append([])
         elif tag == "tr":
             self.tables[-1].append([])
+        elif tag in {"th", "td"}:
+            self.tables[-1][-1].append("")
 
     def handle_data(self, data: str) -> None:
-        if self._stack[-1] in {"th", "td"}:
-            self.tables[-1][-1].append(data)
+        if self._stack[-1] in {"th", "td", "span"}:
+            self.tables[-1][-1][-1] += data
         elif self._stack[-1] == "style":
             self.style = data
         else:
@@ -47,7 +55,10 @@ class Read(HTMLParser):
 
 def test_hostile_names_and_reasons_stay_text() -> None:
     """In each table, above them, and in the title."""
-    run = RunView(AT, HOSTILE, HOSTILE, 1, 5, 5, 1)
+    run, line = replace(FAILED, state=HOSTILE, node=HOSTILE), replace(LINE, file=HOSTILE, schedule=HOSTILE)
+    disable = JobDisable(0, None, HOSTILE, HOSTILE, HOSTILE)
+    job = JobStatus(HOSTILE, HOSTILE, (line,), disabled=disable, last_result=run, recent=(HOSTILE,))
+    jobs, problems = replace(JOBS, jobs=(job,)), replace(PROBLEMS, problems=(Problem("drift", HOSTILE),))
     view = replace(
         HEALTHY,
         cluster=HOSTILE,
@@ -56,15 +67,18 @@ def test_hostile_names_and_reasons_stay_text() -> None:
         elections=(replace(DEFAULT, election=HOSTILE, leader=HOSTILE, reason=HOSTILE),),
         instances=(replace(instance("a"), name=HOSTILE, server=HOSTILE, problem=HOSTILE),),
         nodes=(replace(node("a", ""), name=HOSTILE, version=HOSTILE, reason=HOSTILE),),
-        jobs=(JobView(HOSTILE, "default", 0, 0, (run,)),),
     )
     past = replace(PAST[0], election=HOSTILE, node=HOSTILE, reason=HOSTILE)
-    read = Read(write_page(view, HistoryView((past,), (IncidentView(HOSTILE, AT, 5, 5, HOSTILE),)), AT))
+    read = Read(
+        write_page(view, HistoryView((past,), (IncidentView(HOSTILE, AT, 5, 5, HOSTILE),)), jobs, problems)
+    )
     assert read.elements == {
         "html",
         "meta",
         "title",
         "style",
+        "header",
+        "span",
         "h1",
         "h2",
         "p",
@@ -75,24 +89,41 @@ def test_hostile_names_and_reasons_stay_text() -> None:
         "td",
     }
     assert read.addresses == []
-    assert [sum(cell == HOSTILE for cell in table[1]) for table in read.tables] == [3, 3, 3, 3, 3, 2]
+    assert [sum(cell == HOSTILE for cell in table[1]) for table in read.tables] == [4, 3, 3, 3, 3, 2]
     assert {len(row) == len(table[0]) for table in read.tables for row in table} == {True}
-    assert sum(HOSTILE in text for text in read.texts) == 4
+    assert sum(HOSTILE in text for text in read.texts) == 7
 
 
 def test_it_has_what_the_commands_show_in_tables_with_headings() -> None:
     """Results in words; what is not there has no table."""
-    read = Read(write_page(HEALTHY, HistoryView(PAST, ()), AT))
-    elections, jobs, servers, nodes, history = read.tables
-    assert jobs[0] == ["Job", "State", "Node", "Ago", "Took", "Code", "Missed", "Interrupted"]
-    assert jobs[2] == ["send-mails", "failed", "web-1", "1m1s", "900ms", "75", "1", "-"]
+    read = Read(write_page(HEALTHY, HistoryView(PAST, ()), JOBS, PROBLEMS))
+    jobs, elections, servers, nodes, history = read.tables
+    assert jobs[1][:7] == [
+        "send-mails",
+        "✔○✘",
+        "failed (75)",
+        "1m1s ago on web-1",
+        "900ms",
+        "in 1h",
+        "0 2 * * *",
+    ]
+    assert jobs[2][5] == "disabled"
     assert [row[0] for row in elections] == ["Election", "default", "billing-export", "reports"]
     assert (len(servers), len(nodes), len(history)) == (6, 4, 5)
-    assert f"as of {AT}" in read.texts
+    assert "as of 2026-11-25T07:52:10Z on web-2" in read.texts
+
+
+@pytest.mark.parametrize("problems", [(), PROBLEMS.problems, (Problem("no-leader", "vacant", "critical"),)])
+def test_the_page_opens_with_the_verdict_of_health(problems) -> None:
+    """The title has it too, for a browser's tab."""
+    report = replace(PROBLEMS, problems=problems)
+    title, heading, first, *_ = Read(write_page(HEALTHY, HistoryView((), ()), JOBS, report)).texts
+    assert evaluate_health(HEALTHY, report)[1].startswith(f"LEADER {title.split()[0]} - {first}")
+    assert heading.startswith(title.split()[0])
 
 
 def test_the_policy_allows_this_style_and_nothing_else() -> None:
     """By its hash."""
-    style = Read(write_page(HEALTHY, HistoryView((), ()), AT)).style
+    style = Read(write_page(HEALTHY, HistoryView((), ()), JOBS, PROBLEMS)).style
     digest = b64encode(sha256(style.encode()).digest()).decode()
     assert POLICY.startswith(f"default-src 'none'; style-src 'sha256-{digest}'; ")

@@ -126,8 +126,8 @@ def test_piped_tables_health_and_the_status_page_do_not_load_rich() -> None:
     program = (
         "import sys, leader.cli.status, leader.tui.health, leader.tui.page, leader.tui.election\n"
         "from leader.cli.output import show\n"
-        "from leader.tui.status import job_table\n"
-        "show(job_table([])); print(*sys.modules)"
+        "from leader.tui.jobs import piped_job_table\n"
+        "show(piped_job_table([])); print(*sys.modules)"
     )
     result = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True)
     assert result.stdout.startswith("JOB")

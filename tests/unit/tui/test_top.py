@@ -13,6 +13,7 @@ from leader.tui.top.app import OFFLINE_MESSAGE
 from tests.support.polling import eventually
 from tests.unit.tui.examples import CLUSTER, DEFAULT, HEALTHY, NO_MAJORITY, PAST
 from tests.unit.tui.fakes import LARGE, LEADING, FakeAgent, screen, shows, top
+from tests.unit.tui.job_examples import JOBS
 
 SNAPSHOTS = Path(__file__).with_name("screens")
 GAINED = {"event": "gained", "election": "default", "node": "web-2", "at": "2026-01-02T03:04:05Z", "term": 7}
@@ -23,6 +24,7 @@ async def test_the_screen_is_as_recorded(size: tuple[int, int]) -> None:
     """LEADER_TEST_REWRITE=1 records it again."""
     agent = FakeAgent(replace(LEADING, jobs=HEALTHY.jobs))
     agent.past = HistoryView(PAST, ())
+    agent.job_report = JOBS
     app, told = top(agent), []
     async with app.run_test(size=size) as pilot:
         await eventually(lambda: app.state.history == agent.past)
@@ -145,9 +147,28 @@ async def test_a_node_that_is_cut_off_says_that_the_leader_is_unknown() -> None:
     async with app.run_test(size=(160, 24)) as pilot:
         await shows(pilot, app, "default  unknown")
         await pilot.press("1")
-        await shows(pilot, app, "who leads default is unknown: this node sees no majority")
+        await shows(pilot, app, "CRITICAL  no majority", "LEADER")
         assert "default   unknown" in screen(app)
         assert "nobody" not in screen(app)
+
+
+async def test_denied_output_is_requested_once_and_the_runs_still_show() -> None:
+    """The agent logs each denial. A job that disappears leaves the dialog usable."""
+    agent = FakeAgent(HEALTHY)
+    agent.job_report, agent.sentence = JOBS, "permission denied"
+    app = top(agent)
+    async with app.run_test(size=(80, 24)) as pilot:
+        await shows(pilot, app, "archive")
+        await pilot.press("5", "enter")
+        await shows(pilot, app, "STARTED", "permission denied")
+        job = JOBS.jobs[-1]
+        agent.job_report = replace(JOBS, jobs=(replace(job, runs=(replace(job.runs[0], node="web-7"),)),))
+        await shows(pilot, app, "web-7")
+        agent.job_report = replace(JOBS, jobs=())
+        await shows(pilot, app, "no longer exists")
+        await pilot.press("x")
+        await shows(pilot, app, "choose a job")
+    assert agent.calls == ["logs send-mails default"]
 
 
 async def test_a_refusal_is_shown_in_the_agents_words() -> None:

@@ -1,0 +1,124 @@
+"""`leader jobs`, `status`, `top` and the page, against a real agent with a crontab."""
+
+import json
+import os
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from leader.api.transport import send_request
+from leader.clock import MINUTE_NS, now_ns
+from tests.e2e.released import install_release
+from tests.e2e.terminal import on_terminal
+from tests.e2e.test_top import top_of
+from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
+from tests.support.example_jobs import install_crontab, record_runs
+from tests.support.job_api import run_job, status_of
+from tests.support.polling import until
+
+pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="cron only loads system crontabs that root owns")
+
+
+@pytest.fixture
+def node() -> Iterator[Node]:
+    """A single node that has not started yet."""
+    with (
+        quorum_of(1) as quorum,
+        short_directory() as directory,
+        Cluster(directory, Settings(quorum.urls, "10s"), "") as cluster,
+    ):
+        yield cluster.add("web-1")
+
+
+@pytest.fixture
+def leader(node: Node) -> Node:
+    """That node, leading, with the example jobs."""
+    node.config.write_text(node.config.read_text() + "[jobs]\nkeep_output = true\n")
+    install_crontab(node)
+    node.start()
+    until(node.leads, "the agent leads")
+    record_runs(node)
+    return node
+
+
+def terminal_output(node: Node, *arguments: str) -> str:
+    """Run a command on a terminal of 80 columns, and check that its output fits."""
+    environment = node.places() | node.environment | {"TERM": "dumb", "COLUMNS": "80"}
+    with on_terminal(node.command(*arguments), environment) as terminal:
+        assert terminal.ends() == 0, terminal.output
+    assert max(map(len, terminal.output.splitlines())) <= 80
+    return terminal.output
+
+
+def test_commands_and_the_page_show_the_same_jobs(leader: Node) -> None:
+    """Only `leader jobs` on a terminal shows commands, which can contain secrets."""
+    piped, listing = leader.run("jobs").output, terminal_output(leader, "jobs")
+    status = terminal_output(leader, "status")
+    page = send_request(str(leader.socket), "/", now_ns() + MINUTE_NS)[1].decode()
+    for text in (piped, listing, status, page):
+        assert (
+            text.index("db-backup") < text.index("invoices") < text.index("disabled") < text.index("archive")
+        )
+        assert "cron.d/jobs:4" in text
+        assert ("hunter2" in text) is (text is listing)
+        assert "pg_dump: connection" not in text
+    assert "job db-backup failed on web-1 with exit code 3" in page.partition("</header>")[0]
+    assert "skipped" in terminal_output(leader, "jobs", "sync")
+    unknown = leader.run("jobs", "backup")
+    assert unknown.code == 1
+    assert "did you mean db-backup?" in unknown.complaint
+
+
+@pytest.mark.needs("tmux")
+def test_top_opens_disables_and_clears_a_job(leader: Node) -> None:
+    """The keys work in the dialog and in the pane, where the cursor follows the job to its new row."""
+    with top_of(leader, leader.directory, **leader.environment) as screen:
+        screen.tmux("resize-window", "-x", "80", "-y", "24")
+        screen.shows("db-backup", "next in", "disabled")
+        screen.press("5")
+        screen.shows("RESULT")
+        screen.press("Enter")
+        screen.shows("hunter2", "STARTED", r"dumping [red]orders\x1b[2J", "connection refused")
+        for key, prompt, result in (("x", "Disable", "disabled by root"), ("c", "Clear", "is cleared")):
+            screen.press(key)
+            screen.shows(prompt, "y: confirm")
+            screen.press("y")
+            screen.shows(result)
+        screen.press("q")
+        screen.shows("RESULT")
+        screen.press("x")
+        screen.shows("Enable db-backup?")
+        screen.press("y")
+        screen.shows("db-backup is enabled")
+    job = status_of(leader, "db-backup")
+    assert (job["failure"], job["disabled"]) == (None, None)
+
+
+@pytest.mark.slow
+@pytest.mark.needs("git", "tmux")
+@pytest.mark.timeout(300)
+def test_displays_work_against_a_released_agent(node: Node, tmp_path: Path) -> None:
+    """That is the state between installing an upgrade and reloading."""
+    current, node.program = node.program, install_release(tmp_path, "c08ba84").command
+    node.start()
+    until(node.leads, "the agent leads")
+    run_job(node, "archive")
+    run_job(node, "backup", 3)
+    released_header = node.run("jobs").output.splitlines()[0].split()
+    node.program = current
+    header, first, _ = map(str.split, node.run("jobs").output.splitlines())
+    assert header[:8] == released_header
+    assert first[:3] == ["backup", "failed", "web-1"]
+    assert json.loads(node.run("jobs", "backup", "--json").output)["runs"][0]["code"] == 3
+    assert "failed" in terminal_output(node, "jobs", "backup")
+    assert "failed (3)" in terminal_output(node, "status")
+    assert node.run("jobs", "other").code == 1
+    with top_of(node, node.directory) as screen:
+        screen.shows("WARNING", "failed (3)")
+        screen.press("5", "Enter")
+        screen.shows("STARTED")
+        screen.press("x")
+        screen.shows("y: confirm")
+        screen.press("y")
+        screen.shows("older version")

@@ -1,0 +1,34 @@
+"""Example jobs: never run, disabled, guarded by is-leader, and failing."""
+
+from dataclasses import replace
+
+from leader.protocol.job_status import JobDisable, JobLineStatus, JobRunStatus, JobStatus, JobStatusReport
+from leader.protocol.problems import Problem, ProblemReport
+
+WALL_MS = 1_795_593_130_000
+"""2026-11-25, 07:52:10."""
+NEXT_MS = WALL_MS + 3_600_000
+LINE = JobLineStatus("/etc/cron.d/jobs", 2, "root", "once", "0 2 * * *", "UTC", True, NEXT_MS, ("web-2",))
+FAILED = JobRunStatus("run", "failed", "web-1", 7, WALL_MS - 61_000, 900, 75, False)
+SCHEDULED = JobStatus("archive", lines=(LINE,), next_run_ms=NEXT_MS)
+JOBS = JobStatusReport(
+    "web-2",
+    WALL_MS,
+    (
+        SCHEDULED,
+        replace(
+            SCHEDULED,
+            job="invoices",
+            disabled=JobDisable(WALL_MS, NEXT_MS, "audit", "root", "web-1"),
+            last_result=replace(FAILED, state="done", code=0),
+            recent=("disabled", "done"),
+        ),
+        replace(SCHEDULED, job="python3-5ge4jrtqge", lines=(replace(LINE, guard="is-leader"),)),
+        replace(
+            SCHEDULED, job="send-mails", failure=FAILED, runs=(FAILED,), recent=("failed", "missed", "done")
+        ),
+    ),
+)
+PROBLEMS = ProblemReport(
+    "web-2", WALL_MS, (Problem("failed", "send-mails failed on web-1", election="default", job="send-mails"),)
+)

@@ -1,0 +1,117 @@
+"""The job tables and details, and the commands read from local crontabs."""
+
+import os
+from dataclasses import replace
+
+import pytest
+
+from leader.cli.crontab_commands import read_commands
+from leader.protocol.job_status import JobStatus
+from leader.protocol.problems import Problem
+from leader.tui.job_list import JobSummary, summarize_jobs
+from leader.tui.jobs import cluster_warnings, job_details, job_notes, job_table, piped_job_table, run_table
+from leader.tui.terminal import MAX_LAYOUT_ROWS
+from tests.unit.tui.job_examples import FAILED, JOBS, LINE, PROBLEMS, WALL_MS
+from tests.unit.tui.rendering import render
+
+SUMMARIES = summarize_jobs(JOBS, PROBLEMS.problems)
+RUNNING = replace(FAILED, state="running", code=None, duration_ms=None, started_ms=WALL_MS + 5)
+
+
+def test_piped_tables_append_to_the_released_columns() -> None:
+    """Only the last column contains spaces, also for jobs without runs."""
+    lines = [" ".join(line.split()) for line in render(piped_job_table(SUMMARIES), width=None).splitlines()]
+    source = "default /etc/cron.d/jobs:2 0 2 * * *"
+    assert lines == [
+        "JOB STATE NODE AGO TOOK CODE MISSED INTERRUPTED PROBLEM NEXT ELECTION LINE SCHEDULE",
+        f"send-mails failed web-1 1m1s 900ms 75 1 - failed 1h {source}",
+        f"invoices done web-1 1m1s 900ms 0 - - - disabled {source}",
+        f"archive - - - - - - - - 1h {source}",
+        f"python3-5ge4jrtqge unknown - - - - - - - 1h {source}",
+    ]
+    assert render(run_table(), width=None).startswith("TICK  STATE  NODE  AGO  TOOK  CODE  TERM  ")
+
+
+def test_80_columns_show_result_next_run_schedule_and_line() -> None:
+    """Names stay whole, because the job commands need them."""
+    text = render(job_table(SUMMARIES, {}), *job_notes(SUMMARIES), width=80)
+    for expected in ("python3-5ge4jrtqge", "failed (75)", "never run", "in 1h", "0 2 * * *", "cron.d/jobs:2"):
+        assert expected in text
+    assert "invoices is disabled by root on web-1 for another 1h: audit" in text
+    assert "is-leader lines are unknown" in text
+    assert max(map(len, text.splitlines())) <= 80
+
+
+@pytest.mark.parametrize(
+    ("fields", "kind", "result", "last_state"),
+    [
+        (
+            {"failure": FAILED, "running": (RUNNING,), "recent": ("running",)},
+            "failed",
+            "failed (75)",
+            "running",
+        ),
+        ({"running": (RUNNING,), "recent": ("skipped",) * 10}, "stuck", "stuck", "running"),
+        ({"last_result": FAILED, "cleared_ms": WALL_MS, "recent": ("failed",)}, "", "cleared", "failed"),
+        ({"cleared_ms": WALL_MS, "recent": ("missed",)}, "", "cleared", "missed"),
+        ({"failure": FAILED, "cleared_ms": 1, "recent": ("failed",)}, "", "failed (75)", "failed"),
+    ],
+)
+def test_the_result_follows_the_problem(fields, kind, result, last_state) -> None:
+    """Scripts still get the state of the last run, and a clock that is ahead gives no negative age."""
+    job = JobSummary(JobStatus("job", **fields), Problem(kind, "") if kind else None, WALL_MS)
+    assert (job.result().text, job.last_run.state) == (result, last_state)
+    assert not job.age(job.last_run).startswith("-")
+
+
+def test_warnings_cover_drift_stale_data_and_outdated_nodes() -> None:
+    """A single Redis server that is down affects no job."""
+    report = replace(JOBS, synced=False, outdated_nodes=("web-9",))
+    problems = Problem("drift", "the crontabs differ"), Problem("server-down", "down"), *PROBLEMS.problems
+    drift, stale, outdated = (line.text for line in cluster_warnings(report, problems))
+    assert drift == "the crontabs differ"
+    assert "out of date" in stale
+    assert "web-9 still runs disabled jobs" in outdated
+
+
+def test_escape_sequences_in_crontabs_stay_text() -> None:
+    """Any user can write a crontab."""
+    text = "\x1b[2J"
+    line = replace(LINE, file=text, user=text, schedule=text, time_zone=text, may_claim=False)
+    job = JobSummary(JobStatus(text, text, (line,)), None, WALL_MS)
+    parts = job_table([job], {line: text}), piped_job_table([job]), *job_details(job, {line: text})
+    assert "\x1b" not in render(*parts, width=None)
+
+
+@pytest.mark.parametrize("width", [50, 80, 200])
+def test_long_tables_look_like_short_ones(width: int) -> None:
+    """They bypass rich's layout."""
+    jobs = [*SUMMARIES, JobSummary(JobStatus("日本語" * 12), None, WALL_MS)]
+    short, long = (render(job_table(jobs * n, {LINE: "[b]x"}), width=width) for n in (1, MAX_LAYOUT_ROWS))
+    assert long.startswith(short)
+
+
+@pytest.mark.parametrize(
+    ("changes", "text", "expected"),
+    [
+        ({}, "\n 0\t2 * * *  root\tbackup  'a b'\n", "backup  'a b'"),
+        ({"file": "/var/spool/cron/root", "schedule": "@daily"}, "#\f\n-@daily root x", "root x"),
+        ({}, "\nPASSWORD=secret\n", None),
+        ({}, "", None),
+        ({"nodes": ("web-9",)}, "\n0 2 * * * root other\n", None),
+        ({}, None, None),
+    ],
+    ids=["system", "user", "edited", "shortened", "other node", "FIFO"],
+)
+def test_commands_come_from_the_local_crontab(tmp_path, monkeypatch, changes, text, expected) -> None:
+    """A missing file or a line that no longer matches shows nothing."""
+    monkeypatch.setenv("LEADER_CRON_ROOT", str(tmp_path))
+    line = replace(LINE, **changes)
+    report, file = replace(JOBS, jobs=(JobStatus("job", lines=(line,)),)), tmp_path / line.file[1:]
+    assert read_commands(report) == {}
+    file.parent.mkdir(parents=True)
+    if text is None:
+        os.mkfifo(file)
+    else:
+        file.write_text(text)
+    assert read_commands(report).get(line) == expected
