@@ -46,10 +46,11 @@ server.serve_forever()
 
 
 def pasted(node: Machine, block: str, token: str) -> str:
-    """Type the block on a terminal, paste the token, and return the output."""
+    """Type the block on a terminal, paste the token at the prompt, and return the output."""
     node.write("/root/typed", typed(block))
     node.write("/root/pasted", f"{token}\n", 0o600)
-    return node.do("(sleep 3; cat /root/pasted) | script -qec 'sh /root/typed' /dev/null; rm /root/pasted")
+    paste = "until grep -qs 'Join token' /root/screen; do sleep 0.1; done; cat /root/pasted"
+    return node.do(f"({paste}) | script -qefc 'sh /root/typed' /root/screen")
 
 
 def run_minutes(nodes: list[Machine]) -> list[str]:

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from leader.manual.pages import CHAPTERS
+from leader.server.alert_routes import TEST_PATH
 
 API = Path(__file__).parents[3] / "leader" / "server"
 NAMES = {"action": "ACTION", "election": "NAME", "node": "NODE", "job": "JOB"}
@@ -33,4 +34,4 @@ def test_every_path_is_documented_and_no_other() -> None:
     text = " ".join((CHAPTERS / "agent.md").read_text().split())
     documented = set(re.findall(r"(?<=[ ,])/[\w./-]*", text))
     served = {path for file in API.glob("*routes.py") for path in routes(file)}
-    assert {path.rstrip(".") for path in documented} == served
+    assert {path.rstrip(".") for path in documented} == served | {TEST_PATH}
