@@ -25,7 +25,9 @@ CRONTAB = """\
 * * * * * root leader once job -- record once
 * * * * * root leader is-leader && record is-leader
 * * * * * root {redis_cli} -s {socket} SET cron:job 1 NX PX 30000 | grep -q OK && record set-nx
+0 0 29 2 * root leader once backup -- sleep 45
 """
+"""It lists the drain's long job, because a leader that ran unlisted jobs stays when its cron fails."""
 SKEWS_S = list(permutations((-1, 0, 1)))
 STARTING = threading.Semaphore(3)
 """Limits the load, most of which is the start of the agents."""
