@@ -9,7 +9,7 @@ from leader.protocol.cluster_state import ClusterState
 from leader.protocol.inventory import CrontabIssue, NodeInventory
 from leader.protocol.job_history import HistoryRun, JobHistory
 from leader.protocol.job_problems import WARNING_WINDOW_MS, job_problems
-from leader.protocol.problems import CRITICAL, Problem, ProblemKind, ProblemReport, list_names
+from leader.protocol.problems import CRITICAL, FAILURE_KINDS, Problem, ProblemKind, ProblemReport, list_names
 from leader.protocol.snapshot import AgentView, IncidentView, JobView
 
 MAX_SUBJECT_CHARS = 200
@@ -44,7 +44,12 @@ def report_from_status(
 def _leadership(state: ClusterState) -> Iterator[Problem]:
     view = state.view
     if view.tolerates < 0:
-        yield Problem(ProblemKind.NO_MAJORITY, view.verdict, CRITICAL, node=view.node, command=STATUS)
+        # The jobs' own alerts have no sender until the majority is back.
+        jobs = [problem.job for problem in job_problems(state) if problem.kind in FAILURE_KINDS]
+        detail = f"missed or failing: {list_names(jobs)}" if jobs else ""
+        yield Problem(
+            ProblemKind.NO_MAJORITY, view.verdict, CRITICAL, node=view.node, detail=detail, command=STATUS
+        )
     for entry in view.elections:
         if not entry.leader:
             name, unknown = entry.election, entry.unknown

@@ -176,9 +176,11 @@ def test_three_nodes_report_an_outage_but_not_soon_after_boot() -> None:
     cluster.has_majority = False
     cluster.boot("abcdefg")
     assert sent(cluster, 4) == []
+    cluster.record("timer", "missed", cluster.now_ms, "a")
     assert sent(cluster, 10) == ["no-majority"] * 3
+    assert "timer" in cluster.messages[0][1].alert.problem.detail
     cluster.has_majority = True
-    assert sent(cluster, 10) == ["recovered"] * 3
+    assert sent(cluster, 10) == ["missed", *["recovered"] * 3]
 
 
 @pytest.mark.parametrize(
