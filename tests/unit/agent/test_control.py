@@ -2,12 +2,15 @@
 
 import asyncio
 from collections.abc import Mapping
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from leader import clock
 from leader.agent.control import ControlledComponents, OperatorCommandHandler
+from leader.agent.cron_follower import CronFollower, CronFollowerContext
+from leader.agent.cron_memory_file import CronMemoryFile
 from leader.agent.due_windows import DueWindowMonitor
 from leader.agent.election_driver import ElectionDriver
 from leader.agent.eligibility import ElectionEligibility
@@ -71,7 +74,12 @@ class ControlHarness:
             HeartbeatSchedule(0, 1),
         )
         (directory / "leader.toml").write_text(Settings(["redis://127.0.0.1:1"]).text("a"))
-        config = load(str(directory / "leader.toml"), {})
+        config = replace(load(str(directory / "leader.toml"), {}), elections={})
+        heartbeats = HeartbeatSchedule(0, 1)
+        inventory = LocalInventory(config, directory / "s", heartbeats)
+        context = CronFollowerContext(
+            config, driver, inventory, jobs, NodeRegistry(), self.changes, heartbeats
+        )
         self.handler = OperatorCommandHandler(
             ControlledComponents(
                 "a",
@@ -83,8 +91,9 @@ class ControlHarness:
                 self.forget,
                 2_000_000_000,
                 self.announce,
+                CronFollower(context, CronMemoryFile(directory, "boot")),
                 ShutdownSignal(),
-                DueWindowMonitor(driver, LocalInventory(config, directory / "s", HeartbeatSchedule(0, 1))),
+                DueWindowMonitor(driver, inventory),
                 JointQuorum(()),
             ),
             store or PauseStore(directory),
