@@ -39,7 +39,7 @@ def run_line(local: LocalJobLine) -> int:
     It gets a session of its own and only pipes, so another user's code cannot reach the caller's terminal.
 
     Raises:
-        Refused: the line's user does not exist, or its shell cannot be started.
+        Refused: the line's user does not exist, its shell cannot be started, or its output was lost.
     """
     try:
         account = pwd.getpwnam(local.guard.user)
@@ -71,6 +71,8 @@ def run_line(local: LocalJobLine) -> int:
     except (OSError, ValueError) as error:
         raise Refused(f"the shell of {local.guard.location} cannot be started: {error}") from None
     relay.wait_drained()
+    if relay.write_errno:
+        raise Refused(f"the line ran, but its output cannot be written: {os.strerror(relay.write_errno)}")
     return process.returncode if process.returncode >= 0 else SIGNALLED - process.returncode
 
 

@@ -88,7 +88,7 @@ def complete(request: pytest.FixtureRequest, directory: Path, environment: dict[
     ("line", "offers"),
     [
         ("leader st", {"status", "step-down"}),
-        ("leader config ", {"check", "show", "init"}),
+        ("leader config ", {"check", "show", "init", "test-alert"}),
         ("leader config init --f", {"--force"}),
         ("leader once report --ov", {"--overlap"}),
         ("leader once report --overlap ", {"allow", "skip"}),
@@ -130,6 +130,7 @@ def test_an_agent_that_is_away_leaves_names_out_and_says_nothing(
         ("leader config ini", "leader config init"),
         ("leader once x --overlap sk", "leader once x --overlap skip"),
         ("leader status rep", "leader status reports"),
+        ("leader job logs ni", "leader job logs nightly"),
         ("leader step-down --to w", "leader step-down --to web-1"),
         ("leader agent --config pyproject.t", "leader agent --config pyproject.toml"),
         ("leader run -- mkdi", "leader run -- mkdir"),

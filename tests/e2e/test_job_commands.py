@@ -35,7 +35,7 @@ GREETING=hello
 @yearly {user} leader once twice -- echo first
 @monthly {user} leader once twice -- echo second
 @yearly {user} leader once left -- true && leader once right -- true
-@yearly {user} leader once slow --overlap skip -c 'echo started; exec sleep 60'
+@yearly {user} leader once slow --overlap skip --stop-on-loss -c 'echo started; exec sleep 60'
 @yearly {user} false && leader once never -- true
 @yearly {user} leader is-leader && true
 @yearly {user} leader once percent -- date +%F
@@ -89,6 +89,7 @@ def test_a_failure_is_read_and_cleared_on_a_follower(agents: Cluster, leader: No
     assert f"backup failed on {leader} with exit code 3" in logs.complaint
     check(json.loads(follower.run("job", "logs", "backup", "--json").output), "job-status", "output")
     assert "is cleared" in follower.run("job", "clear", "backup").output
+    assert "did you mean backup" in follower.run("job", "logs", "bakcup").complaint
     referral = follower.run("job", "run", "report").complaint
     assert f"{leader} leads default, so run this there: leader job run report" in referral
 
@@ -143,10 +144,10 @@ def test_once_explains_a_skip_only_on_a_terminal(leader: Node) -> None:
     assert "it is disabled" in on_terminal(leader, "once", "repeat", "--gap", "0s", "--", "false")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("arguments", "code", "message"),
     [
-        (("run", "reprot"), 2, "did you mean report"),
         (("disable", "rep ort"), 2, "did you mean report"),
         (("run", ""), 2, "there is no job"),
         (("clear", "report", "--election", "other"), 2, "it is in default"),

@@ -54,7 +54,7 @@ def test_each_receiver_is_notified_of_a_failed_job(chat: Receiver, mailbox: Mail
     summary, slack, teams = sorted(chat.heard)  # the commands run concurrently
     assert summary.startswith("report failed on a with exit code 1 at 20")
     text = json.loads(slack)["text"]
-    assert text.endswith(": leader jobs report")
+    assert text == summary
     (card,) = json.loads(teams)["attachments"]
     assert card["contentType"] == "application/vnd.microsoft.card.adaptive"
     assert [block["text"] for block in card["content"]["body"]] == [summary, text]
