@@ -7,13 +7,11 @@ Source: Monitoring Plugins Development Guidelines, "Plugin Output" and "Performa
 """
 
 from collections.abc import Iterable
-from typing import NamedTuple
 
-from leader.clock import wall_ms
 from leader.protocol.problems import ProblemReport
-from leader.protocol.snapshot import AgentView, ElectionView, IncidentView, JobView
+from leader.protocol.snapshot import AgentView
 from leader.sanitize import printable
-from leader.tui.verdict import NagiosState, describe_problem, severity_of, verdict
+from leader.tui.verdict import NagiosState, verdict
 
 
 def evaluate_health(view: AgentView, report: ProblemReport) -> tuple[NagiosState, str]:
@@ -46,20 +44,3 @@ def _performance_data(agent: AgentView) -> list[str]:
     if trips:
         values.append(f"round_trip={max(trips) / 1000:.6f}s;;;0")
     return values
-
-
-class HealthInputs(NamedTuple):
-    """The documents from which `leader top` derives problems."""
-
-    agent: AgentView
-    elections: tuple[ElectionView, ...]
-    jobs: tuple[JobView, ...]
-    incidents: tuple[IncidentView, ...]
-
-
-def find_problems(inputs: HealthInputs) -> list[tuple[NagiosState, str]]:
-    """Return the severity and message of every problem, critical ones first."""
-    from leader.protocol.problem_rules import report_from_status  # noqa: PLC0415 - slow to import
-
-    report = report_from_status(inputs.agent, inputs.jobs, inputs.incidents, wall_ms())
-    return [(severity_of(problem), describe_problem(problem, report.now_ms)) for problem in report.problems]
