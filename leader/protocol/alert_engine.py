@@ -277,9 +277,11 @@ def _find_resolution(state: ClusterState, problem: Problem) -> Resolution | None
         return Resolution.CLEARED if job.cleared_ms >= problem.at_ms else Resolution.RECOVERED
     if problem.node and problem.node not in state.alive:
         return None if problem.node in state.inventories else Resolution.REMOVED
-    needs_leader = problem.kind in (ProblemKind.NO_LEADER, ProblemKind.LEADER_NOT_READY)
-    if needs_leader and not state.leader_of(problem.election):
-        return (
-            None if any(problem.election in node.roles for node in state.view.nodes) else Resolution.REMOVED
-        )
-    return Resolution.RECOVERED
+    if problem.kind not in (ProblemKind.NO_LEADER, ProblemKind.LEADER_NOT_READY):
+        return Resolution.RECOVERED
+    if not any(problem.election in node.roles for node in state.view.nodes):
+        return Resolution.REMOVED
+    able = set(state.alive)
+    if problem.kind == ProblemKind.LEADER_NOT_READY:  # a new term hides the problem for a grace period
+        able -= {fault.node for fault in state.cron_faults if fault.election == problem.election}
+    return Resolution.RECOVERED if state.leader_of(problem.election) in able else None

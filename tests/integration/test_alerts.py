@@ -15,7 +15,8 @@ from leader.clock import MINUTE_NS, now_ns
 from tests.e2e.released import install_release
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.cron_cluster import CronCluster, cron_cluster, needs_cron_cluster
-from tests.support.job_api import claim, operate, request, run_job, status_of
+from tests.support.inventories import inventory_of
+from tests.support.job_api import claim, operate, request, run_job
 from tests.support.polling import always, until
 from tests.support.receivers import Receiver, receiver, start_with_short_minutes
 from tests.support.schemas import check
@@ -201,7 +202,7 @@ def test_commands_work_against_a_released_agent(cluster: Cluster, tmp_path: Path
     assert node.run("health").code == 0
     run_job(node, "pay", 3)
     assert "WARNING - job pay failed on a" in node.run("health").output
-    assert "older version" in node.run("config", "test-alert").errors
+    assert "older version" in node.run("config", "test-alert").complaint
 
 
 @pytest.mark.slow
@@ -210,7 +211,7 @@ def test_problems_of_cron_and_crontabs(crons: CronCluster, pager: Receiver) -> N
     """A manual call on a follower is none."""
     crons.skip_to_minute(50)
     (follower,) = crons.others(start(crons))
-    until(lambda: status_of(follower, "rare"), "the crontab is scanned")
+    assert inventory_of(follower)["lines"][0]["predictable"]
     assert "leader_job_next_run_timestamp_seconds{" in metrics(follower)
     assert follower.run("once", "rare", "--wait", "0s", "--", "true").code == 75
     follower.stop_cron()

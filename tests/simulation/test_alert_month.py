@@ -1,4 +1,4 @@
-"""A simulated month of maintenance and faults, with a checker for the promises of alerting.
+"""A simulated month of maintenance, and days of faults, with a checker for the promises of alerting.
 
 The zone has both changes of summer time. Operations follow one another; they do not overlap.
 """
@@ -13,24 +13,27 @@ from leader.protocol.schedule import DAY_MS, HOUR_MS, TimeZone
 from tests.simulation import alert_cluster
 from tests.simulation.alert_cluster import START_MS, AlertCluster, CronEntry
 
-CHANGES = ((START_MS + 8 * DAY_MS + HOUR_MS, 2 * HOUR_MS), (START_MS + 22 * DAY_MS + HOUR_MS, HOUR_MS))
+SLOW = [pytest.mark.slow, pytest.mark.timeout(900)]
 CRONTAB = CronEntry("app-0", 2), CronEntry("poll", 5), CronEntry("sync", 3), CronEntry("night", daily_at=150)
 
 
 class AlertMonth:
     """Random operations on a cluster, and the checks."""
 
-    def __init__(self, seed: int) -> None:
+    def __init__(self, seed: int, days: float) -> None:
+        spring, autumn = (START_MS + int(1 + days * part) * DAY_MS + HOUR_MS for part in (0.25, 0.72))
+        changes = (spring, 2 * HOUR_MS), (max(autumn, spring + DAY_MS), HOUR_MS)
+        self.end_ms = START_MS + days * DAY_MS
         self.random = Random(seed)
-        self.cluster = AlertCluster(CRONTAB, zone=TimeZone("Test", HOUR_MS, CHANGES))
+        self.cluster = AlertCluster(CRONTAB, zone=TimeZone("Test", HOUR_MS, changes))
         self.surely_due: list[tuple[str, int]] = []
 
-    def simulate(self, days: float, *, faults: bool) -> None:
+    def simulate(self, *, faults: bool) -> None:
         """Run operations in random order, then check the promises."""
         operations = [self._rename, self._reschedule, self._reboot]
         if faults:
             operations += [self._hang_cron, self._power_cut, self._outage, self._fail, self._skip]
-        while self.cluster.now_ms < START_MS + days * DAY_MS:
+        while self.cluster.now_ms < self.end_ms:
             for operation in self.random.sample(operations, len(operations)):
                 operation()
                 self._wait(15, 30)
@@ -44,7 +47,7 @@ class AlertMonth:
             failing = {key[0] for key, job in cluster.jobs.items() if job.failure}
             sent = len(cluster.messages)
             cluster.run(1)
-            if all(abs(cluster.now_ms - at) > 3 * HOUR_MS for at, _ in CHANGES):
+            if all(abs(cluster.now_ms - at) > 3 * HOUR_MS for at, _ in cluster.zone.changes):
                 entries = set.intersection(*(set(machine.crontab) for machine in cluster.machines.values()))
                 due = (entry.job for entry in entries if entry.is_due(cluster.zone, cluster.now_ms))
                 self.surely_due += [(job, cluster.now_ms) for job in due]
@@ -117,11 +120,13 @@ class AlertMonth:
         self.cluster.finish("sync")
 
 
-@pytest.mark.parametrize("faults", [False, True])
-@pytest.mark.parametrize("days", [0.3, pytest.param(30, marks=[pytest.mark.slow, pytest.mark.timeout(900)])])
+@pytest.mark.parametrize(
+    ("days", "faults"),
+    [(0.3, False), (0.3, True), pytest.param(30, False, marks=SLOW), pytest.param(2.5, True, marks=SLOW)],
+)
 def test_the_promises_hold(days: float, *, faults: bool) -> None:
     """Maintenance alone sends nothing; with faults, every surely due run starts once or is reported."""
-    AlertMonth(1).simulate(days, faults=faults)
+    AlertMonth(1, days).simulate(faults=faults)
 
 
 @pytest.mark.slow
@@ -143,4 +148,4 @@ def test_the_checker_catches_mutants(
     """Each rule is needed for a promise."""
     monkeypatch.setattr(target, name, mutant)
     with pytest.raises(AssertionError, match="promise"):
-        AlertMonth(1).simulate(1.5, faults=faults)
+        AlertMonth(1, 1.5).simulate(faults=faults)

@@ -206,6 +206,13 @@ def test_followers_send_if_the_leader_has_no_receiver(
     assert sent(cluster, 5) == ["recovered"] * len(kinds)
 
 
+def test_a_new_term_does_not_resolve_a_leader_that_is_still_not_ready(cluster: AlertCluster) -> None:
+    """During its grace period it reports no blocker."""
+    for blocker, expected in ((HandoverBlocker.NO_SUCCESSOR, ["leader-not-ready"]), (None, [])):
+        cluster.overrides["cron_faults"] = [CronFault("default", "a", CronState.SILENT, blocker)]
+        assert sent(cluster, 4) == expected
+
+
 def test_an_older_leader_sends_its_own_failures(cluster: AlertCluster) -> None:
     """Its successor repeats those that remain."""
     cluster.notifiers, cluster.overrides["outdated_nodes"], cluster.results["sync"] = "bc", {"a"}, "failed"
