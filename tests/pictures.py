@@ -33,7 +33,7 @@ from tests.support.polling import eventually, until
 
 PICTURES = PROJECT / "leader" / "manual" / "pictures"
 WIDTH = 100
-TOP_SIZE = (110, 27)
+TOP_SIZE = (120, 28)
 ELECTIONS = ("default", "mail")
 JOBS = ("invoices", "report", "db-backup")
 START_CRON = """\

@@ -41,7 +41,8 @@ def agent_with_jobs(count: int) -> Iterator[Node]:
         until(node.leads, "the agent leads")
         assert len(inventory_of(node)["lines"]) == count
         for number in [*range(count)] * 3:
-            assert run_job(node, f"job-{number}", code=int(number % 10 == 0)) == "yours"
+            decision = run_job(node, f"job-{number}", code=int(number % 10 == 0))
+            assert decision == "yours", decision
         yield node
 
 

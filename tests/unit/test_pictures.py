@@ -10,7 +10,7 @@ PICTURES = sorted((Path(__file__).parents[2] / "leader" / "manual" / "pictures")
 SAYS = {
     "demo.svg": "each ran once, on node-",
     "how-it-works.svg": "watch whether the",
-    "status.svg": "3 of 3 instances answer; 1 more may fail",
+    "status.svg": "3 of 3 Redis servers respond; 1 more may fail",
     "top.svg": "next in",
 }
 """What each shows, among other things."""

@@ -138,7 +138,7 @@ def _blocks(data: OverviewData) -> list[OverviewBlock]:
         agent.instances,
         rows.is_server_healthy,
         rows.server_row,
-        agent.verdict,
+        agent.verdict if agent.tolerates >= 0 else "no majority",
     )
     timeline = _block(
         4,

@@ -155,10 +155,10 @@ def _job_row(job: JobSummary) -> PaneRow:
         (job.recent(), status.recent.count("done") - len(status.recent)),
         (result, result.text),
         _duration(max(0, job.now_ms - run.started_ms) if run else None),
-        _text(run.node if run and run.state != "missed" else ""),
-        _duration(run.duration_ms if run else None),
         (job.next_run(), status.next_run_ms if status.next_run_ms and not status.disabled else float("inf")),
         _text(job.schedule),
+        _text(run.node if run and run.state != "missed" else ""),
+        _duration(run.duration_ms if run else None),
         _text(job.short_location),
     )
 
@@ -188,7 +188,7 @@ PANES = (
     ),
     PaneDefinition(
         "jobs",
-        ("JOB", "RECENT", "RESULT", "AGO", "NODE", "TOOK", "NEXT", "SCHEDULE", "LINE"),
+        ("JOB", "RECENT", "RESULT", "AGO", "NEXT", "SCHEDULE", "NODE", "TOOK", "LINE"),
         lambda data: [_job_row(job) for job in data.jobs],
     ),
 )

@@ -127,17 +127,17 @@ def test_it_fits(view, size) -> None:
 def test_nothing_is_truncated_while_lines_are_empty(view, size) -> None:
     """Long text wraps into the spare lines."""
     lines = [line for line in drawn(view, size) if line]
-    assert len(lines) == size[1] or not any("…" in line for line in lines if "─" not in line)
+    assert len(lines) == size[1] or not any("…" in line for line in lines)
 
 
 def test_a_block_says_how_many_more_there_are() -> None:
     """And a large one leaves the others their room."""
     lines = drawn(large(50, 200), (80, 23))
     assert [line.split("─")[0].rstrip() for line in lines if "─ press" in line] == [
-        "ELECTIONS  46 more",
+        "ELECTIONS  45 more",
         "JOBS  none yet",
-        "NODES  196 more",
-        "REDIS SERVERS  4 of 5 instances answer; 1 more may fail",
+        "NODES  195 more",
+        "REDIS SERVERS  1 more  4 of 5 instances answer; 1 more may fail",
         "RECENT EVENTS  2 more",
     ]
 
