@@ -38,7 +38,8 @@ class JobRunLedger:
     def count(self, runs: Iterable[RunRecord], now: Instant) -> None:
         """Count each new outcome once, skipping runs from before this agent started."""
         for run in runs:
-            counts = self.counts.setdefault(run.job, Counter(dict.fromkeys(COUNTED_STATES, 0)))
+            if run.job not in self.counts:
+                self.counts[run.job] = Counter(dict.fromkeys(COUNTED_STATES, 0))
             if len(self.counts) > MAX_JOBS:
                 del self.counts[next(iter(self.counts))]
             counted_rank = self._counted_ranks.pop(run.nonce, None)
@@ -48,7 +49,7 @@ class JobRunLedger:
             if len(self._counted_ranks) > MAX_COUNTED_RUNS:
                 del self._counted_ranks[next(iter(self._counted_ranks))]
             if run.state in COUNTED_STATES and is_new and is_recent:
-                counts[run.state] += 1
+                self.counts[run.job][run.state] += 1
 
     def jobs(self) -> list[JobKey]:
         """Return all known jobs, sorted by name."""

@@ -4,9 +4,8 @@ Errors are collected rather than raised, so that users see all at once. Environm
 file and are validated the same way. Secrets are never quoted.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
-from difflib import get_close_matches
 from typing import TypeVar
 
 from leader.config.address import hide_password
@@ -67,10 +66,16 @@ class RedactedValue:
 REDACTED = RedactedValue()
 
 
+def _closest_match(word: str, candidates: Iterable[str]) -> str:
+    from difflib import get_close_matches  # noqa: PLC0415 - only errors need it, and an agent stays small
+
+    return next(iter(get_close_matches(word, candidates, n=1)), "")
+
+
 def redact(key: str, value: object) -> object:
     """Redact possible passwords from a misplaced value, for use in an error message."""
     name = key.lower()
-    if any(word in name for word in _SECRETS) or get_close_matches(name, _SECRETS, n=1):
+    if any(word in name for word in _SECRETS) or _closest_match(name, _SECRETS):
         return REDACTED
     if isinstance(value, str):
         return hide_password(value) if set(value) & set("@:") else value
@@ -149,8 +154,8 @@ class ConfigTable:
         for section in SECTIONS:
             if section.name and any(key == known.name for known in section.keys):
                 return f"it belongs under [{section.name}]"
-        near = get_close_matches(key, self._known, n=1)
-        return f'did you mean "{near[0]}"?' if near else f"valid keys are {', '.join(sorted(self._known))}"
+        near = _closest_match(key, self._known)
+        return f'did you mean "{near}"?' if near else f"valid keys are {', '.join(sorted(self._known))}"
 
     def _parse(self, key: str, variable: str, value: object, rule: Callable[[object], T], default: T) -> T:
         diagnostics = self._diagnostics

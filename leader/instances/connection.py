@@ -16,6 +16,7 @@ import socket
 from collections.abc import Iterator, Sequence
 from typing import Any, NoReturn
 
+import hiredis
 import redis
 from redis.asyncio.connection import Connection, DefaultParser
 from redis.asyncio.retry import Retry
@@ -165,6 +166,11 @@ class RedisConnection(Connection):
         replies = [await self.read_reply() for _ in commands]
         self._stream.prefix = b""
         return replies
+
+    def pack_command(self, *args: Any) -> list[bytes]:  # noqa: ANN401  strings, bytes and numbers
+        """Encode a command without redis-py's costly checks of each argument. Its name must be one word."""
+        encoded: Any = [arg.encode(errors="replace") if isinstance(arg, str) else arg for arg in args]
+        return [hiredis.pack_command(tuple(encoded))]
 
     async def read_reply(self) -> Any:  # noqa: ANN401  any Redis value
         """Return the next reply, which may be a `ResponseError`. Cancellation closes the connection."""

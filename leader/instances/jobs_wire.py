@@ -4,6 +4,7 @@ As in `wire.py`, replies are untrusted.
 """
 
 from collections.abc import Sequence
+from functools import lru_cache
 
 from leader.instances.wire import (
     RedisClientIdentity,
@@ -104,16 +105,25 @@ def decode_run(values: object) -> RunRecord:
     fields = require_strings(values)
     if len(fields) != len(_NO_RUN) + 1:
         raise ValueError(f"a run of {len(fields)} fields")
-    job, nonce, state, node, election, term, tick_ms, age_ms, duration_ms, code = fields
+    *start, age_ms, duration_ms, code = fields
     return RunRecord(
-        job=require_name(job),
-        nonce=require_name(nonce),
-        state=RunState(state),
-        node=require_name(node),
-        election=require_name(election),
-        term=parse_unsigned(term),
-        tick_ms=parse_timestamp_ms(tick_ms),
+        *_decode_start(tuple(start)),
         age_ms=parse_signed(age_ms),
         duration_ms=parse_unsigned(duration_ms),
         code=parse_unsigned(code, _MAX_EXIT_CODE),
+    )
+
+
+@lru_cache(maxsize=128)
+def _decode_start(fields: tuple[str, ...]) -> tuple[str, str, RunState, str, str, int, int]:
+    """Decode the fields before the age, which every server repeats in every reply about a job."""
+    job, nonce, state, node, election, term, tick_ms = fields
+    return (
+        require_name(job),
+        require_name(nonce),
+        RunState(state),
+        require_name(node),
+        require_name(election),
+        parse_unsigned(term),
+        parse_timestamp_ms(tick_ms),
     )
