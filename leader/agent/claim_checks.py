@@ -4,25 +4,43 @@ The job may be disabled or running manually, or the servers may have evicted or 
 ever prevent a start, so the safety argument of the claim does not depend on them.
 """
 
+from dataclasses import replace
+
 from leader.agent.job_history import JobHistoryStore
-from leader.protocol.runs import RunCache, RunState
+from leader.protocol.events import Instant
+from leader.protocol.runs import RunCache, RunRecord, RunState
 from leader.protocol.tick_claim import ClaimContext, ClaimDecision, TickClaimer
 
 
-def check_claim(tick: TickClaimer, context: ClaimContext, store: JobHistoryStore, cache: RunCache) -> None:
-    """Reject an undecided claim if the shared records forbid the run, unless it may have won already."""
-    request, history = tick.request, store.get(tick.request.job_key)
-    if tick.decision is not None or tick.is_in_flight or history.find(request.nonce):
-        return
+def check_claim(
+    tick: TickClaimer, context: ClaimContext, store: JobHistoryStore, cache: RunCache, now: Instant
+) -> ClaimContext:
+    """Reject an undecided claim if the shared records forbid the run, unless it may have won already.
+
+    Return the context for the claim's next step. While an overlapping run may be stale, it has no holder,
+    so the claim waits as it would on a follower.
+    """
+    request = tick.request
+    if tick.decision is not None or tick.is_in_flight or store.get(request.job_key).find(request.nonce):
+        return context
     if store.disable_of(request.job_key, request.tick_ms):
         tick.reject(ClaimDecision.DISABLED)
-    elif (start := history.last_start) and abs(request.tick_ms - start.tick_ms) < request.gap_ms:
+        return context
+    if start := store.start_within_gap(request, tick.called_at):
         run = start.to_record(request.job_key)
-        is_dead = run.state is RunState.RUNNING and run.node not in context.alive
-        may_rerun = request.reruns_interrupted and (is_dead or run.state is RunState.INTERRUPTED)
-        if cache.find(run) is None and not may_rerun:  # the claim itself evaluates cached runs
-            tick.reject(ClaimDecision.TAKEN, run)
-    elif not request.overlaps and tick.has_read_majority():
+        if not (request.reruns_interrupted and _is_interrupted(run, context)):
+            if cache.find(run) is None:  # the claim itself evaluates cached runs
+                tick.reject(ClaimDecision.TAKEN, run)
+            return context
+    if not request.overlaps and tick.has_read_majority():
         running = store.overlapping_run(request, context.recently_seen)
-        if running is not None:
+        if running is not None and running != start:
+            if store.may_be_stale(running, now) and now < tick.deadline:
+                return replace(context, holder=None)
             tick.reject(ClaimDecision.OVERLAPS, running.to_record(request.job_key))
+    return context
+
+
+def _is_interrupted(run: RunRecord, context: ClaimContext) -> bool:
+    is_dead = run.state is RunState.RUNNING and run.node not in context.alive
+    return is_dead or run.state is RunState.INTERRUPTED

@@ -26,6 +26,8 @@ OWN_WRITE_DELAY_S = 0.2
 """The delay for this node's runs. A short job's start and end then take one write."""
 OTHER_WRITE_DELAY_NS = 2 * clock.SECOND_NS
 FIRST_SYNC_TIMEOUT_S = 0.5
+RESTORE_PERIOD_NS = 20 * clock.SECOND_NS
+"""The time after startup within which a run that a reboot has ended is marked as interrupted."""
 MAX_UNWRITTEN_JOBS = 4 * MAX_JOBS
 
 
@@ -35,8 +37,6 @@ class JobHistoryStore:
     def __init__(self, records: SharedRecordStore | None = None) -> None:
         """Open the tables. Without `records`, they exist only in memory."""
         self.is_in_crontab: Callable[[JobKey], bool] = lambda _key: False
-        self.listeners: list[Callable[[JobKey], None]] = []
-        """Callbacks for each change of a job's history."""
         schema = replace(HISTORY_SCHEMA, is_pinned=self.is_protected)
         self.disables = records.table(DISABLE_SCHEMA) if records else RecordTable(DISABLE_SCHEMA)
         self._table = records.table(schema) if records else RecordTable(schema)
@@ -44,8 +44,16 @@ class JobHistoryStore:
         self._records = records
         self._unwritten: dict[str, tuple[JobHistory, Instant]] = {}
         """Histories that are ahead of the table, and when to write them."""
+        self._unmerged: dict[JobKey, list[HistoryRun]] = {}
+        """This node's reports. They are merged by the next read or write, so that no response waits."""
         self._follower_skips: deque[tuple[Instant, JobKey, HistoryRun]] = deque(maxlen=MAX_UNWRITTEN_JOBS)
         self._running = {history.key for history in self._table.values() if history.running}
+        self._opened_at = clock.now_ns()
+        self._restored_nonces = {run.nonce for _, run in self.running()}
+        self._last_starts: dict[str, tuple[str, Instant]] = {}
+        """By record key, the nonce of a job's last start and when this agent first saw it."""
+        for history in self._table.values():
+            self._track_last_start(history)
         self._timer = CoalescingTimer(self.write_due)
 
     # Queries.
@@ -67,6 +75,8 @@ class JobHistoryStore:
 
     def get(self, key: JobKey) -> JobHistory:
         """Return a job's history, which is empty if the job is unknown."""
+        if reports := self._unmerged.pop(key, None):
+            self._stage(self.get(key).with_runs(reports), 0)
         name = record_key(key)
         if name in self._unwritten:
             return self._unwritten[name][0]
@@ -74,11 +84,13 @@ class JobHistoryStore:
 
     def jobs(self) -> set[JobKey]:
         """Return the jobs that have a history."""
+        self._merge_reports()
         unwritten = {history.key for history, _ in self._unwritten.values()}
         return unwritten | {history.key for history in self._table.values()}
 
     def running(self) -> list[tuple[JobKey, HistoryRun]]:
         """Return the runs on all nodes that have not ended."""
+        self._merge_reports()
         self._running = {key for key in self._running if self.get(key).running}
         return [(key, run) for key in self._running for run in self.get(key).running]
 
@@ -95,6 +107,21 @@ class JobHistoryStore:
         if start is not None and start.gap_ms > max(DEFAULT_GAP_MS, now_ms - start.tick_ms):
             return True
         return history.failure is not None and not history.is_expired(now_ms)
+
+    def start_within_gap(self, request: ClaimRequest, called_at: Instant) -> HistoryRun | None:
+        """Return the job's last start if it belongs to the same tick as this call.
+
+        As in a claim, no run was called after this agent first saw it, even if a clock was set back since.
+        """
+        start = self.get(request.job_key).last_start
+        if start is None or abs(request.tick_ms - start.tick_ms) >= request.gap_ms:
+            return None
+        _, seen_at = self._last_starts.get(record_key(request.job_key), ("", called_at))
+        return start if called_at - seen_at < request.gap_ms * clock.MILLISECOND_NS else None
+
+    def may_be_stale(self, run: HistoryRun, now: Instant) -> bool:
+        """Return whether a running run was just loaded from disk, so that a reboot may have ended it."""
+        return run.nonce in self._restored_nonces and now - self._opened_at < RESTORE_PERIOD_NS
 
     def overlapping_run(self, request: ClaimRequest, nodes: Collection[str]) -> HistoryRun | None:
         """Return another run of the job that is still running on one of these nodes.
@@ -119,7 +146,8 @@ class JobHistoryStore:
     def record(self, run: RunRecord, gap_ms: int | None = None) -> None:
         """Add or update a run on this node's authority. `gap_ms` is given with its first report."""
         entry = HistoryRun.from_record(run) if gap_ms is None else self._new_run(run, gap_ms)
-        self.update(self.get((run.job, run.election)).with_runs((entry,)))
+        self._unmerged.setdefault((run.job, run.election), []).append(entry)
+        self._timer.schedule(OWN_WRITE_DELAY_S)
 
     def record_missed(self, key: JobKey, due_ms: int, node: str) -> None:
         """Record a due run that no node called. It is dropped if the history shows a call after all."""
@@ -142,6 +170,7 @@ class JobHistoryStore:
 
     def write_due(self, *, everything: bool = False) -> None:
         """Write this node's changes, and those that other nodes should have written by now."""
+        self._merge_reports()
         now = clock.now_ns()
         while self._follower_skips and self._follower_skips[0][0] <= now:
             _, key, skip = self._follower_skips.popleft()
@@ -152,6 +181,8 @@ class JobHistoryStore:
             if everything or due_at <= now:
                 self._unwritten.pop(name, None)
                 self._table.put(name, history)
+                if name not in self._table:  # it is full of protected jobs
+                    self._last_starts.pop(name, None)
 
     def write_now(self) -> asyncio.Event:
         """Write this node's changes; return an event that is set once a majority has stored them."""
@@ -162,6 +193,15 @@ class JobHistoryStore:
         """Rewrite a job's history if it has gained or lost its protection from eviction."""
         name = record_key(key)
         self._table.put(name, self.get(key))
+
+    def _merge_reports(self) -> None:
+        for key in tuple(self._unmerged):
+            self.get(key)
+
+    def _track_last_start(self, history: JobHistory) -> None:
+        name, start = record_key(history.key), history.last_start
+        if start is not None and self._last_starts.get(name, ("", 0))[0] != start.nonce:
+            self._last_starts[name] = start.nonce, clock.now_ns()
 
     def _new_run(self, run: RunRecord, gap_ms: int) -> HistoryRun:
         key = run.job, run.election
@@ -175,19 +215,19 @@ class JobHistoryStore:
         if is_changed or name in self._unwritten:
             self._unwritten[name] = history, min(due_at, self._unwritten.get(name, (history, due_at))[1])
         if is_changed:
-            self._notify(history.key)
+            self._update_indexes(history.key)
 
     def _on_record(self, name: str) -> None:
         stored = self._table.get(name)
         if stored is None:
+            self._last_starts.pop(name, None)
             return
         if name in self._unwritten:
             history, due_at = self._unwritten.pop(name)
             if (merged := stored.merge(history)) != stored:
                 self._unwritten[name] = merged, due_at
-        self._notify(stored.key)
+        self._update_indexes(stored.key)
 
-    def _notify(self, key: JobKey) -> None:
+    def _update_indexes(self, key: JobKey) -> None:
         self._running.add(key)
-        for listener in self.listeners:
-            listener(key)
+        self._track_last_start(self.get(key))

@@ -170,7 +170,7 @@ class JobCoordinator:
 
     def _notify_claims(self, runs: tuple[RunRecord, ...], now: Instant) -> None:
         self.ledger.count(runs, now)
-        self.history.observe(runs)
+        self.history.observe(run for run in runs if not self._is_recorded_locally(run))
         jobs = {(run.job, run.election) for run in runs}
         for tick, event in self._claims.items():
             if tick.request.job_key in jobs:
@@ -178,6 +178,13 @@ class JobCoordinator:
                     if (run.job, run.election) == tick.request.job_key:
                         tick.on_published(run, now)
                 event.set()
+
+    def _is_recorded_locally(self, run: RunRecord) -> bool:
+        """Return whether this agent has added a run to the history, or will when its claim is decided."""
+        known, claim = self._run_cache.find(run), self._active_claims.get((run.job, run.election))
+        if claim is not None and claim.request.nonce == run.nonce:
+            return claim.is_in_flight
+        return known is not None and known.is_own
 
     def wake_claims(self) -> None:
         """Wake all waiting claims so that they check whether they can proceed."""
@@ -211,10 +218,8 @@ class JobCoordinator:
 
     def _advance(self, tick: TickClaimer, unregister: Unregister | None) -> Unregister | None:
         """Send the claim's due requests, and block handovers while it may still win."""
-        context = self._claim_context(tick)
-        check_claim(tick, context, self.history, self._run_cache)
-        requests = tick.step(context, clock.now_ns())
-        for request in requests:
+        context, now = self._claim_context(tick), clock.now_ns()
+        for request in tick.step(check_claim(tick, context, self.history, self._run_cache, now), now):
             task = asyncio.create_task(self._send(tick, request))
             self._tasks.add(task)
             task.add_done_callback(self._tasks.discard)
@@ -333,9 +338,10 @@ class JobCoordinator:
         The client uses a separate connection for this, so the run's result may have arrived already.
         """
         now = clock.now_ns()
-        known = self.history.get((run.job, run.election)).find(run.nonce)
-        if known is not None and known.state in END_STATES:
-            return lambda: None
+        if run.nonce not in self._local_runs:
+            known = self.history.get((run.job, run.election)).find(run.nonce)
+            if known is not None and known.state in END_STATES:
+                return lambda: None
         local = self._local_runs.setdefault(run.nonce, LocalJobRun(run, now - run.age_ms * NS_PER_MS, 0, now))
         local.connected += 1
         self._report(ReportRun(replace(local.run, state=RunState.RUNNING)), local.since)

@@ -36,6 +36,8 @@ from tests.integration.instances_on_servers import (
     servers,
 )
 from tests.support.agents import CLUSTER, Cluster, Node, Settings, short_directory
+from tests.support.inventories import CrontabTree
+from tests.support.job_api import operate, run_job, status_of
 from tests.support.polling import eventually, until
 from tests.support.servers import servers_here
 
@@ -92,6 +94,33 @@ def test_agents_and_commands_need_no_right_beyond_the_line(capsys: pytest.Captur
             assert set(denied(quorum)) <= {"pubsub", "pubsub|channels"}, (
                 "a node alone looks for others, if it may"
             )
+
+
+def test_records_and_inventories_need_no_further_right() -> None:
+    """Each kind of server stores them and deletes an invalid record, and a new node reads them."""
+    with one_of_each() as quorums, short_directory() as directory:
+        for quorum in quorums:
+            allow(quorum, *RULES)
+            admin(quorum, "HSET", f"leader:{CLUSTER}:record-stamps", "history/invalid", "x")
+
+        def all_store(key: str, text: str) -> bool:
+            return all(text in str(admin(q, "HGETALL", f"leader:{CLUSTER}:{key}")) for q in quorums)
+
+        urls = [quorum.urls[0].replace("://", f"://agent:{PASSWORD}@") for quorum in quorums]
+        with Cluster(directory, Settings(urls, more="[jobs]\nkeep_output = true"), "") as cluster:
+            node, tree = cluster.add("a"), CrontabTree(directory / "root")
+            tree.write(f"LEADER_SOCKET={node.socket}\n@yearly root leader once backup -- true\n")
+            node.environment["LEADER_CRON_ROOT"] = str(tree.root)
+            node.start()
+            assert run_job(cluster.wait_for_leader(), "backup", 3, b"disk full", gap_ms=45_000) == "yours"
+            until(lambda: all_store("records", "failed") and all_store("inventories", "backup"), "all store")
+            reader = cluster.add("b")
+            reader.start()
+            until(lambda: all(map(status_of(reader, "backup").get, ("lines", "has_output"))), "both are read")
+            assert operate(reader, "backup", "logs")["text"] == "disk full"
+        for quorum in quorums:
+            assert not admin(quorum, "HEXISTS", f"leader:{CLUSTER}:record-stamps", "history/invalid")
+            assert set(denied(quorum)) <= {"pubsub", "pubsub|channels"}
 
 
 @contextlib.contextmanager
