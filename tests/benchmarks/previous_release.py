@@ -1,0 +1,135 @@
+"""Speed of `leader is-leader`, `leader-once` and a reload, relative to the latest release.
+
+    python -m tests.benchmarks.previous_release [--quick]
+
+Both versions are installed from wheels. Each has two agents on three servers of its own, and they take turns.
+Goal: neither command is slower, within 10 % for noise. Needs the git history.
+"""
+
+import argparse
+import os
+import resource
+import shutil
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Sequence
+from contextlib import ExitStack
+from functools import partial
+from statistics import median
+from typing import NamedTuple
+
+from leader.clock import SECOND_NS, now_ns
+from leader.protocol.runs import MAX_STORED_RUNS
+from tests.benchmarks.meter import cpu_ns
+from tests.benchmarks.rows import OWN, Figure, exit_code, tell
+from tests.e2e.installed import PROJECT, install
+from tests.e2e.released import RELEASES, Release, install_release
+from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
+from tests.support.job_api import run_job
+
+MAX_RATIO = 1.1
+PAUSE_S = 0.1
+"""Two pauses let an agent finish its background work before its next job, as it does under cron."""
+
+
+class Sample(NamedTuple):
+    """Elapsed time and CPU time. Only the latter is comparable on a busy machine."""
+
+    wall_s: float
+    cpu_s: float
+
+    def since(self, start: "Sample") -> "Sample":
+        """Return the difference from an earlier reading."""
+        return Sample(self.wall_s - start.wall_s, self.cpu_s - start.cpu_s)
+
+
+def main() -> int:
+    """Run the benchmark; return 3 if a command has become slower."""
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
+    parser.add_argument("--quick", action="store_true")
+    rounds = 15 if parser.parse_args().quick else 45
+    with ExitStack() as stack:
+        directory = stack.enter_context(short_directory())
+        old, new = install_release(directory, RELEASES[-1]), Release(PROJECT, install(directory / "new"))
+        shutil.copy(old.library / "dependencies.pth", new.library)
+        clusters = [create_cluster(stack, release) for release in (new, old)]
+        leaders = [cluster.settle() for cluster in clusters]
+        followers = [cluster.others(node)[0] for cluster, node in zip(clusters, leaders, strict=True)]
+        compare("`is-leader` on the leader", partial(measure_is_leader, 0), leaders, 3 * rounds)
+        compare("`is-leader` on a follower", partial(measure_is_leader, 1), followers, rounds)
+        compare("`leader-once`, first run of a job", measure_first_run, leaders, rounds)
+        for node in leaders * MAX_STORED_RUNS:
+            run_job(node, "repeated")
+        compare("`leader once`, job with a full history", measure_repeated_run, leaders, rounds)
+        compare("reload", measure_reload, followers, rounds // 15, max_ratio=None)
+    return exit_code()
+
+
+def create_cluster(stack: ExitStack, release: Release) -> Cluster:
+    """Start servers, and two agents of one version."""
+    quorum = stack.enter_context(quorum_of(3))
+    cluster = Cluster(stack.enter_context(short_directory()), Settings(quorum.urls, "4s"), "ab", quorum)
+    for node in cluster.nodes.values():
+        node.program = release.command
+    return stack.enter_context(cluster)
+
+
+def compare(
+    case: str,
+    measure: Callable[[Node], Sample],
+    nodes: Sequence[Node],
+    rounds: int,
+    max_ratio: float | None = MAX_RATIO,
+) -> None:
+    """Measure this version's node and the release's in turns, and report the medians."""
+    orders = [(-1) ** number for number in range(rounds)]  # neither version always goes first
+    pairs = [[measure(node) for node in nodes[::order]][::order] for order in orders]
+    figures = (
+        Figure("time", median(new.wall_s for new, _ in pairs) * 1000, "ms"),
+        Figure("time ratio", median(new.wall_s / old.wall_s for new, old in pairs), "times", most=max_ratio),
+        Figure("CPU ratio", median(new.cpu_s / old.cpu_s for new, old in pairs), "times"),
+    )
+    tell(f"{case}, against the release", OWN, figures, f"medians of {rounds} rounds; release {RELEASES[-1]}")
+
+
+def read_clocks(node: Node) -> Sample:
+    """Return the time, and the CPU time used so far by the node's agent and all finished commands."""
+    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return Sample(time.perf_counter(), usage.ru_utime + usage.ru_stime + cpu_ns(node.pid) / SECOND_NS)
+
+
+def measure_command(node: Node, command: Sequence[str], expected_code: int) -> Sample:
+    """Measure a command from its start to its exit."""
+    environment, start = {"PATH": os.defpath, **node.places()}, read_clocks(node)
+    result = subprocess.run(command, env=environment, input=b"", capture_output=True, check=False)
+    assert result.returncode == expected_code, result
+    return read_clocks(node).since(start)
+
+
+def measure_is_leader(expected_code: int, node: Node) -> Sample:
+    """Measure `leader is-leader`."""
+    return measure_command(node, node.command("is-leader"), expected_code)
+
+
+def measure_first_run(node: Node) -> Sample:
+    """Measure a new crontab line, whose exit code proves that it ran."""
+    time.sleep(PAUSE_S)
+    return measure_command(node, [f"{node.program[0]}-once", "-c", f"exit 7 # {now_ns()}"], 7)
+
+
+def measure_repeated_run(node: Node) -> Sample:
+    """Measure a job's next run. This needs `leader once`, because `leader-once` has a fixed gap."""
+    time.sleep(PAUSE_S)
+    return measure_command(node, node.command("once", "repeated", "--gap", "1ms", "-c", "exit 7"), 7)
+
+
+def measure_reload(node: Node) -> Sample:
+    """Measure a reload, which includes a complete start."""
+    start = read_clocks(node)
+    node.reload()
+    return read_clocks(node).since(start)
+
+
+if __name__ == "__main__":
+    sys.exit(main())
