@@ -15,6 +15,7 @@ from leader.agent.job_history import JobHistoryStore
 from leader.agent.job_history_maintenance import JobHistoryMaintainer, RunLiveness
 from leader.agent.record_store import SharedRecordStore
 from leader.agent.run_ledger import JobRunLedger
+from leader.agent.run_refresh import RunRefreshSchedule
 from leader.agent.run_reports import JobRequestWorker, JobWorkerReply, RunReportSender
 from leader.agent.scheduling import HeartbeatSchedule, wait_for_event
 from leader.agent.shutdown import JobGuardRegistry
@@ -47,9 +48,6 @@ from leader.protocol.tick_claim import (
 
 RECONNECT_TIMEOUT_NS = 5_000_000_000
 """How long a run's `once` client may take to reconnect before the run counts as interrupted."""
-
-REFRESH_INTERVAL_NS = 60_000_000_000
-"""How often all runs are fetched, in addition to Pub/Sub updates."""
 
 FETCH_TIMEOUT_S = 3.0
 """The timeout for fetching runs. It is independent of the lease because users wait for it."""
@@ -361,20 +359,16 @@ class JobCoordinator:
         return self._report(ReportRun(run), local.since if local else clock.now_ns() - run.age_ms * NS_PER_MS)
 
     async def _maintain(self) -> None:
-        """Refresh all runs periodically and mark those without a client as interrupted.
-
-        Data loss also triggers a refresh: the recreated lease record lasts a whole lease, so it cannot be
-        missed. A server that does not reply is retried.
-        """
-        refreshed_at: Instant = 0
-        handled: frozenset[tuple[str, RecordVersion]] = frozenset()
+        """Refresh all runs periodically and mark those without a client as interrupted."""
+        schedule = RunRefreshSchedule(self._quorum.voters)
         while True:
             now, recreated = clock.now_ns(), self._cluster.recreated_records()
-            if now - refreshed_at > REFRESH_INTERVAL_NS or recreated - handled:
+            due = schedule.poll(now, self._cluster.responding(), recreated)
+            if due.records:
                 self.history.request_sync()
-                responding = await self.refresh()
-                refreshed_at = now if self._quorum.voters.spare_votes(responding) >= 0 else 0
-                handled = frozenset(item for item in recreated if item in handled or item[0] in responding)
+            if due.runs:
+                replied = await self.refresh()
+                schedule.on_refreshed(now, replied, recreated, sum(1 for _ in self._run_cache.all()))
             for local in tuple(self._local_runs.values()):
                 if not local.connected and now - local.disconnected_at > RECONNECT_TIMEOUT_NS:
                     del self._local_runs[local.run.nonce]

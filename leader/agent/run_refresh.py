@@ -1,0 +1,58 @@
+"""The schedule for fetching all runs and syncing the shared records, which repairs lost Pub/Sub messages."""
+
+from collections.abc import Collection
+from typing import NamedTuple
+
+from leader.clock import MILLISECOND_NS, MINUTE_NS
+from leader.protocol.calls import RecordVersion
+from leader.protocol.events import Instant
+from leader.protocol.quorum import JointQuorum
+
+MIN_INTERVAL_NS, MAX_INTERVAL_NS = MINUTE_NS, 15 * MINUTE_NS
+INTERVAL_PER_RUN_NS = 200 * MILLISECOND_NS
+"""Decoding thousands of runs every minute would cost more than all of an idle agent's other work."""
+
+RecreatedRecords = frozenset[tuple[str, RecordVersion]]
+"""The servers that lost their data, with the version of each recreated lease record."""
+
+
+class DueRefreshes(NamedTuple):
+    """The data to read now."""
+
+    records: bool
+    runs: bool
+
+
+class RunRefreshSchedule:
+    """Refresh every minute, but fetch many runs less often while all servers respond.
+
+    Data loss triggers a refresh at once: the recreated lease record lasts a whole lease, so it cannot be
+    missed. A server that does not reply is retried.
+    """
+
+    def __init__(self, voters: JointQuorum) -> None:
+        self._voters = voters
+        self._servers = frozenset(voters.instances)
+        self._handled: RecreatedRecords = frozenset()
+        self._records_due_at: Instant = 0
+        self._runs_due_at: Instant = 0
+
+    def poll(self, now: Instant, responding: Collection[str], recreated: RecreatedRecords) -> DueRefreshes:
+        """Return the refreshes to start. Call `on_refreshed` after fetching the runs."""
+        has_lost_data = bool(recreated - self._handled)
+        if has_lost_data or not self._servers.issubset(responding):
+            self._runs_due_at = now
+        is_due = has_lost_data or now >= self._records_due_at
+        if is_due:
+            self._records_due_at = now + MIN_INTERVAL_NS
+        return DueRefreshes(is_due, is_due and now >= self._runs_due_at)
+
+    def on_refreshed(
+        self, now: Instant, replied: Collection[str], recreated: RecreatedRecords, run_count: int
+    ) -> None:
+        """Record a fetch. Without a majority of replies, the next poll repeats it."""
+        self._handled = frozenset(item for item in recreated if item in self._handled or item[0] in replied)
+        if self._servers.issubset(replied):
+            self._runs_due_at = now + min(run_count * INTERVAL_PER_RUN_NS, MAX_INTERVAL_NS)
+        elif self._voters.spare_votes(replied) < 0:
+            self._records_due_at = now
