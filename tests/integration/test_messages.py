@@ -84,11 +84,10 @@ def test_one_message_in_the_whole_cluster_for_each_kind_of_receiver(
 
 
 def test_a_tick_that_nobody_started_is_told(quorum: EmbeddedQuorum, chat: Receiver) -> None:
-    """The node that leads stood still."""
+    """Only a follower calls the job."""
     with alerting_cluster(quorum, [POST_SUMMARY.format(chat.url)], "ab") as (cluster, leader):
-        with leader.paused():
-            (standby,) = cluster.others(leader)
-            assert standby.run("once", "report", "--wait", "0s", "--", "true").code == 75
+        (standby,) = cluster.others(leader)
+        assert standby.run("once", "report", "--wait", "0s", "--", "true").code == 75
         until(lambda: chat.heard, "it is told")
         assert chat.heard[0].startswith("report was missed while ")
 
