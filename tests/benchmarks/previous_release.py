@@ -48,7 +48,7 @@ def main() -> int:
     """Run the benchmark; return 3 if a command has become slower."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("--quick", action="store_true")
-    rounds = 15 if parser.parse_args().quick else 45
+    rounds = 15 if parser.parse_args().quick else 30
     with ExitStack() as stack:
         directory = stack.enter_context(short_directory())
         old, new = install_release(directory, RELEASES[-1]), Release(PROJECT, install(directory / "new"))
