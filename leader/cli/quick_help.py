@@ -174,8 +174,9 @@ def status(
 def health(election: OneOrAll = "", socket: SocketOption = "", timeout: TimeoutOption = LONG_TIMEOUT) -> None:
     """Exit 0 OK, 1 WARNING, 2 CRITICAL, 3 UNKNOWN, with one line and performance data.
 
-    CRITICAL: no leader, or no majority of the Redis servers. WARNING: a Redis server down, this node paused
-    or unhealthy, a job whose last run failed, job alerts that cannot be delivered; in the last hour a
+    CRITICAL: no leader, no majority of the Redis servers, or a leader that cannot run the jobs. WARNING: a
+    Redis server or cron down, this node paused or unhealthy, a failing or stuck job, broken or differing
+    crontabs, undelivered alerts, a job history that is nearly full or cannot be saved; in the last hour a
     missed or interrupted run, a freeze or a clock jump. Otherwise OK.
     """
     raise NotImplementedError

@@ -302,9 +302,10 @@ JOBS = (
         "on_trouble",
         COMMANDS,
         "[]",
-        "Commands for /bin/sh -c that send an alert when a job under leader once has failed, was stopped, "
-        "interrupted or missed, and when it recovers. LEADER_SUMMARY, a line, and LEADER_TEXT, a line "
-        "for each job, are in their environment.",
+        "Commands for /bin/sh -c that send an alert when a job has failed, is stuck, or was stopped, "
+        "interrupted or missed, when the cluster has a lasting problem, and on recovery. LEADER_SUMMARY, a "
+        "line, and LEADER_TEXT, a line for each problem, are in their environment. Try them with leader "
+        "config test-alert.",
         """['curl -fsS -d "$LEADER_SUMMARY" https://ntfy.example.org/ops']""",
     ),
     ConfigKeyDoc(

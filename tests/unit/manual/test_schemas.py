@@ -54,6 +54,7 @@ def test_each_command_with_json_has_a_schema_and_no_other_one() -> None:
     assert with_json == SCHEMAS.keys() - {
         "quorum",
         "uncertain-runs",
+        "problems",
         "inventory",
         "job-status",
     }  # these describe routes
