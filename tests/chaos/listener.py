@@ -47,7 +47,7 @@ def read(stream: BinaryIO) -> object:
 def term_released(reply: object) -> int | None:
     """The term of the leadership that this announcement says was given up."""
     match reply:
-        case ["pmessage", _, _, str(payload)]:
+        case ["pmessage", _, str(channel), str(payload)] if not channel.endswith(":records"):
             words = json.loads(payload)
         case _:
             return None

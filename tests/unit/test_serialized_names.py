@@ -52,7 +52,7 @@ FIELDS = {
     IncidentView: "kind at ms_ago duration_ms sentence",
     HistoryView: "leaderships incidents",
     AgentIdentity: "cluster node lease_ms",
-    HandoverResult: "election node term successor",
+    HandoverResult: "election node term successor warning",
     PauseResult: "pause warning",
     RunningWork: "election guarded jobs is_returning",
     NodeEntry: "node version generation started_ms incarnation contends sees_majority paused"
