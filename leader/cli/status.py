@@ -6,7 +6,6 @@ from time import sleep
 from typing import Any, TypeVar
 
 from leader.api.queries import QueryClient, fetch_document
-from leader.cli.job_list import job_section, show_jobs
 from leader.cli.output import show, show_json
 from leader.clock import SECOND_MS, SECOND_NS, now_ns
 from leader.errors import AgentUnreachable, UnknownElection, UsageError
@@ -47,6 +46,8 @@ def main(arguments: list[str]) -> int | None:
     as_json = "--json" in parsed.values
     match command:
         case "jobs":
+            from leader.cli.job_list import show_jobs  # noqa: PLC0415 - would slow down health
+
             show_jobs(agent, name, as_json=as_json)
         case "health":
             return show_health(agent, name)
@@ -68,6 +69,8 @@ def show_status(agent: QueryClient, election: str, *, as_json: bool) -> None:
 
         show(*election_report(view, find_election(view, election), fetch_history(agent).leaderships))
     else:
+        from leader.cli.job_list import job_section  # noqa: PLC0415 - would slow down health
+
         show(*status_report(view), *job_section(agent, view))
 
 
