@@ -48,7 +48,7 @@ def _head(title: str, section: int, short: str) -> Iterator[str]:
 
 def _synopsis(command: CommandSpec) -> Iterator[str]:
     if len(command.path) == 1:
-        yield f"{bold(command.name)} {italic('COMMAND')} [{italic('WORDS')}]"
+        yield f"{bold(command.name)} {italic('COMMAND')} [{italic('ARGUMENTS')}]"
         return
     for one in command.commands or (command,):
         words = (*map(_option_word, one.options), *map(_argument_word, one.arguments))
@@ -81,11 +81,15 @@ def _parameters(command: CommandSpec) -> Iterator[str]:
     """Yield the sections on arguments and options."""
     if command.arguments:
         yield heading("arguments")
-    for argument in command.arguments:
-        yield from item(italic(" ".join(_split(argument)).strip()), argument.help)
+        yield from _arguments(command)
     if command.options and not command.commands:
         yield heading("options")
         yield from _options(command)
+
+
+def _arguments(command: CommandSpec) -> Iterator[str]:
+    for argument in command.arguments:
+        yield from item(italic(" ".join(_split(argument)).strip()), argument.help)
 
 
 def _options(command: CommandSpec) -> Iterator[str]:
@@ -100,6 +104,7 @@ def _options(command: CommandSpec) -> Iterator[str]:
 def _inner_command(command: CommandSpec) -> Iterator[str]:
     yield heading(" ".join(command.path[1:]))
     yield from _paragraphs(command)
+    yield from _arguments(command)
     yield from _options(command)
 
 

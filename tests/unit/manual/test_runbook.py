@@ -38,7 +38,7 @@ def test_every_finding_has_its_meaning_and_remedy() -> None:
 def test_every_alert_has_its_meaning_and_remedy() -> None:
     """Those of examples/prometheus/alerts.yml."""
     alerts = (PROJECT / "examples" / "prometheus" / "alerts.yml").read_text()
-    assert rows("health").keys() == set(re.findall(r"alert: (\w+)", alerts))
+    assert rows("health").keys() == set(re.findall(r"- alert: (\w+)", alerts))
 
 
 def test_each_says_what_is_wrong_and_what_to_do() -> None:
