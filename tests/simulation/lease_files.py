@@ -48,7 +48,7 @@ done
 
 def simulated(script: str, processes: Path) -> str:
     """The script, asked again and again, where processes and the clock are files of this directory."""
-    script, goes_on, _ = script.partition("\n# Go on in Python")
+    script, goes_on, _ = script.partition("\n# Continue in leader-python")
     assert goes_on
     script += f"\nexit {ASKS}\n"
     for old, new in (

@@ -54,9 +54,9 @@ FIELDS = {
     AgentIdentity: "cluster node lease_ms",
     HandoverResult: "election node term successor warning",
     PauseResult: "pause warning",
-    RunningWork: "election guarded jobs is_returning",
+    RunningWork: "election guarded jobs is_returning due_line",
     NodeEntry: "node version generation started_ms incarnation contends sees_majority paused"
-    " fit reason vitals priorities roles processes ended ahead_s leaves",
+    " fit reason vitals priorities roles processes ended ahead_s leaves readiness cron features",
     PublishedLeadershipEnd: "election term cause reason",
     HolderFileScope: "boot machine directory cluster node configuration",
     NodePause: "reason by since_ms until_ms",
@@ -64,7 +64,7 @@ FIELDS = {
     "released unseen",
     StallHistoryEntry: "kind at_ms duration_ms sentence",
     DoctorFinding: "severity code what why remedy",
-    JobsConfig: "users on_trouble",
+    JobsConfig: "users on_trouble keep_output",
     TlsConfig: "ca_file cert_file key_file pinned_file",
 }
 VALUES = {
