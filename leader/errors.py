@@ -1,17 +1,17 @@
 """The exception hierarchy and its exit codes.
 
-    LeaderError                     1   base class; never raised itself
-    ├── UsageError                  2   the command line, or a call of the library, is wrong
-    │   └── UnknownElection         2   no election of that name; the message names those that exist
-    ├── ConfigurationError         78   the file or the environment breaks a rule
-    ├── AlreadyRunning             75   another agent holds the socket or the state directory
-    ├── AgentUnreachable            3   no agent answers: down, hung, forbidden, or its answer too old
-    │   └── Unanswered              3   no response arrived; the request may still be executed
-    ├── LeadershipLost             75   this node no longer leads, so its work must stop
-    ├── Undecided                  75   a tick was not claimed in time, and no other claim is known
-    ├── Refused                     1   the agent or the operating system denied the operation
-    ├── UnsavedTerm                 1   a term could not be written to disk, so nothing is claimed with it
-    └── InstanceError               1   a Redis server cannot vote
+    LeaderError                         1  base class; never raised itself
+    ├── UsageError                      2  the command line, or a call of the library, is wrong
+    │   └── UnknownElection             2  no election of that name; the message names those that exist
+    ├── ConfigurationError             78  the file or the environment breaks a rule
+    ├── AgentAlreadyRunningError       75  another agent holds the socket or the state directory
+    ├── AgentUnreachable                3  no agent answers: down, hung, forbidden, or its answer too old
+    │   └── Unanswered                  3  no response arrived; the request may still be executed
+    ├── LeadershipLost                 75  this node no longer leads, so its work must stop
+    ├── Undecided                      75  a tick was not claimed in time, and no other claim is known
+    ├── Refused                         1  the agent or the operating system denied the operation
+    ├── TermPersistenceError            1  a term could not be written to disk, so nothing is claimed with it
+    └── RedisServerUnusableError        1  a Redis server cannot vote
 
 Every message is one sentence that says what happened, where, and what to do. Expected outcomes, such
 as a refused call or a lost lease, are values of the protocol and not in this tree.
@@ -49,7 +49,7 @@ class ConfigurationError(LeaderError):
         super().__init__("\n".join(self.problems))
 
 
-class AlreadyRunning(LeaderError):
+class AgentAlreadyRunningError(LeaderError):
     """Another agent holds the socket or the state directory."""
 
     exit_code = 75
@@ -61,7 +61,7 @@ class AgentUnreachable(LeaderError):
     exit_code = 3
 
 
-class Unanswered(AgentUnreachable):
+class AgentResponseLostError(AgentUnreachable):
     """A request was sent but no response arrived; the agent may still execute it."""
 
 
@@ -81,11 +81,14 @@ class Refused(LeaderError):
     """The agent or the operating system denied the operation."""
 
 
-class UnsavedTerm(LeaderError):
-    """A term could not be saved (rule R9); the agent renews its leases but claims no new ones."""
+class TermPersistenceError(LeaderError):
+    """A leadership term number could not be saved to disk (rule R9 in DESIGN.md).
+
+    The agent still renews its leases but acquires no new ones.
+    """
 
 
-class InstanceError(LeaderError):
+class RedisServerUnusableError(LeaderError):
     """A Redis server cannot vote; the message names it and suggests a fix."""
 
 

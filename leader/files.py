@@ -14,7 +14,7 @@ import os
 import stat
 from pathlib import Path
 
-from leader.errors import AlreadyRunning, ConfigurationError, Refused
+from leader.errors import AgentAlreadyRunningError, ConfigurationError, Refused
 
 MODE = 0o666
 """The default file mode, before the umask."""
@@ -128,7 +128,7 @@ class FileLock:
         """Take the lock, without waiting; the directory must exist.
 
         Raises:
-            AlreadyRunning: another process has it.
+            AgentAlreadyRunningError: another process has it.
             Refused: the system does not allow it.
         """
         self.path = lock_file(path)
@@ -149,7 +149,7 @@ class FileLock:
                     f"{self.path} cannot be locked: {error.strerror}; use a local directory"
                 ) from error
             other = "directory" if path.is_dir() else "socket"
-            raise AlreadyRunning(
+            raise AgentAlreadyRunningError(
                 f"another agent{owner} uses {path}: stop it, or give this one another {other}"
             ) from None
         self._write_pid()

@@ -25,7 +25,7 @@ CRON_ROOT_VARIABLE, NO_CRON_ROOT = "LEADER_CRON_ROOT", "none"
 
 
 def agent_runtime_directory(environ: "Mapping[str, str]", *, root: bool) -> str:
-    """Return the directory of an agent's socket, lock and holders.
+    """Return the directory for an agent's runtime files, such as its socket and lock.
 
     `LEADER_RUNTIME_DIR`, else the first entry of `RUNTIME_DIRECTORY`, else `/run/leader` for root, else
     `$XDG_RUNTIME_DIR/leader`.
@@ -50,9 +50,8 @@ def agent_runtime_directory(environ: "Mapping[str, str]", *, root: bool) -> str:
 def agent_state_directory(environ: "Mapping[str, str]", *, root: bool) -> str:
     """Return the directory for state that survives a reboot, such as the highest term and the pause.
 
-    `LEADER_STATE_DIR`, else the first entry of `STATE_DIRECTORY`, else `/var/lib/leader` for root, else
-    `$XDG_STATE_HOME/leader`, else `
-    /.local/state/leader`.
+    The order of precedence is `LEADER_STATE_DIR`, the first entry of `STATE_DIRECTORY`, `/var/lib/leader`
+    for root, `$XDG_STATE_HOME/leader`, and `~/.local/state/leader`.
     """
     chosen = environ.get("LEADER_STATE_DIR") or _first_entry(environ, "STATE_DIRECTORY")
     if chosen:

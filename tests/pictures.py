@@ -20,8 +20,8 @@ from rich.text import Text
 
 from leader import clock
 from leader.cli.demo import running_cluster
-from leader.cli.top import TopSocketClient
-from leader.demo.live import ChapterRunner, DemoEventLog
+from leader.cli.top import DashboardSocketClient
+from leader.demo.live import DemoChapterRunner, DemoEventLog
 from leader.tui.demo import render_frame
 from leader.tui.top.app import TopApp
 from tests.e2e.terminal import on_terminal
@@ -135,7 +135,7 @@ def _ran(node: Node, job: str, command: str) -> int:
 
 async def draw_top(node: Node) -> str:
     """The screen of `leader top`."""
-    app = TopApp(TopSocketClient(str(node.socket), 1.0), clock.now_ns)
+    app = TopApp(DashboardSocketClient(str(node.socket), 1.0), clock.now_ns)
     async with app.run_test(size=TOP_SIZE) as pilot:
         await eventually(lambda: app.state.history.leaderships and app.state.jobs and app.state.job_status)
         await pilot.pause()
@@ -145,7 +145,7 @@ async def draw_top(node: Node) -> str:
 def draw_demo() -> str:
     """The live display of `leader demo`, in the middle of its story."""
     events = DemoEventLog()
-    with running_cluster(events.log) as stage, ChapterRunner(stage, events) as director:
+    with running_cluster(events.log) as stage, DemoChapterRunner(stage, events) as director:
         until(
             lambda: director.chapter.endswith(": done") and _fail_overs(events) >= FAIL_OVERS, "it has played"
         )

@@ -17,31 +17,36 @@ from random import SystemRandom
 
 from leader import clock
 from leader.agent.alert_service import AlertService, AlertServiceContext
-from leader.agent.api_backend import AgentApiBackend, AgentComponents
-from leader.agent.cluster_inventory import ClusterInventory
-from leader.agent.control import ControlledComponents, OperatorCommandHandler
-from leader.agent.cron_follower import CronFollower, CronFollowerContext
-from leader.agent.cron_memory_file import CronMemoryFile
-from leader.agent.due_windows import DueWindowMonitor
+from leader.agent.api_backend import AgentApiBackend, ApiBackendDependencies
+from leader.agent.cluster_inventory import ClusterCrontabInventory
+from leader.agent.control import OperatorCommandContext, OperatorCommandHandler
+from leader.agent.cron_follower import CronReadinessDependencies, CronReadinessMonitor
+from leader.agent.cron_memory_file import CronFailoverStateFile
+from leader.agent.due_windows import HandoverBlackoutMonitor
 from leader.agent.election_driver import ElectionDriver
 from leader.agent.eligibility import ElectionEligibility
 from leader.agent.event_bus import AgentEventBus
 from leader.agent.fitness import HealthChecker
 from leader.agent.history import LeadershipHistory
-from leader.agent.history_file import HistoryFile
-from leader.agent.history_recorder import HistoryRecorder
-from leader.agent.hooks import HookRunner
+from leader.agent.history_file import LeadershipHistoryFile
+from leader.agent.history_recorder import LeadershipHistoryRecorder
+from leader.agent.hooks import LeadershipHookRunner
 from leader.agent.instance_worker import (
-    InstanceWorker,
-    InstanceWorkerContext,
+    RedisElectionWorker,
+    RedisElectionWorkerContext,
     RegistryReadRotation,
     responding_workers,
 )
-from leader.agent.inventory import LocalInventory
-from leader.agent.job_service import JobService, JobServiceContext
+from leader.agent.inventory import LocalCrontabInventory
+from leader.agent.job_service import JobManagementContext, JobManagementService
 from leader.agent.lease_files import LeaseFileWriter
 from leader.agent.logs import log
-from leader.agent.membership import NodeEntryBuilder, NodeRegistry, OtherClusterDetector, SuccessorWaiter
+from leader.agent.membership import (
+    NodeRegistry,
+    NodeRegistryEntryBuilder,
+    OtherClusterDetector,
+    SuccessorWaiter,
+)
 from leader.agent.notices import (
     BATCH_DELAY_S,
     HandoverAnnouncer,
@@ -50,35 +55,35 @@ from leader.agent.notices import (
 )
 from leader.agent.pause import PauseStore
 from leader.agent.record_store import SharedRecordStore
-from leader.agent.run_reports import JobRequestWorker
-from leader.agent.runs import ClusterStateCallbacks, JobCoordinator, JobQuorum
+from leader.agent.run_reports import RedisJobRequestWorker
+from leader.agent.runs import ClusterStateCallbacks, JobCoordinator, JobCoordinatorContext
 from leader.agent.scheduling import HeartbeatSchedule
-from leader.agent.shutdown import JobGuardRegistry, ShutdownPlan, ShutdownSignal, shut_down
+from leader.agent.shutdown import HandoverBlockingJobs, ShutdownPlan, ShutdownSignal, shut_down
 from leader.agent.stalls import DetectedStall, StallDetector
-from leader.agent.store import LeaseHolderStore, TermStore, boot_id, directory_id, machine_id
-from leader.agent.uncertain_runs import UncertainRunRecorder
+from leader.agent.store import ResumableLeaseStore, TermStore, boot_id, directory_id, machine_id
+from leader.agent.uncertain_runs import PossiblyMissedRunRecorder
 from leader.agent.watchdog import WatchdogContext, WatchdogController, configured_device
 from leader.config.model import Config
 from leader.errors import ConfigurationError
-from leader.instances.instance import RedisInstance
-from leader.instances.problems import IneligibleServerError, NoReplyError
+from leader.instances.instance import RedisServerClient
+from leader.instances.problems import RedisNoReplyError, RedisRefusalError
 from leader.protocol.calls import (
     HandoverAnnouncement,
     LeaseHolder,
+    LeaseRecordVersion,
     LeaseState,
-    NodeRegistration,
-    RecordVersion,
+    RawNodeRegistryEntry,
     run_id_of,
 )
 from leader.protocol.elector import Elector, ElectorSettings
 from leader.protocol.events import (
     NS_PER_MS,
     LeadershipEndCause,
+    LeaseRecordPublished,
     NodeRegistryRead,
-    RecordPublished,
     StepDownRequested,
 )
-from leader.protocol.resume import HolderFileScope
+from leader.protocol.resume import LeaseResumeScope
 
 MAX_SILENCE_LEASES, MIN_SILENCE_NS = 3, 8_000_000_000
 """How long a job may still be running on a silent node: a crashed agent is usually restarted."""
@@ -100,7 +105,11 @@ class Agent:
     """The daemon that takes part in elections and claims job runs on behalf of one node."""
 
     def __init__(
-        self, config: Config, directories: AgentDirectories, socket: Path, instances: Sequence[RedisInstance]
+        self,
+        config: Config,
+        directories: AgentDirectories,
+        socket: Path,
+        instances: Sequence[RedisServerClient],
     ) -> None:
         """Build the components. `socket` is the API socket's path, which is passed on to hooks."""
         self.config = config
@@ -126,12 +135,12 @@ class Agent:
             self._lease_ns,
             self._responding_instances,
         )
-        self.inventory = LocalInventory(config, socket, self.heartbeats)
-        self.hooks = HookRunner(config.elections, environment)
+        self.inventory = LocalCrontabInventory(config, socket, self.heartbeats)
+        self.hooks = LeadershipHookRunner(config.elections, environment)
         self.driver = self._make_driver(directories, socket)
-        self._history_file = HistoryFile(directories.state)
+        self._history_file = LeadershipHistoryFile(directories.state)
         self.history = LeadershipHistory(self._history_file, config.node.name, config.cluster)
-        self._history_recorder = HistoryRecorder(
+        self._history_recorder = LeadershipHistoryRecorder(
             self.history, self.driver.electors, self.registry, self.event_bus
         )
         self._record_batcher = LeaseNotificationBatcher(
@@ -148,7 +157,7 @@ class Agent:
         self.successor_waiter = SuccessorWaiter(
             config.node.name, self.driver.electors, self.registry, self._lease_ns
         )
-        self.workers: dict[str, InstanceWorker] = {}
+        self.workers: dict[str, RedisElectionWorker] = {}
         self._handovers = HandoverAnnouncer(
             config.node.name,
             self.workers,
@@ -157,12 +166,12 @@ class Agent:
             self._lease_ns // 10,
         )
         context = self._make_worker_context(addresses)
-        self.workers |= {instance.name: InstanceWorker(instance, context) for instance in instances}
-        self.inventories = ClusterInventory(config, self.inventory, self.registry, self.workers)
+        self.workers |= {instance.name: RedisElectionWorker(instance, context) for instance in instances}
+        self.inventories = ClusterCrontabInventory(config, self.inventory, self.registry, self.workers)
         self._jobs = self._make_jobs(instances, context)
         self.job_service = self._make_job_service()
-        self.cron_follower = CronFollower(
-            CronFollowerContext(
+        self.cron_follower = CronReadinessMonitor(
+            CronReadinessDependencies(
                 config,
                 self.driver,
                 self.inventory,
@@ -171,10 +180,10 @@ class Agent:
                 self.event_bus,
                 self.heartbeats,
             ),
-            CronMemoryFile(directories.runtime, boot_id()),
+            CronFailoverStateFile(directories.runtime, boot_id()),
         )
-        self._due_windows = DueWindowMonitor(self.driver, self.inventory)
-        self.uncertain_runs = UncertainRunRecorder(
+        self._due_windows = HandoverBlackoutMonitor(self.driver, self.inventory)
+        self.uncertain_runs = PossiblyMissedRunRecorder(
             config, directories.state, self.driver, self.inventory, self.event_bus
         )
         self._alerts = self._make_alerts(environment)
@@ -184,7 +193,7 @@ class Agent:
             config.cluster, instances, self._alive_nodes, self.heartbeats, self._lease_ns
         )
         self.api_backend: AgentApiBackend = AgentApiBackend(
-            AgentComponents(
+            ApiBackendDependencies(
                 config,
                 self.driver,
                 self.eligibility,
@@ -202,8 +211,8 @@ class Agent:
             )
         )
 
-    def _make_worker_context(self, addresses: Mapping[str, str]) -> InstanceWorkerContext:
-        own_entry = NodeEntryBuilder(
+    def _make_worker_context(self, addresses: Mapping[str, str]) -> RedisElectionWorkerContext:
+        own_entry = NodeRegistryEntryBuilder(
             self.config,
             self._incarnation,
             addresses,
@@ -216,7 +225,7 @@ class Agent:
             self.registry,
             self.successor_waiter,
         )
-        return InstanceWorkerContext(
+        return RedisElectionWorkerContext(
             feed=self.driver.feed_each,
             registration=own_entry.text,
             on_reply=self._check_distinct,
@@ -227,11 +236,13 @@ class Agent:
         )
 
     def _make_jobs(
-        self, instances: Sequence[RedisInstance], context: InstanceWorkerContext
+        self, instances: Sequence[RedisServerClient], context: RedisElectionWorkerContext
     ) -> JobCoordinator:
-        workers = {instance.name: JobRequestWorker(instance, context.timeout_ns) for instance in instances}
+        workers = {
+            instance.name: RedisJobRequestWorker(instance, context.timeout_ns) for instance in instances
+        }
         return JobCoordinator(
-            JobQuorum(
+            JobCoordinatorContext(
                 self.config.node.name,
                 workers,
                 self.config.quorum.voters(),
@@ -250,9 +261,9 @@ class Agent:
             self.heartbeats,
         )
 
-    def _make_job_service(self) -> JobService:
+    def _make_job_service(self) -> JobManagementService:
         cluster = self.registry, self.event_bus, self._alive_nodes, self.inventories.nodes
-        service = JobService(JobServiceContext(self.config, self._jobs, self.records, *cluster))
+        service = JobManagementService(JobManagementContext(self.config, self._jobs, self.records, *cluster))
         self.inventories.subscribe(service.on_inventory_change)
         return service
 
@@ -274,7 +285,7 @@ class Agent:
         return alerts
 
     def _make_controller(self, pauses: PauseStore) -> OperatorCommandHandler:
-        components = ControlledComponents(
+        components = OperatorCommandContext(
             self.config.node.name,
             self.driver,
             self.eligibility,
@@ -298,7 +309,7 @@ class Agent:
 
     def _make_driver(self, directories: AgentDirectories, socket: Path) -> ElectionDriver:
         terms = TermStore(directories.state, self.config.cluster)
-        holders = LeaseHolderStore(
+        holders = ResumableLeaseStore(
             directories.runtime, self._resume_scope(directories.runtime), self.hooks.elections
         )
         resumable = holders.load()
@@ -323,15 +334,15 @@ class Agent:
             )
             for name, election in self.config.elections.items()
         }
-        guards = JobGuardRegistry(
+        guards = HandoverBlockingJobs(
             reconnect_deadline=self._started_at + self._lease_ns // 10 if resumable else 0
         )
         open_to_all = self.config.api.socket_mode & stat.S_IWOTH != 0
         leases = LeaseFileWriter(socket, self.config.node.name, self._lease_ns, open_to_all=open_to_all)
         return ElectionDriver(electors, (terms, holders, leases), (guards, self.hooks), self.event_bus)
 
-    def _resume_scope(self, runtime: Path) -> HolderFileScope:
-        return HolderFileScope(
+    def _resume_scope(self, runtime: Path) -> LeaseResumeScope:
+        return LeaseResumeScope(
             boot=boot_id(),
             machine=machine_id(),
             directory=directory_id(runtime),
@@ -399,7 +410,7 @@ class Agent:
         await self._close(plan)
 
     async def _shut_down(self, plan: ShutdownPlan, drain_clients: Callable[[], Awaitable[None]]) -> None:
-        """Hand over the elections that no new process will resume, while all tasks still run."""
+        """Hand over the leaderships that no new process will resume. The agent's tasks must be running."""
 
         async def stop_serving() -> None:
             self._jobs.stop()  # a reloading leader claims ticks up to here, since no other node would
@@ -436,7 +447,10 @@ class Agent:
             await worker.instance.close()
 
     async def _deregister(self, *, was_leader: bool) -> None:
-        """Remove this node from the registry. `was_leader` refers to the start of the shutdown."""
+        """Remove this node from the node registry on every Redis server.
+
+        If it led when the shutdown began (`was_leader`), warn about servers that do not respond.
+        """
         for worker in self.workers.values():
             worker.deregister()
         await self._wait_for_replies()
@@ -458,7 +472,7 @@ class Agent:
 
     def _on_record_notifications(self, notifications: Sequence[ReceivedNotification]) -> None:
         self.driver.feed_each(
-            (notification.election, RecordPublished(name, notification.record))
+            (notification.election, LeaseRecordPublished(name, notification.record))
             for name, notification in notifications
         )
         for _, notification in notifications:
@@ -474,7 +488,7 @@ class Agent:
         for worker in self.workers.values():
             worker.instance.pause_notices(BATCH_DELAY_S)
 
-    def _on_registry(self, instance: str, registrations: Sequence[NodeRegistration]) -> None:
+    def _on_registry(self, instance: str, registrations: Sequence[RawNodeRegistryEntry]) -> None:
         self.registry.update(instance, registrations, clock.now_ns())
         self.inventories.on_registry_read()
         node = self.config.node.name
@@ -482,7 +496,7 @@ class Agent:
         self.driver.feed_each((election, NodeRegistryRead(seen)) for election, seen in candidates.items())
 
     def _on_stall(self, stall: DetectedStall) -> None:
-        """Log a stall and step down if the lease may have expired during it."""
+        """Log a process freeze, suspend or clock jump, and step down if the lease may have expired."""
         self.event_bus.publish(
             stall.kind, stall.message, level=logging.WARNING, duration_ms=stall.duration_ms
         )
@@ -491,8 +505,8 @@ class Agent:
             reason = f"{stall.message}, and its lease may have expired on the other nodes' clocks"
             self.driver.feed_all(StepDownRequested(reason, cause=stall.cause, cooldown=False))
 
-    def _check_distinct(self, worker: InstanceWorker) -> None:
-        """Reject a Redis server that is listed twice, since it has only one vote (rule R7).
+    def _check_distinct(self, worker: RedisElectionWorker) -> None:
+        """Reject a Redis server that is listed twice, since it has only one vote (rule R7 in DESIGN.md).
 
         After a reload, only warn: a server that reports another's identity must not stop a running agent.
         """
@@ -515,20 +529,23 @@ class Agent:
         log.warning("%s: they have one vote together, so list each server once", message)
 
     async def _forget(self, node: str, age_ms: int) -> dict[str, str]:
-        """Remove a node from every Redis server's registry; return error messages by server name."""
+        """Remove a node from every Redis server's node registry; return error messages by server name.
+
+        The node is recorded as having left `age_ms` ago.
+        """
         timeout_ns = self._lease_ns // 10
         failures = {}
         for name, worker in self.workers.items():
             try:
                 await worker.instance.forget(node, timeout_ns, age_ms)
-            except (NoReplyError, IneligibleServerError) as error:
+            except (RedisNoReplyError, RedisRefusalError) as error:
                 failures[name] = error.problem.message
         return failures
 
     # Cluster state for the job coordinator.
 
     def _holder(self, election: str) -> LeaseHolder | None:
-        """Return this node's holder identity if it leads the election right now (rule R6)."""
+        """Return this node's identity as the lease holder, or None unless it leads the election now."""
         elector = self.driver.electors.get(election)
         leads = elector is not None and elector.leads(clock.now_ns())
         return elector.tenure.holder if leads and elector and elector.tenure else None
@@ -536,7 +553,7 @@ class Agent:
     def _responding_instances(self) -> frozenset[str]:
         return frozenset(worker.name for worker in responding_workers(self.workers, clock.now_ns()))
 
-    def _recreated_records(self) -> frozenset[tuple[str, RecordVersion]]:
+    def _recreated_records(self) -> frozenset[tuple[str, LeaseRecordVersion]]:
         electorates = (elector.quorum_tracker for elector in self.driver.electors.values())
         trackers = (tracker for electorate in electorates for tracker in electorate.trackers.values())
         records = ((tracker.name, tracker.record) for tracker in trackers)

@@ -7,19 +7,19 @@ from typing import Any
 from leader import clock
 from leader.agent.record_store import SharedRecordStore
 from leader.instances.wire import require_name
-from leader.protocol.alert_engine import AlertBaseline, AlertTables
+from leader.protocol.alert_engine import AlertTables, ClusterAlertingState
 from leader.protocol.job_history import MAX_JOB_HISTORIES
-from leader.protocol.missed_runs import DueRun, ScheduleCheckpoint
-from leader.protocol.notification_policy import MAX_DELIVERIES, Alert, Delivery, Resolution
+from leader.protocol.missed_runs import DueRun, MissedRunCheckpoint
+from leader.protocol.notification_policy import MAX_DELIVERIES, Alert, AlertDeliveryRecord, AlertResolution
 from leader.protocol.problems import Problem
-from leader.protocol.records import RecordSchema
+from leader.protocol.records import ReplicatedTableSchema
 
 MAX_FIELD_CHARS = 1200
 MAX_ALERT_CHARS, MAX_CHECKPOINT_CHARS = 72_000, 400_000
 
 
 def open_alert_tables(records: SharedRecordStore) -> AlertTables:
-    """Create the tables with their saved records."""
+    """Create the replicated tables that hold the alerting state, and load their saved records."""
     return AlertTables(
         records.table(ALERT_SCHEMA), records.table(CHECKPOINT_SCHEMA), records.table(BASELINE_SCHEMA)
     )
@@ -38,7 +38,7 @@ def _encode_alert(alert: Alert) -> object:
 
 def _decode_alert(document: dict[str, Any]) -> Alert:
     deliveries = {
-        require_name(receiver): Delivery(
+        require_name(receiver): AlertDeliveryRecord(
             _number(episode), run and require_name(run), bool(final), _number(at)
         )
         for receiver, (episode, run, final, at) in list(document["deliveries"].items())[:MAX_DELIVERIES]
@@ -53,25 +53,25 @@ def _decode_alert(document: dict[str, Any]) -> Alert:
         _number(document["raised_ms"]),
         _number(document["episode"]),
         bool(document["is_flapping"]),
-        Resolution(document["resolution"]) if document["resolution"] else None,
+        AlertResolution(document["resolution"]) if document["resolution"] else None,
         _number(document["resolved_ms"]),
         bool(document["is_closed"]),
         deliveries,
     )
 
 
-def _decode_checkpoint(values: list[Any]) -> ScheduleCheckpoint:
+def _decode_checkpoint(values: list[Any]) -> MissedRunCheckpoint:
     checked_ms, deferred = values
     runs = tuple(DueRun(require_name(job), _number(due_ms)) for job, due_ms in deferred)
-    return ScheduleCheckpoint(_number(checked_ms), runs)
+    return MissedRunCheckpoint(_number(checked_ms), runs)
 
 
-def _decode_baseline(values: list[Any]) -> AlertBaseline:
+def _decode_baseline(values: list[Any]) -> ClusterAlertingState:
     since_ms, has_lines, senders = values
-    return AlertBaseline(_number(since_ms), bool(has_lines), tuple(map(require_name, senders)))
+    return ClusterAlertingState(_number(since_ms), bool(has_lines), tuple(map(require_name, senders)))
 
 
-ALERT_SCHEMA = RecordSchema(
+ALERT_SCHEMA = ReplicatedTableSchema(
     "alerts",
     3 * MAX_JOB_HISTORIES,
     MAX_ALERT_CHARS,
@@ -79,7 +79,9 @@ ALERT_SCHEMA = RecordSchema(
     _decode_alert,
     is_pinned=lambda alert: not alert.is_closed,
 )
-CHECKPOINT_SCHEMA: RecordSchema[ScheduleCheckpoint] = RecordSchema(
+CHECKPOINT_SCHEMA: ReplicatedTableSchema[MissedRunCheckpoint] = ReplicatedTableSchema(
     "schedule-checks", 1000, MAX_CHECKPOINT_CHARS, list, _decode_checkpoint
 )
-BASELINE_SCHEMA: RecordSchema[AlertBaseline] = RecordSchema("alert-baseline", 1, 1000, list, _decode_baseline)
+BASELINE_SCHEMA: ReplicatedTableSchema[ClusterAlertingState] = ReplicatedTableSchema(
+    "alert-baseline", 1, 1000, list, _decode_baseline
+)

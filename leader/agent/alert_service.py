@@ -10,9 +10,9 @@ from leader import clock
 from leader.agent.alert_records import open_alert_tables
 from leader.agent.event_bus import AgentEvent, AgentEventBus
 from leader.agent.history import LeadershipHistory
-from leader.agent.job_service import JobService
+from leader.agent.job_service import JobManagementService
 from leader.agent.membership import NodeRegistry
-from leader.agent.notifications import NotificationReceiver
+from leader.agent.notifications import AlertCommandRunner
 from leader.agent.record_store import SharedRecordStore
 from leader.agent.scheduling import HeartbeatSchedule
 from leader.config.model import Config
@@ -21,14 +21,14 @@ from leader.instances.node_entry import JOB_CONTROL, NOTIFICATIONS
 from leader.protocol import notification_policy
 from leader.protocol.alert_engine import AlertEngine
 from leader.protocol.cluster_state import ClusterState
-from leader.protocol.cron_readiness import CronFault
-from leader.protocol.inventory import NodeInventory
+from leader.protocol.cron_readiness import NodeCronReadinessFault
+from leader.protocol.inventory import NodeCrontabInventory
 from leader.protocol.missed_runs import is_false_miss
 from leader.protocol.notification_policy import Notification
 from leader.protocol.problems import Problem, ProblemKind, ProblemReport
 from leader.protocol.runs import JobKey
-from leader.protocol.snapshot import AgentView
-from leader.protocol.tick_claim import ClaimRequest
+from leader.protocol.snapshot import ClusterStatusView
+from leader.protocol.tick_claim import JobClaimRequest
 
 CHECKS_PER_MINUTE = 4
 
@@ -39,13 +39,13 @@ class AlertServiceContext:
 
     config: Config
     records: SharedRecordStore
-    jobs: JobService
+    jobs: JobManagementService
     registry: NodeRegistry
     event_bus: AgentEventBus
     alive: Callable[[], Collection[str]]
-    inventories: Callable[[], Mapping[str, NodeInventory]]
-    cron_faults: Callable[[], Sequence[CronFault]]
-    view: Callable[[], AgentView]
+    inventories: Callable[[], Mapping[str, NodeCrontabInventory]]
+    cron_faults: Callable[[], Sequence[NodeCronReadinessFault]]
+    view: Callable[[], ClusterStatusView]
     history: LeadershipHistory
 
 
@@ -55,7 +55,7 @@ class AlertService:
     def __init__(self, context: AlertServiceContext, environment: Mapping[str, str]) -> None:
         self._context = context
         self._node = context.config.node.name
-        self._receivers = [NotificationReceiver(text, environment) for text in context.config.jobs.on_trouble]
+        self._receivers = [AlertCommandRunner(text, environment) for text in context.config.jobs.on_trouble]
         names = [receiver.name for receiver in self._receivers]
         self._engine = AlertEngine(open_alert_tables(context.records), names)
         context.event_bus.subscribe(self._on_event)
@@ -70,8 +70,8 @@ class AlertService:
         """Return the current problems. This uses no I/O."""
         return self._engine.report(self._state(), _uptime_ms())
 
-    def is_false_miss(self, request: ClaimRequest) -> bool:
-        """Return whether the schedules show that the leader was not expected to make this call too."""
+    def is_false_miss(self, request: JobClaimRequest) -> bool:
+        """Return whether a seemingly missed job run was never due on the leader, going by the crontabs."""
         nodes, elections = self._context.inventories(), self._context.view().elections
         leader = next((entry.leader for entry in elections if entry.election == request.election), "")
         return is_false_miss(request.job_key, request.tick_ms, nodes[self._node], nodes.get(leader))
@@ -88,7 +88,10 @@ class AlertService:
         return await asyncio.gather(*(receiver.send(text, text) for receiver in self._receivers))
 
     async def run(self, heartbeats: HeartbeatSchedule) -> None:
-        """Check until cancelled. Deliveries run concurrently, so a hanging receiver delays nothing."""
+        """Check for problems periodically and send alerts, until cancelled.
+
+        Alert commands run concurrently, so one that hangs delays nothing else.
+        """
         interval_ns = notification_policy.MINUTE_MS * clock.MILLISECOND_NS // CHECKS_PER_MINUTE
         async with asyncio.TaskGroup() as group:
             while True:
@@ -106,7 +109,7 @@ class AlertService:
                     self._record_missed(state, key, due_ms)
                     await asyncio.sleep(0)  # there may be thousands after an outage
 
-    async def _deliver(self, receiver: NotificationReceiver, notifications: Sequence[Notification]) -> None:
+    async def _deliver(self, receiver: AlertCommandRunner, notifications: Sequence[Notification]) -> None:
         if await receiver.deliver(notifications):
             self._engine.record_delivery(receiver.name, notifications, clock.wall_ms())
         receiver.is_busy = False

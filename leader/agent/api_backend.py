@@ -12,56 +12,56 @@ from dataclasses import dataclass, replace
 from leader import __version__, clock
 from leader.agent import view
 from leader.agent.alert_service import AlertService
-from leader.agent.cluster_inventory import ClusterInventory
+from leader.agent.cluster_inventory import ClusterCrontabInventory
 from leader.agent.control import OperatorCommandHandler
 from leader.agent.election_driver import ElectionDriver
 from leader.agent.eligibility import ElectionEligibility
 from leader.agent.event_bus import AgentEvent, AgentEventBus, EventListener
 from leader.agent.history import LeadershipHistory
-from leader.agent.instance_worker import InstanceWorker, responding_workers
-from leader.agent.job_service import JobService
+from leader.agent.instance_worker import RedisElectionWorker, responding_workers
+from leader.agent.job_service import JobManagementService
 from leader.agent.membership import NodeRegistry, OtherClusterDetector
 from leader.agent.reload_check import describe_running_quorum
 from leader.agent.runs import JobCoordinator
-from leader.agent.uncertain_runs import UncertainRunRecorder
+from leader.agent.uncertain_runs import PossiblyMissedRunRecorder
 from leader.config.model import Config
 from leader.protocol.events import NS_PER_MS, Instant
 from leader.protocol.gap import MAX_CLOCK_LAG_MS
-from leader.protocol.inventory import NodeInventory
+from leader.protocol.inventory import NodeCrontabInventory
 from leader.protocol.problems import ProblemReport
-from leader.protocol.reload_policy import RunningQuorum
+from leader.protocol.reload_policy import ActiveQuorumConfig
 from leader.protocol.runs import RunRecord
-from leader.protocol.snapshot import AgentView, HistoryView, JobView, LeadershipStatus
-from leader.protocol.tick_claim import ClaimRequest, TickClaimer
-from leader.protocol.uncertain_runs import UncertainRunReport
+from leader.protocol.snapshot import ClusterStatusView, JobView, LeadershipHistoryView, LeadershipStatus
+from leader.protocol.tick_claim import JobClaimRequest, ScheduledRunClaimer
+from leader.protocol.uncertain_runs import PossiblyMissedRunsReport
 from leader.server.peers import PeerCredentials, claim_denial_reason, control_denial_reason
-from leader.server.source import INCIDENTS, AgentCounters, AgentIdentity, OperatorControl
+from leader.server.source import INCIDENTS, AgentCounters, AgentIdentity, NodeControlInterface
 
 
 @dataclass(frozen=True, slots=True)
-class AgentComponents:
+class ApiBackendDependencies:
     """The agent components that the API backend reads from."""
 
     config: Config
     driver: ElectionDriver
     eligibility: ElectionEligibility
-    workers: Mapping[str, InstanceWorker]
+    workers: Mapping[str, RedisElectionWorker]
     registry: NodeRegistry
     jobs: JobCoordinator
-    job_service: JobService
+    job_service: JobManagementService
     event_bus: AgentEventBus
     history: LeadershipHistory
-    uncertain_runs: UncertainRunRecorder
+    uncertain_runs: PossiblyMissedRunRecorder
     controller: OperatorCommandHandler
     other_clusters: OtherClusterDetector
-    inventories: ClusterInventory
+    inventories: ClusterCrontabInventory
     alerts: AlertService
 
 
 class AgentApiBackend:
     """Serve API requests from the current state of the agent."""
 
-    def __init__(self, components: AgentComponents) -> None:
+    def __init__(self, components: ApiBackendDependencies) -> None:
         self._config = components.config
         self._lease_ms = components.config.quorum.held_lease_ms
         self._voters = components.config.quorum.voters()
@@ -89,14 +89,14 @@ class AgentApiBackend:
         return control_denial_reason(peer, self._config.api.group)
 
     def claim_denial_reason(self, peer: PeerCredentials | None) -> str:
-        """Return why a client may not claim ticks; empty for administrators and `[jobs] users`."""
+        """Return why a client may not run jobs, or "" for administrators and the `[jobs] users`."""
         return claim_denial_reason(peer, self._config.api.group, self._config.jobs.users)
 
-    def control(self) -> OperatorControl:
+    def control(self) -> NodeControlInterface:
         """Return the handler for step-down, pause, resume and forget requests."""
         return self._controller
 
-    def job_operations(self) -> JobService:
+    def job_operations(self) -> JobManagementService:
         """Return the service for the status and control of jobs."""
         return self._job_service
 
@@ -104,11 +104,10 @@ class AgentApiBackend:
         """Return whether clients should send the output of failed runs."""
         return self._config.jobs.keep_output
 
-    async def claim(self, request: ClaimRequest) -> TickClaimer | None:
-        """Try to claim a tick and return the decided claim, or None if the agent stops first.
+    async def claim(self, request: JobClaimRequest) -> ScheduledRunClaimer | None:
+        """Try to claim a scheduled job run; return the decided claim, or None if the agent stops first.
 
-        While this node is resuming its leadership after a restart, even a non-blocking request waits
-        briefly.
+        While this node resumes its leadership after a restart, even a non-blocking request waits briefly.
         """
         if not self.is_known(request.election):
             request = replace(
@@ -117,7 +116,7 @@ class AgentApiBackend:
         return await self._jobs.claim(request)
 
     def unclaimed_reason(self, election: str) -> str:
-        """Explain why no node claimed a tick of this election."""
+        """Explain why no node claimed a scheduled job run in this election."""
         now = clock.now_ns()
         elector = self._driver.electors[election]
         status = view.leadership(elector, now)
@@ -128,7 +127,7 @@ class AgentApiBackend:
         )
 
     def run_connected(self, run: RunRecord) -> Callable[[], None]:
-        """Mark a run's `once` client as connected until the returned function is called."""
+        """Mark a job run's `leader once` process as connected until the returned function is called."""
         return self._jobs.connect(run)
 
     def run_ended(self, run: RunRecord) -> asyncio.Event:
@@ -149,24 +148,24 @@ class AgentApiBackend:
         return not self._driver.is_resuming(election)
 
     async def wait_until_known(self, election: str) -> None:
-        """Wait until resuming after a restart has succeeded or failed, which takes one lease at most."""
+        """Wait until a restarted agent has resumed or lost its leadership: one lease period at most."""
         await self._driver.wait_resumed(election)
 
     def leadership(self, election: str) -> LeadershipStatus:
-        """Return this node's leadership status, computed now (rule R6)."""
+        """Return this node's leadership status, computed now (rule R6 in DESIGN.md)."""
         return view.leadership(self._driver.electors[election], clock.now_ns())
 
-    def running_quorum(self) -> RunningQuorum:
+    def running_quorum(self) -> ActiveQuorumConfig:
         """Return the quorum configuration that a reload is checked against."""
         return describe_running_quorum(self._config, self.view())
 
-    def view(self, *, with_jobs: bool = True) -> AgentView:
+    def view(self, *, with_jobs: bool = True) -> ClusterStatusView:
         """Return a snapshot of elections, Redis servers, nodes and jobs."""
         now = clock.now_ns()
         quorum, pause = self._config.quorum, self._controller.current_pause
         spare = self._spare_instances(now)
         elections = tuple(view.election_view(elector, now) for elector in self._driver.electors.values())
-        return AgentView(
+        return ClusterStatusView(
             cluster=self._config.cluster,
             node=self._config.node.name,
             version=__version__,
@@ -186,8 +185,8 @@ class AgentApiBackend:
             untold=self._alerts.delivery_problem,
         )
 
-    def inventories(self) -> Mapping[str, NodeInventory]:
-        """Return the inventory of this node and of every registered node."""
+    def inventories(self) -> Mapping[str, NodeCrontabInventory]:
+        """Return each node's cron status and the crontab lines that use `leader`, by node name."""
         return self._inventories.nodes()
 
     def problems(self) -> ProblemReport:
@@ -202,13 +201,13 @@ class AgentApiBackend:
         """Send a test notification and return each receiver's error; raise Refused without receivers."""
         return await self._alerts.send_test()
 
-    def uncertain_runs(self) -> tuple[UncertainRunReport, ...]:
-        """Return the `is-leader` lines that were due while no node led, newest first."""
+    def uncertain_runs(self) -> tuple[PossiblyMissedRunsReport, ...]:
+        """Return reports of `is-leader` cron jobs that were due while no node led, newest first."""
         return self._uncertain_runs.reports()
 
-    def history(self) -> HistoryView:
+    def history(self) -> LeadershipHistoryView:
         """Return the past leaderships and incidents that this node recorded."""
-        return HistoryView(self._history.leaderships(clock.now_ns()), self._history.incidents())
+        return LeadershipHistoryView(self._history.leaderships(clock.now_ns()), self._history.incidents())
 
     def counters(self) -> AgentCounters:
         """Return the metrics collected since the agent started."""
@@ -242,11 +241,14 @@ class AgentApiBackend:
         return self._voters.spare_votes([worker.name for worker in responding_workers(self._workers, now)])
 
     def alive(self) -> bool:
-        """Return whether the agent is making progress: no elector's timer is a lease overdue."""
+        """Return whether the agent is making progress: no election timer is a whole lease period late."""
         return clock.now_ns() - self._driver.wake_at < self._lease_ms * NS_PER_MS
 
     def guard(self, election: str, listener: EventListener) -> Callable[[], None]:
-        """Make handovers wait for a job until the returned function is called."""
+        """Make leadership handovers wait for a running job until the returned function is called.
+
+        `listener` is notified when the job must stop.
+        """
         return self._driver.guards.register(election, listener)
 
     def subscribe(self, listener: EventListener) -> Callable[[], None]:

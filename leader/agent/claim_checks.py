@@ -9,38 +9,42 @@ from dataclasses import replace
 from leader.agent.job_history import JobHistoryStore
 from leader.protocol.events import Instant
 from leader.protocol.runs import RunCache, RunRecord, RunState
-from leader.protocol.tick_claim import ClaimContext, ClaimDecision, TickClaimer
+from leader.protocol.tick_claim import JobClaimClusterState, JobClaimDecision, ScheduledRunClaimer
 
 
 def check_claim(
-    tick: TickClaimer, context: ClaimContext, store: JobHistoryStore, cache: RunCache, now: Instant
-) -> ClaimContext:
-    """Reject an undecided claim if the shared records forbid the run, unless it may have won already.
+    tick: ScheduledRunClaimer,
+    context: JobClaimClusterState,
+    store: JobHistoryStore,
+    cache: RunCache,
+    now: Instant,
+) -> JobClaimClusterState:
+    """Reject a pending claim for a job run if the job is disabled, already started or still running.
 
-    Return the context for the claim's next step. While an overlapping run may be stale, it has no holder,
-    so the claim waits as it would on a follower.
+    A claim that may have won already is never rejected. Return the context for the claim's next step. If
+    the run in the way may have ended in a reboot, that context names no lease holder, so the claim waits.
     """
     request = tick.request
     if tick.decision is not None or tick.is_in_flight or store.get(request.job_key).find(request.nonce):
         return context
     if store.disable_of(request.job_key, request.tick_ms):
-        tick.reject(ClaimDecision.DISABLED)
+        tick.reject(JobClaimDecision.DISABLED)
         return context
     if start := store.start_within_gap(request, tick.called_at):
         run = start.to_record(request.job_key)
         if not (request.reruns_interrupted and _is_interrupted(run, context)):
             if cache.find(run) is None:  # the claim itself evaluates cached runs
-                tick.reject(ClaimDecision.TAKEN, run)
+                tick.reject(JobClaimDecision.TAKEN, run)
             return context
     if not request.overlaps and tick.has_read_majority():
         running = store.overlapping_run(request, context.recently_seen)
         if running is not None and running != start:
             if store.may_be_stale(running, now) and now < tick.deadline:
                 return replace(context, holder=None)
-            tick.reject(ClaimDecision.OVERLAPS, running.to_record(request.job_key))
+            tick.reject(JobClaimDecision.OVERLAPS, running.to_record(request.job_key))
     return context
 
 
-def _is_interrupted(run: RunRecord, context: ClaimContext) -> bool:
+def _is_interrupted(run: RunRecord, context: JobClaimClusterState) -> bool:
     is_dead = run.state is RunState.RUNNING and run.node not in context.alive
     return is_dead or run.state is RunState.INTERRUPTED

@@ -10,14 +10,14 @@ from dataclasses import replace
 from functools import partial
 
 from leader import clock
-from leader.agent.instance_worker import InstanceWorker, responding_workers
-from leader.agent.inventory import LocalInventory
+from leader.agent.instance_worker import RedisElectionWorker, responding_workers
+from leader.agent.inventory import LocalCrontabInventory
 from leader.agent.membership import NodeRegistry
 from leader.config.model import Config
-from leader.instances.inventory_store import InventoryStore
+from leader.instances.inventory_store import RedisCrontabStore
 from leader.instances.inventory_wire import decode_inventory
-from leader.instances.problems import IneligibleServerError, NoReplyError
-from leader.protocol.inventory import CronStatus, Inventory, NodeInventory
+from leader.instances.problems import RedisNoReplyError, RedisRefusalError
+from leader.protocol.inventory import CrontabInventory, NodeCronStatus, NodeCrontabInventory
 
 SYNC_INTERVAL_LEASES = 6
 """How often to restore a lost inventory and to delete unused ones."""
@@ -25,24 +25,24 @@ MAX_CACHED_BYTES = 8_000_000
 """The limit for other nodes' encoded inventories together. Further ones remain unknown."""
 
 
-class ClusterInventory:
-    """The inventories of all registered nodes."""
+class ClusterCrontabInventory:
+    """The crontab lines that use `leader` on every registered node, exchanged through Redis."""
 
     def __init__(
         self,
         config: Config,
-        local: LocalInventory,
+        local: LocalCrontabInventory,
         registry: NodeRegistry,
-        workers: Mapping[str, InstanceWorker],
+        workers: Mapping[str, RedisElectionWorker],
     ) -> None:
         self._local = local
         self._registry = registry
         self._workers = workers
-        self._stores = {name: InventoryStore(config.cluster) for name in workers}
+        self._stores = {name: RedisCrontabStore(config.cluster) for name in workers}
         self._lease_ns = config.quorum.held_lease_ms * clock.MILLISECOND_NS
-        self._statuses: dict[str, CronStatus | None] = {}
+        self._statuses: dict[str, NodeCronStatus | None] = {}
         self._nodes = {local.current.node: local.current}
-        self._cache: dict[str, tuple[Inventory | None, int]] = {}
+        self._cache: dict[str, tuple[CrontabInventory | None, int]] = {}
         """Each inventory in use and its encoded size, by digest; None if this version cannot read it."""
         self._digests: set[str] = set()
         self._subscribers: list[Callable[[], None]] = []
@@ -51,7 +51,7 @@ class ClusterInventory:
         self._retry_ns = 0
         local.subscribe(self._rebuild)
 
-    def nodes(self) -> Mapping[str, NodeInventory]:
+    def nodes(self) -> Mapping[str, NodeCrontabInventory]:
         """Return the inventory of this node and of every registered node, alive or not."""
         return self._nodes
 
@@ -60,7 +60,10 @@ class ClusterInventory:
         self._subscribers.append(callback)
 
     def on_registry_read(self) -> None:
-        """Apply changed registrations and start a sync if one is due, so that no timer is needed."""
+        """Update the other nodes' cron status from the node registry, and start a Redis sync if due.
+
+        The registry is read regularly, so syncing needs no timer of its own.
+        """
         own = self._local.current.node
         statuses = {node: entry.cron for node, (_, entry) in self._registry.nodes().items() if node != own}
         if statuses != self._statuses:
@@ -77,15 +80,18 @@ class ClusterInventory:
             self._sync_requested.clear()
             self._sync_at = clock.now_ns() + interval_ns
             for worker in responding_workers(self._workers, clock.now_ns()):
-                with contextlib.suppress(NoReplyError, IneligibleServerError):
+                with contextlib.suppress(RedisNoReplyError, RedisRefusalError):
                     await self._sync(worker)
             published = {store.published for store in self._stores.values()}
             if published != {self._local.current.status.digest} or self._digests - self._cache.keys():
                 self._retry_ns = min(interval_ns, 2 * self._retry_ns or self._lease_ns // 10)
                 self._sync_at = clock.now_ns() + self._retry_ns
 
-    async def _sync(self, worker: InstanceWorker) -> None:
-        """Publish to one server and fetch from it, in short requests between which heartbeats can pass."""
+    async def _sync(self, worker: RedisElectionWorker) -> None:
+        """Upload this node's crontab inventory to one Redis server and download the missing ones.
+
+        Each request is short, so that heartbeats on the same connection are not delayed.
+        """
         store, timeout_ns = self._stores[worker.name], self._lease_ns // 10
         if own := self._local.current.status.digest:
             publish = partial(store.publish, own, self._local.text, self._digests)
@@ -111,11 +117,11 @@ class ClusterInventory:
         for callback in self._subscribers:
             callback()
 
-    def _resolve(self, node: str, status: CronStatus | None) -> NodeInventory:
-        """Return a node's state. Until its new inventory is fetched, the previous one stays, marked stale."""
+    def _resolve(self, node: str, status: NodeCronStatus | None) -> NodeCrontabInventory:
+        """Return a node's crontab inventory, or its previous one marked stale until that is fetched."""
         if status is None or not status.digest:
-            return NodeInventory(node, status or CronStatus())
-        previous = self._nodes.get(node) or NodeInventory(node)
+            return NodeCrontabInventory(node, status or NodeCronStatus())
+        previous = self._nodes.get(node) or NodeCrontabInventory(node)
         inventory, _ = self._cache.get(status.digest, (None, 0))
         if inventory is not None:
             return previous.updated(status, inventory)

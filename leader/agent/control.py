@@ -12,8 +12,8 @@ from dataclasses import dataclass, replace
 from typing import Any, TypeVar
 
 from leader import clock
-from leader.agent.cron_follower import CronFollower
-from leader.agent.due_windows import DueWindowMonitor
+from leader.agent.cron_follower import CronReadinessMonitor
+from leader.agent.due_windows import HandoverBlackoutMonitor
 from leader.agent.election_driver import ElectionDriver
 from leader.agent.eligibility import ElectionEligibility
 from leader.agent.event_bus import AgentEventBus
@@ -32,7 +32,7 @@ from leader.protocol.calls import LeaseHolder
 from leader.protocol.events import Instant, LeadershipEndCause, StepDownRequested
 from leader.protocol.quorum import JointQuorum
 from leader.server.peers import PeerCredentials
-from leader.server.source import HandoverResult, PauseResult, RunningWork, StepDownRequest
+from leader.server.source import HandoverResult, NodePauseResult, RunningJobsSummary, StepDownRequest
 
 MAX_SLEEP_S = 60.0
 """The maximum interval between checks of a pause's expiry, since the wall clock may be set."""
@@ -48,7 +48,7 @@ AnnounceHandover = Callable[[Mapping[str, str]], Awaitable[None]]
 
 
 @dataclass(frozen=True, slots=True)
-class ControlledComponents:
+class OperatorCommandContext:
     """The components that operator commands act on. A node seen within `lease_ns` is alive."""
 
     node: str
@@ -60,16 +60,16 @@ class ControlledComponents:
     forget: ForgetNode
     lease_ns: int
     announce: AnnounceHandover
-    cron_follower: CronFollower
+    cron_follower: CronReadinessMonitor
     shutdown_signal: ShutdownSignal
-    due_windows: DueWindowMonitor
+    due_windows: HandoverBlackoutMonitor
     voters: JointQuorum
 
 
 class OperatorCommandHandler:
     """Execute step-down, pause, resume and forget commands on the agent."""
 
-    def __init__(self, components: ControlledComponents, store: PauseStore) -> None:
+    def __init__(self, components: OperatorCommandContext, store: PauseStore) -> None:
         """Load the saved pause, if any.
 
         Raises:
@@ -103,7 +103,10 @@ class OperatorCommandHandler:
             await wait_for_event(self._changed, sleep_s)
 
     async def _expire_pause(self, pause: NodePause) -> None:
-        """End an expired pause unless it was replaced. A leftover file is harmless by now."""
+        """End this node's expired pause, unless a newer pause has replaced it.
+
+        A failure to delete the pause file is only logged, because an expired pause has no effect.
+        """
         async with self._pause_lock:
             if self.current_pause is not pause:
                 return
@@ -118,7 +121,9 @@ class OperatorCommandHandler:
     # Stepping down.
 
     async def step_down(self, request: StepDownRequest, peer: PeerCredentials) -> HandoverResult:
-        """Hand over leadership, after due lines and a requested drain. Cancelling the wait keeps it.
+        """Hand over leadership once no `is-leader` cron job is due and, if requested, jobs have ended.
+
+        If the call is cancelled while it waits for those jobs, this node remains the leader.
 
         Raises:
             Refused: the step-down is not possible; nothing has changed.
@@ -145,7 +150,7 @@ class OperatorCommandHandler:
         return HandoverResult(request.election, parts.node, holder.term, successor, warning)
 
     def _hand_over(self, request: StepDownRequest, peer: PeerCredentials) -> tuple[LeaseHolder, str]:
-        """Start the handover; return the outgoing holder and the successor's name.
+        """Start the leadership handover; return the outgoing lease holder and the successor's name.
 
         Raises:
             Refused: this node does not lead, or there is no successor.
@@ -196,19 +201,19 @@ class OperatorCommandHandler:
             raise Refused(f"{choice.refusal}; --force steps down anyway")
         return request.to or ""
 
-    def work(self, election: str) -> RunningWork:
+    def work(self, election: str) -> RunningJobsSummary:
         """Return the jobs running or due on this node under its leadership of an election."""
         work = running_work(election, self._components.driver, self._components.jobs)
         window = self._components.due_windows.open_window(election)
         return replace(work, due_line=window.line.location) if window else work
 
     def is_draining(self, election: str) -> bool:
-        """Return whether a drain currently blocks `leader run` in the election."""
+        """Return whether a step-down is waiting for jobs to end, which blocks new `leader run` jobs."""
         return self._components.driver.member.is_draining(election)
 
     # Pausing.
 
-    async def pause(self, reason: str, for_ms: int | None, peer: PeerCredentials) -> PauseResult:
+    async def pause(self, reason: str, for_ms: int | None, peer: PeerCredentials) -> NodePauseResult:
         """Withdraw this node from all elections, replacing any existing pause.
 
         Raises:
@@ -216,7 +221,7 @@ class OperatorCommandHandler:
         """
         return await self._run_shielded(self._pause(reason, for_ms, peer))
 
-    async def _pause(self, reason: str, for_ms: int | None, peer: PeerCredentials) -> PauseResult:
+    async def _pause(self, reason: str, for_ms: int | None, peer: PeerCredentials) -> NodePauseResult:
         now_ms = clock.wall_ms()
         pause = NodePause(reason, _describe_peer(peer), now_ms, None if for_ms is None else now_ms + for_ms)
         async with self._pause_lock:
@@ -236,7 +241,7 @@ class OperatorCommandHandler:
             )
             warning = self._no_candidate_warning()
             self._components.eligibility.forbid(LeadershipEndCause.PAUSED, pause.description)
-        return PauseResult(pause.view(), warning)
+        return NodePauseResult(pause.view(), warning)
 
     async def resume(self, peer: PeerCredentials) -> bool:
         """End the pause; return False if there was none.

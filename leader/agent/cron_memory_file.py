@@ -10,33 +10,36 @@ from typing import Any
 
 from leader import files
 from leader.agent.logs import log
-from leader.protocol.cron_detector import CronEvidence
-from leader.protocol.cron_policy import CronHandoverMemory
+from leader.protocol.cron_detector import SavedCronObservations
+from leader.protocol.cron_policy import SavedCronHandoverState
 
 FILE_NAME = "cron-memory.json"
 MAX_BYTES = 4 * 1024 * 1024
 
 
 @dataclass(frozen=True, slots=True)
-class CronMemory:
-    """The saved state of one election. The detector and the policy update their parts in place."""
+class SavedCronFailoverState:
+    """One election's evidence of cron failures and the resulting handovers, kept across agent restarts.
 
-    evidence: CronEvidence = field(default_factory=CronEvidence)
-    handovers: CronHandoverMemory = field(default_factory=CronHandoverMemory)
+    Both fields are updated in place.
+    """
+
+    evidence: SavedCronObservations = field(default_factory=SavedCronObservations)
+    handovers: SavedCronHandoverState = field(default_factory=SavedCronHandoverState)
 
 
-_EMPTY = CronMemory()
+_EMPTY = SavedCronFailoverState()
 
 
-class CronMemoryFile:
-    """Load and save each election's `CronMemory` in the runtime directory."""
+class CronFailoverStateFile:
+    """Load and save each election's `SavedCronFailoverState` in the runtime directory."""
 
     def __init__(self, runtime: Path, boot: str) -> None:
         self._path = runtime / FILE_NAME
         self._boot = boot
         self._saved: dict[str, Any] = {}
 
-    def load(self) -> dict[str, CronMemory]:
+    def load(self) -> dict[str, SavedCronFailoverState]:
         """Return the state by election; none if the file is missing, damaged or from another boot."""
         try:
             document = json.loads(files.read_limited(self._path, MAX_BYTES))
@@ -45,7 +48,7 @@ class CronMemoryFile:
         except (OSError, ValueError, KeyError, TypeError, AttributeError, OverflowError, RecursionError):
             return {}
 
-    def save(self, memories: dict[str, CronMemory]) -> None:
+    def save(self, memories: dict[str, SavedCronFailoverState]) -> None:
         """Write the state if it has changed."""
         elections = {election: asdict(memory) for election, memory in memories.items() if memory != _EMPTY}
         if elections == self._saved:
@@ -61,11 +64,11 @@ class CronMemoryFile:
             )
 
 
-def _decode(values: dict[str, Any]) -> CronMemory:
+def _decode(values: dict[str, Any]) -> SavedCronFailoverState:
     silent_at, jobs = values["evidence"]["silent_at"], values["evidence"]["external_jobs"]
-    return CronMemory(
-        CronEvidence(
+    return SavedCronFailoverState(
+        SavedCronObservations(
             None if silent_at is None else int(silent_at), {job: int(at) for job, at in jobs.items()}
         ),
-        CronHandoverMemory(**{name: int(value) for name, value in values["handovers"].items()}),
+        SavedCronHandoverState(**{name: int(value) for name, value in values["handovers"].items()}),
     )

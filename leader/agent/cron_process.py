@@ -18,7 +18,7 @@ OTHER_SCHEDULERS = frozenset({"supercronic", "fcron", "go-crond", "yacron", "mcr
 MAX_PROC_BYTES = 65_536
 
 
-class CronMonitor:
+class CronDaemonMonitor:
     """Check whether cron runs. While the daemon lives, a check is one read from /proc."""
 
     def __init__(self) -> None:
@@ -37,7 +37,7 @@ class CronMonitor:
 
 
 def has_unknown_scheduler() -> bool:
-    """Return whether a scheduler runs that takes its crontabs from somewhere else."""
+    """Return whether a running scheduler reads crontabs from outside the standard cron directories."""
     options = (pair for _, command in _cron_daemons() for pair in pairwise(command))
     directories = {value.rstrip("/") for option, value in options if option == "-c" and value[:1] != "-"}
     return bool(directories - set(CRON_SPOOLS)) or any(_processes(OTHER_SCHEDULERS))
@@ -52,14 +52,17 @@ def cron_time_zone() -> str:
 
 
 def _cron_daemons() -> Iterator[tuple[psutil.Process, list[str]]]:
-    """Yield the daemons, but not their children, which call themselves CRON or CROND and can outlive them."""
+    """Yield each cron daemon and its command line.
+
+    Child processes, which are named CRON or CROND and can outlive the daemon, are skipped.
+    """
     for process, command in _processes({*CRON_NAMES, "busybox"}):
         if any(word.rpartition("/")[2] in CRON_NAMES for word in command[:2]):
             yield process, command
 
 
 def _processes(names: Collection[str]) -> Iterator[tuple[psutil.Process, list[str]]]:
-    """Yield the processes with these names and their command lines, filtering before psutil reads more."""
+    """Yield the process and command line of each process of root or this user with one of these names."""
     try:
         pids = psutil.pids()
     except (OSError, IndexError):  # /proc is missing or empty
@@ -73,7 +76,7 @@ def _processes(names: Collection[str]) -> Iterator[tuple[psutil.Process, list[st
 
 
 def _shares_pid_namespace(pid: int) -> bool:
-    """Compare PID namespaces, or only their depths for a process that this user may not inspect."""
+    """Return whether a process is in our PID namespace; without permission, compare only nesting depth."""
     try:
         return os.path.samefile(f"/proc/{pid}/ns/pid", "/proc/self/ns/pid")  # noqa: PTH121 - two strings
     except OSError:

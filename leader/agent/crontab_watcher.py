@@ -12,10 +12,10 @@ MAX_QUICK_PATHS = 200
 
 
 @dataclass(frozen=True, slots=True)
-class CrontabSnapshot:
-    """The versions of the files that an inventory depends on.
+class CrontabFileVersions:
+    """The inode, change time and size of the crontab, user and time zone files, for detecting changes.
 
-    A spool that this user cannot list is still covered: crontab(1) changes the directory too.
+    A spool directory that this user cannot list is still covered: crontab(1) changes the directory too.
     """
 
     versions: dict[str, tuple[int, ...] | None]
@@ -23,8 +23,8 @@ class CrontabSnapshot:
     """Whether a check needs a thread: there are many files, or a link may lead to a hung file system."""
 
     @classmethod
-    def take(cls, root: Path) -> "CrontabSnapshot":
-        """Record the current versions below `root`. This may block."""
+    def take(cls, root: Path) -> "CrontabFileVersions":
+        """Record the current `stat` data of the watched files below `root`. This may block."""
         directories = [root / name.lstrip("/") for name in (CRON_D, *CRON_SPOOLS)]
         files = [root / name.lstrip("/") for name in FILES]
         versions = {path: _version(path) for path in map(str, (*directories, *files))}
@@ -37,7 +37,10 @@ class CrontabSnapshot:
         return cls(versions, may_block=has_links or len(versions) > MAX_QUICK_PATHS)
 
     def is_current(self) -> bool:
-        """Return whether nothing has changed. Directories come first, so a new link is not followed."""
+        """Return whether all watched files are unchanged.
+
+        Directories are checked first, to avoid following a new symlink into a hung file system.
+        """
         return all(_version(path) == version for path, version in self.versions.items())
 
 

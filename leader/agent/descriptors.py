@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from leader.server.limits import TCP_LIMITS, ServerLimits
+from leader.server.limits import TCP_LIMITS, HttpServerLimits
 
 ORIGINAL_LIMIT = resource.getrlimit(resource.RLIMIT_NOFILE)
 """The soft and hard limits that this process started with."""
@@ -61,16 +61,16 @@ def _format_limit(limit: int) -> str:
     return "unlimited" if limit == resource.RLIM_INFINITY else str(limit)
 
 
-def connection_limits(files: int, instances: int) -> tuple[ServerLimits, ServerLimits]:
+def connection_limits(files: int, instances: int) -> tuple[HttpServerLimits, HttpServerLimits]:
     """Return the API connection limits for the Unix socket and TCP that fit an open-file limit."""
     available = max(files // 4, files - RESERVED_FILES - FILES_PER_INSTANCE * instances)
-    local, remote = ServerLimits(), TCP_LIMITS
+    local, remote = HttpServerLimits(), TCP_LIMITS
     if available >= local.connections + remote.connections:
         return local, remote
     return _scale_limits(local, available * 7 // 8), _scale_limits(remote, available // 8)
 
 
-def _scale_limits(limits: ServerLimits, connections: int) -> ServerLimits:
+def _scale_limits(limits: HttpServerLimits, connections: int) -> HttpServerLimits:
     """Scale all limits proportionally to the given number of connections."""
     share = connections / limits.connections
     return replace(

@@ -5,37 +5,43 @@ from collections.abc import Collection
 
 from leader import clock
 from leader.agent.election_driver import ElectionDriver
-from leader.agent.inventory import LocalInventory
+from leader.agent.inventory import LocalCrontabInventory
 from leader.agent.logs import log
 from leader.agent.scheduling import HeartbeatSchedule
 from leader.protocol.events import NS_PER_MS, PreemptionDeferred
-from leader.protocol.handover import AFTER_DUE_MS, BEFORE_DUE_MS, DueWindow, due_windows, window_minute_ms
-from leader.protocol.inventory import NodeInventory
+from leader.protocol.handover import (
+    AFTER_DUE_MS,
+    BEFORE_DUE_MS,
+    HandoverBlackoutWindow,
+    due_windows,
+    window_minute_ms,
+)
+from leader.protocol.inventory import NodeCrontabInventory
 
 POLL_INTERVAL_S = 0.05
 UPDATE_INTERVAL_NS = 5 * clock.SECOND_NS
 
 
-class DueWindowMonitor:
-    """Track the due windows of this node's crontabs for stops, step-downs and preemption."""
+class HandoverBlackoutMonitor:
+    """Track blackout windows: the seconds around an `is-leader` cron job's start, when handovers wait."""
 
-    def __init__(self, driver: ElectionDriver, inventory: LocalInventory) -> None:
+    def __init__(self, driver: ElectionDriver, inventory: LocalCrontabInventory) -> None:
         self._driver = driver
         self._inventory = inventory
         self._preempting = [name for name, elector in driver.electors.items() if elector.settings.preempt]
-        self._windows: dict[str, DueWindow] = {}
-        self._computed_for: tuple[NodeInventory, int] | None = None
-        self._logged: DueWindow | None = None
+        self._windows: dict[str, HandoverBlackoutWindow] = {}
+        self._computed_for: tuple[NodeCrontabInventory, int] | None = None
+        self._logged: HandoverBlackoutWindow | None = None
         inventory.subscribe(self._update_electors)
 
     async def run(self, heartbeats: HeartbeatSchedule) -> None:
-        """Keep the electors that preempt informed of the next window, until cancelled."""
+        """Periodically send the next blackout window to elections with `preempt` on, until cancelled."""
         while self._preempting:
             await heartbeats.sleep(UPDATE_INTERVAL_NS)
             self._update_electors()
 
     def _update_electors(self) -> None:
-        """Pass the next window, on the monotonic clock, to each elector that preempts."""
+        """Send the next blackout window, in monotonic time, to each election that has `preempt` on."""
         now_ms = clock.wall_ms()
         offset_ns = clock.now_ns() - now_ms * NS_PER_MS
         for election in self._preempting:
@@ -43,8 +49,8 @@ class DueWindowMonitor:
             bounds_ms = (window.start_ms, window.end_ms) if window else (now_ms, now_ms)
             self._driver.feed(election, PreemptionDeferred(*(ms * NS_PER_MS + offset_ns for ms in bounds_ms)))
 
-    def open_window(self, election: str) -> DueWindow | None:
-        """Return the window that delays a hand-over of this node's leadership right now, if any."""
+    def open_window(self, election: str) -> HandoverBlackoutWindow | None:
+        """Return the blackout window that delays a handover of this node's leadership now, if any."""
         now_ms = clock.wall_ms()
         window = self._windows_at(now_ms).get(election)
         if window is None or not window.contains(now_ms):
@@ -54,7 +60,7 @@ class DueWindowMonitor:
         return window if leads and self._inventory.check_cron() is not False else None
 
     def must_wait(self, election: str) -> bool:
-        """Return whether a requested hand-over must wait, and log each window that delays one."""
+        """Return whether a handover must wait because a cron job is due, and log each such delay once."""
         window = self.open_window(election)
         if window is not None and window != self._logged:
             self._logged = window
@@ -67,13 +73,16 @@ class DueWindowMonitor:
         return window is not None
 
     async def wait(self, elections: Collection[str]) -> None:
-        """Wait until these elections may be handed over: one window at most, even if the clock is set."""
+        """Wait until no due cron job delays a handover of these elections.
+
+        The wait is limited to the length of one blackout window, even if the system clock changes.
+        """
         deadline = clock.now_ns() + (BEFORE_DUE_MS + AFTER_DUE_MS) * NS_PER_MS
         while any(map(self.must_wait, elections)) and clock.now_ns() < deadline:  # noqa: ASYNC110 - cron's exit raises no event
             await asyncio.sleep(POLL_INTERVAL_S)
 
-    def _windows_at(self, now_ms: int) -> dict[str, DueWindow]:
-        """Return the windows by election, evaluating the schedules only once per minute and inventory."""
+    def _windows_at(self, now_ms: int) -> dict[str, HandoverBlackoutWindow]:
+        """Return the blackout windows by election, cached until the next minute or crontab change."""
         inventory = self._inventory.current
         key = inventory, window_minute_ms(now_ms)
         if key != self._computed_for:

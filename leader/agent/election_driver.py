@@ -13,36 +13,42 @@ from typing import assert_never
 
 from leader import clock
 from leader.agent.event_bus import AgentEventBus
-from leader.agent.hooks import HookRunner
-from leader.agent.instance_worker import InstanceWorker
+from leader.agent.hooks import LeadershipHookRunner
+from leader.agent.instance_worker import RedisElectionWorker
 from leader.agent.lease_files import LeaseDeadline, LeaseFileWriter
 from leader.agent.logs import log
-from leader.agent.shutdown import JobGuardRegistry
-from leader.agent.store import BackgroundTermWriter, LeaseHolderStore, TermStore
+from leader.agent.shutdown import HandoverBlockingJobs
+from leader.agent.store import BackgroundTermWriter, ResumableLeaseStore, TermStore
 from leader.agent.view import describe_conflict
-from leader.errors import UnsavedTerm
+from leader.errors import TermPersistenceError
 from leader.protocol.calls import LeaseHolder
 from leader.protocol.elector import Elector
 from leader.protocol.events import (
-    ClaimFailed,
-    ClaimsBlocked,
-    ClaimsUnblocked,
     ElectorEvent,
-    EndJobs,
-    HolderNotSaved,
-    HolderSaved,
     Instant,
-    JobsEnded,
+    LeaderJobsEnded,
     LeadershipEnded,
     LeadershipGained,
-    SaveHolder,
+    LeaseClaimFailed,
+    LeaseClaimsBlocked,
+    LeaseClaimsUnblocked,
+    LeaseHolderSaved,
+    LeaseHolderSaveFailed,
+    SaveLeaseHolder,
     SaveTerm,
-    SendCall,
+    SendLeaseRequest,
+    StopLeaderJobs,
     TermNotSaved,
     TermSaved,
     TimerFired,
 )
-from leader.protocol.member import ClusterMember, HooksEnded, MemberEffect, MemberEvent, RunHooks
+from leader.protocol.member import (
+    HooksEnded,
+    MemberEffect,
+    MemberEvent,
+    NodeElectionCoordinator,
+    RunLeadershipHooks,
+)
 
 
 class ElectionDriver:
@@ -51,17 +57,17 @@ class ElectionDriver:
     def __init__(
         self,
         electors: Mapping[str, Elector],
-        stores: tuple[TermStore, LeaseHolderStore, LeaseFileWriter],
-        jobs: tuple[JobGuardRegistry, HookRunner],
+        stores: tuple[TermStore, ResumableLeaseStore, LeaseFileWriter],
+        jobs: tuple[HandoverBlockingJobs, LeadershipHookRunner],
         event_bus: AgentEventBus,
     ) -> None:
         terms, holders, self._lease_files = stores
         self.guards, self.hooks = jobs
-        self.guards.on_finished = lambda election, term: self._feed_later(election, JobsEnded(term))
+        self.guards.on_finished = lambda election, term: self._feed_later(election, LeaderJobsEnded(term))
         self.hooks.on_finished = lambda election: self._feed_later(election, HooksEnded())
-        self.member = ClusterMember(electors, holders.hook_terms)
+        self.member = NodeElectionCoordinator(electors, holders.hook_terms)
         self.electors = electors
-        self.workers: dict[str, InstanceWorker] = {}
+        self.workers: dict[str, RedisElectionWorker] = {}
         self.on_change: Callable[[], None] | None = None
         """Called after each batch of events has been fully processed."""
         self._holders = holders
@@ -75,7 +81,7 @@ class ElectionDriver:
         self._processing = False
         self._disk_fails = False
 
-    def start(self, workers: Mapping[str, InstanceWorker]) -> None:
+    def start(self, workers: Mapping[str, RedisElectionWorker]) -> None:
         """Start the electors, sending their requests through the given workers."""
         self.workers = dict(workers)
         self._writer.start()
@@ -169,7 +175,7 @@ class ElectionDriver:
         await self.wait_until(lambda: elector.tenure is None or elector.tenure.holder != holder)
 
     def flush_terms(self) -> None:
-        """Queue all deferred terms for writing now."""
+        """Start writing to disk the election term numbers whose saving was deferred."""
         self._writer.flush()
 
     def close(self) -> None:
@@ -179,7 +185,7 @@ class ElectionDriver:
         self._writer.close()
 
     def rewrite_holders(self, directory: str) -> None:
-        """Rewrite the holders file after the runtime directory was recreated.
+        """Rewrite the file of resumable leases. `directory` is the recreated runtime directory's ID.
 
         Raises:
             OSError: the file cannot be written.
@@ -193,24 +199,24 @@ class ElectionDriver:
     def _execute(self, election: str, effects: list[MemberEffect]) -> None:
         for effect in effects:
             match effect:
-                case SendCall():
+                case SendLeaseRequest():
                     self.workers[effect.instance].put(effect.call)
                 case SaveTerm():
                     self._writer.save(election, effect.term, immediately=effect.urgent)
-                case SaveHolder():
+                case SaveLeaseHolder():
                     self._events.append((election, self._save_holder(election, effect)))
-                case EndJobs():
+                case StopLeaderJobs():
                     self.guards.stop_jobs(election, effect.term)
-                case RunHooks():
+                case RunLeadershipHooks():
                     with contextlib.suppress(OSError):  # `_save_holder` logs write errors for the same file
                         self._holders.save_hooks(election, effect.hook_term)
                     self.hooks.enqueue(election, effect)
                 case (
                     LeadershipGained()
                     | LeadershipEnded()
-                    | ClaimFailed()
-                    | ClaimsBlocked()
-                    | ClaimsUnblocked()
+                    | LeaseClaimFailed()
+                    | LeaseClaimsBlocked()
+                    | LeaseClaimsUnblocked()
                 ):
                     if isinstance(effect, LeadershipGained):
                         self.guards.begin_term(election)
@@ -220,7 +226,7 @@ class ElectionDriver:
                 case _:
                     assert_never(effect)
 
-    def _save_holder(self, election: str, effect: SaveHolder) -> ElectorEvent:
+    def _save_holder(self, election: str, effect: SaveLeaseHolder) -> ElectorEvent:
         try:
             self._lease_files.withdraw(election)
         except OSError as error:
@@ -230,7 +236,7 @@ class ElectionDriver:
                 election,
                 error.strerror,
             )
-            return HolderNotSaved()
+            return LeaseHolderSaveFailed()
         try:
             self._holders.save(election, effect.holders)
         except OSError as error:
@@ -239,10 +245,10 @@ class ElectionDriver:
                 "its lease expires instead of being released; free up space in the runtime directory",
                 error.strerror,
             )
-            return HolderNotSaved()
-        return HolderSaved(effect.holders)
+            return LeaseHolderSaveFailed()
+        return LeaseHolderSaved(effect.holders)
 
-    def _on_term_written(self, election: str, term: int, error: UnsavedTerm | None) -> None:
+    def _on_term_written(self, election: str, term: int, error: TermPersistenceError | None) -> None:
         if error is not None and not self._disk_fails:
             log.error("%s", error)
         self._disk_fails = error is not None
@@ -251,7 +257,11 @@ class ElectionDriver:
     def _publish(
         self,
         election: str,
-        effect: LeadershipGained | LeadershipEnded | ClaimFailed | ClaimsBlocked | ClaimsUnblocked,
+        effect: LeadershipGained
+        | LeadershipEnded
+        | LeaseClaimFailed
+        | LeaseClaimsBlocked
+        | LeaseClaimsUnblocked,
     ) -> None:
         match effect:
             case LeadershipGained(holder, resumed):
@@ -269,7 +279,7 @@ class ElectionDriver:
                     reason=reason,
                     cause=str(cause),
                 )
-            case ClaimFailed(term, granted, refused, unknown):
+            case LeaseClaimFailed(term, granted, refused, unknown):
                 self._event_bus.publish(
                     "claim-failed",
                     "a claim did not reach a majority and will be retried",
@@ -279,7 +289,7 @@ class ElectionDriver:
                     refused=refused,
                     unknown=unknown,
                 )
-            case ClaimsBlocked(bar, instance):
+            case LeaseClaimsBlocked(bar, instance):
                 self._event_bus.publish(
                     "barred",
                     f"this node cannot become leader: {describe_conflict(effect)}",
@@ -288,12 +298,15 @@ class ElectionDriver:
                     why=str(bar),
                     instance=instance,
                 )
-            case ClaimsUnblocked():
+            case LeaseClaimsUnblocked():
                 self._event_bus.publish("unbarred", "this node can become leader again", election=election)
 
 
 def lease_deadline(elector: Elector, now: Instant) -> LeaseDeadline | None:
-    """Return the term and deadline for the lease file, or None if this node does not lead (rule R6)."""
+    """Return the term and deadline for the lease file, or None if this node does not lead.
+
+    See rule R6 in DESIGN.md.
+    """
     tenure = elector.tenure
     until = tenure.publishable_deadline(now) if tenure is not None else None
     return LeaseDeadline(tenure.holder.term, until) if tenure is not None and until is not None else None

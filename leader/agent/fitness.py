@@ -20,16 +20,16 @@ from leader.agent.vitals import (
     read_vitals,
 )
 from leader.clock import SECOND_MS
-from leader.config.model import FitnessConfig
+from leader.config.model import HealthCheckConfig
 from leader.protocol.events import LeadershipEndCause
-from leader.protocol.snapshot import VitalsView
+from leader.protocol.snapshot import HostResourceUsage
 
 DISPLAY_INTERVAL_MS = 60_000
 """The minimum interval between samples if vitals are only displayed."""
 FIRST_CHECK_PENDING = "its first health check has not finished yet"
 
 
-class HealthState:
+class DebouncedHealthState:
     """Health state that flips after `rise` or `fall` consecutive results; None before the first."""
 
     def __init__(self, rise: int, fall: int, *, healthy: bool | None) -> None:
@@ -53,20 +53,23 @@ class HealthChecker:
 
     def __init__(
         self,
-        limits: FitnessConfig,
+        limits: HealthCheckConfig,
         environment: Mapping[str, str],
         eligibility: ElectionEligibility,
         event_bus: AgentEventBus,
         *,
         resumes: bool,
     ) -> None:
-        """Set up the checks. `environment` is added for the command; a resuming leader starts healthy."""
-        self.vitals: VitalsView | None = None
+        """Set up the health checks. `environment` holds extra variables for the check command.
+
+        A node that `resumes` its leadership after a restart starts as healthy.
+        """
+        self.vitals: HostResourceUsage | None = None
         self._limits = limits
         self._environment = environment
         self._eligibility = eligibility
         self._event_bus = event_bus
-        self._state = HealthState(limits.rise, limits.fall, healthy=True if resumes else None)
+        self._state = DebouncedHealthState(limits.rise, limits.fall, healthy=True if resumes else None)
         interval_ms = limits.interval_ms
         if not limits.has_checks:
             interval_ms = max(interval_ms, DISPLAY_INTERVAL_MS)
@@ -107,7 +110,7 @@ class HealthChecker:
             self._event_bus.publish("unfit", f"this node is unhealthy: {problem}", reason=problem)
 
     async def _check(self) -> list[str]:
-        """Run the command and check the vitals concurrently; return a message per failure."""
+        """Run the check command and the resource checks concurrently; return a message per failure."""
         command_problems, vitals_problems = await asyncio.gather(self._run_command(), self._read_vitals())
         return command_problems + vitals_problems
 
@@ -136,7 +139,10 @@ class HealthChecker:
         ]
 
     async def _read_vitals(self) -> list[str]:
-        """Check the vitals on a thread, unless the last one is still blocked on a hung disk."""
+        """Check load, memory, disks and processes on a thread; return a message per failure.
+
+        No new thread starts while the previous one is blocked on a hung disk.
+        """
         if self._vitals_future is None:
             self._vitals_future = run_in_thread(self._check_vitals)
         await asyncio.wait([self._vitals_future], timeout=self._timeout_s)

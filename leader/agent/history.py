@@ -10,11 +10,11 @@ from collections.abc import Iterable
 from dataclasses import asdict, dataclass, fields
 
 from leader import clock
-from leader.agent.history_file import HistoryFile, HistoryLine
+from leader.agent.history_file import HistoryLine, LeadershipHistoryFile
 from leader.instances.node_entry import MAX_NUMBER, PublishedLeadershipEnd, trim_ends
 from leader.protocol.calls import LeaseHolder
 from leader.protocol.events import NS_PER_MS, Instant, LeadershipEndCause
-from leader.protocol.snapshot import IncidentView, LeadershipView
+from leader.protocol.snapshot import LeadershipPeriodView, StallOrClockJumpView
 
 MAX_LEADERSHIPS = 1000
 MAX_INCIDENTS = 200
@@ -79,7 +79,7 @@ class StallHistoryEntry:
 
 
 @dataclass(frozen=True, slots=True)
-class LeaseObservation:
+class LeaseRenewalObservation:
     """When a lease renewal was last observed, and whether observation was interrupted.
 
     `blind` means that no majority was reachable for more than a lease, up to this observation.
@@ -89,13 +89,13 @@ class LeaseObservation:
     blind: bool = False
 
 
-UNINTERRUPTED = LeaseObservation()
+UNINTERRUPTED = LeaseRenewalObservation()
 
 
 class LeadershipHistory:
     """The cluster's past and current leaderships and this node's incidents, oldest first."""
 
-    def __init__(self, history_file: HistoryFile, node: str, cluster: str) -> None:
+    def __init__(self, history_file: LeadershipHistoryFile, node: str, cluster: str) -> None:
         self._history_file = history_file
         self._node = node
         self._cluster = cluster
@@ -109,7 +109,7 @@ class LeadershipHistory:
         self._load(history_file.read())
 
     def _load(self, lines: list[HistoryLine]) -> None:
-        """Load the lines, skipping leaderships recorded under a different cluster name."""
+        """Load the history file's lines, skipping leaderships recorded under another cluster name."""
         names = [line.get("name") for line in lines if line.get("line") == "cluster"]
         current = names[0] if names else self._cluster
         self._has_cluster_header = bool(names) and names[-1] == self._cluster
@@ -181,7 +181,7 @@ class LeadershipHistory:
         return True
 
     def _mark_gap_unknown(self, election: str) -> None:
-        """Mark the leaderless gap after the election's last leadership as unknown."""
+        """Record that it is unknown how long the election had no leader after its last leadership."""
         last = next((entry for entry in reversed(self._all()) if entry.election == election), None)
         if last is not None:
             last.unseen = True
@@ -206,9 +206,9 @@ class LeadershipHistory:
         election: str,
         holder: LeaseHolder | None,
         now: Instant,
-        observation: LeaseObservation = UNINTERRUPTED,
+        observation: LeaseRenewalObservation = UNINTERRUPTED,
     ) -> bool:
-        """Record the holder that a majority names; return True if another node has become leader."""
+        """Record the lease holder that most Redis servers report; return True if another node took over."""
         known = self._ongoing.get(election) or self._reopen(election, holder)
         if known is not None and holder is not None and known.term == holder.term:
             known.renewed = observation.renewed
@@ -254,14 +254,17 @@ class LeadershipHistory:
             self.record_end(end, now)
 
     def record_incident(self, kind: str, duration_ms: int, message: str) -> None:
-        """Record an incident of this node."""
+        """Record a process freeze, suspend or clock jump on this node."""
         incident = StallHistoryEntry(kind, clock.wall_ms(), duration_ms, message)
         self._incidents.append(incident)
         self._write(_incident_line(incident))
         self._trim()
 
     def _end_unseen(self, entry: LeadershipHistoryEntry, now: Instant, *, blind: bool) -> None:
-        """End a leadership that is no longer observed: now if released, else at its last renewal."""
+        """Record the end of a leadership that vanished: now if released, else at its last lease renewal.
+
+        `blind` means that this node could not observe the election for a while.
+        """
         cause, reason, at = LeadershipEndCause.EXPIRED, EXPIRED, max(entry.renewed or now, entry.since or 0)
         if entry.released:
             cause, reason, at = LeadershipEndCause.RELEASED, RELEASED, now
@@ -287,7 +290,7 @@ class LeadershipHistory:
         ]
         return trim_ends([PublishedLeadershipEnd(k.election, k.term, k.cause, k.reason) for k in recent])
 
-    def leaderships(self, now: Instant) -> tuple[LeadershipView, ...]:
+    def leaderships(self, now: Instant) -> tuple[LeadershipPeriodView, ...]:
         """Return all leaderships, newest first."""
         views = []
         next_began: dict[str, int] = {}
@@ -296,11 +299,11 @@ class LeadershipHistory:
             next_began[entry.election] = entry.began_ms
         return tuple(views)
 
-    def incidents(self) -> tuple[IncidentView, ...]:
+    def incidents(self) -> tuple[StallOrClockJumpView, ...]:
         """Return all incidents, newest first."""
         now_ms = clock.wall_ms()
         return tuple(
-            IncidentView(
+            StallOrClockJumpView(
                 kind=incident.kind,
                 at=clock.utc_iso(incident.at_ms),
                 ms_ago=max(0, now_ms - incident.at_ms),
@@ -317,20 +320,20 @@ class LeadershipHistory:
 def _estimate_age_ms(term: int) -> int:
     """Estimate a leadership's age in milliseconds from its term, or return 0 if implausible.
 
-    Terms usually come from the Redis servers' clocks (rule R2), but may run ahead of them.
+    Terms usually come from the Redis servers' clocks (rule R2 in DESIGN.md), but may run ahead of them.
     """
     ago_ms = clock.wall_ms() - term
     return ago_ms if 0 < ago_ms < MAX_LEADERSHIP_MS else 0
 
 
-def _view(entry: LeadershipHistoryEntry, next_began_ms: int | None, now: Instant) -> LeadershipView:
+def _view(entry: LeadershipHistoryEntry, next_began_ms: int | None, now: Instant) -> LeadershipPeriodView:
     lasted_ms = entry.lasted_ms
     if entry.ended_ms is None:
         lasted_ms = (
             clock.wall_ms() - entry.began_ms if entry.since is None else (now - entry.since) // NS_PER_MS
         )
     is_unseen = entry.ended_ms is None or next_began_ms is None or entry.unseen
-    return LeadershipView(
+    return LeadershipPeriodView(
         election=entry.election,
         term=entry.term,
         node=entry.node,

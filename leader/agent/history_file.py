@@ -23,7 +23,7 @@ WRITE_DELAY_S = 0.5
 HistoryLine = Mapping[str, object]
 
 
-class HistoryFile:
+class LeadershipHistoryFile:
     """The JSON Lines file that stores the leadership history. The caller locks its directory."""
 
     def __init__(self, directory: Path) -> None:

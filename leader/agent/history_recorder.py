@@ -4,10 +4,10 @@ from collections.abc import Mapping
 
 from leader import clock
 from leader.agent.event_bus import AgentEvent, AgentEventBus
-from leader.agent.history import LeadershipHistory, LeaseObservation
+from leader.agent.history import LeadershipHistory, LeaseRenewalObservation
 from leader.agent.membership import NodeRegistry
 from leader.agent.scheduling import CoalescingTimer
-from leader.instances.node_entry import NodeEntry, PublishedLeadershipEnd
+from leader.instances.node_entry import NodeRegistryEntry, PublishedLeadershipEnd
 from leader.protocol.calls import LeaseHolder, LeaseRecord, LeaseState
 from leader.protocol.elector import Elector
 from leader.protocol.events import Instant
@@ -16,7 +16,7 @@ UPDATE_DELAY_S = 0.05
 """The delay between a Pub/Sub notification and the history update."""
 
 
-class HistoryRecorder:
+class LeadershipHistoryRecorder:
     """Update the leadership history from agent events, lease records and the node registry."""
 
     def __init__(
@@ -31,7 +31,7 @@ class HistoryRecorder:
         self._registry = registry
         self._event_bus = event_bus
         self._last_published: dict[str, tuple[LeaseState, int]] = {}
-        self._processed_entries: dict[str, NodeEntry] = {}
+        self._processed_entries: dict[str, NodeRegistryEntry] = {}
         self._majority_seen_at: dict[str, Instant] = {}
         """When a majority was last reachable, by election."""
         self._update_timer = CoalescingTimer(self.update)
@@ -69,8 +69,13 @@ class HistoryRecorder:
                 for end in entry.ended:
                     self._history.record_reported_end(node, end, now)
 
-    def _observe(self, elector: Elector, holder: LeaseHolder | None, now: Instant) -> LeaseObservation | None:
-        """Return the observation's quality; None before the first majority or during a short outage."""
+    def _observe(
+        self, elector: Elector, holder: LeaseHolder | None, now: Instant
+    ) -> LeaseRenewalObservation | None:
+        """Return when the lease was last renewed and whether this node may have missed changes.
+
+        Return None until a majority of the Redis servers has replied, and during a short outage.
+        """
         election = elector.settings.election
         saw_at = self._majority_seen_at.get(election)
         is_blind = saw_at is None or now - saw_at > elector.lease_ns
@@ -78,10 +83,13 @@ class HistoryRecorder:
             self._majority_seen_at[election] = now
         elif saw_at is None or not is_blind:
             return None
-        return LeaseObservation(last_renewal(elector, holder) if holder else None, is_blind)
+        return LeaseRenewalObservation(last_renewal(elector, holder) if holder else None, is_blind)
 
     def _on_release(self, election: str, term: int) -> None:
-        """Record a release, first recording its leadership while other servers may still show it."""
+        """Record that a leader released its lease.
+
+        If the history lacks that leadership, add it first, while other Redis servers may still show it.
+        """
         if not self._history.contains(election, term):
             self.update()
         self._history.record_release(election, term)
@@ -108,9 +116,9 @@ class HistoryRecorder:
 
 
 def sees_majority(elector: Elector, now: Instant) -> bool:
-    """Return whether a majority replied within half a lease; each server is polled three times a lease.
+    """Return whether a majority of the Redis servers replied within the last half lease period.
 
-    An unreachable record has not necessarily expired: that takes a whole lease.
+    Each server is polled three times per lease period. False does not imply that the lease has expired.
     """
     electorate, latest_ns = elector.quorum_tracker, elector.lease_ns // 2
     seen = [
@@ -122,5 +130,5 @@ def sees_majority(elector: Elector, now: Instant) -> bool:
 
 
 def last_renewal(elector: Elector, holder: LeaseHolder) -> Instant:
-    """Return when a record naming this holder was last seen to change."""
+    """Return when this lease holder was last seen renewing its lease on any Redis server."""
     return max(w.unchanged_since for w in elector.quorum_tracker.trackers.values() if w.is_held_by(holder))

@@ -11,10 +11,10 @@ from leader.agent import subprocesses
 from leader.agent.logs import log
 from leader.clock import SECOND_MS
 from leader.config.model import ElectionConfig
-from leader.protocol.member import RunHooks
+from leader.protocol.member import RunLeadershipHooks
 
 
-class HookRunner:
+class LeadershipHookRunner:
     """Run the `on_gained` and `on_lost` commands of all elections."""
 
     def __init__(
@@ -22,18 +22,18 @@ class HookRunner:
         elections: Mapping[str, ElectionConfig],
         environment: Mapping[str, str],
     ) -> None:
-        """Set up the queue. `environment` is added for each hook; `on_finished` follows each request."""
+        """Set up the hook queue. `environment` holds extra variables for every hook command."""
         self.on_finished: Callable[[str], None] = lambda _election: None
         self._elections = elections
         self._environment = environment
-        self._queue: asyncio.Queue[tuple[str, RunHooks]] = asyncio.Queue()
+        self._queue: asyncio.Queue[tuple[str, RunLeadershipHooks]] = asyncio.Queue()
 
     @property
     def elections(self) -> list[str]:
         """The names of the elections that have hooks."""
         return [name for name, settings in self._elections.items() if settings.on_gained or settings.on_lost]
 
-    def enqueue(self, election: str, request: RunHooks) -> None:
+    def enqueue(self, election: str, request: RunLeadershipHooks) -> None:
         """Queue the hooks for one gain or loss of leadership, to be run in order."""
         self._queue.put_nowait((election, request))
 
@@ -44,7 +44,7 @@ class HookRunner:
                 election, request = await self._queue.get()
                 group.create_task(self._run_hooks(election, request), name=f"hooks {election}")
 
-    async def _run_hooks(self, election: str, request: RunHooks) -> None:
+    async def _run_hooks(self, election: str, request: RunLeadershipHooks) -> None:
         settings = self._elections[election]
         variables = {
             "LEADER_ELECTION": election,

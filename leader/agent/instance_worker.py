@@ -17,13 +17,19 @@ from leader import clock
 from leader.agent.event_bus import AgentEventBus
 from leader.agent.latency import RoundTripStats
 from leader.agent.logs import log
-from leader.instances.instance import RedisInstance
-from leader.instances.problems import IneligibleServerError, NoReplyError, RedisProblem
-from leader.protocol.calls import HeartbeatReply, LeaseCall, NodeRegistration, ReleaseLease, TakeLease
-from leader.protocol.events import NS_PER_MS, CallUnanswered, ElectorEvent, Instant, ReplyReceived
+from leader.instances.instance import RedisServerClient
+from leader.instances.problems import RedisNoReplyError, RedisProblem, RedisRefusalError
+from leader.protocol.calls import HeartbeatReply, LeaseRequest, RawNodeRegistryEntry, ReleaseLease, TakeLease
+from leader.protocol.events import (
+    NS_PER_MS,
+    ElectorEvent,
+    Instant,
+    LeaseReplyReceived,
+    LeaseRequestUnanswered,
+)
 
 
-class RegistryReader(Protocol):
+class NodeRegistryReader(Protocol):
     """A worker that can read the node registry. `problem` is its server's current error, if any."""
 
     problem: RedisProblem | None
@@ -40,7 +46,7 @@ class RegistryReadRotation:
     thousand nodes.
     """
 
-    def __init__(self, readers: Mapping[str, RegistryReader], heartbeat_ns: int) -> None:
+    def __init__(self, readers: Mapping[str, NodeRegistryReader], heartbeat_ns: int) -> None:
         self._readers = readers
         self._min_interval_ns = heartbeat_ns * 3 // 4
         self._turn = ""
@@ -78,37 +84,36 @@ DEREGISTRATION = "-"
 
 
 @dataclass(frozen=True, slots=True)
-class InstanceWorkerContext:
-    """The callbacks and settings shared by all instance workers of an agent.
+class RedisElectionWorkerContext:
+    """The callbacks and settings shared by the workers that send election requests to Redis.
 
-    `feed` takes (election, event) pairs. `registration` returns this node's registry entry. `on_reply` is
-    called after each reply, and `on_registry` with a server's name and registry whenever `rotation` has it
-    read.
+    `feed` delivers (election, event) pairs. `registration` returns this node's registry entry. `on_reply`
+    is called after each reply, and `on_registry` after each read of a server's node registry.
     """
 
     feed: FeedEvents
     registration: Callable[[], str]
-    on_reply: Callable[["InstanceWorker"], None]
-    on_registry: Callable[[str, tuple[NodeRegistration, ...]], None]
+    on_reply: Callable[["RedisElectionWorker"], None]
+    on_registry: Callable[[str, tuple[RawNodeRegistryEntry, ...]], None]
     rotation: RegistryReadRotation
     event_bus: AgentEventBus
     lease_ns: int
 
     @property
     def timeout_ns(self) -> int:
-        """The timeout of a Redis request (rule R3)."""
+        """The timeout of a Redis request (rule R3 in DESIGN.md)."""
         return self.lease_ns // 10
 
     @property
     def heartbeat_ns(self) -> int:
-        """The interval between heartbeats to each Redis server (rule R3)."""
+        """The interval between heartbeats to each Redis server (rule R3 in DESIGN.md)."""
         return self.lease_ns // 3
 
 
-class InstanceWorker:
+class RedisElectionWorker:
     """Batch and send election requests to one Redis server, and track its health."""
 
-    def __init__(self, instance: RedisInstance, context: InstanceWorkerContext) -> None:
+    def __init__(self, instance: RedisServerClient, context: RedisElectionWorkerContext) -> None:
         self.instance = instance
         self.process = ""
         self.problem: RedisProblem | None = None
@@ -117,7 +122,7 @@ class InstanceWorker:
         self.errors: Counter[str] = Counter()
         """Failed requests since startup, by kind of error."""
         self._context = context
-        self._queue: list[LeaseCall] = []
+        self._queue: list[LeaseRequest] = []
         self._wakeup = asyncio.Event()
         self._idle = asyncio.Event()
         self._idle.set()
@@ -139,7 +144,7 @@ class InstanceWorker:
             return False
         return now - self.replied_at < self._context.lease_ns
 
-    def put(self, call: LeaseCall) -> None:
+    def put(self, call: LeaseRequest) -> None:
         """Queue a request for the next batch."""
         self._queue.append(call)
         self._idle.clear()
@@ -180,7 +185,7 @@ class InstanceWorker:
                     break
             self._idle.set()
 
-    async def _send_batch(self, calls: list[LeaseCall], *, deregister: bool) -> None:
+    async def _send_batch(self, calls: list[LeaseRequest], *, deregister: bool) -> None:
         registers = self._should_register(calls)
         reads = registers and self._context.rotation.take_turn(self.name)
         try:
@@ -194,7 +199,7 @@ class InstanceWorker:
                 timeout_ns=self._context.timeout_ns,
                 prefetch_registry=reads,
             )
-        except (NoReplyError, IneligibleServerError) as error:
+        except (RedisNoReplyError, RedisRefusalError) as error:
             self._on_failure(calls, error.problem)
             if reads:
                 self._context.rotation.record_failure(self.name)
@@ -209,7 +214,7 @@ class InstanceWorker:
         """Read the node registry. A failure is logged once and does not affect the server's vote."""
         try:
             registrations = await self.instance.read_registry(timeout_ns=self._context.timeout_ns)
-        except (NoReplyError, IneligibleServerError) as error:
+        except (RedisNoReplyError, RedisRefusalError) as error:
             if self.problem is None and error.problem.message != self._registry_error:
                 log.warning("the registry cannot be read: %s", error.problem.message)
             self._registry_error = error.problem.message
@@ -218,17 +223,17 @@ class InstanceWorker:
             self._registry_error = ""
             self._context.on_registry(self.name, registrations)
 
-    def _should_register(self, calls: Iterable[LeaseCall]) -> bool:
-        """Return whether to refresh this node's entry: about once per heartbeat, until it deregisters.
+    def _should_register(self, calls: Iterable[LeaseRequest]) -> bool:
+        """Return whether this batch should also refresh this node's registry entry (once per heartbeat).
 
-        Claims and handovers never include it, because the registry read that may follow would delay them.
+        A batch that acquires or releases a lease never does: a registry read may follow and delay it.
         """
         if self._deregistered or any(map(_is_urgent, calls)):
             return False
         since = self._registered_at
         return since is None or clock.now_ns() - since > self._context.heartbeat_ns * 3 // 4
 
-    def _on_reply(self, calls: list[LeaseCall], reply: HeartbeatReply) -> None:
+    def _on_reply(self, calls: list[LeaseRequest], reply: HeartbeatReply) -> None:
         self.process = reply.process
         self.replied_at = clock.now_ns()
         self.round_trips.add(self.instance.round_trip_ns or 0)
@@ -238,7 +243,7 @@ class InstanceWorker:
         self._context.feed(
             (
                 call.election,
-                ReplyReceived(
+                LeaseReplyReceived(
                     instance=self.name,
                     nonce=call.nonce,
                     process=reply.process,
@@ -252,7 +257,7 @@ class InstanceWorker:
             for call, result in zip(calls, reply.results, strict=True)
         )
 
-    def _on_failure(self, calls: list[LeaseCall], problem: RedisProblem) -> None:
+    def _on_failure(self, calls: list[LeaseRequest], problem: RedisProblem) -> None:
         if self._failing_since is None:
             self._failing_since = clock.now_ns()
         self.errors[str(problem.kind)] += 1
@@ -265,7 +270,7 @@ class InstanceWorker:
                 kind=str(problem.kind),
             )
         self.problem = problem
-        self._context.feed((call.election, CallUnanswered(self.name, call.nonce)) for call in calls)
+        self._context.feed((call.election, LeaseRequestUnanswered(self.name, call.nonce)) for call in calls)
 
     def _report_recovery(self) -> None:
         if self.problem is None:
@@ -278,14 +283,14 @@ class InstanceWorker:
         )
 
 
-def _is_urgent(call: LeaseCall) -> bool:
-    """Return whether the request is a claim or release, during which the election has no leader."""
+def _is_urgent(call: LeaseRequest) -> bool:
+    """Return whether the request acquires or releases a lease, during which the election has no leader."""
     operation = call.operation
     return isinstance(operation, ReleaseLease) or (
         isinstance(operation, TakeLease) and not operation.incumbent
     )
 
 
-def responding_workers(workers: Mapping[str, InstanceWorker], now: Instant) -> list[InstanceWorker]:
+def responding_workers(workers: Mapping[str, RedisElectionWorker], now: Instant) -> list[RedisElectionWorker]:
     """Return the workers whose Redis servers are currently responding."""
     return [worker for worker in workers.values() if worker.is_responding(now)]

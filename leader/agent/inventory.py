@@ -9,10 +9,10 @@ from functools import partial
 from pathlib import Path
 
 from leader import clock
-from leader.agent.cron_process import CronMonitor
-from leader.agent.crontab_watcher import CrontabSnapshot
+from leader.agent.cron_process import CronDaemonMonitor
+from leader.agent.crontab_watcher import CrontabFileVersions
 from leader.agent.logs import log
-from leader.agent.scan_client import ScanResult, scan
+from leader.agent.scan_client import CrontabScanResult, scan
 from leader.agent.scheduling import HeartbeatSchedule, run_in_thread
 from leader.clock import MILLISECOND_NS, MINUTE_NS, SECOND_NS
 from leader.config.model import Config, JobsConfig
@@ -20,12 +20,12 @@ from leader.errors import ConfigurationError
 from leader.instances.inventory_wire import digest_of, encode_inventory
 from leader.paths import CRON_ROOT_VARIABLE, NO_CRON_ROOT
 from leader.protocol.inventory import (
-    CronStatus,
+    CrontabInventory,
     CrontabIssue,
-    Inventory,
-    NodeInventory,
-    ScanError,
-    ScanRequest,
+    CrontabScanSettings,
+    IncompleteScanReason,
+    NodeCronStatus,
+    NodeCrontabInventory,
 )
 
 POLL_INTERVAL_NS = 4 * SECOND_NS
@@ -34,31 +34,37 @@ RESCAN_INTERVAL_NS = 60 * MINUTE_NS
 RETRY_INTERVAL_NS = 2 * MINUTE_NS
 """After a failed scan or a critical finding, whose fix (installing a program) may change no crontab."""
 MIN_CLOCK_STEP_NS = 5 * SECOND_NS
-SCAN_FAILED, UNKNOWN_SCHEDULER = CrontabIssue(ScanError.FAILED), CrontabIssue(ScanError.UNKNOWN_SCHEDULER)
+SCAN_FAILED, UNKNOWN_SCHEDULER = (
+    CrontabIssue(IncompleteScanReason.FAILED),
+    CrontabIssue(IncompleteScanReason.UNKNOWN_SCHEDULER),
+)
 
 
-class LocalInventory:
-    """The local node's inventory. `current` is its latest state, and `text` the encoded inventory."""
+class LocalCrontabInventory:
+    """The local node's cron status and its crontab lines that use `leader`, kept up to date by polling.
+
+    `current` is the latest state, and `text` the inventory encoded for other nodes.
+    """
 
     def __init__(self, config: Config, socket: Path, heartbeats: HeartbeatSchedule) -> None:
-        """Start with an unknown inventory.
+        """Start without an inventory; `run` performs the first crontab scan.
 
         Raises:
             ConfigurationError: `LEADER_CRON_ROOT` is not a directory.
         """
-        self.current = NodeInventory(
-            config.node.name, CronStatus(settings_digest=settings_digest(config.jobs))
+        self.current = NodeCrontabInventory(
+            config.node.name, NodeCronStatus(settings_digest=settings_digest(config.jobs))
         )
         self.text = ""
         self._root = _configured_root()
-        self._request = ScanRequest(
+        self._request = CrontabScanSettings(
             str(socket.absolute()), tuple(config.elections), config.jobs.users, config.api.group, os.geteuid()
         )
         self._heartbeats = heartbeats
         self._interval_ns = min(POLL_INTERVAL_NS, max(SECOND_NS, heartbeats.interval_ns))
-        self._cron = CronMonitor()
+        self._cron = CronDaemonMonitor()
         self._subscribers: list[Callable[[], None]] = []
-        self._snapshot: CrontabSnapshot | None = None
+        self._snapshot: CrontabFileVersions | None = None
         self._rescan_at = 0
         self._clock_offset_ns = clock.wall_ns() - clock.monotonic_ns()
 
@@ -72,7 +78,7 @@ class LocalInventory:
         self._subscribers.append(callback)
 
     def check_cron(self) -> bool | None:
-        """Return whether cron runs right now; None if that is unknown or the node has no guarded lines."""
+        """Return whether the cron daemon is running; None if unknown or no crontab line uses `leader`."""
         running = self._is_cron_running(self.current.inventory)
         if running != self.current.status.cron_running:
             if running:
@@ -81,7 +87,7 @@ class LocalInventory:
         return running
 
     async def run(self) -> None:
-        """Poll until cancelled. Cron and the clock are also watched while a scan is slow."""
+        """Poll the crontabs, the cron daemon and the clock until cancelled. Scans run in the background."""
         if self._root is None:
             return
         async with asyncio.TaskGroup() as group:
@@ -106,18 +112,18 @@ class LocalInventory:
                 self._mark_stale()
             elif clock.now_ns() < self._rescan_at and not self.current.status.is_stale:
                 return
-            self._snapshot = await run_in_thread(partial(CrontabSnapshot.take, root))
+            self._snapshot = await run_in_thread(partial(CrontabFileVersions.take, root))
             result = await scan(root, self._request)
         except OSError as error:
-            failed = replace(self.current.inventory or Inventory(), scan_errors=(SCAN_FAILED,))
+            failed = replace(self.current.inventory or CrontabInventory(), scan_errors=(SCAN_FAILED,))
             if failed != self.current.inventory:
                 log.warning("the crontabs could not be scanned: %s", str(error) or "the scanner timed out")
-            result = ScanResult(failed, encode_inventory(failed))
+            result = CrontabScanResult(failed, encode_inventory(failed))
         should_retry = result.inventory.findings or result.inventory.has_failed
         self._rescan_at = clock.now_ns() + (RETRY_INTERVAL_NS if should_retry else RESCAN_INTERVAL_NS)
         self._apply(result)
 
-    def _apply(self, result: ScanResult) -> None:
+    def _apply(self, result: CrontabScanResult) -> None:
         running = self._is_cron_running(result.inventory)
         status = replace(self.current.status, is_stale=False, cron_running=running)
         if result.text == self.text:
@@ -131,13 +137,13 @@ class LocalInventory:
         fields = {"guarded_lines": len(result.inventory.lines), "complete": result.inventory.is_complete}
         log.info("crontabs scanned", extra={"fields": fields})
 
-    def _is_cron_running(self, inventory: Inventory | None) -> bool | None:
+    def _is_cron_running(self, inventory: CrontabInventory | None) -> bool | None:
         if inventory is None or not inventory.elections or UNKNOWN_SCHEDULER in inventory.scan_errors:
             return None
         return self._cron.is_running()
 
     def _check_clock(self) -> None:
-        """Record a step of the wall clock. To cron, a suspend looks the same."""
+        """Detect and record a jump of the wall clock, or a suspend, which affects cron in the same way."""
         before_ns, wall_ns = clock.monotonic_ns(), clock.wall_ns()
         if clock.monotonic_ns() - before_ns > SECOND_NS:
             return  # the process was paused between the readings
@@ -148,11 +154,11 @@ class LocalInventory:
     def _mark_stale(self) -> None:
         self._set_status(replace(self.current.status, is_stale=True))
 
-    def _set_status(self, status: CronStatus) -> None:
+    def _set_status(self, status: NodeCronStatus) -> None:
         if status != self.current.status:
             self._set(replace(self.current, status=status))
 
-    def _set(self, current: NodeInventory) -> None:
+    def _set(self, current: NodeCrontabInventory) -> None:
         self.current = current
         for callback in self._subscribers:
             callback()

@@ -13,14 +13,14 @@ from itertools import groupby
 from leader import clock
 from leader.agent.job_records import DISABLE_SCHEMA, HISTORY_SCHEMA, record_key
 from leader.agent.record_store import SharedRecordStore
-from leader.agent.record_table import RecordTable
+from leader.agent.record_table import ReplicatedRecordTable
 from leader.agent.scheduling import CoalescingTimer
 from leader.protocol.events import Instant
 from leader.protocol.gap import DEFAULT_GAP_MS, MANUAL_NONCE_PREFIX
-from leader.protocol.job_history import SKIP_STATES, HistoryRun, JobHistory
-from leader.protocol.job_status import JobDisable
+from leader.protocol.job_history import SKIP_STATES, JobHistory, JobHistoryEntry
+from leader.protocol.job_status import JobDisableRecord
 from leader.protocol.runs import MAX_JOBS, JobKey, RunRecord, RunState
-from leader.protocol.tick_claim import ClaimRequest
+from leader.protocol.tick_claim import JobClaimRequest
 
 OWN_WRITE_DELAY_S = 0.2
 """The delay for this node's runs. A short job's start and end then take one write."""
@@ -38,15 +38,17 @@ class JobHistoryStore:
         """Open the tables. Without `records`, they exist only in memory."""
         self.is_in_crontab: Callable[[JobKey], bool] = lambda _key: False
         schema = replace(HISTORY_SCHEMA, is_pinned=self.is_protected)
-        self.disables = records.table(DISABLE_SCHEMA) if records else RecordTable(DISABLE_SCHEMA)
-        self._table = records.table(schema) if records else RecordTable(schema)
+        self.disables = records.table(DISABLE_SCHEMA) if records else ReplicatedRecordTable(DISABLE_SCHEMA)
+        self._table = records.table(schema) if records else ReplicatedRecordTable(schema)
         self._table.listeners.append(self._on_record)
         self._records = records
         self._unwritten: dict[str, tuple[JobHistory, Instant]] = {}
         """Histories that are ahead of the table, and when to write them."""
-        self._unmerged: dict[JobKey, list[HistoryRun]] = {}
+        self._unmerged: dict[JobKey, list[JobHistoryEntry]] = {}
         """This node's reports. They are merged by the next read or write, so that no response waits."""
-        self._follower_skips: deque[tuple[Instant, JobKey, HistoryRun]] = deque(maxlen=MAX_UNWRITTEN_JOBS)
+        self._follower_skips: deque[tuple[Instant, JobKey, JobHistoryEntry]] = deque(
+            maxlen=MAX_UNWRITTEN_JOBS
+        )
         self._running = {history.key for history in self._table.values() if history.running}
         self._opened_at = clock.now_ns()
         self._restored_nonces = {run.nonce for _, run in self.running()}
@@ -64,7 +66,7 @@ class JobHistoryStore:
         return self._records is None or self._records.has_synced
 
     async def wait_synced(self) -> None:
-        """Wait briefly until `has_synced`."""
+        """Wait briefly until the job histories have been read from Redis for the first time."""
         if self._records is not None and not self.has_synced:
             await self._records.wait_replicated(FIRST_SYNC_TIMEOUT_S)
 
@@ -88,19 +90,23 @@ class JobHistoryStore:
         unwritten = {history.key for history, _ in self._unwritten.values()}
         return unwritten | {history.key for history in self._table.values()}
 
-    def running(self) -> list[tuple[JobKey, HistoryRun]]:
+    def running(self) -> list[tuple[JobKey, JobHistoryEntry]]:
         """Return the runs on all nodes that have not ended."""
         self._merge_reports()
         self._running = {key for key in self._running if self.get(key).running}
         return [(key, run) for key in self._running for run in self.get(key).running]
 
-    def disable_of(self, key: JobKey, wall_ms: int) -> JobDisable | None:
-        """Return the order that disables a job at that time, if any."""
+    def disable_of(self, key: JobKey, wall_ms: int) -> JobDisableRecord | None:
+        """Return the operator's request that keeps a job disabled at the given Unix time, if any."""
         disable = self.disables.get(record_key(key))
         return disable if disable is not None and disable.applies_at(wall_ms) else None
 
     def is_protected(self, history: JobHistory) -> bool:
-        """Return whether a job must outlast the others at the limit. Recency covers the default gap."""
+        """Return whether a job's history must be evicted last when the store is full.
+
+        That applies if the job is running, disabled, in a crontab, failing, or within a longer than default
+        minimum gap between two runs. The default gap needs no protection, as the oldest jobs go first.
+        """
         now_ms, start = clock.wall_ms(), history.last_start
         if history.running or self.disable_of(history.key, now_ms) or self.is_in_crontab(history.key):
             return True
@@ -108,10 +114,11 @@ class JobHistoryStore:
             return True
         return history.failure is not None and not history.is_expired(now_ms)
 
-    def start_within_gap(self, request: ClaimRequest, called_at: Instant) -> HistoryRun | None:
-        """Return the job's last start if it belongs to the same tick as this call.
+    def start_within_gap(self, request: JobClaimRequest, called_at: Instant) -> JobHistoryEntry | None:
+        """Return the job's last started run if the request would duplicate it, or None.
 
-        As in a claim, no run was called after this agent first saw it, even if a clock was set back since.
+        It is a duplicate if the two are less than `request.gap_ms` apart. The monotonic time since this
+        agent first saw the run is checked too, in case the wall clock was set back.
         """
         start = self.get(request.job_key).last_start
         if start is None or abs(request.tick_ms - start.tick_ms) >= request.gap_ms:
@@ -119,14 +126,15 @@ class JobHistoryStore:
         _, seen_at = self._last_starts.get(record_key(request.job_key), ("", called_at))
         return start if called_at - seen_at < request.gap_ms * clock.MILLISECOND_NS else None
 
-    def may_be_stale(self, run: HistoryRun, now: Instant) -> bool:
-        """Return whether a running run was just loaded from disk, so that a reboot may have ended it."""
+    def may_be_stale(self, run: JobHistoryEntry, now: Instant) -> bool:
+        """Return whether a run marked as running was just loaded from disk: a reboot may have ended it."""
         return run.nonce in self._restored_nonces and now - self._opened_at < RESTORE_PERIOD_NS
 
-    def overlapping_run(self, request: ClaimRequest, nodes: Collection[str]) -> HistoryRun | None:
+    def overlapping_run(self, request: JobClaimRequest, nodes: Collection[str]) -> JobHistoryEntry | None:
         """Return another run of the job that is still running on one of these nodes.
 
-        A scheduled call ignores older agents' runs, whose results may be lost; its claim checks those.
+        Scheduled requests ignore runs recorded by older versions of the agent, whose results may be lost.
+        Those are checked when the run is claimed in Redis.
         """
         is_manual = request.nonce.startswith(MANUAL_NONCE_PREFIX)
         running = (run for run in self.get(request.job_key).running if run.gap_ms >= 0 or is_manual)
@@ -139,23 +147,29 @@ class JobHistoryStore:
         for key, group in groupby(runs, lambda run: (run.job, run.election)):
             history = self.get(key)
             states = {run.nonce: run.state for run in history.runs}
-            new = [HistoryRun.from_record(run) for run in group if states.get(run.nonce) != run.state]
+            new = [JobHistoryEntry.from_record(run) for run in group if states.get(run.nonce) != run.state]
             if new and len(self._unwritten) < MAX_UNWRITTEN_JOBS:
                 self._stage(history.with_runs(new), OTHER_WRITE_DELAY_NS)
 
     def record(self, run: RunRecord, gap_ms: int | None = None) -> None:
-        """Add or update a run on this node's authority. `gap_ms` is given with its first report."""
-        entry = HistoryRun.from_record(run) if gap_ms is None else self._new_run(run, gap_ms)
+        """Add or update a job run that this node reports, and schedule the write.
+
+        Pass `gap_ms`, the minimum gap between two runs of the job, only with a run's first report.
+        """
+        entry = JobHistoryEntry.from_record(run) if gap_ms is None else self._new_run(run, gap_ms)
         self._unmerged.setdefault((run.job, run.election), []).append(entry)
         self._timer.schedule(OWN_WRITE_DELAY_S)
 
     def record_missed(self, key: JobKey, due_ms: int, node: str) -> None:
-        """Record a due run that no node called. It is dropped if the history shows a call after all."""
+        """Record a scheduled run that no node attempted. It is dropped if an attempt turns up later."""
         run = RunRecord(key[0], f"due-{due_ms}", RunState.MISSED, node, key[1], 0, due_ms)
         self.record(run, DEFAULT_GAP_MS)
 
-    def record_skip(self, request: ClaimRequest, state: str, *, leads: bool) -> None:
-        """Record a skipped call, once per tick. A follower first waits for the leader's decision."""
+    def record_skip(self, request: JobClaimRequest, state: str, *, leads: bool) -> None:
+        """Record that a scheduled run was skipped, unless that is already recorded.
+
+        Unless this node `leads`, the entry is delayed, so that the leader's report takes precedence.
+        """
         skip = self._new_run(request.run(RunState.TAKEN), request.gap_ms)._replace(state=state)
         history = self.get(request.job_key)
         if not leads:
@@ -169,7 +183,7 @@ class JobHistoryStore:
         self._timer.schedule(OWN_WRITE_DELAY_S)
 
     def write_due(self, *, everything: bool = False) -> None:
-        """Write this node's changes, and those that other nodes should have written by now."""
+        """Write the buffered history changes whose delay has passed, or all of them with `everything`."""
         self._merge_reports()
         now = clock.now_ns()
         while self._follower_skips and self._follower_skips[0][0] <= now:
@@ -203,10 +217,10 @@ class JobHistoryStore:
         if start is not None and self._last_starts.get(name, ("", 0))[0] != start.nonce:
             self._last_starts[name] = start.nonce, clock.now_ns()
 
-    def _new_run(self, run: RunRecord, gap_ms: int) -> HistoryRun:
+    def _new_run(self, run: RunRecord, gap_ms: int) -> JobHistoryEntry:
         key = run.job, run.election
         order_ms = self.get(key).next_order_ms(run.tick_ms, max(run.tick_ms, clock.wall_ms()))
-        entry = HistoryRun.from_record(run)
+        entry = JobHistoryEntry.from_record(run)
         return entry._replace(order_ms=order_ms, gap_ms=gap_ms, in_crontab=self.is_in_crontab(key))
 
     def _stage(self, history: JobHistory, delay_ns: int) -> None:

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from leader import clock
 from leader.agent.job_history import JobHistoryStore
 from leader.protocol.events import Instant
-from leader.protocol.job_history import HistoryRun
+from leader.protocol.job_history import JobHistoryEntry
 from leader.protocol.runs import JobKey, RunRecord, RunState
 
 ABANDON_TIMEOUT_NS = 5 * clock.SECOND_NS
@@ -15,8 +15,8 @@ PROTECTION_INTERVAL_NS = 10 * clock.MINUTE_NS
 
 
 @dataclass(frozen=True, slots=True)
-class RunLiveness:
-    """The evidence that runs continue: this node's nonces, the other nodes, and the Redis servers' runs."""
+class JobRunLivenessEvidence:
+    """The data for deciding whether job runs are still alive: local run IDs, live nodes and cached runs."""
 
     local_nonces: Collection[str]
     alive: Collection[str]
@@ -25,7 +25,7 @@ class RunLiveness:
 
 
 class JobHistoryMaintainer:
-    """Keep the histories true. A node looks after its own runs, and the leader after all others."""
+    """Mark abandoned job runs as interrupted. Each node checks its own runs, and the leader all others."""
 
     def __init__(self, history: JobHistoryStore, node: str, leads: Callable[[str], bool]) -> None:
         self._history = history
@@ -35,8 +35,13 @@ class JobHistoryMaintainer:
         """By nonce, when a run last did not look abandoned, and the Unix time when its node was alive."""
         self._protected_at = clock.now_ns()
 
-    def maintain(self, connected: Collection[RunRecord], liveness: Callable[[], RunLiveness]) -> None:
-        """Do one round. `connected` holds this node's runs whose clients are connected."""
+    def maintain(
+        self, connected: Collection[RunRecord], liveness: Callable[[], JobRunLivenessEvidence]
+    ) -> None:
+        """Mark abandoned runs as interrupted, write buffered changes and refresh eviction protection.
+
+        `connected` holds the local runs whose `leader once` process is connected; these count as running.
+        """
         now = clock.now_ns()
         for local in connected:
             history = self._history.get((local.job, local.election))
@@ -53,14 +58,17 @@ class JobHistoryMaintainer:
                     self._history.update_protection(key)
 
     def interrupt(self, key: JobKey, nonce: str, lasted_ms: int) -> None:
-        """Mark a running run as interrupted. Runs that succeeded while it lasted do not resolve that."""
+        """Mark the unfinished run with the ID `nonce` as interrupted after `lasted_ms`.
+
+        Other runs that succeeded within that time do not count as a recovery from this failure.
+        """
         history = self._history.get(key)
         if (run := history.find(nonce)) and run.state == RunState.RUNNING:
             ended = run._replace(state=RunState.INTERRUPTED, duration_ms=max(run.duration_ms, lasted_ms))
             self._history.update(history.with_runs((ended,)))
 
     def _interrupt_abandoned(
-        self, running: list[tuple[JobKey, HistoryRun]], liveness: RunLiveness, now: Instant
+        self, running: list[tuple[JobKey, JobHistoryEntry]], liveness: JobRunLivenessEvidence, now: Instant
     ) -> None:
         previous, self._last_seen = self._last_seen, {}
         for key, run in running:
@@ -72,7 +80,7 @@ class JobHistoryMaintainer:
                 continue
             self._last_seen[run.nonce] = seen_at, alive_ms
 
-    def _looks_abandoned(self, key: JobKey, run: HistoryRun, liveness: RunLiveness) -> bool:
+    def _looks_abandoned(self, key: JobKey, run: JobHistoryEntry, liveness: JobRunLivenessEvidence) -> bool:
         if run.node == self._node:
             return run.nonce not in liveness.local_nonces
         # An older agent knows its runs only from the Redis servers, so it never ends one that they lost.

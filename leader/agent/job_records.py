@@ -15,11 +15,11 @@ from leader.protocol.job_history import (
     MAX_JOB_HISTORIES,
     MAX_RUNNING_RUNS,
     SKIP_STATES,
-    HistoryRun,
     JobHistory,
+    JobHistoryEntry,
 )
-from leader.protocol.job_status import MAX_REASON_CHARS, JobDisable
-from leader.protocol.records import RecordSchema
+from leader.protocol.job_status import MAX_REASON_CHARS, JobDisableRecord
+from leader.protocol.records import ReplicatedTableSchema
 from leader.protocol.runs import MAX_JOBS, MAX_STORED_RUNS, JobKey, RunState
 from leader.sanitize import printable
 
@@ -30,10 +30,10 @@ _MAX_NUMBER, _MAX_EXIT_CODE = 2**63, 255
 
 
 @dataclass(frozen=True, slots=True)
-class JobOutput:
+class FailedRunOutput:
     """The end of a failed run's output, and the user that the run belongs to."""
 
-    run: HistoryRun
+    run: JobHistoryEntry
     user: str
     truncated: bool
     data: bytes
@@ -50,9 +50,9 @@ def _number(value: object, maximum: int = _MAX_NUMBER, minimum: int = 0) -> int:
     return value
 
 
-def _decode_run(values: list[Any]) -> HistoryRun:
-    run = HistoryRun(*values)
-    return HistoryRun(
+def _decode_run(values: list[Any]) -> JobHistoryEntry:
+    run = JobHistoryEntry(*values)
+    return JobHistoryEntry(
         require_name(run.nonce),
         _STATES[run.state],
         sys.intern(require_name(run.node)),
@@ -80,11 +80,11 @@ def _decode_history(values: list[Any]) -> JobHistory:
     return JobHistory(key, tuple(map(_decode_run, runs)), *map(_number, totals))
 
 
-def _decode_disable(values: list[Any] | None) -> JobDisable | None:
+def _decode_disable(values: list[Any] | None) -> JobDisableRecord | None:
     if values is None:
         return None
     since_ms, until_ms, reason, user, node = values
-    return JobDisable(
+    return JobDisableRecord(
         _number(since_ms, clock.MAX_WALL_MS),
         None if until_ms is None else _number(until_ms, clock.MAX_WALL_MS),
         printable(require_string(reason), MAX_REASON_CHARS),
@@ -93,17 +93,17 @@ def _decode_disable(values: list[Any] | None) -> JobDisable | None:
     )
 
 
-def _decode_output(values: list[Any]) -> JobOutput:
+def _decode_output(values: list[Any]) -> FailedRunOutput:
     run, user, truncated, data = values
-    return JobOutput(
+    return FailedRunOutput(
         _decode_run(run), printable(require_string(user)), bool(truncated), b64decode(data, validate=True)
     )
 
 
-HISTORY_SCHEMA = RecordSchema(
+HISTORY_SCHEMA = ReplicatedTableSchema(
     "history", MAX_JOB_HISTORIES, 40_000, _encode_history, _decode_history, merge=JobHistory.merge
 )
-DISABLE_SCHEMA: RecordSchema[JobDisable | None] = RecordSchema(
+DISABLE_SCHEMA: ReplicatedTableSchema[JobDisableRecord | None] = ReplicatedTableSchema(
     "disabled",
     2 * MAX_JOB_HISTORIES,
     4096,
@@ -112,7 +112,7 @@ DISABLE_SCHEMA: RecordSchema[JobDisable | None] = RecordSchema(
     is_pinned=lambda disable: disable is not None and disable.applies_at(clock.wall_ms()),
 )
 """The value is None after the job was enabled."""
-OUTPUT_SCHEMA: RecordSchema[JobOutput] = RecordSchema(
+OUTPUT_SCHEMA: ReplicatedTableSchema[FailedRunOutput] = ReplicatedTableSchema(
     "output",
     MAX_JOBS,
     2 * MAX_OUTPUT_BYTES,

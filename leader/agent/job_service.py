@@ -6,17 +6,17 @@ from dataclasses import dataclass, replace
 
 from leader import clock
 from leader.agent.event_bus import AgentEventBus
-from leader.agent.job_records import OUTPUT_SCHEMA, JobOutput, record_key
+from leader.agent.job_records import OUTPUT_SCHEMA, FailedRunOutput, record_key
 from leader.agent.membership import NodeRegistry
 from leader.agent.record_store import SharedRecordStore
 from leader.agent.runs import JobCoordinator
 from leader.config.model import Config
 from leader.errors import Refused
-from leader.protocol.inventory import GuardKind, NodeInventory
-from leader.protocol.job_history import FAILURE_STATES, MAX_JOB_HISTORIES, HistoryRun
+from leader.protocol.inventory import CronGuardCommand, NodeCrontabInventory
+from leader.protocol.job_history import FAILURE_STATES, MAX_JOB_HISTORIES, JobHistoryEntry
 from leader.protocol.job_status import (
-    JobDisable,
-    JobLineStatus,
+    JobCrontabLineView,
+    JobDisableRecord,
     JobOutputView,
     JobStatus,
     JobStatusReport,
@@ -26,7 +26,7 @@ from leader.protocol.job_status import (
     run_status,
 )
 from leader.protocol.runs import JobKey, RunRecord
-from leader.protocol.tick_claim import ClaimRequest
+from leader.protocol.tick_claim import JobClaimRequest
 from leader.sanitize import printable
 from leader.server.peers import PeerCredentials, control_denial_reason, user_name
 
@@ -38,7 +38,7 @@ JOB_COUNT_WARNING = MAX_JOB_HISTORIES * 9 // 10
 
 
 @dataclass(frozen=True, slots=True)
-class JobServiceContext:
+class JobManagementContext:
     """The agent components that job operations use."""
 
     config: Config
@@ -47,13 +47,13 @@ class JobServiceContext:
     registry: NodeRegistry
     event_bus: AgentEventBus
     alive: Callable[[], frozenset[str]]
-    inventories: Callable[[], Mapping[str, NodeInventory]]
+    inventories: Callable[[], Mapping[str, NodeCrontabInventory]]
 
 
-class JobService:
-    """The agent's implementation of `leader.server.job_operations.JobOperations`."""
+class JobManagementService:
+    """Serve API requests to list, disable, enable, clear and manually run jobs, and to read their output."""
 
-    def __init__(self, context: JobServiceContext) -> None:
+    def __init__(self, context: JobManagementContext) -> None:
         self.history = context.jobs.history
         self.history.is_in_crontab = self._is_in_crontab
         self._keeps_output = context.config.jobs.keep_output
@@ -61,7 +61,7 @@ class JobService:
         self._node = context.config.node.name
         self._records = context.records
         self._outputs = context.records.table(OUTPUT_SCHEMA)
-        self._lines: dict[JobKey, tuple[JobLineStatus, ...]] = {}
+        self._lines: dict[JobKey, tuple[JobCrontabLineView, ...]] = {}
         self._lines_minute: int | None = None
         """The minute for which the next runs in `_lines` were computed; None after a crontab changed."""
 
@@ -103,7 +103,7 @@ class JobService:
         problems = self._outdated_nodes(), self._records.problem, self.limit_warning()
         return JobStatusReport(self._node, now_ms, tuple(jobs), self._records.has_synced, *problems)
 
-    def _current_lines(self) -> Mapping[JobKey, tuple[JobLineStatus, ...]]:
+    def _current_lines(self) -> Mapping[JobKey, tuple[JobCrontabLineView, ...]]:
         now_ms = clock.wall_ms()
         if self._lines_minute != now_ms // clock.MINUTE_MS:
             nodes = sorted(self._context.inventories().values(), key=lambda n: (n.node != self._node, n.node))
@@ -111,7 +111,7 @@ class JobService:
         return self._lines
 
     def _is_in_crontab(self, key: JobKey) -> bool:
-        """Look up a job without recomputing the next runs, which would delay a claim every minute."""
+        """Return whether any node's crontab has the job, using cached data so that no job start waits."""
         return key in (self._current_lines() if self._lines_minute is None else self._lines)
 
     def _outdated_nodes(self) -> tuple[str, ...]:
@@ -141,7 +141,9 @@ class JobService:
         await self._sync()
         self._require_current_nodes("would still run a disabled job")
         now_ms = clock.wall_ms()
-        disable = JobDisable(now_ms, now_ms + for_ms if for_ms else None, reason, _user(peer), self._node)
+        disable = JobDisableRecord(
+            now_ms, now_ms + for_ms if for_ms else None, reason, _user(peer), self._node
+        )
         for job in jobs:
             self._set_disable(job, disable)
             self._publish("job-disabled", "a job was disabled", job, peer)
@@ -164,7 +166,7 @@ class JobService:
             self._publish("job-cleared", "a job's alert was cleared", job, peer)
         return await self._commit()
 
-    async def start_manual_run(self, request: ClaimRequest) -> RunRecord:
+    async def start_manual_run(self, request: JobClaimRequest) -> RunRecord:
         """Record a manual run and return it, or return the run that it would overlap."""
         await self._sync()
         self._require_current_nodes("cannot see a manual run")
@@ -173,7 +175,7 @@ class JobService:
         await self._records.wait_replicated(WRITE_TIMEOUT_S)
         return run
 
-    def _set_disable(self, job: JobStatus, disable: JobDisable | None) -> None:
+    def _set_disable(self, job: JobStatus, disable: JobDisableRecord | None) -> None:
         self.history.disables.put(record_key((job.job, job.election)), disable)
         self.history.update_protection((job.job, job.election))
 
@@ -182,7 +184,7 @@ class JobService:
             raise Refused(f"the older version of leader on {', '.join(outdated)} {consequence}: upgrade it")
 
     async def _sync(self) -> None:
-        """Read a majority first, so that a change supersedes all earlier ones whatever the clocks show."""
+        """Sync with a majority of the Redis servers, so that the next write wins despite clock skew."""
         self._records.request_sync()
         if not await self._records.wait_replicated(WRITE_TIMEOUT_S):
             raise Refused("no majority of the Redis servers responds, so nothing was done: see leader status")
@@ -209,10 +211,10 @@ class JobService:
         if not self._keeps_output or run.state not in FAILURE_STATES:
             return
         key = run.job, run.election
-        entry = self.history.get(key).find(run.nonce) or HistoryRun.from_record(run)
+        entry = self.history.get(key).find(run.nonce) or JobHistoryEntry.from_record(run)
         stored = self._outputs.get(record_key(key))
         if stored is None or stored.run.ended_ms <= entry.ended_ms:
-            self._outputs.put(record_key(key), JobOutput(entry, _user(peer), truncated, data))
+            self._outputs.put(record_key(key), FailedRunOutput(entry, _user(peer), truncated, data))
 
     def output(self, jobs: Sequence[JobStatus], peer: PeerCredentials) -> JobOutputView:
         """Return the most recent output of these jobs."""
@@ -240,7 +242,7 @@ def _user(peer: PeerCredentials) -> str:
 
 
 def _require_once(jobs: Sequence[JobStatus], action: str) -> None:
-    if all(job.lines and all(line.guard == GuardKind.IS_LEADER for line in job.lines) for job in jobs):
+    if all(job.lines and all(line.guard == CronGuardCommand.IS_LEADER for line in job.lines) for job in jobs):
         raise Refused(
             f"{jobs[0].job} is guarded by is-leader, so it cannot {action}: use leader once or leader-once"
         )

@@ -149,7 +149,7 @@ class LeaseFileWriter:
             self._directory.rmdir()
 
     def _withdraw_if_possible(self, election: str) -> None:
-        """Withdraw the lease file, logging a failure. It is retried before any release."""
+        """Remove the lease file, only logging a failure: removal is retried before a lease is released."""
         try:
             self.withdraw(election)
         except OSError as error:
@@ -207,7 +207,10 @@ def lease_directory(socket: Path) -> Path:
 
 @cache
 def process_marker() -> str:
-    """Start the uniquely named marker thread and return `THREAD:SIGN`; empty if unsupported."""
+    """Start an idle, uniquely named thread, by which scripts can check in /proc that this agent is alive.
+
+    Return its ID and name joined by a colon, or an empty string if the system does not support this.
+    """
     if not clock.is_host_boot_clock():
         return ""
     marker = f"lease-{secrets.token_hex(4)}"

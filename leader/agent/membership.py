@@ -11,36 +11,36 @@ from typing import NamedTuple
 from leader import __version__, clock
 from leader.agent.eligibility import ElectionEligibility
 from leader.agent.fitness import HealthChecker
-from leader.agent.instance_worker import InstanceWorker, responding_workers
-from leader.agent.inventory import LocalInventory
+from leader.agent.instance_worker import RedisElectionWorker, responding_workers
+from leader.agent.inventory import LocalCrontabInventory
 from leader.agent.logs import log
 from leader.agent.scheduling import HeartbeatSchedule
 from leader.clock import SECOND_NS
 from leader.config.model import Config
-from leader.instances.instance import RedisInstance
+from leader.instances.instance import RedisServerClient
 from leader.instances.node_entry import (
     FEATURES,
     NOTIFICATIONS,
-    NodeEntry,
+    NodeRegistryEntry,
     PublishedLeadershipEnd,
     decode,
     encode,
 )
-from leader.instances.problems import IneligibleServerError, NoReplyError
+from leader.instances.problems import RedisNoReplyError, RedisRefusalError
 from leader.instances.registry import DAY_MS
-from leader.protocol.calls import NodeRegistration
+from leader.protocol.calls import RawNodeRegistryEntry
 from leader.protocol.cron_readiness import describe_cron_faults
 from leader.protocol.elector import Elector
 from leader.protocol.events import NS_PER_MS, CandidateNode, Instant, LeadershipEndCause
 from leader.protocol.quorum import lower_median
-from leader.protocol.snapshot import NodeView, VitalsView
+from leader.protocol.snapshot import HostResourceUsage, NodeView
 
 
 class _DecodedNodeEntry(NamedTuple):
     """A registry entry's text, its decoded form if valid, and the Redis processes that it reports."""
 
     text: str
-    entry: NodeEntry | None
+    entry: NodeRegistryEntry | None
     processes: tuple[tuple[str, str], ...]
 
 
@@ -54,11 +54,11 @@ class NodeRegistry:
         """The registration time and text of each node, by the server that they were last read from."""
         self._decoded: dict[str, _DecodedNodeEntry] = {}
         """Decoded entries by node, cached because they rarely change."""
-        self._nodes: dict[str, tuple[Instant, NodeEntry]] = {}
+        self._nodes: dict[str, tuple[Instant, NodeRegistryEntry]] = {}
         self._seen_at: dict[str, Instant] = {}
         """When each node was last seen, including nodes that have left."""
 
-    def update(self, instance: str, registrations: Iterable[NodeRegistration], now: Instant) -> None:
+    def update(self, instance: str, registrations: Iterable[RawNodeRegistryEntry], now: Instant) -> None:
         """Replace the registrations known from one Redis server."""
         self._registrations[instance] = {r.node: (now - r.age_ms * NS_PER_MS, r.text) for r in registrations}
         expired_at = now - DAY_MS * NS_PER_MS  # a server that stays down cannot expire its entries itself
@@ -73,7 +73,7 @@ class NodeRegistry:
             by_node.pop(node, None)
         self._merge()
 
-    def nodes(self) -> Mapping[str, tuple[Instant, NodeEntry]]:
+    def nodes(self) -> Mapping[str, tuple[Instant, NodeRegistryEntry]]:
         """Return each node's last-seen time and entry, by name."""
         return self._nodes
 
@@ -202,15 +202,15 @@ MIN_VITALS_INTERVAL_S = 60
 
 
 def vitals_interval_ns(nodes: int) -> int:
-    """Return the interval for republishing vitals in a cluster of this size, in nanoseconds.
+    """Return how often to publish load, memory and disk usage in a cluster of this size, in nanoseconds.
 
-    Every node reads every changed entry, so this limits each node to one such read per second.
+    Every node reads every changed registry entry, so this limits each node to one such read per second.
     """
     return max(MIN_VITALS_INTERVAL_S, nodes) * SECOND_NS
 
 
 @dataclass(slots=True)
-class NodeEntryBuilder:
+class NodeRegistryEntryBuilder:
     """Build this node's registry entry. `addresses` maps Redis server names to addresses."""
 
     config: Config
@@ -219,16 +219,16 @@ class NodeEntryBuilder:
     electors: Mapping[str, Elector]
     eligibility: ElectionEligibility
     health_checker: HealthChecker
-    inventory: LocalInventory
+    inventory: LocalCrontabInventory
     own_ends: Callable[[], tuple[PublishedLeadershipEnd, ...]]
-    workers: Mapping[str, InstanceWorker]
+    workers: Mapping[str, RedisElectionWorker]
     registry: NodeRegistry
     successor_waiter: SuccessorWaiter
     _started_ms: int = field(default_factory=clock.wall_ms)
-    _last_entry: NodeEntry | None = None
+    _last_entry: NodeRegistryEntry | None = None
     _text: str = ""
     _built_at: Instant = 0
-    _vitals: VitalsView | None = None
+    _vitals: HostResourceUsage | None = None
     _vitals_at: Instant = 0
 
     def text(self) -> str:
@@ -240,11 +240,11 @@ class NodeEntryBuilder:
                 self._last_entry, self._text = entry, encode(entry)
         return self._text
 
-    def _build(self, now: Instant) -> NodeEntry:
+    def _build(self, now: Instant) -> NodeRegistryEntry:
         responding = responding_workers(self.workers, now)
         untried = [worker for worker in self.workers.values() if not (worker.problem or worker.replied_at)]
         forbidden = self.eligibility.reasons
-        return NodeEntry(
+        return NodeRegistryEntry(
             node=self.config.node.name,
             version=__version__,
             generation=self.config.quorum.generation,
@@ -275,11 +275,11 @@ class NodeEntryBuilder:
         )
 
     def _ahead_s(self) -> int | None:
-        """Return the clock's offset from Redis, truncated to seconds so that jitter changes no entry."""
+        """Return how far the local clock is ahead of Redis, in whole seconds to hide jitter, or None."""
         clocks = [wall_ms for worker in self.workers.values() if (wall_ms := worker.instance.wall_ms())]
         return int((clock.wall_ms() - lower_median(clocks)) / 1000) if clocks else None
 
-    def _recent_vitals(self, now: Instant) -> VitalsView | None:
+    def _recent_vitals(self, now: Instant) -> HostResourceUsage | None:
         if self._vitals is None or now - self._vitals_at > vitals_interval_ns(len(self.registry.nodes())):
             self._vitals, self._vitals_at = self.health_checker.vitals, now
         return self._vitals
@@ -291,7 +291,7 @@ class OtherClusterDetector:
     def __init__(
         self,
         cluster: str,
-        instances: Sequence[RedisInstance],
+        instances: Sequence[RedisServerClient],
         alive: Callable[[], Collection[str]],
         heartbeats: HeartbeatSchedule,
         lease_ns: int,
@@ -323,7 +323,7 @@ class OtherClusterDetector:
         for instance in tuple(self._instances):
             try:
                 names = await instance.other_clusters(self._lease_ns // 10)
-            except (NoReplyError, IneligibleServerError):
+            except (RedisNoReplyError, RedisRefusalError):
                 continue
             if names is not None:
                 return names

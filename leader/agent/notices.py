@@ -12,10 +12,16 @@ import contextlib
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from leader import clock
-from leader.agent.instance_worker import InstanceWorker
+from leader.agent.instance_worker import RedisElectionWorker
 from leader.agent.scheduling import CoalescingTimer
-from leader.instances.problems import IneligibleServerError, NoReplyError
-from leader.protocol.calls import HandoverAnnouncement, LeaseHolder, LeaseRecord, LeaseState, PublishedRecord
+from leader.instances.problems import RedisNoReplyError, RedisRefusalError
+from leader.protocol.calls import (
+    HandoverAnnouncement,
+    LeaseHolder,
+    LeaseRecord,
+    LeaseState,
+    PublishedLeaseRecord,
+)
 from leader.protocol.elector import Elector
 from leader.protocol.events import NS_PER_MS, ElectorEvent, HandoverAnnounced, Instant
 
@@ -24,7 +30,7 @@ BATCH_DELAY_S = 0.02
 MAX_PENDING = 1000
 """Bounds memory use if a server publishes without end."""
 
-ReceivedNotification = tuple[str, PublishedRecord]
+ReceivedNotification = tuple[str, PublishedLeaseRecord]
 """A Redis server's name and the notification that it published."""
 
 
@@ -38,7 +44,10 @@ class LeaseNotificationBatcher:
         deliver: Callable[[Sequence[ReceivedNotification]], None],
         on_other_successor: Callable[[], None],
     ) -> None:
-        """Set up the batch. `on_other_successor` is called at the first sign of a release to another node."""
+        """Start empty. `deliver` receives each batch of notifications.
+
+        `on_other_successor` is called when a leader is first seen handing over to another node.
+        """
         self._node = node
         self._electors = electors
         self._deliver = deliver
@@ -48,10 +57,11 @@ class LeaseNotificationBatcher:
         """The last holder seen releasing to another node, by election."""
         self._timer = CoalescingTimer(self._flush)
 
-    def put(self, instance: str, notification: PublishedRecord) -> None:
-        """Queue a notification, unless this node is not in its election.
+    def put(self, instance: str, notification: PublishedLeaseRecord) -> None:
+        """Queue a lease notification from a Redis server, unless this node is not in that election.
 
-        Other nodes' changes are delayed briefly. Renewals are not: they cost less than an extra wakeup.
+        Changes that concern only other nodes are delayed for batching. Lease renewals are not, because
+        handling them costs less than an extra timer wakeup.
         """
         if notification.election not in self._electors:
             return
@@ -64,14 +74,14 @@ class LeaseNotificationBatcher:
             self._timer.schedule(BATCH_DELAY_S)
             self._check_release(instance, notification)
 
-    def _check_release(self, instance: str, notification: PublishedRecord) -> None:
+    def _check_release(self, instance: str, notification: PublishedLeaseRecord) -> None:
         record = notification.record
         if record.state is LeaseState.RELEASED and self._released.get(notification.election) != record.holder:
             self._released[notification.election] = record.holder
             if not self._holds_other_election(instance, notification):
                 self._on_other_successor()
 
-    def _holds_other_election(self, instance: str, notification: PublishedRecord) -> bool:
+    def _holds_other_election(self, instance: str, notification: PublishedLeaseRecord) -> bool:
         """Return whether the releasing node also holds another election on that server.
 
         It may be about to hand that one over to this node.
@@ -89,13 +99,13 @@ class LeaseNotificationBatcher:
         self._timer.cancel()
 
     def _is_urgent(self, record: LeaseRecord) -> bool:
-        """Return whether the record was released to this node or to no node in particular."""
+        """Return whether the lease was released with this node, or no node, named as the successor."""
         return record.state is LeaseState.RELEASED and (
             not record.successor or record.successor == self._node
         )
 
-    def _is_renewal(self, instance: str, notification: PublishedRecord) -> bool:
-        """Return whether the notification names the same holder as the server's previous record."""
+    def _is_renewal(self, instance: str, notification: PublishedLeaseRecord) -> bool:
+        """Return whether the notification names the lease holder that this Redis server already had."""
         record, elector = notification.record, self._electors[notification.election]
         if record.state is not LeaseState.HELD or record.holder is None:
             return False
@@ -122,12 +132,15 @@ class HandoverAnnouncer:
     def __init__(
         self,
         node: str,
-        workers: Mapping[str, InstanceWorker],
+        workers: Mapping[str, RedisElectionWorker],
         feed: Callable[[Sequence[tuple[str, ElectorEvent]]], None],
         on_other_successor: Callable[[], None],
         timeout_ns: int,
     ) -> None:
-        """Set up; `workers` may be filled later. Handovers to other nodes call `on_other_successor`."""
+        """Set up the announcer. `workers` may be filled later, and `feed` delivers election events.
+
+        `on_other_successor` is called when a handover between two other nodes is announced.
+        """
         self._node = node
         self._workers = workers
         self._feed = feed
@@ -161,12 +174,12 @@ class HandoverAnnouncer:
             self._last_announcement_at = now
             self._on_other_successor()
 
-    async def _send(self, worker: InstanceWorker, announcement: HandoverAnnouncement) -> None:
-        with contextlib.suppress(NoReplyError, IneligibleServerError):
+    async def _send(self, worker: RedisElectionWorker, announcement: HandoverAnnouncement) -> None:
+        with contextlib.suppress(RedisNoReplyError, RedisRefusalError):
             await worker.instance.announce(announcement, self._timeout_ns)
 
 
-def _has_low_latency(worker: InstanceWorker) -> bool:
+def _has_low_latency(worker: RedisElectionWorker) -> bool:
     """Return whether the server is healthy and has low latency."""
     round_trip_ns = worker.round_trips.median_ns
     return worker.problem is None and round_trip_ns is not None and round_trip_ns <= MAX_ROUND_TRIP_NS

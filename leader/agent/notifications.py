@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from leader import clock
 from leader.agent import subprocesses
 from leader.agent.logs import log
-from leader.protocol.notification_policy import Notification, Resolution, may_retry
+from leader.protocol.notification_policy import AlertResolution, Notification, may_retry
 from leader.protocol.problems import FAILURE_KINDS, ProblemKind, list_names
 from leader.sanitize import printable
 
@@ -17,14 +17,14 @@ MAX_SUMMARY_CHARS = 1000
 NODE_VIEW_KINDS = (ProblemKind.NO_MAJORITY, ProblemKind.STORAGE)
 """Their messages say "this node"."""
 JOB_RESOLUTIONS = {
-    Resolution.RECOVERED: "has recovered",
-    Resolution.CLEARED: "was cleared by an operator",
-    Resolution.REMOVED: "is no longer scheduled",
+    AlertResolution.RECOVERED: "has recovered",
+    AlertResolution.CLEARED: "was cleared by an operator",
+    AlertResolution.REMOVED: "is no longer scheduled",
 }
 
 
-class NotificationReceiver:
-    """One `on_trouble` command and its consecutive failed deliveries."""
+class AlertCommandRunner:
+    """Run one `[jobs] on_trouble` alert command, and back off after failed deliveries."""
 
     def __init__(self, command: str, environment: Mapping[str, str]) -> None:
         self.name = hashlib.blake2b(command.encode(), digest_size=3).hexdigest()
@@ -41,7 +41,10 @@ class NotificationReceiver:
         return not self.is_busy and may_retry(self.failures, self._failed_ms, clock.wall_ms())
 
     async def send(self, summary: str, text: str, jobs: int = 0) -> str:
-        """Run the command; log and return the error, which is empty on success."""
+        """Run the alert command; log and return its error, which is empty on success.
+
+        `summary` and `text` are passed in its environment. `jobs`, the number of affected jobs, is logged.
+        """
         environment = {**self._environment, "LEADER_SUMMARY": summary, "LEADER_TEXT": text}
         try:
             result = await subprocesses.run(
@@ -94,8 +97,10 @@ def _format_outcome(notification: Notification) -> str:
     if resolution is None or not notification.is_final:
         return outcome
     if not problem.job:
-        return f"{'resolved' if resolution is Resolution.RECOVERED else 'no longer monitored'}: {outcome}"
-    has_ended = problem.kind == ProblemKind.STUCK and resolution is Resolution.RECOVERED
+        return (
+            f"{'resolved' if resolution is AlertResolution.RECOVERED else 'no longer monitored'}: {outcome}"
+        )
+    has_ended = problem.kind == ProblemKind.STUCK and resolution is AlertResolution.RECOVERED
     ending = "is no longer stuck" if has_ended else JOB_RESOLUTIONS[resolution]
     return f"{outcome}, and {ending}" if notification.reports_problem else f"{problem.job} {ending}"
 

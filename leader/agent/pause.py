@@ -7,7 +7,7 @@ from pathlib import Path
 from leader import clock
 from leader.errors import ConfigurationError
 from leader.files import MAX_STATE_FILE_BYTES, read_limited, remove_durably, replace
-from leader.protocol.snapshot import PauseView
+from leader.protocol.snapshot import NodePauseView
 
 FILE = "pause.json"
 
@@ -37,9 +37,9 @@ class NodePause:
         until = "" if self.until_ms is None else f" until {clock.utc_iso(self.until_ms)}"
         return f"by {self.by}{until}" + (f": {self.reason}" if self.reason else "")
 
-    def view(self) -> PauseView:
+    def view(self) -> NodePauseView:
         """Return the pause for display."""
-        return PauseView(self.reason, self.by, clock.utc_iso(self.since_ms), self.remaining_ms)
+        return NodePauseView(self.reason, self.by, clock.utc_iso(self.since_ms), self.remaining_ms)
 
 
 class PauseStore:

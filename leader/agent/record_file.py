@@ -26,7 +26,7 @@ DAMAGE_REPORT_NS = 60 * clock.MINUTE_NS
 """How long a damaged file is reported. It is replaced at once, but records may have been lost."""
 
 
-class RecordFile:
+class SharedRecordFile:
     """Load and save an agent's shared records. The caller locks the directory."""
 
     def __init__(self, path: Path, snapshot: Callable[[], Iterable[SharedRecord]]) -> None:

@@ -14,13 +14,13 @@ from typing import Any
 from weakref import WeakKeyDictionary
 
 from leader import clock
-from leader.agent.record_file import RecordFile
-from leader.agent.record_table import RecordTable
+from leader.agent.record_file import SharedRecordFile
+from leader.agent.record_table import ReplicatedRecordTable
 from leader.agent.scheduling import wait_for_event
-from leader.instances.instance import RedisInstance
-from leader.instances.problems import IneligibleServerError, NoReplyError
+from leader.instances.instance import RedisServerClient
+from leader.instances.problems import RedisNoReplyError, RedisRefusalError
 from leader.protocol.quorum import JointQuorum
-from leader.protocol.records import RecordRequest, RecordSchema, SharedRecord, Value
+from leader.protocol.records import ReplicatedTableSchema, SharedRecord, SharedRecordRequest, Value
 
 MAX_BATCH_SIZE, MAX_BATCH_CHARS = 50, 262_144
 """Limits for one script call, which shares its connection with heartbeats and claims."""
@@ -31,11 +31,11 @@ MAX_QUEUED_READS = 20_000
 
 
 @dataclass(slots=True)
-class RecordReplica:
+class ServerReplicationState:
     """The replication state of one Redis server."""
 
-    instance: RedisInstance
-    queue: dict[str, RecordRequest] = field(default_factory=dict)
+    instance: RedisServerClient
+    queue: dict[str, SharedRecordRequest] = field(default_factory=dict)
     """The next request for each path. It stays queued until the server has replied."""
     wakeup: asyncio.Event = field(default_factory=asyncio.Event)
     needs_sync: bool = True
@@ -44,9 +44,9 @@ class RecordReplica:
     has_failed: bool = False
 
     def enqueue(self, operation: str, record: SharedRecord) -> None:
-        """Queue a request, unless the server is failing: the sync after its return covers all changes."""
+        """Queue a read, write or delete, unless the Redis server is down: it gets a full sync later."""
         if not self.has_failed:
-            self.queue[record.path] = RecordRequest(operation, record)
+            self.queue[record.path] = SharedRecordRequest(operation, record)
             self.wakeup.set()
 
     @property
@@ -61,7 +61,7 @@ class SharedRecordStore:
     def __init__(
         self,
         path: Path,
-        instances: Sequence[RedisInstance],
+        instances: Sequence[RedisServerClient],
         voters: JointQuorum,
         lease_ns: int,
         responding: Callable[[], Collection[str]],
@@ -70,19 +70,19 @@ class SharedRecordStore:
         self._voters = voters
         self._timeout_ns = lease_ns // 10
         self._responding = responding
-        self._tables: dict[str, RecordTable[Any]] = {}
-        self._replicas = {instance.name: RecordReplica(instance) for instance in instances}
+        self._tables: dict[str, ReplicatedRecordTable[Any]] = {}
+        self._replicas = {instance.name: ServerReplicationState(instance) for instance in instances}
         self._waiters: WeakKeyDictionary[asyncio.Event, set[str]] = WeakKeyDictionary()
         """The servers that have caught up since each event was created, until its owner drops it."""
-        self._file = RecordFile(path, self._records)
+        self._file = SharedRecordFile(path, self._records)
         self._loaded = self._file.load()
         self._is_loading = False
         self.has_synced = False
         """Whether a majority of the servers has been read since the agent started."""
 
-    def table(self, schema: RecordSchema[Value]) -> RecordTable[Value]:
+    def table(self, schema: ReplicatedTableSchema[Value]) -> ReplicatedRecordTable[Value]:
         """Create a table with its saved records. Call this before `run`."""
-        table = self._tables[schema.name] = RecordTable(schema, self._on_change)
+        table = self._tables[schema.name] = ReplicatedRecordTable(schema, self._on_change)
         self._is_loading = True
         for record in self._loaded:
             if self._table_of(record.path) is table:
@@ -153,7 +153,7 @@ class SharedRecordStore:
             elif len(replica.queue) < MAX_QUEUED_READS:
                 self._reconcile(replica, record.path, record.stamp)
 
-    def _table_of(self, path: str) -> RecordTable[Any] | None:
+    def _table_of(self, path: str) -> ReplicatedRecordTable[Any] | None:
         return self._tables.get(path.partition("/")[0])
 
     def _find(self, path: str) -> SharedRecord | None:
@@ -170,11 +170,11 @@ class SharedRecordStore:
             for replica in self._replicas.values():
                 replica.enqueue("write", record)
 
-    async def _replicate(self, replica: RecordReplica) -> None:
+    async def _replicate(self, replica: ServerReplicationState) -> None:
         while True:
             try:
                 await self._catch_up(replica)
-            except (NoReplyError, IneligibleServerError):
+            except (RedisNoReplyError, RedisRefusalError):
                 replica.needs_sync = replica.has_failed = True
                 replica.queue.clear()
                 await self._wait_until_responding(replica)
@@ -187,14 +187,14 @@ class SharedRecordStore:
             replica.wakeup.clear()
             await replica.wakeup.wait()
 
-    async def _wait_until_responding(self, replica: RecordReplica) -> None:
-        """Back off, and leave the connection of a failing server to the heartbeats."""
+    async def _wait_until_responding(self, replica: ServerReplicationState) -> None:
+        """Sleep until a failed Redis server answers heartbeats again, sending it nothing meanwhile."""
         while True:
             await asyncio.sleep(2 * self._timeout_ns / clock.SECOND_NS)
             if replica.instance.name in self._responding():
                 return
 
-    async def _catch_up(self, replica: RecordReplica) -> None:
+    async def _catch_up(self, replica: ServerReplicationState) -> None:
         while not replica.is_current:
             if replica.queue:
                 await self._send_batch(replica)
@@ -207,8 +207,8 @@ class SharedRecordStore:
                 if self._table_of(path) is not None:  # other tables belong to a newer release
                     self._reconcile(replica, path, stamps.get(path, ""))
 
-    def _reconcile(self, replica: RecordReplica, path: str, stamp: str) -> None:
-        """Queue the copying of a record if the server's stamp differs from this agent's."""
+    def _reconcile(self, replica: ServerReplicationState, path: str, stamp: str) -> None:
+        """Queue a read or write of a record if the Redis server's version (`stamp`) differs from ours."""
         own = self._find(path)
         if stamp and (own is None or stamp != own.stamp):
             # Even an older version is read first, because it may have to be merged.
@@ -216,8 +216,8 @@ class SharedRecordStore:
         elif own is not None and not stamp:
             replica.enqueue("write", own)
 
-    async def _send_batch(self, replica: RecordReplica) -> None:
-        batch, chars = list[RecordRequest](), 0
+    async def _send_batch(self, replica: ServerReplicationState) -> None:
+        batch, chars = list[SharedRecordRequest](), 0
         for path, request in replica.queue.items():
             batch.append(request)
             chars += len(request.record.text) or self._tables[path.partition("/")[0]].schema.max_chars
@@ -234,7 +234,7 @@ class SharedRecordStore:
         if replica.queue:
             await asyncio.sleep(BATCH_PAUSE_S)
 
-    def _on_read(self, replica: RecordReplica, stored: SharedRecord) -> None:
+    def _on_read(self, replica: ServerReplicationState, stored: SharedRecord) -> None:
         """Merge a server's record; replace it there if it is outdated, delete it if invalid or evicted."""
         try:
             if stored.stamp:

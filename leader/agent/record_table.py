@@ -4,14 +4,16 @@ import json
 from collections.abc import Callable, Iterator, Mapping
 
 from leader import clock
-from leader.protocol.records import RecordSchema, SharedRecord, Value
+from leader.protocol.records import ReplicatedTableSchema, SharedRecord, Value
 
 
-class RecordTable(Mapping[str, Value]):
+class ReplicatedRecordTable(Mapping[str, Value]):
     """A mapping whose writes reach all agents. Reads use no I/O. Values must not be mutated."""
 
     def __init__(
-        self, schema: RecordSchema[Value], on_change: Callable[[SharedRecord, bool], None] = lambda *_: None
+        self,
+        schema: ReplicatedTableSchema[Value],
+        on_change: Callable[[SharedRecord, bool], None] = lambda *_: None,
     ) -> None:
         """Start empty. `on_change` gets each new version, and whether it originated here."""
         self.schema = schema

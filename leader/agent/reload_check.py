@@ -8,17 +8,17 @@ from leader.clock import MILLISECOND_NS, now_ns
 from leader.config.model import Config
 from leader.errors import ConfigurationError
 from leader.instances.fanout import REQUEST_TIMEOUT_NS, request_all
-from leader.instances.instance import RedisInstance
-from leader.protocol.reload_policy import RunningQuorum, is_legal_step, reload_refusal
-from leader.protocol.snapshot import AgentView
+from leader.instances.instance import RedisServerClient
+from leader.protocol.reload_policy import ActiveQuorumConfig, is_legal_step, reload_refusal
+from leader.protocol.snapshot import ClusterStatusView
 
 
-def describe_running_quorum(config: Config, view: AgentView) -> RunningQuorum:
+def describe_running_quorum(config: Config, view: ClusterStatusView) -> ActiveQuorumConfig:
     """Summarize an agent's configuration and status. A server that was not tried yet counts as working."""
     working = [server.name for server in view.instances if server.votes or not server.problem]
     is_refused = any(election.barred for election in view.elections)
     others = (node for node in view.nodes if node.name != view.node)
-    return RunningQuorum(
+    return ActiveQuorumConfig(
         cluster=config.cluster,
         source=str(Path(config.source).absolute()),
         configuration=config.configuration(),
@@ -27,8 +27,8 @@ def describe_running_quorum(config: Config, view: AgentView) -> RunningQuorum:
     )
 
 
-async def check_reload(running: RunningQuorum, config: Config) -> None:
-    """Check that the agent may switch to `config`.
+async def check_reload(running: ActiveQuorumConfig, config: Config) -> None:
+    """Check that a running agent may safely reload with the new `config`.
 
     Raises:
         ConfigurationError: it must keep its configuration.
@@ -41,11 +41,14 @@ async def check_reload(running: RunningQuorum, config: Config) -> None:
         raise ConfigurationError(f"{config.source}: {refusal}")
 
 
-async def _refresh_generations(running: RunningQuorum, config: Config) -> RunningQuorum:
-    """Reread the registry: the agent's copy can be a heartbeat older than what `leader quorum` showed."""
+async def _refresh_generations(running: ActiveQuorumConfig, config: Config) -> ActiveQuorumConfig:
+    """Return `running` with each node's configuration generation freshly read from Redis.
+
+    The agent's cached values can be one heartbeat older than those that `leader quorum` showed.
+    """
     registry = NodeRegistry()
 
-    async def read(instance: RedisInstance) -> None:
+    async def read(instance: RedisServerClient) -> None:
         registry.update(instance.name, await instance.read_registry(timeout_ns=REQUEST_TIMEOUT_NS), now_ns())
 
     since = now_ns() - running.configuration.watched_lease_ms * MILLISECOND_NS

@@ -23,7 +23,7 @@ MAX_COUNTED_RUNS = 2 * MAX_JOBS * MAX_STORED_RUNS
 COUNTED_STATES = tuple(state for state in RunState if state not in (RunState.RUNNING, RunState.TAKEN))
 
 
-class JobRunLedger:
+class RecentJobRunStats:
     """Recent job runs and counts of their outcomes, for status displays and metrics."""
 
     def __init__(self, run_cache: RunCache, history: JobHistoryStore | None = None) -> None:
@@ -60,9 +60,9 @@ class JobRunLedger:
     def views(
         self, alive: Collection[str], now: Instant, only: str = "", limit: int = MAX_STORED_RUNS
     ) -> tuple[JobView, ...]:
-        """Return the jobs for display, sorted by name, each with up to `limit` recent runs.
+        """Return all jobs, or the one named by `only`, sorted by name and with up to `limit` runs each.
 
-        A run on a dead node is shown as interrupted. Ticks taken by another call's run are omitted.
+        A run on a dead node is shown as interrupted. Attempts that duplicated another run are omitted.
         """
         jobs = [job for job in self.jobs() if only in ("", job[0])]
         return tuple(job_view(job, runs, now, limit) for job, runs in self.last_runs(jobs, alive))

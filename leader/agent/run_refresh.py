@@ -4,7 +4,7 @@ from collections.abc import Collection
 from typing import NamedTuple
 
 from leader.clock import MILLISECOND_NS, MINUTE_NS
-from leader.protocol.calls import RecordVersion
+from leader.protocol.calls import LeaseRecordVersion
 from leader.protocol.events import Instant
 from leader.protocol.quorum import JointQuorum
 
@@ -12,22 +12,23 @@ MIN_INTERVAL_NS, MAX_INTERVAL_NS = MINUTE_NS, 15 * MINUTE_NS
 INTERVAL_PER_RUN_NS = 200 * MILLISECOND_NS
 """Decoding thousands of runs every minute would cost more than all of an idle agent's other work."""
 
-RecreatedRecords = frozenset[tuple[str, RecordVersion]]
+RecreatedRecords = frozenset[tuple[str, LeaseRecordVersion]]
 """The servers that lost their data, with the version of each recreated lease record."""
 
 
-class DueRefreshes(NamedTuple):
-    """The data to read now."""
+class CacheRefreshFlags(NamedTuple):
+    """Whether the shared records and the cached job runs are due to be read again from Redis."""
 
     records: bool
     runs: bool
 
 
-class RunRefreshSchedule:
-    """Refresh every minute, but fetch many runs less often while all servers respond.
+class RunCacheRefreshSchedule:
+    """Decide when to reread the job runs and shared records from Redis.
 
-    Data loss triggers a refresh at once: the recreated lease record lasts a whole lease, so it cannot be
-    missed. A server that does not reply is retried.
+    The interval is one minute, or longer for a large number of runs while all servers respond. A server
+    that lost its data triggers a refresh at once; its recreated lease record shows the loss for a whole
+    lease period. A server that does not reply is retried.
     """
 
     def __init__(self, voters: JointQuorum) -> None:
@@ -37,20 +38,25 @@ class RunRefreshSchedule:
         self._records_due_at: Instant = 0
         self._runs_due_at: Instant = 0
 
-    def poll(self, now: Instant, responding: Collection[str], recreated: RecreatedRecords) -> DueRefreshes:
-        """Return the refreshes to start. Call `on_refreshed` after fetching the runs."""
+    def poll(
+        self, now: Instant, responding: Collection[str], recreated: RecreatedRecords
+    ) -> CacheRefreshFlags:
+        """Return which data is due to be reread from Redis. Call `on_refreshed` after fetching the runs.
+
+        `recreated` identifies the servers that lost their data.
+        """
         has_lost_data = bool(recreated - self._handled)
         if has_lost_data or not self._servers.issubset(responding):
             self._runs_due_at = now
         is_due = has_lost_data or now >= self._records_due_at
         if is_due:
             self._records_due_at = now + MIN_INTERVAL_NS
-        return DueRefreshes(is_due, is_due and now >= self._runs_due_at)
+        return CacheRefreshFlags(is_due, is_due and now >= self._runs_due_at)
 
     def on_refreshed(
         self, now: Instant, replied: Collection[str], recreated: RecreatedRecords, run_count: int
     ) -> None:
-        """Record a fetch. Without a majority of replies, the next poll repeats it."""
+        """Schedule the next fetch of job runs; retry at once unless most Redis servers have `replied`."""
         self._handled = frozenset(item for item in recreated if item in self._handled or item[0] in replied)
         if self._servers.issubset(replied):
             self._runs_due_at = now + min(run_count * INTERVAL_PER_RUN_NS, MAX_INTERVAL_NS)

@@ -10,15 +10,15 @@ from dataclasses import dataclass, field, replace
 
 from leader import clock
 from leader.agent.scheduling import wait_for_event
-from leader.instances.instance import RedisInstance
-from leader.instances.problems import IneligibleServerError, NoReplyError
+from leader.instances.instance import RedisServerClient
+from leader.instances.problems import RedisNoReplyError, RedisRefusalError
 from leader.protocol.events import NS_PER_MS, Instant
 from leader.protocol.quorum import JointQuorum
 from leader.protocol.runs import (
+    JobRunsRedisRequest,
     ReadRuns,
-    ReportRun,
-    TickCall,
-    TickCallResult,
+    ReportRunOutcome,
+    RunOperationResult,
 )
 
 MAX_BATCH_SIZE = 100
@@ -26,26 +26,29 @@ MAX_BATCH_SIZE = 100
 
 
 @dataclass(frozen=True, slots=True)
-class JobWorkerReply:
+class RedisJobReply:
     """A Redis server's reply to a job request, with the id of the server process."""
 
     process: str
-    result: TickCallResult
+    result: RunOperationResult
 
 
-class JobRequestWorker:
+class RedisJobRequestWorker:
     """Batch and send job requests to one Redis server."""
 
-    def __init__(self, instance: RedisInstance, timeout_ns: int) -> None:
+    def __init__(self, instance: RedisServerClient, timeout_ns: int) -> None:
         self.name = instance.name
         self._instance = instance
         self._timeout_ns = timeout_ns
-        self._pending: list[tuple[TickCall, asyncio.Future[JobWorkerReply | None]]] = []
+        self._pending: list[tuple[JobRunsRedisRequest, asyncio.Future[RedisJobReply | None]]] = []
         self._wakeup = asyncio.Event()
 
-    async def request(self, call: TickCall) -> JobWorkerReply | None:
-        """Send a request and return the reply; after None it may or may not have executed (rule R8)."""
-        future: asyncio.Future[JobWorkerReply | None] = asyncio.get_running_loop().create_future()
+    async def request(self, call: JobRunsRedisRequest) -> RedisJobReply | None:
+        """Send a request to the Redis server and return its reply, or None on failure.
+
+        A failed request may still have been executed (rule R8 in DESIGN.md).
+        """
+        future: asyncio.Future[RedisJobReply | None] = asyncio.get_running_loop().create_future()
         self._pending.append((call, future))
         self._wakeup.set()
         return await future
@@ -62,7 +65,7 @@ class JobRequestWorker:
                     if not future.done():
                         future.set_result(result)
 
-    async def _send_batch(self, calls: Sequence[TickCall]) -> Sequence[JobWorkerReply | None]:
+    async def _send_batch(self, calls: Sequence[JobRunsRedisRequest]) -> Sequence[RedisJobReply | None]:
         """Send a batch and return the replies. Only reads are sent until the server's clock is known.
 
         Otherwise a write delayed in a hung server would be dated by the time of its execution.
@@ -73,10 +76,10 @@ class JobRequestWorker:
             return [None] * len(calls)
         try:
             reply = await self._instance.call_jobs(sendable, timeout_ns=self._timeout_ns)
-        except (NoReplyError, IneligibleServerError):
+        except (RedisNoReplyError, RedisRefusalError):
             return [None] * len(calls)
         results = iter(reply.results)
-        return [JobWorkerReply(reply.process, next(results)) if call in sendable else None for call in calls]
+        return [RedisJobReply(reply.process, next(results)) if call in sendable else None for call in calls]
 
 
 RETRY_PERIOD_NS = 60_000_000_000
@@ -87,10 +90,10 @@ MAX_PENDING_REPORTS = 1000
 
 
 @dataclass(slots=True)
-class PendingReport:
+class PendingJobRunReport:
     """A run report and the Redis servers that have stored it."""
 
-    report: ReportRun
+    report: ReportRunOutcome
     since: Instant
     stored_on: set[str] = field(default_factory=set)
     written: asyncio.Event = field(default_factory=asyncio.Event)
@@ -104,13 +107,16 @@ class RunReportSender:
     def __init__(self, heartbeat_ns: int, voters: JointQuorum) -> None:
         self._voters = voters
         self._heartbeat_s = heartbeat_ns / 1e9
-        self._pending: dict[str, PendingReport] = {}
+        self._pending: dict[str, PendingJobRunReport] = {}
         self._wakeup = {instance: asyncio.Event() for instance in voters.instances}
         """Per server, set when a new report is queued."""
 
-    def put(self, report: ReportRun, since: Instant) -> asyncio.Event:
-        """Queue a report unless a later one is pending; return an event set once a majority has it."""
-        pending, nonce = PendingReport(report, since), report.run.nonce
+    def put(self, report: ReportRunOutcome, since: Instant) -> asyncio.Event:
+        """Queue a job run's report, unless a later state of that run is already queued.
+
+        Return an event that is set once most Redis servers have stored it. `since` is the run's start time.
+        """
+        pending, nonce = PendingJobRunReport(report, since), report.run.nonce
         before = self._pending.get(nonce)
         if before is not None:
             if before.report.run.state.rank > report.run.state.rank:
@@ -131,13 +137,13 @@ class RunReportSender:
         """Whether no report is pending."""
         return not self._pending
 
-    async def run(self, workers: Mapping[str, JobRequestWorker]) -> None:
+    async def run(self, workers: Mapping[str, RedisJobRequestWorker]) -> None:
         """Deliver reports until cancelled, with one task per server so that none blocks another."""
         async with asyncio.TaskGroup() as group:
             for worker in workers.values():
                 group.create_task(self._deliver(worker), name=f"reports {worker.name}")
 
-    async def _deliver(self, worker: JobRequestWorker) -> None:
+    async def _deliver(self, worker: RedisJobRequestWorker) -> None:
         """Send new reports to one server, and retry failed ones at each heartbeat."""
         wakeup = self._wakeup[worker.name]
         while True:
@@ -146,13 +152,13 @@ class RunReportSender:
             await asyncio.gather(*(self._write(worker, pending) for pending in self._undelivered(worker)))
             self._drop_delivered()
 
-    def _undelivered(self, worker: JobRequestWorker) -> list[PendingReport]:
+    def _undelivered(self, worker: RedisJobRequestWorker) -> list[PendingJobRunReport]:
         return [pending for pending in self._pending.values() if worker.name not in pending.stored_on]
 
-    async def _write(self, worker: JobRequestWorker, pending: PendingReport) -> None:
+    async def _write(self, worker: RedisJobRequestWorker, pending: PendingJobRunReport) -> None:
         age_ms = (clock.now_ns() - pending.since) // NS_PER_MS
         report = replace(pending.report, run=replace(pending.report.run, age_ms=age_ms))
-        if await worker.request(TickCall(report.run.job, report)) is None:
+        if await worker.request(JobRunsRedisRequest(report.run.job, report)) is None:
             return
         pending.stored_on.add(worker.name)
         if self._voters.spare_votes(pending.stored_on) >= 0:

@@ -12,38 +12,38 @@ from leader import clock
 from leader.agent.claim_checks import check_claim
 from leader.agent.event_bus import AgentEventBus
 from leader.agent.job_history import JobHistoryStore
-from leader.agent.job_history_maintenance import JobHistoryMaintainer, RunLiveness
+from leader.agent.job_history_maintenance import JobHistoryMaintainer, JobRunLivenessEvidence
 from leader.agent.record_store import SharedRecordStore
-from leader.agent.run_ledger import JobRunLedger
-from leader.agent.run_refresh import RunRefreshSchedule
-from leader.agent.run_reports import JobRequestWorker, JobWorkerReply, RunReportSender
+from leader.agent.run_ledger import RecentJobRunStats
+from leader.agent.run_refresh import RunCacheRefreshSchedule
+from leader.agent.run_reports import RedisJobReply, RedisJobRequestWorker, RunReportSender
 from leader.agent.scheduling import HeartbeatSchedule, wait_for_event
-from leader.agent.shutdown import JobGuardRegistry
+from leader.agent.shutdown import HandoverBlockingJobs
 from leader.errors import Refused
-from leader.protocol.calls import LeaseHolder, RecordVersion
+from leader.protocol.calls import LeaseHolder, LeaseRecordVersion
 from leader.protocol.events import NS_PER_MS, Instant
 from leader.protocol.gap import MANUAL_NONCE_PREFIX
 from leader.protocol.job_history import DISABLED, END_STATES, SKIPPED
 from leader.protocol.quorum import JointQuorum
 from leader.protocol.runs import (
     MAX_STORED_RUNS,
-    ClaimTick,
+    ClaimScheduledRun,
     JobKey,
+    JobRunsRedisRequest,
     ReadRuns,
-    ReportRun,
+    ReportRunOutcome,
     RunCache,
+    RunOperationResult,
     RunRecord,
     RunState,
-    TickCall,
-    TickCallResult,
 )
 from leader.protocol.snapshot import JobView
 from leader.protocol.tick_claim import (
-    ClaimContext,
-    ClaimDecision,
-    ClaimRequest,
-    InstanceTickRequest,
-    TickClaimer,
+    JobClaimClusterState,
+    JobClaimDecision,
+    JobClaimRequest,
+    PerServerRunOperation,
+    ScheduledRunClaimer,
 )
 
 RECONNECT_TIMEOUT_NS = 5_000_000_000
@@ -52,17 +52,17 @@ RECONNECT_TIMEOUT_NS = 5_000_000_000
 FETCH_TIMEOUT_S = 3.0
 """The timeout for fetching runs. It is independent of the lease because users wait for it."""
 
-SKIP_STATES = {ClaimDecision.OVERLAPS: SKIPPED, ClaimDecision.DISABLED: DISABLED}
+SKIP_STATES = {JobClaimDecision.OVERLAPS: SKIPPED, JobClaimDecision.DISABLED: DISABLED}
 
 Unregister = Callable[[], None]
 
 
 @dataclass(frozen=True, slots=True)
-class JobQuorum:
-    """The node name, workers, voters and lease duration shared by all tick claims, and the records."""
+class JobCoordinatorContext:
+    """The job coordinator's node name, Redis workers, quorum, lease duration and shared record store."""
 
     node: str
-    workers: Mapping[str, JobRequestWorker]
+    workers: Mapping[str, RedisJobRequestWorker]
     voters: JointQuorum
     lease_ms: int
     records: SharedRecordStore | None = None
@@ -72,14 +72,13 @@ class JobQuorum:
 class ClusterStateCallbacks:
     """Callbacks that give the job coordinator the current cluster state.
 
-    In order, they return: this node's holder identity if it leads an election; the responding servers; the
-    server and version of each recreated record, which signals data loss; the live nodes; and the recently
-    seen nodes.
+    `holder` returns this node's lease identity if it leads an election. `responding` returns the reachable
+    Redis servers, `recreated_records` those that lost their data, and the other two return node names.
     """
 
     holder: Callable[[str], LeaseHolder | None]
     responding: Callable[[], frozenset[str]]
-    recreated_records: Callable[[], frozenset[tuple[str, RecordVersion]]]
+    recreated_records: Callable[[], frozenset[tuple[str, LeaseRecordVersion]]]
     alive: Callable[[], frozenset[str]]
     recently_seen: Callable[[], frozenset[str]]
 
@@ -95,31 +94,31 @@ class LocalJobRun:
 
 
 class JobCoordinator:
-    """Claim ticks for `once` clients and track the resulting runs."""
+    """Claim scheduled job runs in Redis for `leader once` processes, and track the runs until they end."""
 
     def __init__(
         self,
-        quorum: JobQuorum,
+        quorum: JobCoordinatorContext,
         cluster: ClusterStateCallbacks,
-        guards: JobGuardRegistry,
+        guards: HandoverBlockingJobs,
         event_bus: AgentEventBus,
         heartbeats: HeartbeatSchedule,
     ) -> None:
         self._run_cache = RunCache()
         self.history = JobHistoryStore(quorum.records)
         self._maintainer = JobHistoryMaintainer(self.history, quorum.node, self._leads)
-        self.ledger = JobRunLedger(self._run_cache, self.history)
-        self.call_listeners: list[Callable[[ClaimRequest], None]] = []
+        self.ledger = RecentJobRunStats(self._run_cache, self.history)
+        self.call_listeners: list[Callable[[JobClaimRequest], None]] = []
         """Callbacks for each call of `once` that arrives, before it is decided."""
-        self.is_false_miss: Callable[[ClaimRequest], bool] = lambda _request: False
+        self.is_false_miss: Callable[[JobClaimRequest], bool] = lambda _request: False
         self._quorum = quorum
         self._cluster = cluster
         self._guards = guards
         self._event_bus = event_bus
         self._heartbeats = heartbeats
         self._reports = RunReportSender(heartbeats.interval_ns, quorum.voters)
-        self._claims: dict[TickClaimer, asyncio.Event] = {}
-        self._active_claims: dict[JobKey, TickClaimer] = {}
+        self._claims: dict[ScheduledRunClaimer, asyncio.Event] = {}
+        self._active_claims: dict[JobKey, ScheduledRunClaimer] = {}
         """The claim that may currently proceed, by job."""
         self._local_runs: dict[str, LocalJobRun] = {}
         self._tasks: set[asyncio.Task[None]] = set()
@@ -141,7 +140,7 @@ class JobCoordinator:
             unregister()
 
     def stop(self) -> None:
-        """Abandon undecided claims once they have no request in flight; `once` will retry them."""
+        """Abandon pending job claims when their Redis requests finish; `leader once` will retry them."""
         self._stopping = True
         self.wake_claims()
 
@@ -191,14 +190,14 @@ class JobCoordinator:
 
     # Ticks.
 
-    async def claim(self, request: ClaimRequest) -> TickClaimer | None:
-        """Try to claim a tick and return the decided claim, or None if the agent stops first."""
+    async def claim(self, request: JobClaimRequest) -> ScheduledRunClaimer | None:
+        """Try to claim a scheduled job run; return the decided claim, or None if the agent stops first."""
         for listener in self.call_listeners:
             listener(request)
         if self._leads(request.election):
             await self.history.wait_synced()
         now = clock.now_ns()
-        tick = TickClaimer(request, self._quorum.voters, self._quorum.lease_ms, now, self._run_cache)
+        tick = ScheduledRunClaimer(request, self._quorum.voters, self._quorum.lease_ms, now, self._run_cache)
         event = self._claims[tick] = asyncio.Event()
         unregister: Unregister | None = None
         try:
@@ -211,11 +210,14 @@ class JobCoordinator:
             self._finish_claim(tick, unregister)
         return tick if tick.decision is not None else None
 
-    def _is_over(self, tick: TickClaimer) -> bool:
+    def _is_over(self, tick: ScheduledRunClaimer) -> bool:
         return tick.decision is not None or (self._stopping and not tick.is_in_flight)
 
-    def _advance(self, tick: TickClaimer, unregister: Unregister | None) -> Unregister | None:
-        """Send the claim's due requests, and block handovers while it may still win."""
+    def _advance(self, tick: ScheduledRunClaimer, unregister: Unregister | None) -> Unregister | None:
+        """Send a job claim's next Redis requests, and block leadership handovers while it may succeed.
+
+        Return the function that lifts the block, if any. Pass it as `unregister` in the next call.
+        """
         context, now = self._claim_context(tick), clock.now_ns()
         for request in tick.step(check_claim(tick, context, self.history, self._run_cache, now), now):
             task = asyncio.create_task(self._send(tick, request))
@@ -228,17 +230,17 @@ class JobCoordinator:
             return None
         return unregister
 
-    def _claim_context(self, tick: TickClaimer) -> ClaimContext:
+    def _claim_context(self, tick: ScheduledRunClaimer) -> JobClaimClusterState:
         holder = self._cluster.holder(tick.request.election)
         if holder is not None and self._active_claims.setdefault(tick.request.job_key, tick) is not tick:
             holder = None
-        return ClaimContext(
+        return JobClaimClusterState(
             holder, self._cluster.responding(), self._cluster.alive(), self._cluster.recently_seen()
         )
 
-    async def _send(self, tick: TickClaimer, request: InstanceTickRequest) -> None:
+    async def _send(self, tick: ScheduledRunClaimer, request: PerServerRunOperation) -> None:
         response = await self._quorum.workers[request.instance].request(
-            TickCall(tick.request.job, request.operation)
+            JobRunsRedisRequest(tick.request.job, request.operation)
         )
         now = clock.now_ns()
         if response is None:
@@ -248,24 +250,24 @@ class JobCoordinator:
             tick.on_reply(request.instance, response.process, response.result, now)
         if tick in self._claims:
             self._claims[tick].set()
-        elif isinstance(request.operation, ClaimTick):
+        elif isinstance(request.operation, ClaimScheduledRun):
             self._report_not_started(tick)
 
-    def _finish_claim(self, tick: TickClaimer, unregister: Unregister | None) -> None:
+    def _finish_claim(self, tick: ScheduledRunClaimer, unregister: Unregister | None) -> None:
         del self._claims[tick]
         if self._active_claims.get(tick.request.job_key) is tick:
             del self._active_claims[tick.request.job_key]
             self.wake_claims()
         if unregister is not None:
             unregister()
-        if tick.decision is ClaimDecision.YOURS:
+        if tick.decision is JobClaimDecision.YOURS:
             self._start_run(tick)
         else:
             self._report_not_started(tick)
         if tick.decision in SKIP_STATES:
             self._record_skip(tick.request, SKIP_STATES[tick.decision])
 
-    def _record_skip(self, request: ClaimRequest, state: str) -> None:
+    def _record_skip(self, request: JobClaimRequest, state: str) -> None:
         if leads := self._leads(request.election):
             self._event_bus.publish(
                 "job-skipped", "a run was skipped", election=request.election, job=request.job, state=state
@@ -273,7 +275,7 @@ class JobCoordinator:
         if leads or not request.by_hand:
             self.history.record_skip(request, state, leads=leads)
 
-    def _start_run(self, tick: TickClaimer) -> None:
+    def _start_run(self, tick: ScheduledRunClaimer) -> None:
         now, term = clock.now_ns(), tick.term
         run = tick.request.run(RunState.RUNNING, term, (now - tick.called_at) // NS_PER_MS)
         self._local_runs[run.nonce] = LocalJobRun(run, tick.called_at, 0, now)
@@ -288,8 +290,8 @@ class JobCoordinator:
             nonce=run.nonce,
         )
 
-    def _report_not_started(self, tick: TickClaimer) -> None:
-        """Report the outcome of a tick that did not start here, if other nodes need it."""
+    def _report_not_started(self, tick: ScheduledRunClaimer) -> None:
+        """Report the outcome of a scheduled run that did not start on this node, if other nodes need it."""
         report = tick.report(clock.now_ns())
         if report is None:
             return
@@ -298,7 +300,7 @@ class JobCoordinator:
             self.history.record(report.run, report.gap_ms)
             self._report(report, tick.called_at)
 
-    def _report(self, report: ReportRun, since: Instant) -> asyncio.Event:
+    def _report(self, report: ReportRunOutcome, since: Instant) -> asyncio.Event:
         self.history.record(report.run)
         self.ledger.count((report.run,), clock.now_ns())
         if report.run.nonce.startswith(MANUAL_NONCE_PREFIX):  # among the ticks it would suppress the next one
@@ -308,7 +310,7 @@ class JobCoordinator:
 
     # Runs.
 
-    def start_manual_run(self, request: ClaimRequest) -> RunRecord:
+    def start_manual_run(self, request: JobClaimRequest) -> RunRecord:
         """Record a run outside of the schedule and return it, or return the run that it would overlap.
 
         Raises:
@@ -331,9 +333,9 @@ class JobCoordinator:
         return run
 
     def connect(self, run: RunRecord) -> Unregister:
-        """Mark a run's `once` client as connected until the returned function is called.
+        """Mark a job run's `leader once` process as connected until the returned function is called.
 
-        The client uses a separate connection for this, so the run's result may have arrived already.
+        The process uses a separate connection for this, so the run's result may have arrived already.
         """
         now = clock.now_ns()
         if run.nonce not in self._local_runs:
@@ -342,7 +344,7 @@ class JobCoordinator:
                 return lambda: None
         local = self._local_runs.setdefault(run.nonce, LocalJobRun(run, now - run.age_ms * NS_PER_MS, 0, now))
         local.connected += 1
-        self._report(ReportRun(replace(local.run, state=RunState.RUNNING)), local.since)
+        self._report(ReportRunOutcome(replace(local.run, state=RunState.RUNNING)), local.since)
 
         def unregister() -> None:
             local.connected -= 1
@@ -356,11 +358,13 @@ class JobCoordinator:
         self._event_bus.publish(
             "job-ended", "a job has ended", job=run.job, state=str(run.state), code=run.code, nonce=run.nonce
         )
-        return self._report(ReportRun(run), local.since if local else clock.now_ns() - run.age_ms * NS_PER_MS)
+        return self._report(
+            ReportRunOutcome(run), local.since if local else clock.now_ns() - run.age_ms * NS_PER_MS
+        )
 
     async def _maintain(self) -> None:
         """Refresh all runs periodically and mark those without a client as interrupted."""
-        schedule = RunRefreshSchedule(self._quorum.voters)
+        schedule = RunCacheRefreshSchedule(self._quorum.voters)
         while True:
             now, recreated = clock.now_ns(), self._cluster.recreated_records()
             due = schedule.poll(now, self._cluster.responding(), recreated)
@@ -390,26 +394,28 @@ class JobCoordinator:
 
     def _interrupt(self, run: RunRecord, since: Instant, until: Instant) -> None:
         self._maintainer.interrupt((run.job, run.election), run.nonce, (until - since) // NS_PER_MS)
-        self._report(ReportRun(replace(run, state=RunState.INTERRUPTED)), since)
+        self._report(ReportRunOutcome(replace(run, state=RunState.INTERRUPTED)), since)
 
     def _local_nonces(self) -> set[str]:
         return self._local_runs.keys() | {tick.request.nonce for tick in self._claims}
 
-    def _liveness(self) -> RunLiveness:
+    def _liveness(self) -> JobRunLivenessEvidence:
         nodes = self._cluster.alive(), self._cluster.recently_seen()
-        return RunLiveness(self._local_nonces(), *nodes, lambda run: self._run_cache.find(run) is not None)
+        return JobRunLivenessEvidence(
+            self._local_nonces(), *nodes, lambda run: self._run_cache.find(run) is not None
+        )
 
     # Queries.
 
     def running(self, election: str) -> dict[str, str]:
-        """Return the election's jobs that are running on this node, by the nonce of the run."""
+        """Return the names of the election's jobs that are running on this node, by run ID."""
         cached = (known.run for known in self._run_cache.all())
         runs = [run for run in cached if (run.node, run.state) == (self._quorum.node, RunState.RUNNING)]
         runs += [local.run for local in self._local_runs.values()]
         return {run.nonce: run.job for run in runs if run.election == election}
 
     def starting(self, election: str) -> set[str]:
-        """Return the election's jobs with a claim in flight, or with a client that has yet to connect."""
+        """Return the election's jobs about to start: being claimed, or awaiting their client process."""
         requests = [tick.request for tick in self._claims if tick.is_in_flight]
         runs = [local.run for local in self._local_runs.values() if not local.connected]
         claiming = {request.job for request in requests if request.election == election}
@@ -428,21 +434,21 @@ class JobCoordinator:
             self._restore_lost_runs(results.values())
         return results.keys()
 
-    def _restore_lost_runs(self, results: Iterable[TickCallResult]) -> None:
+    def _restore_lost_runs(self, results: Iterable[RunOperationResult]) -> None:
         """Resend this node's runs if a server lost them, so that no late node starts one again."""
         for result in results:
             for known in self._run_cache.runs_to_rewrite(self._quorum.node, result.runs):
-                self._reports.put(ReportRun(known.run), known.since)
+                self._reports.put(ReportRunOutcome(known.run), known.since)
 
     def views(self, only: str = "", limit: int = MAX_STORED_RUNS) -> tuple[JobView, ...]:
         """Return the jobs for display, each with up to `limit` recent runs."""
         return self.ledger.views(self._cluster.alive(), clock.now_ns(), only, limit)
 
 
-async def _fetch_runs(worker: JobRequestWorker, job: str) -> JobWorkerReply | None:
+async def _fetch_runs(worker: RedisJobRequestWorker, job: str) -> RedisJobReply | None:
     """Fetch the runs of one job or all jobs from a server; return None on failure or timeout."""
     try:
         async with asyncio.timeout(FETCH_TIMEOUT_S):
-            return await worker.request(TickCall(job, ReadRuns()))
+            return await worker.request(JobRunsRedisRequest(job, ReadRuns()))
     except TimeoutError:
         return None

@@ -86,7 +86,7 @@ class SocketsAndLocks:
     """Whether they were inherited through a reload."""
 
     def descriptors(self) -> tuple[int, ...]:
-        """Return the file descriptors in the order used by `LEADER_INHERITED`."""
+        """Return the file descriptors to pass on at a reload: the Unix socket, then the locks."""
         return self.listening.fileno(), *(lock.descriptor for lock in self.locks)
 
     def release(self) -> None:
@@ -116,7 +116,7 @@ class RuntimeFileRestorer:
         """Recreate the missing directories, locks and socket without disconnecting clients.
 
         Raises:
-            AlreadyRunning: another agent has acquired a lock.
+            AgentAlreadyRunningError: another agent has acquired a lock.
             Refused: the system does not allow it.
         """
         self._paths.create_directories()

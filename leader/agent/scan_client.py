@@ -15,22 +15,22 @@ from pathlib import Path
 
 from leader.agent.logs import log
 from leader.instances.inventory_wire import MAX_INVENTORY_BYTES, decode_inventory
-from leader.protocol.inventory import SCAN_TIMEOUT_S, Inventory, ScanRequest
+from leader.protocol.inventory import SCAN_TIMEOUT_S, CrontabInventory, CrontabScanSettings
 
 SCAN_SOCKET = "/run/leader-scan.sock"
 CHUNK_BYTES = 65_536
 
 
 @dataclass(frozen=True, slots=True)
-class ScanResult:
-    """An inventory, its encoded form, and the time of the last change to its files."""
+class CrontabScanResult:
+    """The crontab lines that a scan found, their encoded form, and when the crontabs last changed."""
 
-    inventory: Inventory
+    inventory: CrontabInventory
     text: str
     changed_ms: int = 0
 
 
-async def scan(root: Path, request: ScanRequest) -> ScanResult:
+async def scan(root: Path, request: CrontabScanSettings) -> CrontabScanResult:
     """Scan the crontabs below `root`.
 
     Raises:
@@ -75,7 +75,7 @@ async def _start_scanner(root: Path, connection: socket.socket) -> asyncio.subpr
         raise OSError(str(error)) from error
 
 
-async def _exchange(connection: socket.socket, request: ScanRequest) -> ScanResult:
+async def _exchange(connection: socket.socket, request: CrontabScanSettings) -> CrontabScanResult:
     loop, reply = asyncio.get_running_loop(), b""
     async with asyncio.timeout(SCAN_TIMEOUT_S):
         await loop.sock_sendall(connection, json.dumps(asdict(request)).encode() + b"\n")
@@ -85,4 +85,4 @@ async def _exchange(connection: socket.socket, request: ScanRequest) -> ScanResu
     inventory = decode_inventory(text)
     if inventory is None or not changed_ms.isdecimal():
         raise OSError("the scanner returned no valid inventory")
-    return ScanResult(inventory, text, int(changed_ms))
+    return CrontabScanResult(inventory, text, int(changed_ms))

@@ -77,7 +77,7 @@ class CoalescingTimer:
         self._timer: asyncio.TimerHandle | None = None
 
     def schedule(self, delay_s: float) -> None:
-        """Schedule the callback unless it is pending. With no delay, it runs after ready input is read."""
+        """Schedule the callback unless it is already scheduled. With a delay of 0, ready I/O goes first."""
         if self._timer is None:
             self._timer = asyncio.get_running_loop().call_later(delay_s, self.flush)
 

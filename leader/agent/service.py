@@ -29,7 +29,7 @@ from leader.agent.systemd import SystemdNotifier
 from leader.config.model import Config
 from leader.errors import ConfigurationError, LeaderError, Refused
 from leader.files import FileLock
-from leader.instances.instance import RedisInstance
+from leader.instances.instance import RedisServerClient
 from leader.protocol.events import NS_PER_MS
 from leader.server.binding import TcpListener, bind_socket, remove_socket
 from leader.server.server import ApiServer
@@ -53,14 +53,14 @@ FILE_CHECK_INTERVAL_NS = 5_000_000_000
 """How often to check that the socket still exists."""
 
 
-class AgentService:
+class AgentProcessRunner:
     """Run an agent in this process. `reload` rereads the configuration; None disables reloading."""
 
     def __init__(
         self,
         config: Config,
         paths: AgentPaths,
-        make_instances: Callable[[Config], list[RedisInstance]],
+        make_instances: Callable[[Config], list[RedisServerClient]],
         reload: Callable[[], Config] | None,
     ) -> None:
         self._config = config
@@ -240,7 +240,11 @@ class AgentService:
         self._begin_shutdown(agent, ShutdownPlan("this node's agent is stopping"))
 
     def _restart(self, agent: Agent, resources: SocketsAndLocks, approved: Config | None = None) -> None:
-        """Start a reload. One that ends leaderships goes through `_prepare_handover`, which approves it."""
+        """Reread the configuration and start a reload, or log why it is rejected.
+
+        A change that ends this node's leaderships first waits for a successor in `_prepare_handover`, which
+        calls this method again with the `approved` configuration.
+        """
         if self._shutdown_plan is not None:
             if self._shutdown_plan.is_reload:
                 self._deferred_signals.add(signal.SIGHUP)
@@ -272,7 +276,7 @@ class AgentService:
         agent.shutdown_signal.trigger(plan)
 
     def _prepare_handover(self, agent: Agent, resources: SocketsAndLocks, config: Config) -> None:
-        """Check the new quorum, keep leading until a successor is available, then read the file again."""
+        """Start a task that validates a quorum change, waits until another node can lead, and reloads."""
 
         async def restart_later() -> None:
             try:
@@ -331,7 +335,7 @@ def _reject_reload(agent: Agent, error: ConfigurationError) -> None:
 
 
 def _can_resume(new: Config, old: Config) -> bool:
-    """Return whether leaderships can be resumed across this configuration change (rule R5)."""
+    """Return whether leaderships can be resumed across this configuration change (rule R5 in DESIGN.md)."""
     return (new.cluster, new.node, new.configuration()) == (old.cluster, old.node, old.configuration())
 
 

@@ -22,14 +22,14 @@ from typing import Protocol, TypeVar
 from leader import clock
 from leader.agent.event_bus import EventListener
 from leader.protocol.events import Instant
-from leader.protocol.member import ClusterMember, ElectionWithdrawn, MemberEvent
+from leader.protocol.member import ElectionWithdrawn, MemberEvent, NodeElectionCoordinator
 
 ResultT = TypeVar("ResultT")
 
 
 @dataclass(frozen=True, slots=True)
 class ShutdownPlan:
-    """The reason for a shutdown, the elections to resume afterwards, and whether it is a reload."""
+    """The reason for a shutdown, whether it is a reload, and the elections that the next process resumes."""
 
     reason: str
     kept_elections: frozenset[str] = frozenset()
@@ -59,7 +59,7 @@ class ElectionDriverProtocol(Protocol):
     """The part of the election driver that a shutdown needs."""
 
     @property
-    def member(self) -> ClusterMember:
+    def member(self) -> NodeElectionCoordinator:
         """The state machine for all of this node's elections."""
 
     def feed_each(self, events: Iterable[tuple[str, MemberEvent]]) -> None:
@@ -98,16 +98,16 @@ async def shut_down(
 
 async def drain(
     election: str,
-    member: ClusterMember,
+    member: NodeElectionCoordinator,
     has_jobs: Callable[[], bool],
     is_shutting_down: Callable[[], bool],
     wait_until: Callable[[Callable[[], bool]], Awaitable[None]],
     hand_over: Callable[[], ResultT],
 ) -> ResultT | None:
-    """Block `leader run` in an election, and hand it over once `has_jobs` is false.
+    """Block new `leader run` jobs, wait until `has_jobs` is false, and return the result of `hand_over`.
 
-    Return None if shutdown starts first; the next process does not continue the drain. A drain that fails
-    or is cancelled has no lasting effect.
+    Return None if the agent starts to shut down first; the next process does not continue the wait. New
+    jobs are unblocked again after a failure or cancellation.
     """
     member.begin_drain(election)
     try:
@@ -117,14 +117,14 @@ async def drain(
         member.end_drain(election)
 
 
-class JobGuardRegistry:
+class HandoverBlockingJobs:
     """Track the running jobs that a handover must wait for.
 
     `on_finished` is called with the election and term once all jobs that had to stop are gone.
     """
 
     def __init__(self, *, reconnect_deadline: Instant = 0) -> None:
-        """Start empty. Guards from before a restart may reconnect until `reconnect_deadline`."""
+        """Start empty. Jobs started before an agent restart may reconnect until `reconnect_deadline`."""
         self.on_finished: Callable[[str, int], None] = lambda _election, _term: None
         self._reconnect_deadline = reconnect_deadline
         self._guards: defaultdict[str, list[EventListener]] = defaultdict(list)
@@ -132,7 +132,10 @@ class JobGuardRegistry:
         """The term whose jobs must stop, by election."""
 
     def register(self, election: str, listener: EventListener) -> Callable[[], None]:
-        """Make handovers wait for this guard until the returned function is called."""
+        """Make leadership handovers wait for a job until the returned function is called.
+
+        `listener` is notified when the job must stop.
+        """
         self._guards[election].append(listener)
         if election in self._terms:
             listener(_stop_event(election, self._terms[election]))
@@ -148,7 +151,7 @@ class JobGuardRegistry:
         self._terms.pop(election, None)
 
     def stop_jobs(self, election: str, term: int) -> None:
-        """Notify all guards of an election that their jobs must stop."""
+        """Ask all registered jobs of an election to stop, because the leadership of `term` is ending."""
         self._terms[election] = term
         for listener in tuple(self._guards[election]):
             listener(_stop_event(election, term))
@@ -163,11 +166,11 @@ class JobGuardRegistry:
             self.on_finished(election, self._terms[election])
 
     def count(self, election: str) -> int:
-        """Return the number of guards registered for an election."""
+        """Return the number of jobs that a handover of this election must wait for."""
         return len(self._guards[election])
 
     def are_gone(self, election: str) -> bool:
-        """Return whether the election has no guard left and none can still reconnect."""
+        """Return whether the election has no registered job, and none can reconnect after a restart."""
         return not self._guards[election] and clock.now_ns() >= self._reconnect_deadline
 
 

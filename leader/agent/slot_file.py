@@ -20,7 +20,7 @@ SLOTS = 2
 
 
 @dataclass(frozen=True, slots=True)
-class _SlotFileState:
+class _DoubleBufferedFileState:
     """The identity, slot size and latest sequence number of a two-slot file."""
 
     device: int
@@ -39,7 +39,7 @@ class DoubleBufferedFile:
     def __init__(self, path: Path, *, durably: bool) -> None:
         self._path = path
         self._durably = durably
-        self._state: _SlotFileState | None = None
+        self._state: _DoubleBufferedFileState | None = None
 
     def read(self) -> str:
         """Return the newest valid slot's text, or the whole file if it is not in slot format.
@@ -69,7 +69,7 @@ class DoubleBufferedFile:
             self._state = None
             self._state = self._recreate(text, state.newest + 1 if state else 0)
 
-    def _try_overwrite(self, state: _SlotFileState, text: str) -> bool:
+    def _try_overwrite(self, state: _DoubleBufferedFileState, text: str) -> bool:
         """Overwrite the older slot; return False if the file was replaced or the text does not fit.
 
         After a partial write, the next write reuses the same sequence number and slot.
@@ -93,10 +93,10 @@ class DoubleBufferedFile:
                 os.fdatasync(descriptor)
         finally:
             os.close(descriptor)
-        self._state = _SlotFileState(state.device, state.inode, state.slot_bytes, number)
+        self._state = _DoubleBufferedFileState(state.device, state.inode, state.slot_bytes, number)
         return True
 
-    def _recreate(self, text: str, number: int) -> _SlotFileState:
+    def _recreate(self, text: str, number: int) -> _DoubleBufferedFileState:
         """Replace the file with a new one whose slots are large enough for the text."""
         slot_bytes = BLOCK_BYTES
         while (slot := _encode_slot(number, text, slot_bytes)) is None:
@@ -106,9 +106,9 @@ class DoubleBufferedFile:
         replace(self._path, b"".join(slots).decode(), durably=self._durably)
         return self._stat(slot_bytes, number)
 
-    def _stat(self, slot_bytes: int, newest: int) -> _SlotFileState:
+    def _stat(self, slot_bytes: int, newest: int) -> _DoubleBufferedFileState:
         status = self._path.stat()
-        return _SlotFileState(status.st_dev, status.st_ino, slot_bytes, newest)
+        return _DoubleBufferedFileState(status.st_dev, status.st_ino, slot_bytes, newest)
 
 
 def _encode_slot(number: int, text: str, slot_bytes: int) -> bytes | None:

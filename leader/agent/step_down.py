@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, replace
 from typing import TypeVar
 
 from leader import clock
-from leader.agent.due_windows import POLL_INTERVAL_S, DueWindowMonitor
+from leader.agent.due_windows import POLL_INTERVAL_S, HandoverBlackoutMonitor
 from leader.agent.election_driver import ElectionDriver
 from leader.agent.logs import log
 from leader.agent.runs import JobCoordinator
@@ -15,18 +15,20 @@ from leader.agent.shutdown import ShutdownSignal, drain
 from leader.durations import format_duration
 from leader.errors import Refused
 from leader.protocol.events import NS_PER_MS, Instant
-from leader.protocol.handover import DrainBacklog
+from leader.protocol.handover import DrainingJobRuns
 from leader.server.peers import PeerCredentials
-from leader.server.source import RunningWork, StepDownRequest
+from leader.server.source import RunningJobsSummary, StepDownRequest
 
 ResultT = TypeVar("ResultT")
 
 
-def running_work(election: str, driver: ElectionDriver, jobs: JobCoordinator) -> RunningWork:
+def running_work(election: str, driver: ElectionDriver, jobs: JobCoordinator) -> RunningJobsSummary:
     """Return the jobs running on this node under its leadership of an election."""
     count = driver.guards.count(election)
     is_reconnecting = count == 0 and not driver.guards.are_gone(election)
-    return RunningWork(election, count, tuple(sorted(set(jobs.running(election).values()))), is_reconnecting)
+    return RunningJobsSummary(
+        election, count, tuple(sorted(set(jobs.running(election).values()))), is_reconnecting
+    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,12 +38,12 @@ class PendingStepDown:
     request: StepDownRequest
     driver: ElectionDriver
     jobs: JobCoordinator
-    due_windows: DueWindowMonitor
+    due_windows: HandoverBlackoutMonitor
     shutdown_signal: ShutdownSignal
     requested_at: Instant = field(default_factory=clock.now_ns)
 
     async def wait_for_due_lines(self) -> None:
-        """Wait while an `is-leader` line is due, unless the request is forced or has timed out.
+        """Wait while an `is-leader` cron job is due, unless the step-down is forced or has timed out.
 
         Raises:
             Refused: the agent is shutting down.
@@ -50,7 +52,7 @@ class PendingStepDown:
             await self._sleep()
 
     async def drain(self, peer: PeerCredentials, hand_over: Callable[[], ResultT]) -> ResultT:
-        """Wait for the running jobs and for due lines, then hand over.
+        """Wait until the running jobs have ended and no `is-leader` cron job is due; call `hand_over`.
 
         Raises:
             Refused: the drain timed out, the agent is shutting down, or no successor is left.
@@ -58,7 +60,7 @@ class PendingStepDown:
         election = self.request.election
         fields = {"fields": {"election": election, "uid": peer.uid, "pid": peer.pid}}
         await self.jobs.refresh()  # includes runs from before a restart
-        backlog = DrainBacklog(self.jobs.running(election))
+        backlog = DrainingJobRuns(self.jobs.running(election))
 
         async def wait_until(is_drained: Callable[[], bool]) -> None:
             while not is_drained() or self._is_line_due():
@@ -83,11 +85,11 @@ class PendingStepDown:
             raise self._shutdown_error()
         return result
 
-    def _remaining_work(self, backlog: DrainBacklog) -> RunningWork:
-        """Return the work that delays the drain, excluding the command that requested it.
+    def _remaining_work(self, backlog: DrainingJobRuns) -> RunningJobsSummary:
+        """Return the jobs that the step-down still waits for, excluding the one that requested it.
 
-        A later run counts while it starts, and for as long as it holds a guard (`--stop-on-loss`), because
-        the hand-over would stop it.
+        `backlog` holds the runs that predate the request. A newer run counts only while it is starting, or
+        if it uses `--stop-on-loss`, because the handover would then stop it.
         """
         request, election = self.request, self.request.election
         work, tenure = running_work(election, self.driver, self.jobs), self.driver.electors[election].tenure
@@ -108,14 +110,17 @@ class PendingStepDown:
         return may_wait and self.due_windows.must_wait(self.request.election)
 
     async def _sleep(self) -> None:
-        """Sleep for one poll interval: guards, runs and claims end in too many places to signal it."""
+        """Sleep for one poll interval or until shutdown; raise `Refused` if shutdown has already begun.
+
+        Polling is used because jobs end in too many places to signal each one.
+        """
         if self.shutdown_signal.plan is not None:
             raise self._shutdown_error()
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(POLL_INTERVAL_S):
                 await self.shutdown_signal.wait()
 
-    def _timeout_error(self, work: RunningWork) -> Refused:
+    def _timeout_error(self, work: RunningJobsSummary) -> Refused:
         node = self.driver.electors[work.election].settings.node
         return Refused(
             f"after {format_duration(self.request.timeout_ms)} the drain is still waiting for {work}; "

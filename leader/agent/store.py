@@ -17,7 +17,7 @@ from pathlib import Path
 from queue import SimpleQueue
 
 from leader.agent.slot_file import DoubleBufferedFile
-from leader.errors import ConfigurationError, UnsavedTerm
+from leader.errors import ConfigurationError, TermPersistenceError
 from leader.files import check_directory_owner
 from leader.protocol import resume
 from leader.protocol.calls import MAX_TERM, LeaseHolder
@@ -75,7 +75,7 @@ class TermStore:
         """Save the term durably, unless an equal or higher one is already saved.
 
         Raises:
-            UnsavedTerm: the disk is full or read-only; earlier terms remain saved.
+            TermPersistenceError: the disk is full or read-only; earlier terms remain saved.
         """
         if term <= self.highest(election):
             return
@@ -88,7 +88,7 @@ class TermStore:
                 f"{self._path} cannot be written ({error.strerror}), so this node claims no leadership: "
                 "free up space or make it writable"
             )
-            raise UnsavedTerm(message) from error
+            raise TermPersistenceError(message) from error
         self._all = terms
 
 
@@ -99,10 +99,10 @@ def _validate_term(value: object) -> int:
     return value
 
 
-class LeaseHolderStore:
+class ResumableLeaseStore:
     """Store the leaderships that a restarted agent may resume. The caller locks the directory."""
 
-    def __init__(self, directory: Path, scope: resume.HolderFileScope, hooked: Iterable[str] = ()) -> None:
+    def __init__(self, directory: Path, scope: resume.LeaseResumeScope, hooked: Iterable[str] = ()) -> None:
         """Set up the store. `hooked` names the elections that have hooks."""
         self.hook_terms = dict.fromkeys(hooked, 0)
         """Per election, the term for which `on_gained` has run but `on_lost` has not, or 0."""
@@ -112,7 +112,7 @@ class LeaseHolderStore:
         self._holders: dict[str, tuple[LeaseHolder, ...]] = {}
 
     def load(self) -> dict[str, tuple[LeaseHolder, ...]]:
-        """Return the resumable holders by election; delete a file from another boot, node or quorum.
+        """Return the resumable leases by election; delete a file from another boot, node or quorum.
 
         Raises:
             ConfigurationError: the file exists but cannot be read or deleted.
@@ -141,7 +141,7 @@ class LeaseHolderStore:
         return dict(self._holders)
 
     def save(self, election: str, holders: tuple[LeaseHolder, ...]) -> None:
-        """Replace the saved holders of an election.
+        """Replace the saved lease identities that a restarted agent may resume in this election.
 
         Raises:
             OSError: the write failed; the file is unchanged.
@@ -154,7 +154,7 @@ class LeaseHolderStore:
             raise
 
     def save_hooks(self, election: str, term: int) -> None:
-        """Save the term whose `on_gained` hooks are in effect, or 0 for none.
+        """Save the term for which the `on_gained` hooks have run but `on_lost` has not, or 0 for none.
 
         Raises:
             OSError: the file could not be rewritten.
@@ -176,7 +176,7 @@ class LeaseHolderStore:
 
 
 def boot_id() -> str:
-    """Return the kernel's boot id, or an empty string, which prevents resuming."""
+    """Return the kernel's boot ID, or an empty string, in which case no leadership survives a restart."""
     return _first_line(Path("/proc/sys/kernel/random/boot_id"))
 
 
@@ -198,7 +198,7 @@ def _first_line(path: Path) -> str:
         return ""
 
 
-TermWrittenCallback = Callable[[str, int, UnsavedTerm | None], None]
+TermWrittenCallback = Callable[[str, int, TermPersistenceError | None], None]
 """Called on the event loop with the election, the term, and the error if saving failed."""
 
 DEFERRED_WRITE_DELAY_S = 0.2
@@ -251,7 +251,7 @@ class BackgroundTermWriter:
             failure = None
             try:
                 self._terms.save(*item)
-            except UnsavedTerm as error:
+            except TermPersistenceError as error:
                 failure = error
             try:
                 loop.call_soon_threadsafe(self._on_written, *item, failure)

@@ -28,7 +28,7 @@ class SystemdNotifier:
             channel.sendto("\n".join(assignments).encode(), address)
 
     def notify_reloading(self) -> None:
-        """Announce a re-execution, with the monotonic stamp that systemd wants for `notify-reload`."""
+        """Notify systemd that a reload has begun, with the timestamp that `Type=notify-reload` requires."""
         self.notify("RELOADING=1", f"MONOTONIC_USEC={clock.monotonic_us()}")
 
     @staticmethod

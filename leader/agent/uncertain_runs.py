@@ -17,7 +17,7 @@ from leader import clock
 from leader.agent.election_driver import ElectionDriver
 from leader.agent.event_bus import AgentEvent, AgentEventBus
 from leader.agent.history_recorder import last_renewal, sees_majority
-from leader.agent.inventory import LocalInventory
+from leader.agent.inventory import LocalCrontabInventory
 from leader.agent.logs import log
 from leader.agent.scheduling import HeartbeatSchedule, run_in_thread
 from leader.config.model import Config
@@ -26,15 +26,15 @@ from leader.protocol.calls import LeaseHolder, LeaseRecord, LeaseState
 from leader.protocol.elector import Elector
 from leader.protocol.events import NS_PER_MS
 from leader.protocol.handover import is_leader_lines
-from leader.protocol.inventory import NodeInventory
+from leader.protocol.inventory import NodeCrontabInventory
 from leader.protocol.schedule import MINUTE_MS
 from leader.protocol.uncertain_runs import (
     MAX_CALL_DELAY_MS,
     LastKnownLeader,
     LeaderlessPeriod,
     LeaderlessPeriodTracker,
-    UncertainRun,
-    UncertainRunReport,
+    PossiblyMissedRun,
+    PossiblyMissedRunsReport,
     find_uncertain_runs,
 )
 
@@ -44,15 +44,15 @@ MAX_LISTED_JOBS = 20
 MAX_DESCRIBED_JOBS = 3
 
 
-class UncertainRunRecorder:
-    """Observe the elections, and report the `is-leader` lines that may not have run."""
+class PossiblyMissedRunRecorder:
+    """Report the `is-leader` cron jobs that may not have run because no node led when they were due."""
 
     def __init__(
         self,
         config: Config,
         directory: Path,
         driver: ElectionDriver,
-        inventory: LocalInventory,
+        inventory: LocalCrontabInventory,
         event_bus: AgentEventBus,
     ) -> None:
         self._node, self._cluster = config.node.name, config.cluster
@@ -69,17 +69,20 @@ class UncertainRunRecorder:
         self._pending: deque[tuple[str, LeaderlessPeriod]] = deque(maxlen=MAX_REPORTS)
         self._reported_until_ms: dict[str, int] = {}
         self._checked: dict[str, LastKnownLeader] = {}
-        self._checked_inventory: NodeInventory | None = None
+        self._checked_inventory: NodeCrontabInventory | None = None
         self._is_reloaded = False
         self._save_fails = False
         event_bus.subscribe(self._on_event)
 
-    def reports(self) -> tuple[UncertainRunReport, ...]:
+    def reports(self) -> tuple[PossiblyMissedRunsReport, ...]:
         """Return the reports, newest first."""
         return tuple(reversed(self._reports))
 
     async def run(self, heartbeats: HeartbeatSchedule, *, is_reloaded: bool) -> None:
-        """Observe the elections at each heartbeat until cancelled. A reload interrupts no leadership."""
+        """Check for periods without a leader at each heartbeat, until cancelled.
+
+        If the agent started through a reload (`is_reloaded`), its restart does not count as such a period.
+        """
         self._is_reloaded = is_reloaded
         await self._observe_earlier_releases()
         saving = None
@@ -94,7 +97,7 @@ class UncertainRunRecorder:
             await heartbeats.sleep(heartbeats.interval_ns)
 
     def close(self) -> None:
-        """Save the state for the next process, if this node has a line to track."""
+        """Save the state for the next agent process, if any local crontab line uses `is-leader`."""
         self._report_pending()
         if is_leader_lines(self._inventory.current):
             self._save(self._encode())
@@ -102,7 +105,7 @@ class UncertainRunRecorder:
     # Observations.
 
     def on_record(self, election: str, record: LeaseRecord) -> None:
-        """Observe a published record of another node, which dates renewals and releases exactly."""
+        """Record the exact time at which another node renewed or released its lease."""
         if record.holder is None or record.holder.node == self._node:
             return
         tracker = self._trackers[election]
@@ -146,14 +149,17 @@ class UncertainRunRecorder:
             self._add(election, tracker.on_other_leader(holder.term, holder.node, renewed_ms))
 
     def _add(self, election: str, period: LeaderlessPeriod | None) -> None:
-        """Queue a period: evaluating it would slow the hand-over, and the first scan may be pending."""
+        """Queue a period without a leader, to be checked later for missed jobs.
+
+        Checking now would slow the handover, and the crontabs may not have been scanned yet.
+        """
         if period is not None:
             self._pending.append((election, period))
 
     # Reports.
 
     def _report_pending(self) -> bool:
-        """Report the queued periods in which a line was due, each run once; return whether there was one."""
+        """Report each job run that was due in a queued leaderless period; return whether there was any."""
         has_reported = False
         while self._pending:
             election, period = self._pending.popleft()
@@ -163,7 +169,7 @@ class UncertainRunRecorder:
                 self._report(_build_report(election, period, runs), period.term)
         return has_reported
 
-    def _report(self, report: UncertainRunReport, term: int) -> None:
+    def _report(self, report: PossiblyMissedRunsReport, term: int) -> None:
         self._reports.append(report)
         if report.successor == self._node:
             self._event_bus.publish(
@@ -182,9 +188,9 @@ class UncertainRunRecorder:
     # The state file.
 
     def _is_file_outdated(self) -> bool:
-        """Return whether the term has changed or a line was due, checking the schedules once a minute.
+        """Return whether the state file needs saving, because the leader changed or a cron job was due.
 
-        Between two runs, an older time leads to the same reports after a restart, so nothing is written.
+        Schedules are checked once a minute. If no job was due, the old file yields the same reports.
         """
         inventory, is_outdated = self._inventory.current, False
         if inventory is not self._checked_inventory:
@@ -219,7 +225,7 @@ class UncertainRunRecorder:
 
 
 def _progress(leader: LastKnownLeader) -> tuple[int, int]:
-    """Return the term and the last minute whose calls it certainly answered."""
+    """Return a leader's term and the last minute in which it certainly answered cron's `is-leader` calls."""
     return leader.term, (leader.until_ms - MAX_CALL_DELAY_MS) // MINUTE_MS
 
 
@@ -229,8 +235,8 @@ def _released_holders(elector: Elector) -> list[LeaseHolder]:
 
 
 def _build_report(
-    election: str, period: LeaderlessPeriod, runs: Sequence[UncertainRun]
-) -> UncertainRunReport:
+    election: str, period: LeaderlessPeriod, runs: Sequence[PossiblyMissedRun]
+) -> PossiblyMissedRunsReport:
     since, until = clock.utc_iso(period.since_ms), clock.utc_iso(period.until_ms)
     lines = ", ".join(f"{run.job} ({run.location})" for run in runs[:MAX_DESCRIBED_JOBS])
     if len(runs) > MAX_DESCRIBED_JOBS:
@@ -240,16 +246,16 @@ def _build_report(
         f"{period.successor} led from {until}"
     )
     jobs = tuple(run.job for run in runs[:MAX_LISTED_JOBS])
-    return UncertainRunReport(election, since, until, period.previous, period.successor, jobs, message)
+    return PossiblyMissedRunsReport(election, since, until, period.previous, period.successor, jobs, message)
 
 
-def _load(path: Path, cluster: str) -> tuple[dict[str, LastKnownLeader], list[UncertainRunReport]]:
+def _load(path: Path, cluster: str) -> tuple[dict[str, LastKnownLeader], list[PossiblyMissedRunsReport]]:
     """Return the saved leaders and reports, or nothing if the file is damaged or of another cluster."""
     try:
         saved = json.loads(read_limited(path, MAX_STATE_FILE_BYTES))
         if saved["cluster"] == cluster:
             leaders = {name: _decode_leader(values) for name, values in saved["leaders"].items()}
-            return leaders, [UncertainRunReport.from_json(values) for values in saved["reports"]]
+            return leaders, [PossiblyMissedRunsReport.from_json(values) for values in saved["reports"]]
     except FileNotFoundError:
         pass
     except (OSError, ValueError, KeyError, TypeError, AttributeError, OverflowError, RecursionError) as error:

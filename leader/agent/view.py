@@ -5,11 +5,11 @@ from dataclasses import replace
 from typing import assert_never
 
 from leader import clock
-from leader.agent.instance_worker import InstanceWorker
+from leader.agent.instance_worker import RedisElectionWorker
 from leader.protocol.elector import Elector
-from leader.protocol.electorate import QuorumTracker
-from leader.protocol.events import NS_PER_MS, ClaimBlockReason, ClaimsBlocked, Instant
-from leader.protocol.instance_tracker import InstanceTracker
+from leader.protocol.electorate import ElectionStateTracker
+from leader.protocol.events import NS_PER_MS, Instant, LeaseClaimBlockReason, LeaseClaimsBlocked
+from leader.protocol.instance_tracker import ServerLeaseTracker
 from leader.protocol.job_history import FAILURE_STATES, JOB_EXPIRY_MS
 from leader.protocol.runs import CachedRun, JobKey, RunState
 from leader.protocol.snapshot import (
@@ -17,12 +17,12 @@ from leader.protocol.snapshot import (
     NO_MAJORITY_SEEN,
     ElectionRole,
     ElectionView,
-    InstanceView,
     JobView,
     LeadershipStatus,
     NodeView,
+    RedisServerView,
     RunView,
-    VoteView,
+    ServerLeaseView,
 )
 
 MAX_ROUND_TRIPS = 10
@@ -30,7 +30,7 @@ MAX_ROUND_TRIPS = 10
 
 
 def leadership(elector: Elector, now: Instant) -> LeadershipStatus:
-    """Return whether this node leads and for how long that is guaranteed (rule R6)."""
+    """Return whether this node leads and for how long that is guaranteed (rule R6 in DESIGN.md)."""
     remaining_ms = elector.remaining_ns(now) // NS_PER_MS
     leads = remaining_ms > 0 and elector.tenure is not None
     holder = elector.tenure.holder if leads and elector.tenure else None
@@ -70,9 +70,9 @@ def election_view(elector: Elector, now: Instant) -> ElectionView:
     )
 
 
-def _vote(elector: Elector, tracker: InstanceTracker, now: Instant) -> VoteView:
+def _vote(elector: Elector, tracker: ServerLeaseTracker, now: Instant) -> ServerLeaseView:
     record = tracker.record
-    return VoteView(
+    return ServerLeaseView(
         instance=tracker.name,
         state=str(record.state) if record else "unknown",
         term=record.term if record else 0,
@@ -101,7 +101,7 @@ def _own_obstacle(elector: Elector, now: Instant) -> str:
     return ""
 
 
-def _quorum_obstacle(electorate: QuorumTracker, now: Instant) -> str:
+def _quorum_obstacle(electorate: ElectionStateTracker, now: Instant) -> str:
     """Return the problem with the Redis servers that prevents leading, or an empty string."""
     responding = [tracker.name for tracker in electorate.trackers.values() if not tracker.unresponsive]
     if (spare := electorate.quorum.spare_votes(responding)) < 0:
@@ -113,25 +113,25 @@ def _quorum_obstacle(electorate: QuorumTracker, now: Instant) -> str:
     return describe_conflict(barred) if barred else ""
 
 
-def describe_conflict(barred: ClaimsBlocked) -> str:
-    """Describe the configuration conflict that blocks this node's claims, and its fix."""
+def describe_conflict(barred: LeaseClaimsBlocked) -> str:
+    """Describe the configuration conflict that keeps this node from becoming leader, and its fix."""
     match barred.reason:
-        case ClaimBlockReason.OTHER_CONFIGURATION:
+        case LeaseClaimBlockReason.OTHER_CONFIGURATION:
             return (
                 f"Redis server {barred.instance} has a different server list, lease or generation, "
                 "written by node "
                 f"{barred.node}: give all nodes the same [quorum]; change it with `leader quorum`"
             )
-        case ClaimBlockReason.TWO_SERVERS:
+        case LeaseClaimBlockReason.TWO_SERVERS:
             return f"{barred.instance} is a different Redis server on another node: check its address on both"
         case _:
             assert_never(barred.reason)
 
 
-def instance_view(worker: InstanceWorker, now: Instant) -> InstanceView:
+def instance_view(worker: RedisElectionWorker, now: Instant) -> RedisServerView:
     """Return a Redis server's status as seen from this node."""
     instance = worker.instance
-    return InstanceView(
+    return RedisServerView(
         name=instance.name,
         url=instance.url,
         votes=worker.is_responding(now),
@@ -172,7 +172,7 @@ def _run_view(known: CachedRun, now: Instant) -> RunView:
 
 
 def with_current_roles(nodes: Iterable[NodeView], elections: Iterable[ElectionView]) -> tuple[NodeView, ...]:
-    """Correct the nodes' roles from the current leaders, since entries may be a heartbeat old."""
+    """Return the nodes with roles that match the current leaders; registry entries may lag a heartbeat."""
     leaders = {election.election: election.leader for election in elections}
 
     def role_now(node: str, election: str, registered: str) -> str:

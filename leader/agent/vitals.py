@@ -16,8 +16,8 @@ from pathlib import Path
 import psutil
 
 from leader.clock import MINUTE_NS, now_ns
-from leader.config.model import FitnessConfig
-from leader.protocol.snapshot import VitalsView
+from leader.config.model import HealthCheckConfig
+from leader.protocol.snapshot import HostResourceUsage
 
 CGROUP = Path("/sys/fs/cgroup")
 PROC = Path("/proc")
@@ -101,7 +101,7 @@ DEAD_STATUSES = frozenset({psutil.STATUS_ZOMBIE, psutil.STATUS_DEAD})
 
 
 @dataclass(frozen=True, slots=True)
-class VitalsSample:
+class ResourceUsageSample:
     """One sample of load, memory and disk space. None marks a value hidden from this process."""
 
     load_per_cpu: float | None
@@ -110,14 +110,14 @@ class VitalsSample:
     failures: Mapping[str, str]
     """Error messages for the disks that could not be read, by path."""
 
-    def view(self) -> VitalsView | None:
+    def view(self) -> HostResourceUsage | None:
         """Return the sample for display, or None if load or memory is unknown."""
         if self.load_per_cpu is None or self.memory_percent is None:
             return None
-        return VitalsView(self.load_per_cpu, self.memory_percent, dict(self.free_disk_percent))
+        return HostResourceUsage(self.load_per_cpu, self.memory_percent, dict(self.free_disk_percent))
 
 
-def read_vitals(paths: Iterable[str], load: ContainerLoadAverage | None = None) -> VitalsSample:
+def read_vitals(paths: Iterable[str], load: ContainerLoadAverage | None = None) -> ResourceUsageSample:
     """Sample the load, memory usage, and free disk space at `/` and the given paths.
 
     `load` carries a container's load average from one sample to the next.
@@ -130,7 +130,7 @@ def read_vitals(paths: Iterable[str], load: ContainerLoadAverage | None = None) 
         except OSError as error:
             failures[path] = error.strerror or str(error)
     load_per_cpu = partial(_load_per_cpu, load or ContainerLoadAverage())
-    return VitalsSample(_read_optional(load_per_cpu), _read_optional(_memory_percent), free, failures)
+    return ResourceUsageSample(_read_optional(load_per_cpu), _read_optional(_memory_percent), free, failures)
 
 
 def _load_per_cpu(load: ContainerLoadAverage) -> float:
@@ -148,14 +148,14 @@ def _memory_percent() -> float:
 
 
 def _read_optional(read: Callable[[], float]) -> float | None:
-    """Return the measurement, or None if /proc hides everything but processes."""
+    """Return the result of `read`, or None on OSError, as when /proc hides system statistics."""
     try:
         return read()
     except OSError:
         return None
 
 
-def check_limits(limits: FitnessConfig, sample: VitalsSample) -> list[str]:
+def check_limits(limits: HealthCheckConfig, sample: ResourceUsageSample) -> list[str]:
     """Return a message for each configured limit that is exceeded or cannot be checked."""
     load, max_load = sample.load_per_cpu, limits.max_load_per_cpu
     memory, max_memory = sample.memory_percent, limits.max_memory_percent
@@ -178,7 +178,7 @@ def _unreadable_message(metric: str, key: str, file: str) -> str:
     )
 
 
-def _check_disks(min_free: Mapping[str, float], sample: VitalsSample) -> Iterator[str]:
+def _check_disks(min_free: Mapping[str, float], sample: ResourceUsageSample) -> Iterator[str]:
     for path, min_percent in min_free.items():
         if path in sample.failures:
             yield f"the disk at {path} cannot be examined: {sample.failures[path]}"
@@ -186,7 +186,7 @@ def _check_disks(min_free: Mapping[str, float], sample: VitalsSample) -> Iterato
             yield f"{free:g}% of the disk at {path} is free, less than min_free_disk {min_percent:g}%"
 
 
-def check_requirements(limits: FitnessConfig) -> list[str]:
+def check_requirements(limits: HealthCheckConfig) -> list[str]:
     """Return a message for each required mount or process that is missing."""
     problems = []
     if limits.required_mounts:

@@ -54,7 +54,7 @@ def configured_device(config: WatchdogConfig) -> WatchdogDevice | None:
 
 
 class WatchdogController:
-    """Keep the watchdog device armed while this node claims, leads or still runs jobs."""
+    """Keep the watchdog device armed while this node acquires or holds leadership, or still runs jobs."""
 
     def __init__(self, config: WatchdogConfig, device: WatchdogDevice, context: WatchdogContext) -> None:
         self._device = device
@@ -142,7 +142,10 @@ class WatchdogController:
         )
 
     def _reset_deadline(self, name: str, elector: Elector, now: Instant) -> Instant | None:
-        """Return the latest safe reset time for an election, or None if no keepalive is allowed."""
+        """Return the time by which a hung machine must be reset, before another node can take over.
+
+        Return None if the election's state forbids sending the watchdog a keepalive now.
+        """
         tenure = elector.tenure
         if tenure is not None and tenure.leads(now):
             return (tenure.deadline or now) + self._reserve_ns

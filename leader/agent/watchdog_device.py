@@ -52,7 +52,7 @@ class WatchdogDevice:
         """Start the device with exactly this timeout in seconds, stopping it again on failure.
 
         Raises:
-            UnusableError: the device cannot be opened or rejects the timeout.
+            WatchdogDeviceError: the device cannot be opened or rejects the timeout.
         """
         if self._descriptor is None:
             try:
@@ -104,7 +104,7 @@ class WatchdogDevice:
         """Restart the device's countdown.
 
         Raises:
-            UnusableError: the write to the device failed.
+            WatchdogDeviceError: the write to the device failed.
         """
         try:
             os.write(self._open_descriptor, KEEPALIVE)

@@ -7,33 +7,33 @@ from contextlib import asynccontextmanager
 from types import TracebackType
 from typing import Any, Self
 
-from leader.api.async_transport import AsyncGuardConnection, exchange, fetch, hold_stream
+from leader.api.async_transport import AsyncHandoverGuard, exchange, fetch, hold_stream
 from leader.api.async_watch import AsyncLeading, AsyncLeaseMonitor
 from leader.api.claims import (
     LIVENESS_REQUEST,
     LIVENESS_TIMEOUT_NS,
     RECONNECT_INTERVAL_NS,
-    OnceCall,
-    OnceRun,
+    JobInvocation,
+    JobRunReportBuilder,
     claim_with_retries,
     report_end_with_retries,
 )
 from leader.api.once import (
     DEFAULT_GAP_S,
     ClaimedTick,
-    ClaimOptions,
+    JobClaimOptions,
     Overlap,
     classify_exit,
     decode_claimed_tick,
 )
-from leader.api.operations import DEFAULT_HANDOVER_TIMEOUT_S, ClientOperations, LeadershipWait
+from leader.api.operations import DEFAULT_HANDOVER_TIMEOUT_S, LeadershipWaitState, SyncAsyncClientBase
 from leader.clock import SECOND_NS, now_ns
 from leader.fastpath import quote
 from leader.protocol.snapshot import LeadershipStatus
 
 
 async def _send_claim(path: str, request: bytes, deadline_ns: int) -> bytes:
-    """Send one claim request and return the response, checking meanwhile that the agent is responsive.
+    """Send one request to claim a job run and return the response, probing the agent's liveness meanwhile.
 
     Raises:
         AgentUnreachable: the agent is down or hung; Unanswered: the response was lost.
@@ -48,10 +48,10 @@ async def _send_claim(path: str, request: bytes, deadline_ns: int) -> bytes:
         await asyncio.gather(response, return_exceptions=True)
 
 
-class AsyncOnceBlockReporter:
-    """Async context manager that reports a `once` block as running, then reports its result."""
+class AsyncJobRunReporter:
+    """Async context manager that reports a job run (a `once` block) and its result to the agent."""
 
-    def __init__(self, run: OnceRun) -> None:
+    def __init__(self, run: JobRunReportBuilder) -> None:
         self._run = run
         self._task: asyncio.Task[None]
 
@@ -62,7 +62,7 @@ class AsyncOnceBlockReporter:
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        """Stop the task, then report the result, so that no running report can follow it."""
+        """Stop the keep-alive task, then report the result, so that no "running" report follows it."""
         self._task.cancel()
         await asyncio.wait([self._task])
         await report_end_with_retries(self._run, *classify_exit(error), exchange, asyncio.sleep)
@@ -75,7 +75,7 @@ class AsyncOnceBlockReporter:
             await asyncio.sleep(max(0, RECONNECT_INTERVAL_NS - (now_ns() - tried_ns)) / SECOND_NS)
 
 
-class AsyncClient(ClientOperations[AsyncGuardConnection]):
+class AsyncClient(SyncAsyncClientBase[AsyncHandoverGuard]):
     """Asyncio client for one agent. It keeps no connection between requests, and tasks may share it."""
 
     async def is_leader(self, election: str = "default") -> bool:
@@ -155,7 +155,7 @@ class AsyncClient(ClientOperations[AsyncGuardConnection]):
             UsageError: the grace is longer than half of the lease.
             AgentUnreachable: the agent never responded before the timeout.
         """
-        guard, won, policy = await self._wait_to_lead(election, LeadershipWait(timeout), grace)
+        guard, won, policy = await self._wait_to_lead(election, LeadershipWaitState(timeout), grace)
         async with AsyncLeaseMonitor(self._query_leadership, self.socket_path, guard, won, policy) as watch:
             yield watch.leading
 
@@ -180,13 +180,13 @@ class AsyncClient(ClientOperations[AsyncGuardConnection]):
             UsageError: a value is wrong; UnknownElection: there is no election of that name.
             AgentUnreachable: the agent never responded before the timeout.
         """
-        call = OnceCall(self.socket_path, job, election)
-        attempt = ClaimOptions(gap, wait, overlap, rerun_interrupted).create_attempt(call)
+        call = JobInvocation(self.socket_path, job, election)
+        attempt = JobClaimOptions(gap, wait, overlap, rerun_interrupted).create_attempt(call)
         tick = decode_claimed_tick(call, await claim_with_retries(attempt, _send_claim, asyncio.sleep))
         if tick is None:
             yield None
         else:
-            async with AsyncOnceBlockReporter(OnceRun(call, tick.term)):
+            async with AsyncJobRunReporter(JobRunReportBuilder(call, tick.term)):
                 yield tick
 
     # Queries and control requests.
@@ -257,8 +257,8 @@ class AsyncClient(ClientOperations[AsyncGuardConnection]):
     async def _fetch(self, path: str, deadline_ns: int, body: bytes | None = None) -> tuple[int, bytes]:
         return await fetch(self.socket_path, path, deadline_ns, body)
 
-    async def _open_guard(self, election: str, deadline_ns: int) -> AsyncGuardConnection:
-        return await AsyncGuardConnection.join(self.socket_path, election, deadline_ns)
+    async def _open_guard(self, election: str, deadline_ns: int) -> AsyncHandoverGuard:
+        return await AsyncHandoverGuard.join(self.socket_path, election, deadline_ns)
 
     async def _sleep(self, delay_s: float) -> None:
         await asyncio.sleep(delay_s)

@@ -8,13 +8,13 @@ from typing import Self
 from leader.api.guard import (
     MAX_GREETING_BYTES,
     STOP_EVENT,
-    GuardGreeting,
+    HandoverGuardHandshake,
     build_guard_request,
     guard_error,
     parse_greeting,
 )
 from leader.api.transport import encode_request, parse_complete_response, unreachable_error
-from leader.errors import AgentUnreachable, Unanswered
+from leader.errors import AgentResponseLostError, AgentUnreachable
 from leader.fastpath import MAX_BACKOFF_S, MIN_BACKOFF_S, remaining_timeout_s
 
 MAX_RESPONSE_BYTES = 65_536
@@ -45,7 +45,7 @@ async def exchange(
     try:
         async with asyncio.timeout(remaining_timeout_s(deadline_ns)):
             with contextlib.closing(await _connect(path)) as sock:
-                problem = Unanswered
+                problem = AgentResponseLostError
                 return await _exchange(sock, data, max_bytes)
     except (OSError, ValueError) as error:
         raise problem(str(unreachable_error(path, error))) from error
@@ -64,17 +64,17 @@ async def hold_stream(path: str, data: bytes) -> None:
             pass
 
 
-class AsyncGuardConnection:
-    """A connection that registers a task's work with the agent; a hand-over waits while it is open."""
+class AsyncHandoverGuard:
+    """An asyncio connection to the agent that delays a leadership hand-over while a task is working."""
 
-    def __init__(self, sock: socket.socket, greeting: GuardGreeting, received: bytes) -> None:
+    def __init__(self, sock: socket.socket, greeting: HandoverGuardHandshake, received: bytes) -> None:
         self.lease_ms = greeting.lease_ms
         self._socket = sock
         self._received = received
 
     @classmethod
     async def join(cls, path: str, election: str, deadline_ns: int) -> Self:
-        """Open a guard connection for an election.
+        """Connect to the agent's socket at `path` and register running work under the election.
 
         Raises:
             AgentUnreachable: the agent did not respond in time, or rejected the guard.
@@ -153,7 +153,7 @@ async def _exchange(sock: socket.socket, data: bytes, max_bytes: int | None) -> 
     return bytes(response)
 
 
-async def _read_greeting(sock: socket.socket, election: str) -> tuple[GuardGreeting, bytes]:
+async def _read_greeting(sock: socket.socket, election: str) -> tuple[HandoverGuardHandshake, bytes]:
     loop = asyncio.get_running_loop()
     await loop.sock_sendall(sock, build_guard_request(election))
     received = b""

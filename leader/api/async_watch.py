@@ -4,10 +4,10 @@ import asyncio
 from types import TracebackType
 from typing import Self
 
-from leader.api.async_transport import AsyncGuardConnection
-from leader.api.lease_policy import REASON_HANDOVER, LeaseAction, LeasePolicy
+from leader.api.async_transport import AsyncHandoverGuard
+from leader.api.lease_policy import REASON_HANDOVER, JobStopPolicy, JobSupervisionAction
 from leader.api.transport import LeadershipResponse
-from leader.api.watch import FAILED, HeldLeadership, LeadershipQuery, LeasePoller, lost_error
+from leader.api.watch import FAILED, AgentLeadershipPoller, HeldLeadership, LeadershipQuery, lost_error
 from leader.clock import SECOND_NS, now_ns
 from leader.errors import AgentUnreachable
 
@@ -15,7 +15,7 @@ from leader.errors import AgentUnreachable
 class AsyncLeading(HeldLeadership):
     """The leadership that a block of `run_while_leader` works under."""
 
-    def __init__(self, won: LeadershipResponse, vigil: LeasePolicy) -> None:
+    def __init__(self, won: LeadershipResponse, vigil: JobStopPolicy) -> None:
         super().__init__(won, vigil)
         self.lost = asyncio.Event()
         """Set when the work must stop, at the same time as the block is cancelled."""
@@ -31,15 +31,15 @@ class AsyncLeaseMonitor:
         self,
         query: LeadershipQuery,
         path: str,
-        guard: AsyncGuardConnection,
+        guard: AsyncHandoverGuard,
         response: LeadershipResponse,
-        policy: LeasePolicy,
+        policy: JobStopPolicy,
     ) -> None:
         self.leading = AsyncLeading(response, policy)
         self._policy = policy
-        self._poller = LeasePoller(query, self.leading.election, policy)
+        self._poller = AgentLeadershipPoller(query, self.leading.election, policy)
         self._path = path
-        self._guard: AsyncGuardConnection | None = guard
+        self._guard: AsyncHandoverGuard | None = guard
         self._has_left = False
         self._task: asyncio.Task[object]
         self._cancelling = 0
@@ -68,7 +68,7 @@ class AsyncLeaseMonitor:
             raise lost_error(self.leading)
 
     def _leave(self) -> None:
-        """Release a pending hand-over and cancel the monitoring task, which closes the guard."""
+        """Notify the agent that the `async with` block has ended, and cancel the monitoring task."""
         self._has_left = True
         if self._guard is not None:
             self._guard.leave()
@@ -85,7 +85,7 @@ class AsyncLeaseMonitor:
         await asyncio.Event().wait()  # keep the guard open until the block ends
 
     def _end(self) -> None:
-        """Cancel the block, unless it has ended already."""
+        """Mark the leadership as lost and cancel the `async with` block, unless it has already ended."""
         if not self._has_left:
             self._policy.end(FAILED)
             self.leading.lost.set()
@@ -93,11 +93,11 @@ class AsyncLeaseMonitor:
 
     async def _step(self, step: str, until_ns: int) -> None:
         match step:
-            case LeaseAction.WAIT:
+            case JobSupervisionAction.WAIT:
                 await self._wait(max(0, until_ns - now_ns()) / SECOND_NS)
-            case LeaseAction.CONNECT:
+            case JobSupervisionAction.CONNECT:
                 await self._join(until_ns)
-            case LeaseAction.QUERY:
+            case JobSupervisionAction.QUERY:
                 await self._poller.poll(until_ns)
 
     async def _wait(self, delay_s: float) -> None:
@@ -117,7 +117,7 @@ class AsyncLeaseMonitor:
 
     async def _join(self, deadline_ns: int) -> None:
         try:
-            self._guard = await AsyncGuardConnection.join(self._path, self.leading.election, deadline_ns)
+            self._guard = await AsyncHandoverGuard.join(self._path, self.leading.election, deadline_ns)
         except AgentUnreachable:
             self._policy.guard_failed(now_ns())
         else:

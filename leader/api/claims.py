@@ -12,7 +12,14 @@ from time import sleep
 
 from leader import clock
 from leader.clock import MILLISECOND_NS, SECOND_NS, now_ns
-from leader.errors import AgentUnreachable, Refused, Unanswered, Undecided, UnknownElection, UsageError
+from leader.errors import (
+    AgentResponseLostError,
+    AgentUnreachable,
+    Refused,
+    Undecided,
+    UnknownElection,
+    UsageError,
+)
 from leader.fastpath import (
     build_request,
     connect,
@@ -68,11 +75,16 @@ RECONNECT_INTERVAL_NS = 1_000 * MILLISECOND_NS
 """Interval between attempts to reconnect to the agent."""
 
 
-class OnceCall:
-    """One call of `once`, made at `called_ns` on this host's boot clock and `tick_ms` on the wall clock."""
+class JobInvocation:
+    """One invocation of a job through `once`, identified in requests to the agent by a random nonce.
+
+    `called_ns` is its time on this host's boot clock, and `tick_ms` its time on the wall clock.
+    """
 
     def __init__(self, path: str, job: str, election: str, *, manual: bool = False) -> None:
-        """Record the current time and generate the call's nonce. A `manual` call claims no tick.
+        """Record the current time and generate a nonce.
+
+        `path` is the agent's socket. A `manual` invocation claims no scheduled run.
 
         Raises:
             UsageError: the job or election name is invalid.
@@ -85,7 +97,7 @@ class OnceCall:
         self.called_ns, self.tick_ms = now_ns(), clock.wall_ms()
 
     def request(self, action: str, payload: RequestFields) -> bytes:
-        """Encode a POST for this job, with the call's identity and the given fields in its body."""
+        """Encode a POST to the job's `action` route, with `payload` and this invocation's identity."""
         call = {"nonce": self.nonce, "election": self.election, "tick_ms": self.tick_ms}
         content = {**call, "called_at_ns": self.called_ns, **payload}
         body = "{" + ",".join(f'"{name}":{_literal(value)}' for name, value in content.items()) + "}"
@@ -144,7 +156,7 @@ def read_head(path: str, head: bytes) -> tuple[int, Headers]:
     try:
         return parse_response(head)[:2]
     except ConnectionResetError as error:
-        raise Unanswered(describe_socket_error(path, error)) from None
+        raise AgentResponseLostError(describe_socket_error(path, error)) from None
     except ValueError:
         raise AgentUnreachable(f"the process at {path} is not a leader agent: check --socket") from None
 
@@ -152,11 +164,15 @@ def read_head(path: str, head: bytes) -> tuple[int, Headers]:
 # The claim.
 
 
-class ClaimAttempt:
-    """Options, deadline and retry state of one tick claim."""
+class JobClaimRetryState:
+    """The options, deadline and retry state of a client's attempt to claim one scheduled run."""
 
-    def __init__(self, call: OnceCall, options: RequestFields, gap_ms: int, wait_ms: int | None) -> None:
-        """Compute the deadlines; a `wait_ms` of None selects the agent's default."""
+    def __init__(self, call: JobInvocation, options: RequestFields, gap_ms: int, wait_ms: int | None) -> None:
+        """Compute the deadlines for retries and for the response.
+
+        `gap_ms` is the minimum gap between two runs. `wait_ms` limits the wait for a decision; None selects
+        the agent's default.
+        """
         self.call = call
         self._options: RequestFields = {"gap_ms": gap_ms, **options}
         self._wait_ms = wait_ms
@@ -187,8 +203,11 @@ class ClaimAttempt:
         return response["leader-claim"] != "undecided" or now_ns() >= self._until_ns
 
     def should_give_up(self, error: AgentUnreachable) -> bool:
-        """Return whether to stop retrying after `error`. A lost response is retried beyond the wait."""
-        self._may_be_claimed = self._may_be_claimed or isinstance(error, Unanswered)
+        """Return whether to stop retrying after `error`.
+
+        A lost response can extend the retry period, because the claim may have been granted.
+        """
+        self._may_be_claimed = self._may_be_claimed or isinstance(error, AgentResponseLostError)
         return now_ns() >= max(
             self._until_ns, self.call.called_ns + LOST_RESPONSE_RETRY_NS * self._may_be_claimed
         )
@@ -212,13 +231,15 @@ async def _sleep_blocking(delay_s: float) -> None:
     sleep(delay_s)  # noqa: ASYNC251 - runs without an event loop
 
 
-def claim_tick(attempt: ClaimAttempt) -> Headers:
-    """Run `claim_with_retries` in the calling thread."""
+def claim_tick(attempt: JobClaimRetryState) -> Headers:
+    """Claim a scheduled run, blocking and retrying as needed; return the agent's response headers."""
     return run_blocking(claim_with_retries(attempt, _send_blocking, _sleep_blocking))
 
 
-async def claim_with_retries(attempt: ClaimAttempt, send: "SendRequest", pause: "Sleep") -> Headers:
-    """Retry a claim with the same nonce until it is decided or time runs out; return the response headers.
+async def claim_with_retries(attempt: JobClaimRetryState, send: "SendRequest", pause: "Sleep") -> Headers:
+    """Request a scheduled run until the agent decides or time runs out; return the response headers.
+
+    Every retry uses the same nonce. `send` sends one request, and `pause` sleeps between requests.
 
     Raises:
         LeaderError: no response arrived in time, or the claim was rejected.
@@ -237,10 +258,10 @@ async def claim_with_retries(attempt: ClaimAttempt, send: "SendRequest", pause: 
 
 
 def is_claim_granted(response: Headers) -> bool:
-    """Return True if this call won the tick, or False if the tick is taken or would overlap.
+    """Return True if the caller may start the run, or False if it is taken or would overlap another.
 
     Raises:
-        Undecided: the outcome is unknown, or no node claimed the tick in time.
+        Undecided: the outcome is unknown, or no node claimed the run in time.
     """
     match response["leader-claim"]:
         case "yours":
@@ -266,7 +287,7 @@ def exchange(path: str, request: bytes, deadline_ns: int) -> bytes:
         with contextlib.closing(_socket.socket(_socket.AF_UNIX, _socket.SOCK_STREAM)) as sock:
             connect(sock, path, min(now_ns() + LIVENESS_TIMEOUT_NS, deadline_ns))
             sock.settimeout(remaining_timeout_s(deadline_ns))
-            problem = Unanswered
+            problem = AgentResponseLostError
             sock.sendall(request)
             wait_for_response(sock, path, deadline_ns)
             return receive_headers(sock, deadline_ns)
@@ -293,10 +314,10 @@ def wait_for_response(sock: _socket.socket, path: str, deadline_ns: int) -> None
 # The run.
 
 
-class OnceRun:
-    """The run of a claimed tick, which builds the requests that report on it."""
+class JobRunReportBuilder:
+    """Builder of the requests that report a job run to the agent, first as active and then as ended."""
 
-    def __init__(self, call: OnceCall, term: int) -> None:
+    def __init__(self, call: JobInvocation, term: int) -> None:
         """Record the current time as the start of the run."""
         self.path = call.path
         self.output: bytes | None = None
@@ -333,7 +354,10 @@ class OnceRun:
 
 
 def retry_end_report(path: str, request: bytes) -> None:
-    """Send a result until an agent takes it. Give up if the socket's directory is removed."""
+    """Resend a run's result until the agent replies definitively or the retry period ends.
+
+    Give up if the directory of the socket at `path` is removed.
+    """
     deadline_ns = now_ns() + LATE_REPORT_TIMEOUT_NS
     while now_ns() < deadline_ns and os.access(path.rpartition("/")[0] or ".", os.F_OK):
         sleep(RECONNECT_INTERVAL_NS / SECOND_NS)
@@ -352,17 +376,18 @@ def _retry_in_thread(path: str, request: bytes) -> None:
         Thread(target=retry_end_report, args=(path, request), name="leader-result", daemon=True).start()
 
 
-def report_end(run: OnceRun, state: str, code: int) -> None:
-    """Run `report_end_with_retries` in the calling thread."""
+def report_end(run: JobRunReportBuilder, state: str, code: int) -> None:
+    """Report a job run's final state and exit code to the agent, blocking and retrying as needed."""
     run_blocking(report_end_with_retries(run, state, code, _send_blocking, _sleep_blocking))
 
 
 async def report_end_with_retries(
-    run: OnceRun, state: str, code: int, send: "SendRequest", pause: "Sleep"
+    run: JobRunReportBuilder, state: str, code: int, send: "SendRequest", pause: "Sleep"
 ) -> None:
-    """Report a run's result until a majority has stored it, retrying long enough for an agent restart.
+    """Report a job run's result to the agent until a majority of the Redis servers has stored it.
 
-    If no agent has taken it by then, the retries continue in the background.
+    Retries last long enough for an agent restart, and continue in the background if no agent has accepted
+    the result. `send` sends one request, and `pause` sleeps between requests.
     """
     deadline_ns, request = (
         now_ns() + END_REPORT_TIMEOUT_NS,
@@ -379,10 +404,10 @@ async def report_end_with_retries(
         run.retry_in_background(run.path, request)
 
 
-class RunConnection:
+class JobRunLivenessConnection:
     """The connection that marks a run as active; it reconnects after an agent restart."""
 
-    def __init__(self, run: OnceRun) -> None:
+    def __init__(self, run: JobRunReportBuilder) -> None:
         self._run = run
         self._socket: _socket.socket | None = None
         self._try_at_ns = 0

@@ -10,18 +10,18 @@ from http import HTTPStatus
 from time import sleep
 from typing import Any
 
-from leader.api.claims import OnceCall, OnceRun, claim_tick, run_blocking
-from leader.api.guard import GuardConnection
+from leader.api.claims import JobInvocation, JobRunReportBuilder, claim_tick, run_blocking
+from leader.api.guard import HandoverGuardConnection
 from leader.api.once import (
     DEFAULT_GAP_S,
     ClaimedTick,
-    ClaimOptions,
-    OnceBlockReporter,
+    JobClaimOptions,
+    JobRunReporter,
     Overlap,
     decode_claimed_tick,
 )
-from leader.api.operations import DEFAULT_HANDOVER_TIMEOUT_S, ClientOperations, LeadershipWait
-from leader.api.queries import DEFAULT_TIMEOUT_S, QueryClient
+from leader.api.operations import DEFAULT_HANDOVER_TIMEOUT_S, LeadershipWaitState, SyncAsyncClientBase
+from leader.api.queries import DEFAULT_TIMEOUT_S, ReadOnlyAgentClient
 from leader.api.transport import open_stream, parse_json_object, send_request, unreachable_error
 from leader.api.watch import Leading, LeaseMonitor, OnLoss
 from leader.errors import AgentUnreachable
@@ -29,7 +29,7 @@ from leader.fastpath import quote
 from leader.protocol.snapshot import LeadershipStatus
 
 
-class Client(QueryClient, ClientOperations[GuardConnection]):
+class Client(ReadOnlyAgentClient, SyncAsyncClientBase[HandoverGuardConnection]):
     """Blocking client for one agent. It keeps no connection between requests, and threads may share it."""
 
     def is_leader(self, election: str = "default") -> bool:
@@ -125,7 +125,9 @@ class Client(QueryClient, ClientOperations[GuardConnection]):
             UsageError: the grace is longer than half of the lease.
             AgentUnreachable: the agent never responded before the timeout.
         """
-        guard, response, policy = run_blocking(self._wait_to_lead(election, LeadershipWait(timeout), grace))
+        guard, response, policy = run_blocking(
+            self._wait_to_lead(election, LeadershipWaitState(timeout), grace)
+        )
         with LeaseMonitor(
             self._query_leadership, self.socket_path, guard, response, policy, on_loss
         ) as watch:
@@ -161,13 +163,13 @@ class Client(QueryClient, ClientOperations[GuardConnection]):
             UsageError: a value is wrong; UnknownElection: there is no election of that name.
             AgentUnreachable: the agent never responded before the timeout.
         """
-        call = OnceCall(self.socket_path, job, election)
-        attempt = ClaimOptions(gap, wait, overlap, rerun_interrupted).create_attempt(call)
+        call = JobInvocation(self.socket_path, job, election)
+        attempt = JobClaimOptions(gap, wait, overlap, rerun_interrupted).create_attempt(call)
         tick = decode_claimed_tick(call, claim_tick(attempt))
         if tick is None:
             yield None
         else:
-            with OnceBlockReporter(OnceRun(call, tick.term)):
+            with JobRunReporter(JobRunReportBuilder(call, tick.term)):
                 yield tick
 
     # Control requests return once they have taken effect, so they may take longer than queries.
@@ -228,8 +230,8 @@ class Client(QueryClient, ClientOperations[GuardConnection]):
     async def _fetch(self, path: str, deadline_ns: int, body: bytes | None = None) -> tuple[int, bytes]:
         return send_request(self.socket_path, path, deadline_ns, body)
 
-    async def _open_guard(self, election: str, deadline_ns: int) -> GuardConnection:
-        return GuardConnection(self.socket_path, election, deadline_ns)
+    async def _open_guard(self, election: str, deadline_ns: int) -> HandoverGuardConnection:
+        return HandoverGuardConnection(self.socket_path, election, deadline_ns)
 
     async def _sleep(self, delay_s: float) -> None:
         sleep(delay_s)  # noqa: ASYNC251 - runs without an event loop

@@ -15,8 +15,8 @@ STOP_EVENT = b'"ends"'
 """Marks the event that tells guards to stop their work."""
 
 
-class GuardGreeting:
-    """The first event on a guard connection: cluster, node and lease duration."""
+class HandoverGuardHandshake:
+    """The agent's first message on a hand-over guard connection: cluster, node and lease duration."""
 
     def __init__(self, cluster: str, node: str, lease_ms: int) -> None:
         self.cluster = cluster
@@ -25,13 +25,16 @@ class GuardGreeting:
 
 
 def build_guard_request(election: str, *, for_claimed_run: bool = False) -> bytes:
-    """Encode the request that opens a guard connection. A drain admits only those of claimed runs."""
+    """Encode the request that registers running work with the agent, so that a hand-over waits for it.
+
+    While draining its jobs, the agent accepts only runs that are already claimed (`for_claimed_run`).
+    """
     query = "?claimed" if for_claimed_run else ""
     return build_request("GET", f"/v1/elections/{quote(election)}/guard{query}")
 
 
-def parse_greeting(received: bytes) -> tuple[GuardGreeting, bytes] | None:
-    """Return the guard greeting and the bytes after it, or None if it is still incomplete.
+def parse_greeting(received: bytes) -> tuple[HandoverGuardHandshake, bytes] | None:
+    """Parse the agent's handshake; return it and the remaining bytes, or None if it is incomplete.
 
     Raises:
         ValueError: the response is not a guard stream.
@@ -47,24 +50,26 @@ def parse_greeting(received: bytes) -> tuple[GuardGreeting, bytes] | None:
         return None
     event = json.loads(first)
     try:
-        return GuardGreeting(str(event["cluster"]), str(event["node"]), int(event["lease_ms"])), rest
+        return HandoverGuardHandshake(str(event["cluster"]), str(event["node"]), int(event["lease_ms"])), rest
     except (KeyError, TypeError) as error:
         raise ValueError(event.get("error", error) if isinstance(event, dict) else error) from error
 
 
 def guard_error(path: str, error: Exception) -> AgentUnreachable:
-    """Build the error for a guard connection that could not be opened."""
+    """Build the error for a failure to register a job with the agent at the socket `path`."""
     return AgentUnreachable(f"the agent at {path} accepts no job ({error}): see its log")
 
 
-class GuardConnection:
+class HandoverGuardConnection:
     """A connection that registers a running job with the agent; a hand-over waits while it is open.
 
     It stays open as long as any process holds it. `cluster`, `node` and `lease_ms` come from the agent.
     """
 
     def __init__(self, path: str, election: str, deadline_ns: int, *, for_claimed_run: bool = False) -> None:
-        """Open a guard connection for an election.
+        """Connect to the agent's socket at `path` and register a running job under the election.
+
+        `for_claimed_run` marks an already claimed run, which the agent accepts even while draining.
 
         Raises:
             AgentUnreachable: the agent did not respond in time, or rejected the guard.
@@ -83,7 +88,7 @@ class GuardConnection:
         self.cluster, self.node, self.lease_ms = greeting.cluster, greeting.node, greeting.lease_ms
         self._socket.setblocking(False)
 
-    def _read_greeting(self, deadline_ns: int) -> tuple[GuardGreeting, bytes]:
+    def _read_greeting(self, deadline_ns: int) -> tuple[HandoverGuardHandshake, bytes]:
         received = b""
         while not (response := parse_greeting(received)):
             self._socket.settimeout(remaining_timeout_s(deadline_ns))

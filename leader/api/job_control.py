@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Literal, TypeVar
 
-from leader.api.queries import BaseClient
+from leader.api.queries import AgentClientBase
 from leader.api.transport import (
     NOT_FOUND,
     check_control_response,
@@ -28,7 +28,7 @@ class UnknownJobError(UsageError):
 
 
 class OutdatedAgentError(Refused):
-    """The running agent predates these routes."""
+    """The running agent is too old to have the API routes for job status and control."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,8 +40,8 @@ class JobChangeResult:
     jobs: tuple[JobStatus, ...]
 
 
-def fetch_job_status(client: BaseClient, job: str = "") -> JobStatusReport:
-    """Return all jobs, or the jobs with one name and their runs.
+def fetch_job_status(client: AgentClientBase, job: str = "") -> JobStatusReport:
+    """Fetch the status of all jobs or, if `job` is given, the status and runs of that job.
 
     Raises:
         LeaderError: the job is unknown, or the agent is unreachable or outdated.
@@ -49,7 +49,7 @@ def fetch_job_status(client: BaseClient, job: str = "") -> JobStatusReport:
     return _request(client, JobStatusReport, f"/v1/job-status/{quote(job)}" if job else "/v1/job-status")
 
 
-def fetch_job_output(client: BaseClient, job: str, election: str | None = None) -> JobOutputView:
+def fetch_job_output(client: AgentClientBase, job: str, election: str | None = None) -> JobOutputView:
     """Return the escaped output of a job's last failed run.
 
     Raises:
@@ -59,7 +59,7 @@ def fetch_job_output(client: BaseClient, job: str, election: str | None = None) 
 
 
 def change_job(
-    client: BaseClient,
+    client: AgentClientBase,
     action: JobAction,
     job: str,
     election: str | None = None,
@@ -67,7 +67,7 @@ def change_job(
     reason: str | None = None,
     for_ms: int | None = None,
 ) -> JobChangeResult:
-    """Disable, enable or clear a job, by default in all elections. The agent may need 5 s.
+    """Disable or enable a job, or dismiss its failures, by default in all elections. This may take 5 s.
 
     Raises:
         LeaderError: as for `fetch_job_status`; Refused: the caller or the cluster cannot make the change.
@@ -77,7 +77,7 @@ def change_job(
 
 
 def _request(
-    client: BaseClient, model: type[Model], path: str, body: Mapping[str, object] | None = None
+    client: AgentClientBase, model: type[Model], path: str, body: Mapping[str, object] | None = None
 ) -> Model:
     given = {name: value for name, value in (body or {}).items() if value is not None}
     data = None if body is None else json.dumps(given).encode()

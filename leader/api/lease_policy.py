@@ -26,8 +26,8 @@ It is pure: times and responses go in, and the next action comes out. A driver (
 """
 
 
-class LeaseAction:
-    """The actions that `LeasePolicy` can request; see the table in the module docstring."""
+class JobSupervisionAction:
+    """The next action for a job's supervisor: wait, reconnect, query the agent, or stop or kill the job."""
 
     WAIT = "wait"
     CONNECT = "join"
@@ -49,8 +49,8 @@ MIN_QUERY_TIMEOUT_NS = 50 * NS_PER_MS
 """Minimum request timeout for work that cannot be killed, so that a program can continue after a stall."""
 
 
-class LeasePolicy:
-    """Decide when work under a lease may continue or must stop."""
+class JobStopPolicy:
+    """State machine that decides when a job must stop, given the leader's lease and the job's time limit."""
 
     ends_by_ns = NEVER_NS
     """The time at which the work exceeds its run time limit, regardless of leadership."""
@@ -78,40 +78,48 @@ class LeasePolicy:
         self._min_timeout_ns = MIN_QUERY_TIMEOUT_NS if margin_ns is None else NS_PER_MS
         self._poll_interval_ns = lease_ns // 10
         self._last_query_ns, self._next_query_ns = now, now + self._poll_interval_ns
-        self._step = LeaseAction.WAIT
+        self._step = JobSupervisionAction.WAIT
         self._has_guard = True
         self._kill_at_ns: int | None = None
 
     @property
     def deadline_ns(self) -> int:
-        """The time by which the work must be gone, unless the lease is extended."""
+        """The time by which the job must have exited, unless the lease is extended."""
         return min(self.until_ns, self.ends_by_ns + self._grace_ns)
 
     def next_action(self, now: int) -> tuple[str, int]:
         """Return the next action and its deadline in nanoseconds."""
         if self._kill_at_ns is not None:
-            return (LeaseAction.WAIT if now < self._kill_at_ns else LeaseAction.KILL), self._kill_at_ns
+            return (
+                JobSupervisionAction.WAIT if now < self._kill_at_ns else JobSupervisionAction.KILL
+            ), self._kill_at_ns
         if now >= self.ends_by_ns:
             self.end(REASON_TIME_LIMIT)
         if self.stop_reason is not None:
-            return LeaseAction.STOP, now
-        if self._step == LeaseAction.WAIT:
+            return JobSupervisionAction.STOP, now
+        if self._step == JobSupervisionAction.WAIT:
             moment = min(self._next_query_ns, self.deadline_ns - self._grace_ns)
             if now < moment:
-                return LeaseAction.WAIT, moment
-            self._step = LeaseAction.QUERY if self._has_guard else LeaseAction.CONNECT
+                return JobSupervisionAction.WAIT, moment
+            self._step = JobSupervisionAction.QUERY if self._has_guard else JobSupervisionAction.CONNECT
             self._last_query_ns, self._next_query_ns = now, now + self._poll_interval_ns
         left_ns = self.deadline_ns - self._margin_ns - now
         timeout_ns = min(self._poll_interval_ns, max(left_ns, self._min_timeout_ns))
-        if self._step == LeaseAction.CONNECT:  # leave time for the query that follows
-            return LeaseAction.CONNECT, now + timeout_ns // 2
+        if self._step == JobSupervisionAction.CONNECT:  # leave time for the query that follows
+            return JobSupervisionAction.CONNECT, now + timeout_ns // 2
         return (
-            LeaseAction.QUERY if self._step == LeaseAction.QUERY else LeaseAction.CONNECT
+            JobSupervisionAction.QUERY
+            if self._step == JobSupervisionAction.QUERY
+            else JobSupervisionAction.CONNECT
         ), now + timeout_ns
 
     def record_response(self, now: int, term: int | None, until_ns: int = 0) -> None:
-        """Record a query result: this node's term, 0 if it does not lead, or None without a response."""
-        self._step = LeaseAction.WAIT
+        """Record the result of a leadership query to the agent.
+
+        `term` is this node's term, 0 if it does not lead, or None if the agent did not respond. `until_ns` is
+        the expiry of the lease.
+        """
+        self._step = JobSupervisionAction.WAIT
         if term == 0 and not self._has_guard:
             self._step = CONNECT_AFTER_DENIAL
             return
@@ -124,19 +132,23 @@ class LeasePolicy:
             self.end(REASON_UNCONFIRMED)
 
     def guard_connected(self) -> None:
-        """Record that the guard has reconnected."""
+        """Record that the connection that registers the job with the agent is open again."""
         self._has_guard = True
-        self._step = LeaseAction.QUERY if self._step == LeaseAction.CONNECT else LeaseAction.WAIT
+        self._step = (
+            JobSupervisionAction.QUERY
+            if self._step == JobSupervisionAction.CONNECT
+            else JobSupervisionAction.WAIT
+        )
 
     def guard_failed(self, now: int) -> None:
-        """Record a failed guard connection: retry soon, or stop if the agent has denied leading."""
+        """Record a failed reconnect to the agent: retry soon, or stop the job if this node does not lead."""
         if self._step == CONNECT_AFTER_DENIAL:
             self.end(REASON_NOT_LEADER)
-        self._step = LeaseAction.QUERY
+        self._step = JobSupervisionAction.QUERY
         self._next_query_ns = now + self._poll_interval_ns // 10
 
     def guard_lost(self, now: int) -> None:
-        """Record that the guard has disconnected, so that the agent no longer knows of the work."""
+        """Record that the connection to the agent was lost, so the agent no longer tracks the job."""
         self._has_guard = False
         self._next_query_ns = now
 

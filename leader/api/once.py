@@ -11,12 +11,12 @@ from types import TracebackType
 from typing import Literal, Self
 
 from leader.api.claims import (
-    ClaimAttempt,
     Headers,
-    OnceCall,
-    OnceRun,
+    JobClaimRetryState,
+    JobInvocation,
+    JobRunLivenessConnection,
+    JobRunReportBuilder,
     RequestFields,
-    RunConnection,
     is_claim_granted,
     report_end,
 )
@@ -45,15 +45,18 @@ class ClaimedTick:
 
 
 @dataclass(frozen=True, slots=True)
-class ClaimOptions:
-    """Options of a `once` block; `gap` and `wait` are in seconds."""
+class JobClaimOptions:
+    """Options for claiming a scheduled run with `Client.once`.
+
+    `gap` is the minimum gap between two runs and `wait` the timeout for a decision, both in seconds.
+    """
 
     gap: float = DEFAULT_GAP_S
     wait: float | None = None
     overlap: Overlap = "allow"
     rerun_interrupted: bool = False
 
-    def create_attempt(self, call: OnceCall) -> ClaimAttempt:
+    def create_attempt(self, call: JobInvocation) -> JobClaimRetryState:
         """Validate the options and create the claim attempt for a call.
 
         Raises:
@@ -69,7 +72,7 @@ class ClaimOptions:
         if self.overlap not in ("allow", "skip"):
             raise UsageError(f"overlap is {self.overlap!r}: use allow or skip")
         options: RequestFields = {"overlap": self.overlap, "rerun_interrupted": bool(self.rerun_interrupted)}
-        return ClaimAttempt(call, options, gap_ms, wait_ms)
+        return JobClaimRetryState(call, options, gap_ms, wait_ms)
 
 
 def to_milliseconds(seconds: float, label: str) -> int:
@@ -83,11 +86,11 @@ def to_milliseconds(seconds: float, label: str) -> int:
     return round(seconds * SECOND_MS)
 
 
-def decode_claimed_tick(call: OnceCall, response: Headers) -> ClaimedTick | None:
-    """Return the tick granted by a claim response, or None if this call must skip the run.
+def decode_claimed_tick(call: JobInvocation, response: Headers) -> ClaimedTick | None:
+    """Return the scheduled run that the agent's response grants, or None if the caller must skip it.
 
     Raises:
-        Undecided: the outcome is unknown, or no node claimed the tick in time.
+        Undecided: the outcome is unknown, or no node claimed the run in time.
     """
     if not is_claim_granted(response):
         return None
@@ -96,7 +99,7 @@ def decode_claimed_tick(call: OnceCall, response: Headers) -> ClaimedTick | None
 
 
 def classify_exit(error: BaseException | None) -> tuple[str, int]:
-    """Return the run state and exit code to record for a block that ended with `error`."""
+    """Return the run state and exit code for a `with` block that raised `error` (None on success)."""
     match error:
         case None:
             return "done", 0
@@ -110,13 +113,13 @@ def classify_exit(error: BaseException | None) -> tuple[str, int]:
             return "failed", 1
 
 
-class OnceBlockReporter:
-    """Context manager that reports a `once` block to the agent as running, then reports its result.
+class JobRunReporter:
+    """Context manager that reports a job run (a `once` block) and its result to the agent.
 
     A thread holds the connection, so that it can reconnect to a restarted agent while the block works.
     """
 
-    def __init__(self, run: OnceRun) -> None:
+    def __init__(self, run: JobRunReportBuilder) -> None:
         self._run = run
         self._stop_reader, self._stop_writer = socket.socketpair()
         self._thread = threading.Thread(target=self._keep_connected, name="leader-once", daemon=True)
@@ -128,7 +131,7 @@ class OnceBlockReporter:
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        """Stop the thread, then report the result, so that no running report can follow it."""
+        """Stop the keep-alive thread, then report the result, so that no "running" report follows it."""
         self._stop_writer.send(b"\0")
         self._thread.join()
         self._stop_reader.close()
@@ -136,13 +139,13 @@ class OnceBlockReporter:
         report_end(self._run, *classify_exit(error))
 
     def _keep_connected(self) -> None:
-        connection = RunConnection(self._run)
+        connection = JobRunLivenessConnection(self._run)
         while not self._wait_for_stop(connection.maintain(), connection.poll_timeout_ms):
             pass
         connection.close()
 
     def _wait_for_stop(self, descriptor: int, timeout_ms: int) -> bool:
-        """Wait for the block's end, a disconnect or the timeout; return whether the block has ended."""
+        """Wait for the job's end, input on `descriptor` or the timeout; return whether the job has ended."""
         poll = select.poll()
         poll.register(self._stop_reader, select.POLLIN)
         if descriptor >= 0:

@@ -9,8 +9,8 @@ from abc import ABC, abstractmethod
 from collections.abc import Mapping
 from typing import Any, Generic, Protocol, TypeVar
 
-from leader.api.lease_policy import NS_PER_MS, LeasePolicy
-from leader.api.queries import BaseClient
+from leader.api.lease_policy import NS_PER_MS, JobStopPolicy
+from leader.api.queries import AgentClientBase
 from leader.api.token import drain_exemption, resolve_token
 from leader.api.transport import (
     LeadershipResponse,
@@ -37,8 +37,8 @@ MARGIN_S = 5.0
 """Extra time for a control request, added to the agent's own wait or to the query timeout."""
 
 
-class GuardHandle(Protocol):
-    """The interface common to blocking and asyncio guard connections."""
+class HandoverGuardInterface(Protocol):
+    """The interface of the blocking and asyncio connections that delay a hand-over while work runs."""
 
     lease_ms: int
 
@@ -46,10 +46,10 @@ class GuardHandle(Protocol):
         """Close the connection."""
 
 
-GuardKind = TypeVar("GuardKind", bound=GuardHandle)
+GuardT = TypeVar("GuardT", bound=HandoverGuardInterface)
 
 
-class LeadershipWait:
+class LeadershipWaitState:
     """The deadline, last response and last error of one wait for leadership."""
 
     def __init__(self, timeout: float | None) -> None:
@@ -96,16 +96,16 @@ class LeadershipWait:
         return TimeoutError(f"this node did not lead {election} within {self._timeout:g} s: {reason}")
 
 
-class ClientOperations(BaseClient, ABC, Generic[GuardKind]):
-    """Client logic independent of the I/O model. The public methods document the exceptions."""
+class SyncAsyncClientBase(AgentClientBase, ABC, Generic[GuardT]):
+    """The logic shared by the blocking and asyncio clients, whose public methods document the exceptions."""
 
     @abstractmethod
     async def _fetch(self, path: str, deadline_ns: int, body: bytes | None = None) -> tuple[int, bytes]:
         """Send a GET, or a POST if there is a body, and return the response's status and body."""
 
     @abstractmethod
-    async def _open_guard(self, election: str, deadline_ns: int) -> GuardKind:
-        """Open a guard connection for an election."""
+    async def _open_guard(self, election: str, deadline_ns: int) -> GuardT:
+        """Open a connection that makes the agent delay a hand-over of the election while work runs."""
 
     @abstractmethod
     async def _sleep(self, delay_s: float) -> None:
@@ -126,7 +126,7 @@ class ClientOperations(BaseClient, ABC, Generic[GuardKind]):
         return check_query_response(*await self._fetch_json(path, deadline_ns), self.socket_path)
 
     async def _query_leadership(self, election: str, deadline_ns: int) -> LeadershipResponse:
-        """Query the leadership, counting its validity from just before the request."""
+        """Ask the agent whether this node leads, counting the remaining lease from before the request."""
         sent_ns = now_ns()
         return decode_leadership(
             await self._query(election_path(election, "/leader"), deadline_ns), sent_ns, self.socket_path
@@ -151,7 +151,7 @@ class ClientOperations(BaseClient, ABC, Generic[GuardKind]):
             await self._sleep(RESUME_RETRY_S)
 
     async def _wait(self, election: str, timeout: float | None, *, any_node: bool) -> LeadershipStatus | None:  # noqa: ASYNC109 - expiry returns None instead of raising
-        wait = LeadershipWait(timeout)
+        wait = LeadershipWaitState(timeout)
         while True:
             try:
                 leadership = (
@@ -171,9 +171,12 @@ class ClientOperations(BaseClient, ABC, Generic[GuardKind]):
     # Work under a leadership.
 
     async def _wait_to_lead(
-        self, election: str, wait: LeadershipWait, grace_s: float | None
-    ) -> tuple[GuardKind, LeadershipResponse, LeasePolicy]:
-        """Wait until this node leads and a guard is open; return the guard, response and lease policy."""
+        self, election: str, wait: LeadershipWaitState, grace_s: float | None
+    ) -> tuple[GuardT, LeadershipResponse, JobStopPolicy]:
+        """Wait until this node leads and the caller's work is registered with the agent.
+
+        Return the guard connection, the agent's response and the policy that decides when to stop the work.
+        """
         while True:
             try:
                 leadership = (
@@ -192,9 +195,9 @@ class ClientOperations(BaseClient, ABC, Generic[GuardKind]):
             await self._sleep(delay_s)
 
     async def _join(
-        self, election: str, wait: LeadershipWait, grace_s: float | None
-    ) -> tuple[GuardKind, LeadershipResponse, LeasePolicy] | None:
-        """Open a guard, then confirm the leadership, so that a hand-over in between is detected."""
+        self, election: str, wait: LeadershipWaitState, grace_s: float | None
+    ) -> tuple[GuardT, LeadershipResponse, JobStopPolicy] | None:
+        """Register work with the agent, then confirm the leadership; return None if it ended meanwhile."""
         guard = await self._open_guard(election, wait.request_deadline_ns(self.timeout))
         try:
             response = await self._query_leadership(election, wait.request_deadline_ns(self.timeout))
@@ -211,7 +214,10 @@ class ClientOperations(BaseClient, ABC, Generic[GuardKind]):
     async def _send_control(
         self, path: str, body: Mapping[str, object], timeout_s: float | None = None
     ) -> dict[str, Any]:
-        """Send a control request and return its result. The default timeout is a little above a query's."""
+        """POST an operator request, such as a pause, to the agent and return the result.
+
+        The default timeout is slightly longer than that of read-only requests.
+        """
         timeout_s = self.timeout + MARGIN_S if timeout_s is None else timeout_s
         deadline_ns = now_ns() + int(timeout_s * SECOND_NS)
         status, content = await self._fetch_json(path, deadline_ns, json.dumps(body).encode())
@@ -231,7 +237,7 @@ class ClientOperations(BaseClient, ABC, Generic[GuardKind]):
         return await self._send_control(election_path(election, "/step-down"), body, timeout_s + MARGIN_S)
 
 
-def create_lease_policy(response: LeadershipResponse, lease_ms: int, grace_s: float | None) -> LeasePolicy:
+def create_lease_policy(response: LeadershipResponse, lease_ms: int, grace_s: float | None) -> JobStopPolicy:
     """Create the lease policy for work that starts now and needs `grace_s` seconds to stop.
 
     Raises:
@@ -244,4 +250,6 @@ def create_lease_policy(response: LeadershipResponse, lease_ms: int, grace_s: fl
             "use a shorter one, or raise quorum.lease"
         )
     grace_ns = None if grace_s is None else int(grace_s * SECOND_NS)
-    return LeasePolicy(now_ns(), lease_ms * NS_PER_MS, response.leadership.term, response.until_ns, grace_ns)
+    return JobStopPolicy(
+        now_ns(), lease_ms * NS_PER_MS, response.leadership.term, response.until_ns, grace_ns
+    )

@@ -19,7 +19,7 @@ from leader.paths import client_socket
 DEFAULT_TIMEOUT_S = 1.0
 
 
-class BaseClient:
+class AgentClientBase:
     """The socket path and request timeout of a client. No connection is kept between requests."""
 
     def __init__(
@@ -38,7 +38,7 @@ class BaseClient:
         return now_ns() + int(self.timeout * SECOND_NS)
 
 
-class QueryClient(BaseClient):
+class ReadOnlyAgentClient(AgentClientBase):
     """The read-only part of the blocking client."""
 
     def status(self) -> dict[str, object]:
@@ -94,8 +94,8 @@ class QueryClient(BaseClient):
         return check_query_response(status, content, self.socket_path)
 
 
-def fetch_document(client: QueryClient, path: str) -> dict[str, Any]:
-    """Fetch a JSON document that commands use but the library does not offer.
+def fetch_document(client: ReadOnlyAgentClient, path: str) -> dict[str, Any]:
+    """Fetch JSON from an API path of the agent that the CLI needs but the public client has no method for.
 
     Raises:
         AgentUnreachable: the agent did not respond in time, or is too old to have the route.

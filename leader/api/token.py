@@ -40,7 +40,7 @@ class FencingToken:
         return ""
 
     def may_resume(self, response: LeadershipStatus) -> bool:
-        """Return whether a negative response may come from a restarted agent that has yet to resume."""
+        """Return whether a "not leader" response may come from a restarted agent yet to resume its lease."""
         return not response.leader and response.term <= self.term and response.holder in ("", response.node)
 
 
@@ -68,7 +68,7 @@ def resolve_token(
 
 
 def drain_exemption(environ: Mapping[str, str], election: str) -> dict[str, int | str]:
-    """Return the step-down fields that keep a drain from waiting for the calling command itself."""
+    """Return the request fields that identify the calling job, so that its step-down does not wait for it."""
     text = environ.get("LEADER_TERM", "")
     if environ.get("LEADER_ELECTION") != election or not (text.isascii() and text.isdecimal()):
         return {}

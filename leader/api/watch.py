@@ -10,8 +10,8 @@ from types import TracebackType
 from typing import Self
 
 from leader.api.claims import run_blocking
-from leader.api.guard import GuardConnection
-from leader.api.lease_policy import REASON_HANDOVER, LeaseAction, LeasePolicy
+from leader.api.guard import HandoverGuardConnection
+from leader.api.lease_policy import REASON_HANDOVER, JobStopPolicy, JobSupervisionAction
 from leader.api.transport import LeadershipResponse
 from leader.clock import MILLISECOND_NS, SECOND_NS, now_ns
 from leader.errors import AgentUnreachable, LeadershipLost, UnknownElection
@@ -22,8 +22,11 @@ FAILED = "monitoring the lease failed"
 class HeldLeadership:
     """The election, term and deadline of the leadership under which a block runs."""
 
-    def __init__(self, won: LeadershipResponse, vigil: LeasePolicy) -> None:
-        """Wrap a response and its lease policy. The parameter names are public and must not change."""
+    def __init__(self, won: LeadershipResponse, vigil: JobStopPolicy) -> None:
+        """Wrap the agent's response (`won`) and the policy that tracks its lease (`vigil`).
+
+        The parameter names are public and must not change.
+        """
         self._policy = vigil
         self.election, self.node = won.leadership.election, won.leadership.node
         self.term = vigil.term
@@ -51,16 +54,16 @@ LeadershipQuery = Callable[[str, int], Awaitable[LeadershipResponse]]
 """Queries the leadership, given an election and a deadline in nanoseconds."""
 
 
-class LeasePoller:
-    """Query the agent on behalf of a `LeasePolicy`, from a thread or a task."""
+class AgentLeadershipPoller:
+    """Poller that asks the local agent whether this node still leads, and updates a `JobStopPolicy`."""
 
-    def __init__(self, query: LeadershipQuery, election: str, policy: LeasePolicy) -> None:
+    def __init__(self, query: LeadershipQuery, election: str, policy: JobStopPolicy) -> None:
         self._query = query
         self._election = election
         self._policy = policy
 
     async def poll(self, deadline_ns: int) -> None:
-        """Query the leadership and pass the result to the policy."""
+        """Ask the agent whether this node leads, and record the result in the job's stop policy."""
         try:
             response = await self._query(self._election, deadline_ns)
         except UnknownElection:
@@ -71,7 +74,7 @@ class LeasePoller:
             self._policy.record_response(now_ns(), response.term, response.until_ns)
 
     async def confirm_term(self) -> bool:
-        """Return whether the agent confirms the same term, which proves that the leadership had no gap."""
+        """Return whether this node still leads in the original term, and so has led without interruption."""
         try:
             return (await self._query(self._election, now_ns() + SECOND_NS)).confirms(self._policy.term)
         except (AgentUnreachable, UnknownElection):
@@ -85,7 +88,7 @@ OnLoss = Callable[[str], object]
 class Leading(HeldLeadership):
     """The leadership that a block of `run_while_leader` works under."""
 
-    def __init__(self, won: LeadershipResponse, vigil: LeasePolicy) -> None:
+    def __init__(self, won: LeadershipResponse, vigil: JobStopPolicy) -> None:
         super().__init__(won, vigil)
         self.lost = threading.Event()
         """Set when the work must stop, because the deadline is near or the agent is handing over."""
@@ -98,16 +101,16 @@ class LeaseMonitor:
         self,
         query: LeadershipQuery,
         path: str,
-        guard: GuardConnection,
+        guard: HandoverGuardConnection,
         response: LeadershipResponse,
-        policy: LeasePolicy,
+        policy: JobStopPolicy,
         on_loss: OnLoss | None,
     ) -> None:
         self.leading = Leading(response, policy)
         self._policy = policy
-        self._poller = LeasePoller(query, self.leading.election, policy)
+        self._poller = AgentLeadershipPoller(query, self.leading.election, policy)
         self._path = path
-        self._guard: GuardConnection | None = guard
+        self._guard: HandoverGuardConnection | None = guard
         self._on_loss = on_loss
         self._left = threading.Event()
         self._lock = threading.Lock()
@@ -128,7 +131,7 @@ class LeaseMonitor:
             raise lost_error(self.leading)
 
     def _leave(self) -> bool:
-        """Release a pending hand-over; return whether the leadership had already been lost."""
+        """Notify the agent that the `with` block has ended; return whether leadership was already lost."""
         with self._lock:
             self._left.set()
             if self._guard is not None:
@@ -161,11 +164,11 @@ class LeaseMonitor:
 
     def _step(self, step: str, until_ns: int) -> None:
         match step:
-            case LeaseAction.WAIT:
+            case JobSupervisionAction.WAIT:
                 self._wait(max(0, until_ns - now_ns()))
-            case LeaseAction.CONNECT:
+            case JobSupervisionAction.CONNECT:
                 self._join(until_ns)
-            case LeaseAction.QUERY:
+            case JobSupervisionAction.QUERY:
                 run_blocking(self._poller.poll(until_ns))
 
     def _wait(self, pause_ns: int) -> None:
@@ -177,7 +180,7 @@ class LeaseMonitor:
         if poll.poll(-(-pause_ns // MILLISECOND_NS)):
             self._read_guard(self._guard)
 
-    def _read_guard(self, guard: GuardConnection) -> None:
+    def _read_guard(self, guard: HandoverGuardConnection) -> None:
         try:
             if guard.must_end():
                 self._policy.end(REASON_HANDOVER)
@@ -188,7 +191,7 @@ class LeaseMonitor:
 
     def _join(self, deadline_ns: int) -> None:
         try:
-            guard = GuardConnection(self._path, self.leading.election, deadline_ns)
+            guard = HandoverGuardConnection(self._path, self.leading.election, deadline_ns)
         except AgentUnreachable:
             self._policy.guard_failed(now_ns())
             return
@@ -207,7 +210,7 @@ class LeaseMonitor:
 
 
 def lost_error(leading: HeldLeadership) -> LeadershipLost:
-    """Build the error for a block whose leadership was lost."""
+    """Build the error raised when the leadership is lost during a `run_while_leader` block."""
     reason = leading.reason or "the deadline passed before the work had ended"
     return LeadershipLost(
         f"the leadership of {leading.election} with term {leading.term} was lost: {reason}; "

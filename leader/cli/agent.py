@@ -10,9 +10,9 @@ from pathlib import Path
 from leader.agent.agent import AgentDirectories
 from leader.agent.logs import log, set_up
 from leader.agent.runtime_files import AgentPaths
-from leader.agent.service import AgentService
+from leader.agent.service import AgentProcessRunner
 from leader.config.load import from_document, load
-from leader.errors import AlreadyRunning, UsageError
+from leader.errors import AgentAlreadyRunningError, UsageError
 from leader.instances.factory import make_instances
 from leader.jobs.options import parse_arguments
 from leader.paths import (
@@ -62,7 +62,7 @@ def serve(config: str, node: str, socket: str, log_style: str, *, dev: bool) -> 
     loaded = load(config or None, node=node or None)
     for note in (*loaded.warnings, *loaded.notes):
         log.warning("%s", note)
-    service = AgentService(
+    service = AgentProcessRunner(
         loaded, runtime_paths(socket), make_instances, lambda: load(config or None, node=node or None)
     )
     return service.run()
@@ -78,7 +78,10 @@ def runtime_paths(socket: str) -> AgentPaths:
 
 
 def run_dev(node: str, socket: str) -> int:
-    """Run a development agent; the first uses the default socket, and others get their own."""
+    """Run `leader agent --dev` against local Redis servers and return its exit code.
+
+    An agent without a `node` name uses the default socket; a named one gets its own.
+    """
     from leader.instances.dev import join_dev_quorum  # noqa: PLC0415 - servers of one's own, to try things
 
     directory = Path(os.environ.get("XDG_RUNTIME_DIR") or tempfile.gettempdir(), f"leader-dev-{os.geteuid()}")
@@ -92,9 +95,9 @@ def run_dev(node: str, socket: str) -> int:
             "node": {"name": node or FIRST_NODE},
             "quorum": {"instances": quorum.urls, "lease": DEV_LEASE},
         }
-        return AgentService(from_document(document, "--dev"), paths, make_instances, reload=None).run()
-    except AlreadyRunning as error:
-        raise AlreadyRunning(f"{error}; each --node has one of its own") from None
+        return AgentProcessRunner(from_document(document, "--dev"), paths, make_instances, reload=None).run()
+    except AgentAlreadyRunningError as error:
+        raise AgentAlreadyRunningError(f"{error}; each --node has one of its own") from None
     finally:
         quorum.close()
 

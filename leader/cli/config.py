@@ -150,7 +150,7 @@ def as_service_user(path: str | None) -> Iterator[None]:
 
 
 def _service_user(path: str | None) -> pwd.struct_passwd | None:
-    """Return the non-root owner of the agent's state, or None if no user switch is needed.
+    """Return the agent's service account if root should read the configuration as that user, else None.
 
     Paths from environment variables apply to this call only, such as a credential that only root can read.
     """

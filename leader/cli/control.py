@@ -9,7 +9,7 @@ import typer
 
 from leader.api.claims import validate_name
 from leader.api.client import Client
-from leader.api.operations import LeadershipWait
+from leader.api.operations import LeadershipWaitState
 from leader.api.queries import fetch_document
 from leader.api.token import drain_exemption
 from leader.api.transport import election_path
@@ -94,21 +94,21 @@ def step_down(
 
 
 def print_running_jobs(agent: Client, election: str) -> None:
-    """Print the running jobs that a drain is waiting for."""
+    """Print the running jobs that `leader step-down --drain` waits for."""
     running = "all other jobs" if drain_exemption(os.environ, election) else agent.work(election)
     if running:
         print(f"waiting for {running} to end; Ctrl-C cancels and changes nothing", file=sys.stderr)
 
 
 def print_due_line(agent: Client, election: str) -> None:
-    """Print the `is-leader` line that delays a step-down, if any."""
+    """Print the location of any `is-leader` crontab line that is due now and so delays a step-down."""
     if location := fetch_document(agent, election_path(election, "/work")).get("due_line"):
         print(f"waiting a few seconds, because {printable(location)} is due now", file=sys.stderr)
 
 
 def print_new_leader(agent: Client, election: str, before: str) -> None:
-    """Wait briefly for a new leader and print its name."""
-    retry = LeadershipWait(SUCCESSOR_TIMEOUT_S)
+    """Wait briefly for a leader other than the node `before`, and print its name."""
+    retry = LeadershipWaitState(SUCCESSOR_TIMEOUT_S)
     while (pause_s := retry.retry_delay_s()) is not None:
         try:
             leadership = agent.leadership(election)

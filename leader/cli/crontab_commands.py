@@ -5,13 +5,13 @@ from collections.abc import Sequence
 from functools import cache
 
 from leader.paths import CRON_ROOT_VARIABLE, NO_CRON_ROOT
-from leader.protocol.job_status import JobLineStatus, JobStatusReport
+from leader.protocol.job_status import JobCrontabLineView, JobStatusReport
 
 MAX_CRONTAB_BYTES = 2 * 1024 * 1024
 
 
-def read_commands(report: JobStatusReport) -> dict[JobLineStatus, str]:
-    """Return the command of each line that this node has and the user may read."""
+def read_commands(report: JobStatusReport) -> dict[JobCrontabLineView, str]:
+    """Read the shell commands of the reported jobs from the local crontabs that the user may read."""
     root = os.environ.get(CRON_ROOT_VARIABLE, "")
     if root == NO_CRON_ROOT:
         return {}
@@ -29,8 +29,8 @@ def _read_lines(path: str) -> list[str]:
         return []
 
 
-def _command(line: JobLineStatus, lines: Sequence[str]) -> str:
-    """Strip the schedule and user; return "" if the schedule has changed since the agent's scan."""
+def _command(line: JobCrontabLineView, lines: Sequence[str]) -> str:
+    """Extract the command of `line` from a crontab's `lines`; return "" if its schedule no longer matches."""
     schedule = line.schedule.split()
     text = lines[line.number - 1] if 0 < line.number <= len(lines) else ""
     words = text.replace("\t", " ").strip().removeprefix("-").split(maxsplit=len(schedule))

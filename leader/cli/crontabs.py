@@ -14,16 +14,16 @@ from typing import Any
 
 import typer
 
-from leader.agent.cron_process import CronMonitor, has_unknown_scheduler
+from leader.agent.cron_process import CronDaemonMonitor, has_unknown_scheduler
 from leader.cli.app import build, format_usage_error
 from leader.cli.control import parse_duration_option
 from leader.cli.host_facts import listener_credentials
 from leader.clock import wall_ms
 from leader.config.model import Config
 from leader.cron.clock_change import skipped_minutes
-from leader.cron.guarded_lines import GuardArguments
+from leader.cron.guarded_lines import LeaderCommandArguments
 from leader.cron.host import local_host, may_claim_jobs
-from leader.cron.parser import CronHost
+from leader.cron.parser import CronHostEnvironment
 from leader.cron.resolve import resolve_call
 from leader.doctor import DoctorFinding, FindingSeverity
 from leader.doctor.crontab import check_file
@@ -53,7 +53,7 @@ def check_crontabs(paths: Iterable[str], config: Config | None, socket: str) -> 
 
 def check_installed_crontabs(paths: Iterable[str], config: Config | None, socket: str) -> list[DoctorFinding]:
     """Check this machine's crontabs and its cron daemon; a file that cannot be checked is a finding."""
-    is_stopped = CronMonitor().is_running() is False and not has_unknown_scheduler()
+    is_stopped = CronDaemonMonitor().is_running() is False and not has_unknown_scheduler()
     host = replace(doctor_host(config, socket), is_cron_stopped=is_stopped)
     findings = []
     for path in paths:
@@ -72,7 +72,7 @@ def check_installed_crontabs(paths: Iterable[str], config: Config | None, socket
     return findings
 
 
-def doctor_host(config: Config | None = None, socket: str = "") -> CronHost:
+def doctor_host(config: Config | None = None, socket: str = "") -> CronHostEnvironment:
     """Describe this machine for the crontab rules, including its agent and shell syntax checks."""
     path, default_path = choose_client_socket(os.environ, socket), choose_client_socket({})
     pid, uid = listener_credentials(path)
@@ -106,19 +106,19 @@ def shell_syntax_error(shell: str, line: str) -> str:
     return ERROR_PREFIX.sub("", message) if process.returncode else ""
 
 
-def resolve_any_call(command: str, arguments: Sequence[str]) -> GuardArguments:
+def resolve_any_call(command: str, arguments: Sequence[str]) -> LeaderCommandArguments:
     """Parse the arguments of any `leader` command, including those that typer parses."""
     return resolve_call(command, arguments, _parse_with_typer)
 
 
-def _parse_with_typer(name: str, arguments: list[str]) -> GuardArguments:
+def _parse_with_typer(name: str, arguments: list[str]) -> LeaderCommandArguments:
     """Parse a subcommand's arguments with typer.
 
     Raises:
         UsageError: the arguments are invalid.
     """
     if HELP & set(arguments):
-        return GuardArguments()
+        return LeaderCommandArguments()
     command = _command(name)
     try:
         parameters = command.make_context(name, arguments).params
@@ -130,7 +130,7 @@ def _parse_with_typer(name: str, arguments: list[str]) -> GuardArguments:
     values = {
         option.opts[0]: str(parameters[option.name]) for option in command.params if parameters[option.name]
     }
-    return GuardArguments((values.pop("election"),) if "election" in values else (), values)
+    return LeaderCommandArguments((values.pop("election"),) if "election" in values else (), values)
 
 
 @lru_cache

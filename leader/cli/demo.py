@@ -17,7 +17,7 @@ from leader import clock
 from leader.cli.output import show
 from leader.clock import SECOND_MS
 from leader.demo.chapters import STORY, DemoChapter
-from leader.demo.live import ChapterRunner, DemoEventLog, DemoResults, result_rows, run_chapter
+from leader.demo.live import DemoChapterRunner, DemoEventLog, DemoResults, result_rows, run_chapter
 from leader.demo.stage import DemoCluster, elapsed_ms
 from leader.errors import UsageError
 from leader.tui.demo import render_frame, result_table
@@ -86,7 +86,7 @@ def running_cluster(log: Callable[[str], None]) -> Iterator[DemoCluster]:
     """Run a cluster in a temporary directory, ignoring signals during its teardown.
 
     Raises:
-        InstanceError: No Redis server executable was found.
+        RedisServerUnusableError: No Redis server executable was found.
     """
     with tempfile.TemporaryDirectory(prefix=PREFIX) as directory:
         cluster = DemoCluster(Path(directory), log)
@@ -106,7 +106,7 @@ def ignore_signals() -> None:
 
 
 def run_story() -> bool:
-    """Run each chapter once, printing its progress, and return whether all checks passed."""
+    """Run each demo scenario once, printing its progress, and return whether all checks passed."""
     started = clock.now_ns()
 
     def log(text: str) -> None:
@@ -127,7 +127,7 @@ def run_story() -> bool:
 
 
 def show_title(number: int, chapter: DemoChapter) -> None:
-    """Print a chapter's heading."""
+    """Print the numbered heading of a demo scenario."""
     show(StyledText(""), cell(f"{number}. {chapter.title}", "bold"))
 
 
@@ -147,7 +147,7 @@ def show_live(seconds: float) -> bool:
     """Run the live display until Ctrl-C or for `seconds`, and return whether all checks passed."""
     events = DemoEventLog()
     with running_cluster(events.log) as cluster:
-        with ChapterRunner(cluster, events) as runner:
+        with DemoChapterRunner(cluster, events) as runner:
             with contextlib.suppress(KeyboardInterrupt):
                 draw_frames(runner, seconds)
             ignore_signals()
@@ -156,7 +156,7 @@ def show_live(seconds: float) -> bool:
         return show_results(cluster, runner.outcome)
 
 
-def draw_frames(runner: ChapterRunner, seconds: float) -> None:
+def draw_frames(runner: DemoChapterRunner, seconds: float) -> None:
     """Redraw the display until the runner stops or `seconds` have passed; 0 means no limit."""
     started = clock.now_ns()
     with Live(render_frame(runner.frame()), console=Console(), auto_refresh=False, screen=True) as display:

@@ -35,7 +35,7 @@ from leader.instances.factory import make_probes
 from leader.instances.node_entry import decode
 from leader.instances.probe import WATCHED_LEASES, RedisProbeResult
 from leader.paths import choose_client_socket, may_exist
-from leader.protocol.calls import NodeRegistration
+from leader.protocol.calls import RawNodeRegistryEntry
 from leader.tui.formatting import cell
 from leader.tui.table import OutputPart, StyledText
 
@@ -206,10 +206,10 @@ async def check_cluster(config: Config, timeout_ms: int) -> tuple[list[DoctorFin
     return [*instances.check_instances(quorum, wall_ms()), *nodes.check_nodes(cluster_facts)], checked
 
 
-def collect_cluster_facts(config: Config, results: Sequence[RedisProbeResult]) -> nodes.ClusterFacts:
+def collect_cluster_facts(config: Config, results: Sequence[RedisProbeResult]) -> nodes.ClusterDiagnosticData:
     """Collect facts about the other nodes from the Redis servers' registries."""
     addresses = {instance.name: instance.canonical_name for instance in config.quorum.all_instances}
-    return nodes.ClusterFacts(
+    return nodes.ClusterDiagnosticData(
         node=config.node.name,
         version=__version__,
         lease_ms=config.quorum.held_lease_ms,
@@ -227,13 +227,16 @@ def collect_cluster_facts(config: Config, results: Sequence[RedisProbeResult]) -
     )
 
 
-def _observations(sample: Iterable[NodeRegistration]) -> list[nodes.NodeObservation]:
+def _observations(sample: Iterable[RawNodeRegistryEntry]) -> list[nodes.ObservedNodeRegistryEntry]:
     entries = ((decode(registration.node, registration.text), registration.age_ms) for registration in sample)
-    return [nodes.NodeObservation(entry, age_ms) for entry, age_ms in entries if entry]
+    return [nodes.ObservedNodeRegistryEntry(entry, age_ms) for entry, age_ms in entries if entry]
 
 
 def check_published_inventories(socket: str, timeout_ms: int) -> list[DoctorFinding]:
-    """Check the inventories that the agent knows. Other rules report an unreachable or older agent."""
+    """Fetch all nodes' crontab scan results from the agent and check them.
+
+    Return no findings if the agent is unreachable or too old, because other checks report that.
+    """
     path, deadline_ns = choose_client_socket(os.environ, socket), now_ns() + timeout_ms * MILLISECOND_NS
     try:
         document = parse_json_object(send_request(path, "/v1/inventory", deadline_ns)[1])

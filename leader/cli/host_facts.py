@@ -10,25 +10,25 @@ from pathlib import Path
 from leader.api.client import Client
 from leader.cli.status import wait_for_leaders
 from leader.clock import MILLISECOND_NS, monotonic_ns, now_ns
-from leader.doctor.this_node import AgentFacts, HostFacts
+from leader.doctor.this_node import AgentDiagnosticData, HostDiagnosticData
 from leader.errors import AgentUnreachable
 from leader.paths import may_exist
 from leader.server.peers import read_peer_credentials
 from leader.tui.decode import read_agent, read_history
 
 
-def collect_agent_facts(agent: Client) -> AgentFacts:
+def collect_agent_facts(agent: Client) -> AgentDiagnosticData:
     """Fetch the agent's status and history, or record why that failed."""
     pid, uid = listener_credentials(agent.socket_path)
     try:
         view = wait_for_leaders(agent, read_agent(agent.status()))
         history = read_history(agent.history())
     except AgentUnreachable as error:
-        return AgentFacts(agent.socket_path, error=str(error), pid=pid, uid=uid)
+        return AgentDiagnosticData(agent.socket_path, error=str(error), pid=pid, uid=uid)
     except ValueError as error:
         message = f"the agent at {agent.socket_path} is of another version ({error}): restart it"
-        return AgentFacts(agent.socket_path, error=message, pid=pid, uid=uid)
-    return AgentFacts(agent.socket_path, pid=pid, uid=uid, view=view, history=history)
+        return AgentDiagnosticData(agent.socket_path, error=message, pid=pid, uid=uid)
+    return AgentDiagnosticData(agent.socket_path, pid=pid, uid=uid, view=view, history=history)
 
 
 _CLOCK_SOURCE = Path("/sys/devices/system/clocksource/clocksource0/current_clocksource")
@@ -40,12 +40,12 @@ _TIMEX_BYTES = 512
 """Larger than any `struct timex`; a zeroed buffer makes the call read-only."""
 
 
-def collect_host_facts(agent_socket: str, agent_pid: int, watchdog: str = "") -> HostFacts:
+def collect_host_facts(agent_socket: str, agent_pid: int, watchdog: str = "") -> HostDiagnosticData:
     """Collect facts about this machine; `watchdog` is the configured device.
 
     If no agent is running, the open file limit is that of this process.
     """
-    return HostFacts(
+    return HostDiagnosticData(
         clock_source=read_system_file(_CLOCK_SOURCE) or None,
         synchronised=_is_synchronised(),
         slept_ms=max(0, now_ns() - monotonic_ns()) // MILLISECOND_NS,

@@ -21,7 +21,7 @@ from leader.cron.job_lines import job_line_text
 from leader.errors import UsageError
 from leader.jobs.line_name import ALPHABET, HASH_LENGTH
 from leader.protocol.gap import MAX_OUTPUT_BYTES
-from leader.protocol.inventory import GuardKind
+from leader.protocol.inventory import CronGuardCommand
 from leader.protocol.job_status import JobStatus
 
 job = typer.Typer(rich_markup_mode=None)
@@ -158,7 +158,9 @@ def _print_result(result: JobChangeResult, message: str) -> None:
 
 
 def _has_generated_name(status: JobStatus) -> bool:
-    """Judge by the name's form, unless the crontab shows that it was chosen."""
-    if not GENERATED_NAME.fullmatch(status.job) or any(line.guard == GuardKind.ONCE for line in status.lines):
+    """Return whether a job's name looks auto-generated and is not known to be set in its crontab line."""
+    if not GENERATED_NAME.fullmatch(status.job) or any(
+        line.guard == CronGuardCommand.ONCE for line in status.lines
+    ):
         return False
     return status.disabled is None or "LEADER_JOB=" not in job_line_text(status, status.disabled.node)

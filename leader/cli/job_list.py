@@ -4,14 +4,14 @@ import sys
 from collections.abc import Iterator, Sequence
 
 from leader.api.job_control import OutdatedAgentError, UnknownJobError, fetch_job_status
-from leader.api.queries import QueryClient
+from leader.api.queries import ReadOnlyAgentClient
 from leader.cli.crontab_commands import read_commands
 from leader.cli.output import show, show_json
 from leader.cli.problems import fetch_problems
 from leader.clock import wall_ms
 from leader.errors import AgentUnreachable, Refused
 from leader.protocol.job_status import JobStatusReport
-from leader.protocol.snapshot import AgentView
+from leader.protocol.snapshot import ClusterStatusView
 from leader.sanitize import MAX_NAME_LENGTH, printable
 from leader.tui.decode import read_job
 from leader.tui.formatting import cell
@@ -30,7 +30,7 @@ from leader.tui.status import section
 from leader.tui.table import OutputPart
 
 
-def show_jobs(agent: QueryClient, name: str, *, as_json: bool) -> None:
+def show_jobs(agent: ReadOnlyAgentClient, name: str, *, as_json: bool) -> None:
     """Show all jobs, or the one with this name and its runs.
 
     Raises:
@@ -53,8 +53,8 @@ def show_jobs(agent: QueryClient, name: str, *, as_json: bool) -> None:
     show(*warnings, *([BLANK] if warnings else []), *parts)
 
 
-def job_section(agent: QueryClient, view: AgentView) -> list[OutputPart]:
-    """Build the last part of `leader status`; if a request fails, use the latest runs in `view`."""
+def job_section(agent: ReadOnlyAgentClient, view: ClusterStatusView) -> list[OutputPart]:
+    """Build the job table of `leader status`; if a request fails, use the latest runs in `view`."""
     try:
         report = _fetch_report(agent)
     except AgentUnreachable:
@@ -65,7 +65,7 @@ def job_section(agent: QueryClient, view: AgentView) -> list[OutputPart]:
     return [BLANK, *(_listing(jobs, {}) if sys.stdout.isatty() else [piped_job_table(jobs)])]
 
 
-def _fetch_report(agent: QueryClient, name: str = "") -> JobStatusReport:
+def _fetch_report(agent: ReadOnlyAgentClient, name: str = "") -> JobStatusReport:
     """Request the status of all jobs or of one, also from an older agent.
 
     Raises:

@@ -7,12 +7,12 @@ import sys
 from leader.api.client import Client
 from leader.api.job_control import fetch_job_status
 from leader.clock import utc_iso
-from leader.cron.job_lines import LocalJobLine, read_job_lines
+from leader.cron.job_lines import LocalJobCrontabLine, read_job_lines
 from leader.cron.manual_run import run_line
 from leader.errors import LeaderError, Refused, UsageError
 from leader.jobs.crontab_shell import current_user
 from leader.jobs.once import UNDECIDED
-from leader.protocol.inventory import GuardKind
+from leader.protocol.inventory import CronGuardCommand
 from leader.protocol.job_status import JobRunStatus, JobStatus
 from leader.protocol.runs import RunState
 from leader.sanitize import printable
@@ -70,7 +70,7 @@ def _select_job(jobs: tuple[JobStatus, ...], election: str | None) -> JobStatus:
     if len(selected) != 1:
         elections = ", ".join(job.election for job in scheduled)
         raise UsageError(f"{name} is scheduled in {elections}: choose one with --election")
-    if all(line.guard == GuardKind.IS_LEADER for line in selected[0].lines):
+    if all(line.guard == CronGuardCommand.IS_LEADER for line in selected[0].lines):
         raise Refused(
             f"{name} is guarded by is-leader, so it has no manual runs: use leader once or leader-once"
         )
@@ -86,8 +86,8 @@ def _require_leadership(agent: Client, job: JobStatus, command: str) -> None:
     raise Refused(f"this node sees no leader for {job.election}, so no job can start: see `leader status`")
 
 
-def _runnable_lines(job: JobStatus, node: str, socket: str) -> list[LocalJobLine]:
-    """Return the job's local lines that call this agent and that the caller may run."""
+def _runnable_lines(job: JobStatus, node: str, socket: str) -> list[LocalJobCrontabLine]:
+    """Return the job's local crontab lines that use the agent at `socket` and that the user may run."""
     listed = [line for line in job.lines if node in line.nodes]
     if not listed:
         nodes = ", ".join(sorted({other for line in job.lines for other in line.nodes}))
@@ -104,7 +104,7 @@ def _runnable_lines(job: JobStatus, node: str, socket: str) -> list[LocalJobLine
         for file, user in sorted(sources)
         for local in read_job_lines(file, job)
         if local.guard.user == user
-        and local.guard.guard != GuardKind.IS_LEADER
+        and local.guard.guard != CronGuardCommand.IS_LEADER
         and os.path.realpath(local.socket) == os.path.realpath(socket)
     ]
     if not lines:
@@ -112,8 +112,11 @@ def _runnable_lines(job: JobStatus, node: str, socket: str) -> list[LocalJobLine
     return lines
 
 
-def _select_line(lines: list[LocalJobLine], location: str) -> LocalJobLine:
-    """Return the requested line. Without a request, all must do the same and run no other job."""
+def _select_line(lines: list[LocalJobCrontabLine], location: str) -> LocalJobCrontabLine:
+    """Choose the crontab line to run manually, by its `location` (FILE:LINE).
+
+    Without a location, all lines must be equal apart from their schedules, and must run no other job.
+    """
     first, by_location = lines[0], {local.guard.location: local for local in lines}
     if location in by_location:
         return by_location[location]
@@ -128,14 +131,18 @@ def _select_line(lines: list[LocalJobLine], location: str) -> LocalJobLine:
     return first
 
 
-def _effect(local: LocalJobLine) -> object:
-    """Return everything about a line except its schedule."""
+def _effect(local: LocalJobCrontabLine) -> object:
+    """Return a crontab line's user, command and variables, to compare lines regardless of schedule."""
     entry = local.line.entry
     return local.guard.user, entry.line[entry.start : entry.end], entry.settings
 
 
 def _report_result(agent: Client, before: JobStatus, line_code: int) -> int:
-    """Print the recorded result, since the line may hide both the job's messages and its exit code."""
+    """Print the result that the agent recorded for a manual run, and return the exit code.
+
+    The crontab line, which exited with `line_code`, may hide the job's messages and exit code.
+    `before` is the job's status before the run.
+    """
     try:
         jobs = [job for job in fetch_job_status(agent, before.job).jobs if job.election == before.election]
     except LeaderError as error:

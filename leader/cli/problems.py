@@ -3,11 +3,11 @@
 from contextlib import suppress
 
 from leader import clock
-from leader.api.queries import QueryClient, fetch_document
+from leader.api.queries import ReadOnlyAgentClient, fetch_document
 from leader.api.transport import parse_json_object, send_request, unreachable_error
 from leader.errors import AgentUnreachable, Refused
 from leader.protocol.problems import ProblemReport
-from leader.protocol.snapshot import AgentView, IncidentView
+from leader.protocol.snapshot import ClusterStatusView, StallOrClockJumpView
 from leader.sanitize import printable
 from leader.tui.decode import read_agent, read_history, read_job
 
@@ -17,9 +17,9 @@ NOT_FOUND = 404
 
 
 def fetch_problems(
-    agent: QueryClient, view: AgentView | None = None, *, refresh: bool = False
+    agent: ReadOnlyAgentClient, view: ClusterStatusView | None = None, *, refresh: bool = False
 ) -> ProblemReport:
-    """Request the problems, or compute them for an older agent.
+    """Request the cluster's current problems, or derive them from the status if the agent is too old.
 
     With `refresh`, the agent first reads the Redis servers, unless that exceeds the timeout.
     """
@@ -29,7 +29,7 @@ def fetch_problems(
     from leader.protocol.problem_rules import report_from_status  # noqa: PLC0415 - slow to import
 
     view = view or read_agent(agent.status())
-    jobs, incidents = view.jobs, tuple[IncidentView, ...]()
+    jobs, incidents = view.jobs, tuple[StallOrClockJumpView, ...]()
     with suppress(AgentUnreachable, ValueError):
         jobs = tuple(map(read_job, agent.jobs()))
     with suppress(AgentUnreachable, ValueError):
@@ -44,7 +44,7 @@ def send_test_alert(socket: str) -> bool:
         Refused: the agent has no receiver, is too old, or denies permission.
         AgentUnreachable: the agent did not respond in time.
     """
-    path = QueryClient(socket or None).socket_path
+    path = ReadOnlyAgentClient(socket or None).socket_path
     try:
         status, body = send_request(path, "/v1/test-alert", clock.now_ns() + TEST_TIMEOUT_NS, b"{}")
         document = parse_json_object(body)

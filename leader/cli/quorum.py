@@ -16,10 +16,10 @@ from leader.errors import Refused, UsageError
 from leader.instances.fanout import REQUEST_TIMEOUT_NS, request_all
 from leader.instances.problems import RedisProblem
 from leader.protocol.calls import HeartbeatReply, QuorumConfiguration
-from leader.reconfigure.change import QuorumChange
+from leader.reconfigure.change import QuorumChangeExecutor
 from leader.reconfigure.cluster_state import read_cluster_state
-from leader.reconfigure.machine import ClusterMachine, LocalMachine, read_config_file
-from leader.reconfigure.plan import ChangePlan, make_plan
+from leader.reconfigure.machine import LocalReconfigurableMachine, ReconfigurableMachine, read_config_file
+from leader.reconfigure.plan import QuorumChangePlan, make_plan
 from leader.reconfigure.preflight import join_files
 from leader.reconfigure.ssh import connect, serve_requests
 from leader.setup.tokens import encode_token
@@ -82,7 +82,7 @@ def quorum(  # noqa: PLR0913 - one for each option
         )
     path = configuration_path(config, os.environ)
     if serve:
-        serve_requests(LocalMachine(path))
+        serve_requests(LocalReconfigurableMachine(path))
     elif is_change:
         plan = make_plan(read_config_file(path), addresses or (), lease)
         if token:
@@ -94,12 +94,14 @@ def quorum(  # noqa: PLR0913 - one for each option
         raise typer.Exit(purge_all(loaded, force=force) if purge else show_all(loaded))
 
 
-def run_change(plan: ChangePlan, destinations: Sequence[str], forget: Sequence[str], *, abort: bool) -> None:
-    """Log in to all machines, then carry out the plan or undo it."""
+def run_change(
+    plan: QuorumChangePlan, destinations: Sequence[str], forget: Sequence[str], *, abort: bool
+) -> None:
+    """Connect to `destinations` by SSH and apply a change of Redis servers or lease; `abort` undoes it."""
     with ExitStack() as stack:
         remote = [stack.enter_context(connect(destination)) for destination in destinations]
-        machines: list[ClusterMachine] = [LocalMachine(plan.old.config.source), *remote]
-        change = QuorumChange(plan, machines, stack.enter_context(ProgressDisplay()))
+        machines: list[ReconfigurableMachine] = [LocalReconfigurableMachine(plan.old.config.source), *remote]
+        change = QuorumChangeExecutor(plan, machines, stack.enter_context(ProgressDisplay()))
         if abort:
             change.abort(forget)
         else:
@@ -107,7 +109,7 @@ def run_change(plan: ChangePlan, destinations: Sequence[str], forget: Sequence[s
 
 
 def show_all(config: Config) -> int:
-    """Print a line per instance and per node, and whether the next step may begin; return 0 if it may."""
+    """Print each Redis server's and node's configuration version; return 0 if a change may proceed."""
     state = read_cluster_state(config)
     own = config.configuration()
     print(f"generation {own.generation}: {config.quorum.changes or 'no change is under way'}")
@@ -130,10 +132,10 @@ def show_all(config: Config) -> int:
 
 
 def purge_all(config: Config, *, force: bool) -> int:
-    """Remove the cluster's keys from every instance; return 0 if all of them did.
+    """Remove the cluster's keys from every Redis server; return 0 if that succeeded on all.
 
     Raises:
-        Refused: agents were there a moment ago.
+        Refused: agents were recently active and `force` is not set.
     """
     state = read_cluster_state(config)
     running = sorted(state.recently_seen(config.configuration().watched_lease_ms) & state.generations.keys())

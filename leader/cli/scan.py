@@ -1,8 +1,8 @@
 """The crontab scanner process: `python -m leader.cli.scan [ROOT]`.
 
-It reads one line of JSON, a `ScanRequest`, and writes the time of the last crontab change, a newline and the
-inventory. The agent runs it as a child, or through `leader-scan.socket` with permission to read all crontabs.
-The request therefore names no file to read, and the reply contains no command text.
+It reads one line of JSON, a `CrontabScanSettings`, and writes the time of the last crontab change, a newline
+and the inventory. The agent runs it as a child, or through `leader-scan.socket` with permission to read all
+crontabs. The request therefore names no file to read, and the reply contains no command text.
 
 Both travel on the socket at standard input, since a drop-in for all services may redirect standard output.
 """
@@ -24,26 +24,26 @@ from leader.cron.scanner import CrontabScanner
 from leader.cron.time_zones import machine_zone
 from leader.doctor.crontab import critical_problems
 from leader.instances.inventory_wire import encode_inventory
-from leader.protocol.inventory import SCAN_TIMEOUT_S, CrontabIssue, ScanError, ScanRequest
+from leader.protocol.inventory import SCAN_TIMEOUT_S, CrontabIssue, CrontabScanSettings, IncompleteScanReason
 
 MAX_REQUEST_CHARS = 1_000_000
 MAX_MEMORY_BYTES = 512 * 2**20
 
 
 def main() -> None:
-    """Answer one scan request."""
+    """Read the agent's JSON request from standard input, scan the crontabs and send back the result."""
     signal.alarm(SCAN_TIMEOUT_S)  # also if the agent is killed meanwhile
     if resource.getrlimit(resource.RLIMIT_DATA)[0] == resource.RLIM_INFINITY:
         resource.setrlimit(resource.RLIMIT_DATA, (MAX_MEMORY_BYTES, MAX_MEMORY_BYTES))
     try:
-        request = ScanRequest(**json.loads(sys.stdin.readline(MAX_REQUEST_CHARS)))
+        request = CrontabScanSettings(**json.loads(sys.stdin.readline(MAX_REQUEST_CHARS)))
     except (ValueError, TypeError):
         sys.exit("leader: the scan request is invalid: reload the agent if it was just upgraded")
     with os.fdopen(sys.stdin.fileno(), "w", encoding="ascii", closefd=False) as connection:
         connection.write(scan(Path((*sys.argv[1:], "/")[0]), request))
 
 
-def scan(root: Path, request: ScanRequest) -> str:
+def scan(root: Path, request: CrontabScanSettings) -> str:
     """Scan the crontabs below `root` and return the reply."""
     host = replace(
         local_host(),
@@ -55,7 +55,7 @@ def scan(root: Path, request: ScanRequest) -> str:
     zone = machine_zone(root, cron_time_zone())
     scanner = CrontabScanner(root, host, request.elections, zone, critical_problems)
     if host.cron in (OTHER, SYSTEMD) or has_unknown_scheduler():
-        scanner.errors.append(CrontabIssue(ScanError.UNKNOWN_SCHEDULER))
+        scanner.errors.append(CrontabIssue(IncompleteScanReason.UNKNOWN_SCHEDULER))
     inventory = scanner.scan()
     return f"{scanner.changed_ms}\n{encode_inventory(inventory)}"
 

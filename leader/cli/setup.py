@@ -11,7 +11,7 @@ from typing import Annotated
 
 import typer
 
-from leader.agent.cron_process import CronMonitor, has_unknown_scheduler
+from leader.agent.cron_process import CronDaemonMonitor, has_unknown_scheduler
 from leader.agent.store import TermStore
 from leader.config.model import Config
 from leader.errors import ConfigurationError, Refused, UsageError
@@ -129,7 +129,7 @@ def check_usage(addresses: list[str], *, token: bool, join: bool, observer: bool
 
 
 def has_had_leader(config: Config) -> bool:
-    """Return whether this machine's agent has ever seen a term in its cluster."""
+    """Return whether this machine's saved state shows that its cluster ever elected a leader."""
     terms = TermStore(Path(agent_state_directory(os.environ, root=True)), config.cluster)
     return any(map(terms.highest, config.elections))
 
@@ -201,7 +201,7 @@ def print_next_steps(config: Config) -> None:
     print(f"Install the same crontab on every node, with this line above the jobs: SHELL={guard}")
     if not config.jobs.on_trouble:
         print(f"This node sends no alerts until on_trouble is set under [jobs] in {config.source}.")
-    if CronMonitor().is_running() is False and not has_unknown_scheduler():
+    if CronDaemonMonitor().is_running() is False and not has_unknown_scheduler():
         print(
             "Warning: no cron is running, so no crontab runs here. Install cron (apt) or cronie (dnf), "
             "and start it: systemctl enable --now cron (or crond)"

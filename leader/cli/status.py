@@ -5,12 +5,12 @@ from dataclasses import asdict, replace
 from time import sleep
 from typing import Any, TypeVar
 
-from leader.api.queries import QueryClient, fetch_document
+from leader.api.queries import ReadOnlyAgentClient, fetch_document
 from leader.cli.output import show, show_json
 from leader.clock import SECOND_MS, SECOND_NS, now_ns
 from leader.errors import AgentUnreachable, UnknownElection, UsageError
 from leader.jobs.options import parse_arguments
-from leader.protocol.snapshot import AgentView, ElectionView, HistoryView
+from leader.protocol.snapshot import ClusterStatusView, ElectionView, LeadershipHistoryView
 from leader.tui.decode import read_agent, read_history
 from leader.tui.status import status_report
 
@@ -42,7 +42,7 @@ def main(arguments: list[str]) -> int | None:
         )
     parsed.values.setdefault("--timeout", LONG_TIMEOUT if command in ("jobs", "health") else TIMEOUT)
     timeout_s = (parsed.milliseconds("--timeout") or 0) / SECOND_MS
-    agent = QueryClient(parsed.values.get("--socket") or None, timeout_s)
+    agent = ReadOnlyAgentClient(parsed.values.get("--socket") or None, timeout_s)
     as_json = "--json" in parsed.values
     match command:
         case "jobs":
@@ -58,7 +58,7 @@ def main(arguments: list[str]) -> int | None:
     return 0
 
 
-def show_status(agent: QueryClient, election: str, *, as_json: bool) -> None:
+def show_status(agent: ReadOnlyAgentClient, election: str, *, as_json: bool) -> None:
     """Show the cluster, or one election in detail."""
     if as_json:
         show_json(agent.election(election) if election else agent.status())
@@ -74,9 +74,9 @@ def show_status(agent: QueryClient, election: str, *, as_json: bool) -> None:
         show(*status_report(view), *job_section(agent, view))
 
 
-def show_history(agent: QueryClient, election: str, limit: str, *, as_json: bool) -> None:
-    """Show up to `limit` recent leaderships, incidents and uncertain runs on this node."""
-    from leader.protocol.uncertain_runs import UncertainRunReport  # noqa: PLC0415 - only needed here
+def show_history(agent: ReadOnlyAgentClient, election: str, limit: str, *, as_json: bool) -> None:
+    """Show up to `limit` recent leaderships, this node's incidents, and runs that may have been lost."""
+    from leader.protocol.uncertain_runs import PossiblyMissedRunsReport  # noqa: PLC0415 - only needed here
     from leader.tui.history import history_report  # noqa: PLC0415 - only needed here
 
     if not limit.isdecimal():
@@ -90,14 +90,14 @@ def show_history(agent: QueryClient, election: str, limit: str, *, as_json: bool
         return
     try:
         documents = fetch_document(agent, "/v1/uncertain-runs")["reports"]
-        reports = [UncertainRunReport.from_json(document) for document in documents]
+        reports = [PossiblyMissedRunsReport.from_json(document) for document in documents]
     except (AgentUnreachable, KeyError, TypeError):  # an agent of another version
         reports = []
     reports = [report for report in reports if election in ("", report.election)]
     show(*history_report(selected, reports[: int(limit) or None]))
 
 
-def show_health(agent: QueryClient, election: str) -> int:
+def show_health(agent: ReadOnlyAgentClient, election: str) -> int:
     """Print the health of one election, or of all, and return the exit code."""
     from leader.cli.problems import fetch_problems  # noqa: PLC0415 - only needed here
     from leader.tui.health import evaluate_health  # noqa: PLC0415 - only needed here
@@ -112,7 +112,7 @@ def show_health(agent: QueryClient, election: str) -> int:
     return severity
 
 
-def fetch_status(agent: QueryClient) -> AgentView:
+def fetch_status(agent: ReadOnlyAgentClient) -> ClusterStatusView:
     """Request and decode the agent's status.
 
     Raises:
@@ -122,9 +122,9 @@ def fetch_status(agent: QueryClient) -> AgentView:
 
 
 def decode_response(
-    agent: QueryClient, document: Mapping[str, Any], read: Callable[[Mapping[str, Any]], View]
+    agent: ReadOnlyAgentClient, document: Mapping[str, Any], read: Callable[[Mapping[str, Any]], View]
 ) -> View:
-    """Decode a response of the agent into the read model.
+    """Convert an agent's JSON response to a typed object with the function `read`.
 
     Raises:
         AgentUnreachable: The response is incompatible with this version.
@@ -138,7 +138,9 @@ def decode_response(
         ) from None
 
 
-def wait_for_leaders(agent: QueryClient, view: AgentView, election: str = "") -> AgentView:
+def wait_for_leaders(
+    agent: ReadOnlyAgentClient, view: ClusterStatusView, election: str = ""
+) -> ClusterStatusView:
     """Poll the status until the selected elections have leaders, so that a hand-over raises no alert.
 
     Return the latest status after at most the timeout or one lease, or at once without a majority.
@@ -151,15 +153,15 @@ def wait_for_leaders(agent: QueryClient, view: AgentView, election: str = "") ->
     return view
 
 
-def fetch_history(agent: QueryClient) -> HistoryView:
+def fetch_history(agent: ReadOnlyAgentClient) -> LeadershipHistoryView:
     """Request past leaderships and incidents; return none if the history is unavailable or incompatible."""
     try:
         return read_history(agent.history())
     except (AgentUnreachable, ValueError):
-        return HistoryView((), ())
+        return LeadershipHistoryView((), ())
 
 
-def select_elections(view: AgentView, election: str) -> tuple[ElectionView, ...]:
+def select_elections(view: ClusterStatusView, election: str) -> tuple[ElectionView, ...]:
     """Return the named election, or all elections if the name is empty.
 
     Raises:
@@ -168,7 +170,7 @@ def select_elections(view: AgentView, election: str) -> tuple[ElectionView, ...]
     return (find_election(view, election),) if election else view.elections
 
 
-def find_election(view: AgentView, election: str) -> ElectionView:
+def find_election(view: ClusterStatusView, election: str) -> ElectionView:
     """Return the election with the given name.
 
     Raises:

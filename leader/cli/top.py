@@ -28,7 +28,7 @@ from leader.errors import AgentUnreachable, LeaderError, UsageError
 from leader.fastpath import parse_response, quote
 from leader.protocol.job_status import JobStatusReport
 from leader.tui.jobs import CrontabCommands
-from leader.tui.top.following import AgentOfflineError, RequestDeclinedError
+from leader.tui.top.following import AgentOfflineError, AgentRejectedRequestError
 
 DUMB_TERMINALS = ("", "dumb", "unknown")
 MONOCHROME_TERMINALS = ("vt100", "vt102", "vt220", "linux-m", "xterm-mono")
@@ -48,16 +48,18 @@ def top(socket: SocketOption = "", timeout: TimeoutOption = "1s") -> None:
     from leader.tui.top.app import TopApp  # noqa: PLC0415 - load textual only after the checks
     from leader.tui.top.widgets import is_utf8  # noqa: PLC0415
 
-    app = TopApp(TopSocketClient(agent.socket_path, agent.timeout), now_ns, in_ascii=not is_utf8(os.environ))
+    app = TopApp(
+        DashboardSocketClient(agent.socket_path, agent.timeout), now_ns, in_ascii=not is_utf8(os.environ)
+    )
     app.run(mouse=False)
     raise typer.Exit(app.return_code or 0)
 
 
-class UnknownRouteError(RequestDeclinedError):
-    """Raised when the agent is too old to have a route."""
+class UnsupportedApiRouteError(AgentRejectedRequestError):
+    """Raised when the agent's version is too old to support the requested API route."""
 
 
-class TopSocketClient:
+class DashboardSocketClient:
     """An asynchronous client for the agent's Unix socket, so that requests never block the screen."""
 
     def __init__(self, socket_path: str, timeout_s: float) -> None:
@@ -78,13 +80,13 @@ class TopSocketClient:
 
     async def job_status(self, job: str = "") -> Mapping[str, Any] | None:
         """Request the status of all jobs, or of one with its runs; return None for an older agent."""
-        with suppress(UnknownRouteError):
+        with suppress(UnsupportedApiRouteError):
             return await self._request(f"/v1/job-status/{quote(job)}" if job else "/v1/job-status")
         return None
 
     async def problems(self) -> Mapping[str, Any] | None:
-        """Request the list of problems; return None for an older agent."""
-        with suppress(UnknownRouteError):
+        """Request the cluster's current problems; return None if the agent is too old to report them."""
+        with suppress(UnsupportedApiRouteError):
             return await self._request("/v1/problems")
         return None
 
@@ -139,8 +141,8 @@ class TopSocketClient:
         except ValueError as error:
             raise AgentOfflineError(str(unreachable_error(self._path, error))) from error
         if status in (NOT_FOUND, METHOD_NOT_ALLOWED) and not content.keys() & {"matches", "elections"}:
-            raise UnknownRouteError("the agent runs an older version that cannot do this: reload it")
+            raise UnsupportedApiRouteError("the agent runs an older version that cannot do this: reload it")
         try:
             return check_control_response(status, content, self._path)
         except LeaderError as error:
-            raise RequestDeclinedError(str(error)) from error
+            raise AgentRejectedRequestError(str(error)) from error

@@ -21,14 +21,14 @@ from leader.config.model import (
     ApiConfig,
     Config,
     ElectionConfig,
-    FitnessConfig,
+    HealthCheckConfig,
     JobsConfig,
     NodeConfig,
     WatchdogConfig,
     WatchdogMode,
 )
 from leader.config.quorum import read_quorum
-from leader.config.table import ConfigDiagnostics, ConfigTable
+from leader.config.table import ConfigDiagnostics, TomlTableReader
 from leader.durations import format_duration
 from leader.errors import ConfigurationError
 from leader.files import read_limited
@@ -40,7 +40,7 @@ WATCHDOG_SAFE_LEASE = "4s"
 """Every lease of at least this length can fit a watchdog timeout in whole seconds."""
 
 
-def read_watchdog(table: ConfigTable, diagnostics: ConfigDiagnostics, lease_ms: int) -> WatchdogConfig:
+def read_watchdog(table: TomlTableReader, diagnostics: ConfigDiagnostics, lease_ms: int) -> WatchdogConfig:
     """Parse [watchdog] and derive the device timeout. Disable the watchdog if the lease is too short."""
     mode = table.take("mode", _mode, WatchdogMode.OFF)
     device = table.take("device", rules.absolute_path, WatchdogConfig().device)
@@ -132,7 +132,7 @@ def from_document(
         ConfigurationError: the configuration is invalid; each message begins with `source`.
     """
     diagnostics = ConfigDiagnostics(source, {} if environ is None else environ)
-    table = ConfigTable(diagnostics, "", document)
+    table = TomlTableReader(diagnostics, "", document)
     cluster = _cluster(table, diagnostics)
     quorum = read_quorum(table.table("quorum"), diagnostics)
     node_config = _node(table.table("node"), diagnostics, node)
@@ -212,7 +212,7 @@ def _syntax_error(error: tomllib.TOMLDecodeError, text: str) -> str:
     return message
 
 
-def _cluster(table: ConfigTable, diagnostics: ConfigDiagnostics) -> str:
+def _cluster(table: TomlTableReader, diagnostics: ConfigDiagnostics) -> str:
     if "cluster" not in table and not diagnostics.environ.get("LEADER_CLUSTER"):
         diagnostics.add_error(
             "cluster", 'is missing; name the cluster, as in cluster = "prod", or set LEADER_CLUSTER'
@@ -220,7 +220,7 @@ def _cluster(table: ConfigTable, diagnostics: ConfigDiagnostics) -> str:
     return table.take("cluster", rules.name, "", "LEADER_CLUSTER")
 
 
-def _node(table: ConfigTable, diagnostics: ConfigDiagnostics, option: str | None) -> NodeConfig:
+def _node(table: TomlTableReader, diagnostics: ConfigDiagnostics, option: str | None) -> NodeConfig:
     """Take the node name from `--node`, the environment, the file or the host name, in that order."""
     given = table.take("name", rules.name, "", "LEADER_NODE")
     observer = table.take("observer", rules.flag, NodeConfig(given).observer)
@@ -245,7 +245,7 @@ def _checked_name(value: str, key: str, diagnostics: ConfigDiagnostics) -> str:
 
 
 def _elections(
-    table: ConfigTable, diagnostics: ConfigDiagnostics, lease_ms: int
+    table: TomlTableReader, diagnostics: ConfigDiagnostics, lease_ms: int
 ) -> dict[str, ElectionConfig]:
     """Parse [elections.*], or return a single election named `default` if there is none."""
     elections = {}
@@ -258,7 +258,7 @@ def _elections(
     return elections or {"default": ElectionConfig("default")}
 
 
-def _election(name: str, table: ConfigTable, preempt_delay_ms: int) -> ElectionConfig:
+def _election(name: str, table: TomlTableReader, preempt_delay_ms: int) -> ElectionConfig:
     defaults = ElectionConfig(name)
     election = ElectionConfig(
         name=name,
@@ -274,9 +274,9 @@ def _election(name: str, table: ConfigTable, preempt_delay_ms: int) -> ElectionC
     return election
 
 
-def _fitness(table: ConfigTable) -> FitnessConfig:
-    defaults = FitnessConfig()
-    fitness = FitnessConfig(
+def _fitness(table: TomlTableReader) -> HealthCheckConfig:
+    defaults = HealthCheckConfig()
+    fitness = HealthCheckConfig(
         command=table.take("command", rules.texts, defaults.command),
         interval_ms=table.take("interval", _DURATION_RULE, defaults.interval_ms),
         timeout_ms=table.take("timeout", _DURATION_RULE, defaults.timeout_ms),
@@ -292,7 +292,7 @@ def _fitness(table: ConfigTable) -> FitnessConfig:
     return fitness
 
 
-def _api(table: ConfigTable) -> ApiConfig:
+def _api(table: TomlTableReader) -> ApiConfig:
     defaults = ApiConfig()
     api = ApiConfig(
         listen=table.take("listen", rules.host_and_port, defaults.listen),
@@ -303,7 +303,7 @@ def _api(table: ConfigTable) -> ApiConfig:
     return api
 
 
-def _jobs(table: ConfigTable) -> JobsConfig:
+def _jobs(table: TomlTableReader) -> JobsConfig:
     defaults = JobsConfig()
     jobs = JobsConfig(
         users=table.take("users", rules.texts, defaults.users),

@@ -24,7 +24,7 @@ class TlsConfig:
 
 
 @dataclass(frozen=True, slots=True)
-class InstanceConfig:
+class RedisServerConfig:
     """The settings for one Redis server of the quorum.
 
     For `unix://`, `host` is empty and `path` is set. `username` and `password` come from the URL, else
@@ -63,10 +63,13 @@ class InstanceConfig:
 
 
 @dataclass(frozen=True, slots=True)
-class PreviousQuorum:
-    """The servers and lease from before an ongoing change. A server in both lists is the same object."""
+class PreviousQuorumConfig:
+    """The Redis servers and lease duration that applied before an ongoing configuration change.
 
-    instances: tuple[InstanceConfig, ...]
+    A server that is also in the current list is represented by the same object.
+    """
+
+    instances: tuple[RedisServerConfig, ...]
     lease_ms: int
 
 
@@ -74,13 +77,13 @@ class PreviousQuorum:
 class QuorumConfig:
     """The Redis servers, and the settings that all agents using them must share."""
 
-    instances: tuple[InstanceConfig, ...]
+    instances: tuple[RedisServerConfig, ...]
     lease_ms: int
     generation: int
     tls: TlsConfig
     username: str = ""
     password_file: str = ""
-    previous: PreviousQuorum | None = None
+    previous: PreviousQuorumConfig | None = None
 
     @property
     def majority(self) -> int:
@@ -93,19 +96,19 @@ class QuorumConfig:
         return fingerprint_of(self.instances)
 
     @property
-    def all_instances(self) -> tuple[InstanceConfig, ...]:
+    def all_instances(self) -> tuple[RedisServerConfig, ...]:
         """The current servers, followed by those that are only in the previous list."""
         before = self.previous.instances if self.previous else ()
         return tuple(dict.fromkeys((*self.instances, *before)))
 
     def voters(self) -> JointQuorum:
-        """Return the server lists that must each supply a majority."""
+        """Return the Redis server lists that each need a majority: the current one and any previous one."""
         lists = [self.instances, *([self.previous.instances] if self.previous else [])]
         return JointQuorum(tuple(tuple(instance.name for instance in instances) for instances in lists))
 
     @property
     def held_lease_ms(self) -> int:
-        """The lease that a leader may rely on: during a change, the shorter of the two."""
+        """The lease duration that a leader may rely on: while it changes, the shorter of old and new."""
         return min(self.lease_ms, self.previous.lease_ms if self.previous else self.lease_ms)
 
     @property
@@ -124,7 +127,7 @@ class QuorumConfig:
         return ", ".join(parts)
 
 
-def fingerprint_of(instances: Iterable[InstanceConfig]) -> str:
+def fingerprint_of(instances: Iterable[RedisServerConfig]) -> str:
     """Hash a server list to 16 hexadecimal digits, ignoring order and names."""
     servers = sorted(instance.canonical for instance in instances)
     text = "\n".join(f"{host} {port} {db}" for host, port, db in servers)
@@ -154,7 +157,7 @@ class ElectionConfig:
 
 
 @dataclass(frozen=True, slots=True)
-class FitnessConfig:
+class HealthCheckConfig:
     """Health checks that a node must pass to lead. None or empty disables one; percentages are 0 to 100."""
 
     command: tuple[str, ...] = ()
@@ -198,7 +201,10 @@ class WatchdogConfig:
     timeout_s: int = 0
 
     def reserve_ms(self, lease_ms: int) -> int:
-        """Return how much earlier than under rule R3 a leader must stop for the reset to come in time."""
+        """Return how much earlier than usual a leader must stop if it cannot renew its lease.
+
+        This leaves time for the watchdog to reset the machine before the lease expires.
+        """
         if self.mode is WatchdogMode.OFF:
             return 0
         return lease_ms * 9 // 10 - (self.timeout_s * 1_000 - self.margin_ms)
@@ -234,7 +240,7 @@ class Config:
     node: NodeConfig
     quorum: QuorumConfig
     elections: Mapping[str, ElectionConfig]
-    fitness: FitnessConfig
+    fitness: HealthCheckConfig
     api: ApiConfig
     source: str
     warnings: tuple[str, ...] = ()
@@ -244,7 +250,7 @@ class Config:
     jobs: JobsConfig = field(default_factory=JobsConfig)
 
     def configuration(self) -> QuorumConfiguration:
-        """Return the settings that must match among all agents on the quorum (rule R10)."""
+        """Return the settings that must match among all agents on the quorum (rule R10 in DESIGN.md)."""
         quorum, before = self.quorum, self.quorum.previous
         return QuorumConfiguration(
             quorum.generation,

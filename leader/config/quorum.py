@@ -11,9 +11,9 @@ from typing import NamedTuple
 from leader.config import rules
 from leader.config.address import RedisAddress, hide_password, parse_address
 from leader.config.certificates import TlsFileError, client_context
-from leader.config.model import InstanceConfig, PreviousQuorum, QuorumConfig, TlsConfig
+from leader.config.model import PreviousQuorumConfig, QuorumConfig, RedisServerConfig, TlsConfig
 from leader.config.secrets import read_password, warn_if_exposed
-from leader.config.table import ConfigDiagnostics, ConfigTable, redact
+from leader.config.table import ConfigDiagnostics, TomlTableReader, redact
 
 DEFAULT_LEASE_MS = 10_000
 MIN_LEASE_MS = 1_000
@@ -40,7 +40,7 @@ class RedisLogin(NamedTuple):
     password: str
 
 
-def read_quorum(table: ConfigTable, diagnostics: ConfigDiagnostics) -> QuorumConfig:
+def read_quorum(table: TomlTableReader, diagnostics: ConfigDiagnostics) -> QuorumConfig:
     """Parse [quorum] as far as possible, recording errors in `diagnostics`."""
     username = table.take("username", rules.text, "")
     password_file, password = read_password(table, diagnostics)
@@ -71,12 +71,12 @@ def read_quorum(table: ConfigTable, diagnostics: ConfigDiagnostics) -> QuorumCon
 
 
 def _previous(
-    table: ConfigTable,
+    table: TomlTableReader,
     diagnostics: ConfigDiagnostics,
-    current: tuple[InstanceConfig, ...],
+    current: tuple[RedisServerConfig, ...],
     lease_ms: int,
     login: RedisLogin,
-) -> PreviousQuorum | None:
+) -> PreviousQuorumConfig | None:
     """Parse [quorum.previous], if present. Omitted keys default to the current values."""
     before = table.table("previous")
     if "previous" not in table:
@@ -95,13 +95,19 @@ def _previous(
         )
     if previous_lease_ms == lease_ms and {i.canonical for i in instances} == {i.canonical for i in current}:
         diagnostics.add_error(_PREVIOUS, "has the same servers and lease as [quorum]: give the old values")
-    return PreviousQuorum(instances, previous_lease_ms)
+    return PreviousQuorumConfig(instances, previous_lease_ms)
 
 
 def _reuse_current(
-    instance: InstanceConfig, current: tuple[InstanceConfig, ...], key: str, diagnostics: ConfigDiagnostics
-) -> InstanceConfig:
-    """Reuse the current list's entry for the same server, so that it has one name and one connection."""
+    instance: RedisServerConfig,
+    current: tuple[RedisServerConfig, ...],
+    key: str,
+    diagnostics: ConfigDiagnostics,
+) -> RedisServerConfig:
+    """Return the entry in `current` for the same Redis server as `instance`, or else `instance`.
+
+    A server in both the old and the new list thus has one name and one connection.
+    """
     for other in current:
         if other.canonical == instance.canonical:
             return other
@@ -111,10 +117,10 @@ def _reuse_current(
     return instance
 
 
-def _instance(entry: ServerListEntry, login: RedisLogin) -> InstanceConfig:
+def _instance(entry: ServerListEntry, login: RedisLogin) -> RedisServerConfig:
     address = entry.address
     own = bool(address.username or address.password)
-    return InstanceConfig(
+    return RedisServerConfig(
         name=entry.name,
         scheme=address.scheme,
         host=address.host,
@@ -128,7 +134,7 @@ def _instance(entry: ServerListEntry, login: RedisLogin) -> InstanceConfig:
     )
 
 
-def _read_server_list(table: ConfigTable, diagnostics: ConfigDiagnostics) -> list[ServerListEntry]:
+def _read_server_list(table: TomlTableReader, diagnostics: ConfigDiagnostics) -> list[ServerListEntry]:
     """Return the configured servers in order. LEADER_QUORUM overrides the file."""
     given = table.raw("instances")
     urls = diagnostics.environ.get("LEADER_QUORUM", "").split()
@@ -219,7 +225,7 @@ def _check_count(count: int, key: str, diagnostics: ConfigDiagnostics) -> None:
         diagnostics.note(key, f"are {count}, which survive the loss of {survives or 'none'}, {better}")
 
 
-def _tls(table: ConfigTable, diagnostics: ConfigDiagnostics) -> TlsConfig:
+def _tls(table: TomlTableReader, diagnostics: ConfigDiagnostics) -> TlsConfig:
     tls = TlsConfig(
         ca_file=table.take("ca_file", _readable_file, ""),
         cert_file=table.take("cert_file", _readable_file, ""),

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from leader.config import rules
-from leader.config.table import REDACTED, ConfigDiagnostics, ConfigTable
+from leader.config.table import REDACTED, ConfigDiagnostics, TomlTableReader
 from leader.files import read_limited
 
 CREDENTIAL = "leader.password"
@@ -25,7 +25,7 @@ _VARIABLE = "LEADER_PASSWORD_FILE"
 _KEY = "quorum.password_file"
 
 
-def read_password(table: ConfigTable, diagnostics: ConfigDiagnostics) -> tuple[str, str]:
+def read_password(table: TomlTableReader, diagnostics: ConfigDiagnostics) -> tuple[str, str]:
     """Return the password file's path and the password, both empty if none is configured.
 
     The file is `LEADER_PASSWORD_FILE`, else `password_file`, else the systemd credential.
@@ -44,7 +44,7 @@ def read_password(table: ConfigTable, diagnostics: ConfigDiagnostics) -> tuple[s
     return path, _password(path, key, diagnostics)
 
 
-def _find_password_file(table: ConfigTable, diagnostics: ConfigDiagnostics) -> tuple[str, object]:
+def _find_password_file(table: TomlTableReader, diagnostics: ConfigDiagnostics) -> tuple[str, object]:
     """Return the setting that names the password file, and its unvalidated value or None."""
     in_file, in_environment = table.raw("password_file"), diagnostics.environ.get(_VARIABLE)
     if in_environment:

@@ -13,9 +13,9 @@ from leader.config.keys import SECTIONS, VARIABLES, ConfigKeyDoc, ConfigSectionD
 from leader.config.model import (
     Config,
     ElectionConfig,
-    FitnessConfig,
-    InstanceConfig,
+    HealthCheckConfig,
     JobsConfig,
+    RedisServerConfig,
     TlsConfig,
     WatchdogConfig,
 )
@@ -84,7 +84,7 @@ def _lines(config: Config) -> Iterator[str]:
     for name, election in config.elections.items():
         yield from ("", f"[elections.{_key(name)}]")
         yield from _entries(config, f"elections.{name}", _election(election))
-    if config.fitness != FitnessConfig():
+    if config.fitness != HealthCheckConfig():
         yield from _table(config, "fitness", _fitness(config.fitness))
     if config.watchdog != WatchdogConfig():
         yield from _table(config, "watchdog", _watchdog(config.watchdog))
@@ -94,7 +94,7 @@ def _lines(config: Config) -> Iterator[str]:
     yield from _table(config, "api", settings)
 
 
-def _instances(config: Config, table: str, instances: tuple[InstanceConfig, ...]) -> Iterator[str]:
+def _instances(config: Config, table: str, instances: tuple[RedisServerConfig, ...]) -> Iterator[str]:
     """Render the servers as a table if they have custom names, else as a list of URLs."""
     named = all(set(instance.name) <= NAME_CHARACTERS for instance in instances)
     first = f"[{table}.instances]" if named else "instances = ["
@@ -118,7 +118,7 @@ def _election(election: ElectionConfig) -> Mapping[str, object]:
     return {**values, **hooks, "hook_timeout": format_duration(election.hook_timeout_ms)}
 
 
-def _fitness(fitness: FitnessConfig) -> Mapping[str, object]:
+def _fitness(fitness: HealthCheckConfig) -> Mapping[str, object]:
     memory = fitness.max_memory_percent
     return {
         "command": fitness.command or None,
@@ -155,7 +155,7 @@ def _origin(config: Config, key: str, width: int) -> str:
     return " " * max(2, _COLUMN - width) + "# " + config.origins.get(key, "default")
 
 
-def _redacted_url(instance: InstanceConfig) -> str:
+def _redacted_url(instance: RedisServerConfig) -> str:
     """Return the URL with asterisks in place of an embedded password."""
     if not instance.has_own_password:
         return instance.url

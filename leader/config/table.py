@@ -91,7 +91,7 @@ def format_value(value: object) -> str:
     return text if len(text) <= _MAX_VALUE_CHARS else text[:_MAX_VALUE_CHARS] + "…"
 
 
-class ConfigTable:
+class TomlTableReader:
     """A validating reader for one TOML table. `path` is its dotted name, empty at the top level."""
 
     def __init__(self, diagnostics: ConfigDiagnostics, path: str, values: Mapping[str, object]) -> None:
@@ -127,7 +127,7 @@ class ConfigTable:
             self._diagnostics.origins[self.key(key)] = self._diagnostics.source
         return self._values.get(key)
 
-    def table(self, key: str) -> "ConfigTable":
+    def table(self, key: str) -> "TomlTableReader":
         """Return a nested table, or an empty one if the key is missing or is not a table."""
         self._known.append(key)
         values = self._values.get(key, {})
@@ -136,7 +136,7 @@ class ConfigTable:
                 self.key(key), redact(key, values), f"must be a table: [{self.key(key)}]"
             )
             values = {}
-        return ConfigTable(self._diagnostics, self.key(key), values)
+        return TomlTableReader(self._diagnostics, self.key(key), values)
 
     def names(self) -> tuple[str, ...]:
         """Return the keys of a table whose keys are user-defined names."""

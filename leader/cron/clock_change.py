@@ -11,7 +11,7 @@ SEARCH_S = 380 * DAY_S
 
 
 def skipped_minutes(now_s: int) -> range:
-    """Return the local minutes of the day that the next change skips; empty without summer time."""
+    """Return the minutes of the day that the next start of daylight saving time skips, if any."""
     for day_s in range(now_s, now_s + SEARCH_S, DAY_S):
         before, after = _utc_offset_s(day_s), _utc_offset_s(day_s + DAY_S)
         if after > before:

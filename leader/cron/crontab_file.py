@@ -11,7 +11,7 @@ from pathlib import Path
 
 from leader.cron.dialects import ANACRON, CronDialect
 from leader.cron.host import DIRECTORIES, FILES, MAX_CRONTAB_BYTES, local_host
-from leader.cron.parser import MENTIONS_LEADER, CronHost, ParsedCrontab
+from leader.cron.parser import MENTIONS_LEADER, CronHostEnvironment, ParsedCrontab
 from leader.cron.syntax import parse_crontab
 from leader.errors import UsageError
 
@@ -53,7 +53,7 @@ def is_backup(path: str, cron: CronDialect) -> bool:
 
 
 def read_crontab(path: str) -> tuple[bytes, os.stat_result | None]:
-    """Return the content and status of a file; standard input (`-`) has no status.
+    """Return a crontab's bytes and `stat` result; the latter is None for standard input (`-`).
 
     Raises:
         UsageError: the file is unreadable or too large.
@@ -93,11 +93,11 @@ def has_cr_line_endings(content: bytes) -> bool:
 def load_crontab(
     name: str,
     text: str,
-    host: CronHost,
+    host: CronHostEnvironment,
     elections: Collection[str] = (),
     status: os.stat_result | None = None,
 ) -> ParsedCrontab:
-    """Parse a crontab in the format that its name implies."""
+    """Parse a crontab as a system, per-user or anacron file, judging by its path `name` and its text."""
     if name.endswith("anacrontab"):
         host = replace(host, cron=ANACRON)
     has_users = _has_users(name, text, host)
@@ -106,7 +106,7 @@ def load_crontab(
     )
 
 
-def _has_users(name: str, text: str, host: CronHost) -> bool:
+def _has_users(name: str, text: str, host: CronHostEnvironment) -> bool:
     """Guess whether the crontab has a user column, from its path or else from its entries."""
     path = Path(name)
     if path.parent.name == "cron.d" or name == "/etc/crontab":
@@ -128,6 +128,6 @@ def _is_spooled(path: Path) -> bool:
     return "crontabs" in path.parts or path.parent == Path("/var/spool/cron")
 
 
-def _owner(name: str, host: CronHost) -> str:
+def _owner(name: str, host: CronHostEnvironment) -> str:
     path = Path(name)
     return path.name if _is_spooled(path) and host.is_user(path.name) else ""

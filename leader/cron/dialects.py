@@ -158,7 +158,7 @@ DAYS = ("sun", "mon", "tue", "wed", "thu", "fri", "sat")
 
 
 @dataclass(frozen=True)
-class ScheduleField:
+class CronScheduleField:
     """One of the five schedule fields: its name, range and symbolic values."""
 
     name: str
@@ -168,11 +168,11 @@ class ScheduleField:
 
 
 FIELDS = (
-    ScheduleField("minute", 0, 59),
-    ScheduleField("hour", 0, 23),
-    ScheduleField("day of the month", 1, 31),
-    ScheduleField("month", 1, 12, MONTHS),
-    ScheduleField("day of the week", 0, 7, DAYS),
+    CronScheduleField("minute", 0, 59),
+    CronScheduleField("hour", 0, 23),
+    CronScheduleField("day of the month", 1, 31),
+    CronScheduleField("month", 1, 12, MONTHS),
+    CronScheduleField("day of the week", 0, 7, DAYS),
 )
 BUSYBOX_FIELDS = (*FIELDS[:2], replace(FIELDS[2], low=0), FIELDS[3], replace(FIELDS[4], high=6))
 """BusyBox counts day steps from 0 and accepts only 0 for Sunday."""
@@ -259,7 +259,7 @@ def shortest_period_ms(schedule: CronSchedule | None) -> int | None:
 
 
 def schedules_overlap(schedule: CronSchedule | None, other: CronSchedule | None, gap_ms: int) -> bool:
-    """Return whether two schedules can fire less than the gap apart on the same day."""
+    """Return whether two schedules can fire less than `gap_ms` apart on the same day."""
     if schedule is None or other is None or schedule.is_random or other.is_random:
         return False
     is_any_day = schedule.matches_either_day or other.matches_either_day
@@ -281,7 +281,7 @@ def _minute_mask(schedule: CronSchedule) -> int:
 
 
 def _days_between(schedule: CronSchedule) -> int:
-    """Return a lower bound on the number of days from one active day to the next."""
+    """Return a lower bound on the number of days between two days on which the schedule fires."""
     if schedule.matches_either_day:
         return 1
     of_week, of_month = sorted(schedule.days_of_week), sorted(schedule.days_of_month)
@@ -293,7 +293,7 @@ def _days_between(schedule: CronSchedule) -> int:
     return max(min(in_week), min(in_month))
 
 
-def _values(word: str, field: ScheduleField, cron: CronDialect) -> frozenset[int]:
+def _values(word: str, field: CronScheduleField, cron: CronDialect) -> frozenset[int]:
     """Expand a schedule field to its values.
 
     Raises:
@@ -317,7 +317,7 @@ def _values(word: str, field: ScheduleField, cron: CronDialect) -> frozenset[int
     raise CronSyntaxError(f"{word!r} is not a valid {field.name}" if word else f"the {field.name} is missing")
 
 
-def _part(part: re.Match[str], field: ScheduleField, cron: CronDialect) -> Iterable[int] | None:
+def _part(part: re.Match[str], field: CronScheduleField, cron: CronDialect) -> Iterable[int] | None:
     """Expand `*`, a number or a range, with an optional step; return None if it is invalid."""
     first = field.low if part["all"] else _number(part["first"], field)
     last = field.high if part["all"] else _number(part["last"], field) if part["dash"] else first
@@ -341,14 +341,14 @@ def _part(part: re.Match[str], field: ScheduleField, cron: CronDialect) -> Itera
     )
 
 
-def _wrapped_range(first: int, last: int, step: int, field: ScheduleField) -> Iterable[int]:
+def _wrapped_range(first: int, last: int, step: int, field: CronScheduleField) -> Iterable[int]:
     """Expand a range as BusyBox does: it wraps around, and a step of 0 gives only the first value."""
     size = field.high - field.low + 1
     count = (last - first) % size + 1
     return [(first - field.low + distance) % size + field.low for distance in range(0, count, step or count)]
 
 
-def _number(text: str, field: ScheduleField | None = None) -> int | None:
+def _number(text: str, field: CronScheduleField | None = None) -> int | None:
     names = field.names if field else ()
     if text.lower() in names:
         return names.index(text.lower()) + (field.low if field else 0)

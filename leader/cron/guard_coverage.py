@@ -7,8 +7,14 @@ and runs on both is unguarded.
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from leader.cron.guarded_lines import GUARDS, LeaderInvocation, ShellScript, program_name, simple_commands
-from leader.cron.shell_parser import CommandList, CompoundCommand, ShellPipeline, SimpleCommand
+from leader.cron.guarded_lines import (
+    GUARDS,
+    ParsedLeaderCommand,
+    ParsedShellLine,
+    program_name,
+    simple_commands,
+)
+from leader.cron.shell_parser import CompoundShellCommand, ShellCommandList, ShellPipeline, SimpleShellCommand
 
 OK, FAILED = frozenset({0}), frozenset({1})
 EITHER = OK | FAILED
@@ -25,11 +31,11 @@ FILTERS = {"logger", "systemd-cat", "tee", "cat", "ts", "grep", "egrep", "sed", 
 
 
 @dataclass(frozen=True)
-class IncompleteGuard:
-    """A guard that does not cover all the commands that follow it."""
+class PartlyGuardedCommandList:
+    """A shell command list in which a leadership check, such as `is-leader`, misses later commands."""
 
-    script: ShellScript
-    call: LeaderInvocation
+    script: ParsedShellLine
+    call: ParsedLeaderCommand
     pipeline: ShellPipeline
     later: tuple[ShellPipeline, ...]
     """The pipelines after the guard in the same list."""
@@ -41,15 +47,15 @@ class IncompleteGuard:
     """Whether that operator directly follows the guard."""
 
 
-def find_incomplete_guards(script: ShellScript) -> Iterator[IncompleteGuard]:
-    """Yield each guard that is followed by a command that runs on every node."""
+def find_incomplete_guards(script: ParsedShellLine) -> Iterator[PartlyGuardedCommandList]:
+    """Yield each leadership check that is followed by a command that still runs on every node."""
     on_leader, on_follower = _ShellSimulator(is_leader=True), _ShellSimulator(is_leader=False)
     on_leader.script(script)
     on_follower.script(script)
     yield from _in_script(script, on_leader.executed & on_follower.executed)
 
 
-def _in_script(script: ShellScript, executed: set[int]) -> Iterator[IncompleteGuard]:
+def _in_script(script: ParsedShellLine, executed: set[int]) -> Iterator[PartlyGuardedCommandList]:
     if not script.stops_on_error:
         yield from _in_command_list(script, script.tree, executed)
     for inner in script.nested.values():
@@ -57,12 +63,15 @@ def _in_script(script: ShellScript, executed: set[int]) -> Iterator[IncompleteGu
 
 
 def _in_command_list(
-    script: ShellScript, commands: CommandList, executed: set[int]
-) -> Iterator[IncompleteGuard]:
-    """Yield the first incomplete guard of each command list."""
+    script: ParsedShellLine, commands: ShellCommandList, executed: set[int]
+) -> Iterator[PartlyGuardedCommandList]:
+    """Yield, per command list, the first leadership check that lets a later command run on every node.
+
+    `executed` holds the `id()` of each command that may run on both the leader and the other nodes.
+    """
     pipelines = commands.pipelines
     for compound in (
-        part for pipeline in pipelines for part in pipeline.parts if isinstance(part, CompoundCommand)
+        part for pipeline in pipelines for part in pipeline.parts if isinstance(part, CompoundShellCommand)
     ):
         for body in compound.lists:
             yield from _in_command_list(script, body, executed)
@@ -90,14 +99,16 @@ def _in_command_list(
                 for command in _simple_commands(other.parts)
                 for word in command.words
             ):
-                yield IncompleteGuard(script, call, pipeline, later, operator, is_next=first == index + 1)
+                yield PartlyGuardedCommandList(
+                    script, call, pipeline, later, operator, is_next=first == index + 1
+                )
             return  # a line that uses $? checks the result itself
 
 
 def _guards(
-    script: ShellScript, pipeline: ShellPipeline
-) -> Iterator[tuple[LeaderInvocation, list[SimpleCommand]]]:
-    """Yield the guards in a pipeline, each with the commands that read its output.
+    script: ParsedShellLine, pipeline: ShellPipeline
+) -> Iterator[tuple[ParsedLeaderCommand, list[SimpleShellCommand]]]:
+    """Yield a pipeline's leadership guards, such as `leader once`, with the commands reading their output.
 
     A leadership check followed by `||` is inverted on purpose, so it is skipped.
     """
@@ -109,7 +120,7 @@ def _guards(
 
 
 def _has_unguarded_effect(
-    script: ShellScript, simple: SimpleCommand, executed: set[int], *, is_piped: bool = False
+    script: ParsedShellLine, simple: SimpleShellCommand, executed: set[int], *, is_piped: bool = False
 ) -> bool:
     """Return whether a command runs on all nodes and has an effect."""
     programs = [word for word in simple.words if "=" not in word.text]
@@ -119,11 +130,11 @@ def _has_unguarded_effect(
     return programs[0].text not in HARMLESS and not (is_piped and is_silent)
 
 
-def _simple_commands(parts: Sequence[SimpleCommand | CompoundCommand]) -> list[SimpleCommand]:
+def _simple_commands(parts: Sequence[SimpleShellCommand | CompoundShellCommand]) -> list[SimpleShellCommand]:
     return [
         simple
         for simple, _ in simple_commands(
-            CommandList([ShellPipeline(list(parts), is_negated=False, pipes=[])])
+            ShellCommandList([ShellPipeline(list(parts), is_negated=False, pipes=[])])
         )
     ]
 
@@ -138,11 +149,11 @@ class _ShellSimulator:
         self._is_leader = is_leader
         self.executed: set[int] = set()
 
-    def script(self, script: ShellScript) -> frozenset[int]:
+    def script(self, script: ParsedShellLine) -> frozenset[int]:
         """Simulate a line in its own shell, so that `exit` ends only this line."""
         return self._command_list(script, script.tree) or EITHER
 
-    def _command_list(self, script: ShellScript, commands: CommandList) -> frozenset[int]:
+    def _command_list(self, script: ParsedShellLine, commands: ShellCommandList) -> frozenset[int]:
         codes, operator = OK, ";"
         for pipeline in commands.pipelines:
             if operator not in ("&&", "||"):
@@ -156,7 +167,7 @@ class _ShellSimulator:
                 return NEVER
         return codes
 
-    def _pipeline(self, script: ShellScript, pipeline: ShellPipeline) -> frozenset[int]:
+    def _pipeline(self, script: ParsedShellLine, pipeline: ShellPipeline) -> frozenset[int]:
         codes = NEVER
         for part in pipeline.parts:
             codes = self._part(script, part)
@@ -164,8 +175,10 @@ class _ShellSimulator:
             codes = codes or EITHER  # each runs in a shell of its own
         return frozenset(1 - code for code in codes) if pipeline.is_negated else codes
 
-    def _part(self, script: ShellScript, part: SimpleCommand | CompoundCommand) -> frozenset[int]:
-        if isinstance(part, SimpleCommand):
+    def _part(
+        self, script: ParsedShellLine, part: SimpleShellCommand | CompoundShellCommand
+    ) -> frozenset[int]:
+        if isinstance(part, SimpleShellCommand):
             return self._simple(script, part)
         if part.kind == "if":
             return self._if(script, part.lists)
@@ -174,7 +187,7 @@ class _ShellSimulator:
             return codes[0]
         return codes[0] or EITHER if part.kind == "(" else EITHER
 
-    def _if(self, script: ShellScript, lists: list[CommandList]) -> frozenset[int]:
+    def _if(self, script: ParsedShellLine, lists: list[ShellCommandList]) -> frozenset[int]:
         """Simulate alternating conditions and branches, with an optional final `else` branch."""
         if not lists:
             return OK
@@ -184,7 +197,7 @@ class _ShellSimulator:
         then_codes = self._command_list(script, lists[1]) if condition >= OK else NEVER
         return then_codes | (self._if(script, lists[2:]) if condition >= FAILED else NEVER)
 
-    def _simple(self, script: ShellScript, simple: SimpleCommand) -> frozenset[int]:
+    def _simple(self, script: ParsedShellLine, simple: SimpleShellCommand) -> frozenset[int]:
         self.executed.add(id(simple))
         call, nested = script.calls.get(id(simple)), script.nested.get(id(simple))
         if call:
@@ -194,7 +207,7 @@ class _ShellSimulator:
         programs = [word for word in simple.words if "=" not in word.text]
         return KNOWN_EXIT_CODES.get(program_name(programs[0]), EITHER) if programs else OK
 
-    def _call(self, call: LeaderInvocation, nested: ShellScript | None) -> frozenset[int]:
+    def _call(self, call: ParsedLeaderCommand, nested: ParsedShellLine | None) -> frozenset[int]:
         if call.parsed.error or not call.is_known:
             return FAILED
         values = call.parsed.values

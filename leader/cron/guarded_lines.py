@@ -10,11 +10,11 @@ from functools import cached_property
 from itertools import pairwise
 
 from leader.cron.shell_parser import (
-    CommandList,
+    ShellCommandList,
     ShellPipeline,
     ShellSyntaxError,
     ShellToken,
-    SimpleCommand,
+    SimpleShellCommand,
     SourceMappedText,
     parse,
     unquote,
@@ -44,8 +44,8 @@ MAX_DEPTH = 8
 
 
 @dataclass(frozen=True)
-class GuardArguments:
-    """The arguments of a `leader` call, as parsed by that command, without the wrapped command."""
+class LeaderCommandArguments:
+    """The parsed arguments of a `leader` subcommand, excluding the job command that it runs."""
 
     names: tuple[str, ...] = ()
     """The job or election name, including an implied default election."""
@@ -61,11 +61,11 @@ class GuardArguments:
     """The full path of the shell that `leader-once` gives the line to."""
 
 
-CallResolver = Callable[[str, Sequence[str]], GuardArguments]
+CallResolver = Callable[[str, Sequence[str]], LeaderCommandArguments]
 
 
 @dataclass(frozen=True)
-class LeaderInvocation:
+class ParsedLeaderCommand:
     """An invocation of `leader` in a shell line, with its subcommand and arguments."""
 
     before: tuple[ShellToken, ...]
@@ -75,7 +75,7 @@ class LeaderInvocation:
     end: int
     """The end offset of the enclosing command list."""
 
-    parsed: GuardArguments = GuardArguments()
+    parsed: LeaderCommandArguments = LeaderCommandArguments()
 
     @property
     def name(self) -> str:
@@ -102,7 +102,7 @@ class LeaderInvocation:
 
     @property
     def gap_ms(self) -> int:
-        """The value of --gap; 0 if it is absent or depends on shell expansion."""
+        """The minimum time between two runs (--gap); 0 if absent or dependent on shell expansion."""
         try:
             return parse_duration_ms(self.parsed.values.get("--gap", ""))
         except ValueError:
@@ -142,11 +142,11 @@ class LeaderInvocation:
 
 
 @dataclass
-class ShellScript:
+class ParsedShellLine:
     """A parsed shell line with its `leader` calls and nested shell lines."""
 
     text: SourceMappedText
-    tree: CommandList
+    tree: ShellCommandList
     quote: str = ""
     """The quote character around this line, if it is nested in another."""
     stops_on_error: bool = False
@@ -154,11 +154,11 @@ class ShellScript:
     """The name of the shell that was given this nested line, if the command names one."""
     unparsed: list[tuple[str, str]] = field(default_factory=list)
     """Nested lines that could not be parsed, as (shell name or "", line)."""
-    calls: dict[int, LeaderInvocation] = field(default_factory=dict)
-    nested: dict[int, "ShellScript"] = field(default_factory=dict)
+    calls: dict[int, ParsedLeaderCommand] = field(default_factory=dict)
+    nested: dict[int, "ParsedShellLine"] = field(default_factory=dict)
     """Keyed by the `id()` of the command, as is `calls`."""
 
-    def all_calls(self) -> Iterator[tuple["ShellScript", LeaderInvocation]]:
+    def all_calls(self) -> Iterator[tuple["ParsedShellLine", ParsedLeaderCommand]]:
         """Yield every `leader` call, including nested ones, with the script that contains it."""
         for simple, _ in simple_commands(self.tree):
             if id(simple) in self.calls:
@@ -166,7 +166,7 @@ class ShellScript:
             if id(simple) in self.nested:
                 yield from self.nested[id(simple)].all_calls()
 
-    def all_scripts(self) -> Iterator["ShellScript"]:
+    def all_scripts(self) -> Iterator["ParsedShellLine"]:
         """Yield this script and every script nested in it."""
         yield self
         for inner in self.nested.values():
@@ -179,22 +179,22 @@ class ShellScript:
             yield from inner.all_unparsed()
 
 
-def parse_script(text: SourceMappedText, resolve: CallResolver, *, is_dash: bool) -> ShellScript:
+def parse_script(text: SourceMappedText, resolve: CallResolver, *, is_dash: bool) -> ParsedShellLine:
     """Parse a shell line, including its `leader` calls and nested lines.
 
     Raises:
         ShellSyntaxError: the line cannot be parsed.
     """
-    script = ShellScript(text, parse(text.text, is_dash=is_dash))
+    script = ParsedShellLine(text, parse(text.text, is_dash=is_dash))
     _parse_nested(script, resolve, is_dash=is_dash, depth=0)
     return script
 
 
-def simple_commands(tree: CommandList) -> Iterator[tuple[SimpleCommand, int]]:
+def simple_commands(tree: ShellCommandList) -> Iterator[tuple[SimpleShellCommand, int]]:
     """Yield all simple commands recursively, each with the end offset of its command list."""
     for pipeline in tree.pipelines:
         for part in pipeline.parts:
-            if isinstance(part, SimpleCommand):
+            if isinstance(part, SimpleShellCommand):
                 yield part, tree.end
             else:
                 for body in part.lists:
@@ -206,7 +206,7 @@ def program_name(word: ShellToken) -> str:
     return word.text.rpartition("/")[2]
 
 
-def command_name(command: SimpleCommand) -> str:
+def command_name(command: SimpleShellCommand) -> str:
     """Return the name of a command's program; empty if it has only assignments and redirections."""
     return next((program_name(word) for word in command.words if not ASSIGNMENT.match(word.raw)), "")
 
@@ -215,16 +215,18 @@ def _shell_name(words: list[ShellToken]) -> str:
     return next((name for name in map(program_name, words) if name in SHELLS), "")
 
 
-def _parse_nested(script: ShellScript, resolve: CallResolver, *, is_dash: bool, depth: int) -> None:
+def _parse_nested(script: ParsedShellLine, resolve: CallResolver, *, is_dash: bool, depth: int) -> None:
     for simple, end in simple_commands(script.tree):
         call = _find_call(simple.words, end, resolve)
         if call:
             script.calls[id(simple)] = call
         inner = None
         if call and call.wrapped_command:
-            wrapped = ShellPipeline([SimpleCommand(list(call.wrapped_command))], is_negated=False, pipes=[])
-            inner = ShellScript(
-                script.text, CommandList([wrapped], call.wrapped_command[-1].end), script.quote
+            wrapped = ShellPipeline(
+                [SimpleShellCommand(list(call.wrapped_command))], is_negated=False, pipes=[]
+            )
+            inner = ParsedShellLine(
+                script.text, ShellCommandList([wrapped], call.wrapped_command[-1].end), script.quote
             )
         elif line := _shell_line_argument(simple.words, call):
             inner = _parse_quoted(script.text, line, simple.words, is_dash=is_dash)
@@ -235,7 +237,7 @@ def _parse_nested(script: ShellScript, resolve: CallResolver, *, is_dash: bool, 
             _parse_nested(inner, resolve, is_dash=is_dash, depth=depth + 1)
 
 
-def _find_call(words: list[ShellToken], end: int, resolve: CallResolver) -> LeaderInvocation | None:
+def _find_call(words: list[ShellToken], end: int, resolve: CallResolver) -> ParsedLeaderCommand | None:
     """Find a `leader` call; an unknown subcommand counts only if `leader` is clearly the program."""
     candidates = [index for index, word in enumerate(words[:-1]) if program_name(word) == "leader"]
     program = next((index for index, word in enumerate(words) if "=" not in word.text), 0)
@@ -245,7 +247,7 @@ def _find_call(words: list[ShellToken], end: int, resolve: CallResolver) -> Lead
     )
     if index is None or not words[index + 1].text[:1].isalpha() or words[index + 1].text in OTHER_COMMANDS:
         return None
-    call = LeaderInvocation(
+    call = ParsedLeaderCommand(
         tuple(words[:index]), words[index], words[index + 1], tuple(words[index + 2 :]), end
     )
     if not call.is_known:
@@ -259,8 +261,8 @@ def _find_call(words: list[ShellToken], end: int, resolve: CallResolver) -> Lead
     )
 
 
-def _shell_line_argument(words: list[ShellToken], call: LeaderInvocation | None) -> ShellToken | None:
-    """Return the argument of -c if it is a shell line."""
+def _shell_line_argument(words: list[ShellToken], call: ParsedLeaderCommand | None) -> ShellToken | None:
+    """Return the word that a shell or `leader once` receives as its -c script, or None."""
     if call:
         words = list(call.own_arguments) if call.name == "once" else []
         return next((line for word, line in pairwise(words) if word.text == "-c"), None)
@@ -279,7 +281,7 @@ def _shell_line_argument(words: list[ShellToken], call: LeaderInvocation | None)
 
 def _parse_quoted(
     text: SourceMappedText, line: ShellToken, words: list[ShellToken], *, is_dash: bool
-) -> ShellScript | None:
+) -> ParsedShellLine | None:
     """Parse a quoted word as a nested shell line; return None on a syntax error."""
     unquoted = unquote(text, line.start, line.end)
     stops_on_error = any(
@@ -288,7 +290,7 @@ def _parse_quoted(
     shell = _shell_name(words)
     is_dash = is_dash if shell in ("", "sh") else shell == "dash"
     try:
-        return ShellScript(
+        return ParsedShellLine(
             unquoted, parse(unquoted.text, is_dash=is_dash), line.raw[:1], stops_on_error, shell
         )
     except ShellSyntaxError:

@@ -12,7 +12,7 @@ from functools import lru_cache
 from pathlib import Path
 
 from leader.cron.dialects import detect_cron
-from leader.cron.parser import CronHost
+from leader.cron.parser import CronHostEnvironment
 from leader.cron.resolve import (
     resolve_call,
     resolve_line,
@@ -25,18 +25,21 @@ FILES = ("etc/crontab", "etc/anacrontab")
 DIRECTORIES = tuple(directory.lstrip("/") for directory in (CRON_D, *CRON_SPOOLS))
 
 
-def local_host() -> CronHost:
-    """Describe this machine well enough to parse its crontabs and resolve their guards."""
+def local_host() -> CronHostEnvironment:
+    """Detect this machine's cron implementation, shell and `leader` path for parsing its crontabs."""
     sibling = Path(sys.executable).with_name("leader")
     program = shutil.which("leader") or (str(sibling) if sibling.exists() else "")
     sh_is_dash = Path("/bin/sh").resolve().name == "dash"
-    return CronHost(
+    return CronHostEnvironment(
         _has_program, _is_user, program, detect_cron(), resolve_call, resolve_line, sh_is_dash=sh_is_dash
     )
 
 
 def may_claim_jobs(user: str, users: Collection[str], group: str, agent_uid: int) -> bool:
-    """Return whether a user is root, the agent's user, listed or in the group; unknown users pass."""
+    """Return whether a user may run jobs with `leader once`.
+
+    Root, the agent's user, `users` and the members of `group` may. An unknown user counts as allowed.
+    """
     if user in users or not _is_user(user):
         return True
     account = pwd.getpwnam(user)

@@ -5,25 +5,25 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
 from leader.cron.dialects import HOUR, NAMED, CronDialect, shortest_period_ms
-from leader.cron.guarded_lines import ASSIGNMENT, LeaderInvocation, ShellScript, simple_commands
+from leader.cron.guarded_lines import ASSIGNMENT, ParsedLeaderCommand, ParsedShellLine, simple_commands
 from leader.cron.parser import ONCE_SHELL, CrontabLine, ParsedCrontab
 from leader.cron.syntax import CronEntry
 from leader.cron.time_zones import named_zone
 from leader.jobs.line_name import job_name_for_line
 from leader.paths import choose_client_socket
 from leader.protocol.gap import DEFAULT_GAP_MS
-from leader.protocol.inventory import GuardedLine, GuardKind
+from leader.protocol.inventory import CronGuardCommand, GuardedCrontabLine
 from leader.protocol.schedule import Schedule, TimeZone
 from leader.sanitize import is_valid_name
 
 
-class UnresolvedGuardError(Exception):
-    """The job, election or socket of a guard cannot be known without running the line."""
+class UnresolvableCronLineError(Exception):
+    """The job, election or agent socket of a crontab line cannot be known without running it."""
 
 
 @dataclass(frozen=True)
-class _Guard:
-    kind: GuardKind
+class _CronLineGuardSettings:
+    kind: CronGuardCommand
     job: str
     election: str
     socket: str
@@ -33,11 +33,11 @@ class _Guard:
 
 def inventory_lines(
     crontab: ParsedCrontab, line: CrontabLine, machine_zone: TimeZone
-) -> Iterator[tuple[str, GuardedLine]]:
-    """Yield the socket and the inventory entry of each valid guard in a line.
+) -> Iterator[tuple[str, GuardedCrontabLine]]:
+    """Yield the agent socket and a description of each valid leadership guard in a crontab line.
 
     Raises:
-        UnresolvedGuardError: a guard depends on shell expansion, or on syntax that is not parsed.
+        UnresolvableCronLineError: a guard depends on shell expansion, or on syntax that is not parsed.
     """
     entry, cron, user = line.entry, crontab.host.cron, line.entry.user or crontab.owner
     zone_name = entry.settings.get("CRON_TZ") if cron.supports_time_zone else None
@@ -53,8 +53,8 @@ def inventory_lines(
             or not guard.socket.startswith("/")
             or set("$`") & set(guard.socket)
         ):
-            raise UnresolvedGuardError
-        guarded = GuardedLine(
+            raise UnresolvableCronLineError
+        guarded = GuardedCrontabLine(
             guard.job,
             guard.election,
             guard.kind,
@@ -96,15 +96,17 @@ def _mask(values: Iterable[int]) -> int:
     return sum(1 << value for value in set(values))
 
 
-def _guards(line: CrontabLine, user: str, cron: CronDialect) -> Iterator[_Guard]:
-    """Yield the guards that can reach an agent; one with a usage error cannot."""
+def _guards(line: CrontabLine, user: str, cron: CronDialect) -> Iterator[_CronLineGuardSettings]:
+    """Yield the settings of a crontab line's leadership guards, skipping those with a usage error."""
     if line.job is not None:
         if line.job.error:
             return
         election, socket = line.job.values["--election"], line.job.values["--socket"]
-        yield _Guard(GuardKind.LEADER_ONCE, line.job.names[0], election, socket, cron.supports_shell)
+        yield _CronLineGuardSettings(
+            CronGuardCommand.LEADER_ONCE, line.job.names[0], election, socket, cron.supports_shell
+        )
     elif not line.calls:
-        raise UnresolvedGuardError
+        raise UnresolvableCronLineError
     for script, call in line.calls:
         if call.parsed.error or line.script is None:
             continue
@@ -115,20 +117,20 @@ def _guards(line: CrontabLine, user: str, cron: CronDialect) -> Iterator[_Guard]
         if call.name == "once":
             gap_ms = call.gap_ms if "--gap" in call.parsed.values else DEFAULT_GAP_MS
             job = (*call.parsed.names, "")[0]
-            yield _Guard(GuardKind.ONCE, job, call.election, socket, is_first, gap_ms)
+            yield _CronLineGuardSettings(CronGuardCommand.ONCE, job, call.election, socket, is_first, gap_ms)
         elif call.name == "is-leader" and line.shell != ONCE_SHELL:
             election = (*call.parsed.names, "")[0]
             job = job_name_for_line(user, election, os.fsencode(line.script.text.text))
-            yield _Guard(GuardKind.IS_LEADER, job, election, socket, is_first)
+            yield _CronLineGuardSettings(CronGuardCommand.IS_LEADER, job, election, socket, is_first)
 
 
-def _assignments(script: ShellScript) -> dict[str, str]:
+def _assignments(script: ParsedShellLine) -> dict[str, str]:
     """Return the variables that a script assigns, also through `export` and `env`."""
     words = (word for command, _ in simple_commands(script.tree) for word in command.words)
     return dict(word.text.split("=", 1) for word in words if ASSIGNMENT.match(word.raw))
 
 
-def _is_first_command(script: ShellScript, call: LeaderInvocation) -> bool:
+def _is_first_command(script: ParsedShellLine, call: ParsedLeaderCommand) -> bool:
     """Return whether the line starts with this call, without a wrapper such as `flock` that may skip it."""
     is_first = script.calls.get(id(script.tree.pipelines[0].parts[0])) is call
     return is_first and all(ASSIGNMENT.match(word.raw) for word in call.before)

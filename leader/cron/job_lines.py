@@ -14,13 +14,13 @@ from pathlib import Path
 from leader.cron.crontab_file import decode_crontab, load_crontab
 from leader.cron.dialects import CronDialect
 from leader.cron.host import MAX_CRONTAB_BYTES, local_host
-from leader.cron.inventory_lines import UnresolvedGuardError, inventory_lines
+from leader.cron.inventory_lines import UnresolvableCronLineError, inventory_lines
 from leader.cron.parser import CrontabLine
 from leader.cron.scanner import has_valid_name, has_valid_permissions, spool_owner
 from leader.errors import Refused
 from leader.jobs.crontab_shell import current_user
 from leader.paths import CRON_D, SYSTEM_CRONTAB
-from leader.protocol.inventory import GuardedLine
+from leader.protocol.inventory import GuardedCrontabLine
 from leader.protocol.job_status import JobStatus
 from leader.protocol.schedule import TimeZone
 from leader.sanitize import printable
@@ -30,17 +30,17 @@ CRONTAB_TIMEOUT_S = 10
 
 
 @dataclass(frozen=True)
-class LocalJobLine:
-    """A parsed crontab line, with the job's guard and the socket that it calls."""
+class LocalJobCrontabLine:
+    """A job's parsed crontab line on this machine, with the socket of the agent that it contacts."""
 
     line: CrontabLine
-    guard: GuardedLine
+    guard: GuardedCrontabLine
     socket: str
     cron: CronDialect
 
 
 def job_line_text(job: JobStatus, node: str) -> str:
-    """Return the job's first line on this node for display, or "" if there is none or it is unreadable."""
+    """Return the job's first crontab line on this node for display, or "" if none can be read."""
     for file in dict.fromkeys(line.file for line in job.lines if node in line.nodes):
         with contextlib.suppress(Refused):
             for local in read_job_lines(file, job):
@@ -48,8 +48,8 @@ def job_line_text(job: JobStatus, node: str) -> str:
     return ""
 
 
-def read_job_lines(file: str, job: JobStatus) -> list[LocalJobLine]:
-    """Return the lines of a crontab that call the job now.
+def read_job_lines(file: str, job: JobStatus) -> list[LocalJobCrontabLine]:
+    """Read a crontab from disk and return the lines that run the job.
 
     Raises:
         Refused: the file is unreadable, or cron would not load it.
@@ -62,9 +62,9 @@ def read_job_lines(file: str, job: JobStatus) -> list[LocalJobLine]:
         reason = error.strerror if isinstance(error, OSError) else error
         raise Refused(f"the crontab {file} cannot be read: {reason}") from None
     for line in lines:
-        with contextlib.suppress(UnresolvedGuardError, ValueError):
+        with contextlib.suppress(UnresolvableCronLineError, ValueError):
             found += [
-                LocalJobLine(line, guard, socket, host.cron)
+                LocalJobCrontabLine(line, guard, socket, host.cron)
                 for socket, guard in inventory_lines(crontab, line, TimeZone())
                 if (guard.job, guard.election) == (job.job, job.election)
             ]

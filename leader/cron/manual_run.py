@@ -15,10 +15,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from leader.cron.dialects import DEBIAN
-from leader.cron.job_lines import LocalJobLine, cron_root
+from leader.cron.job_lines import LocalJobCrontabLine, cron_root
 from leader.cron.parser import PERCENT
 from leader.errors import Refused
-from leader.jobs.output_relay import OutputRelay
+from leader.jobs.output_relay import JobOutputRelay
 from leader.jobs.start import SHELL
 from leader.jobs.supervisor import SIGNALLED, TERMINATING_SIGNALS
 from leader.protocol.job_status import escape_output
@@ -33,8 +33,8 @@ PAM_ENV_FILE = re.compile(r"^[^#\n]*\bpam_env\.so\b.*\benvfile=(\S+)", re.MULTIL
 PAM_VARIABLE = re.compile(r"""^[ \t]*(?:export )?(\w+)=(["']?)([^#\n]*?)\2(?:#.*)?$""", re.MULTILINE)
 
 
-def run_line(local: LocalJobLine) -> int:
-    """Run the line and return its exit code.
+def run_line(local: LocalJobCrontabLine) -> int:
+    """Run a job's crontab line as cron would, and return its exit code.
 
     It gets a session of its own and only pipes, so another user's code cannot reach the caller's terminal.
 
@@ -52,7 +52,7 @@ def run_line(local: LocalJobLine) -> int:
     decoder = codecs.getincrementaldecoder("utf-8")("backslashreplace")
     is_root = os.geteuid() == 0
     try:
-        relay = OutputRelay(lambda data: escape_output(decoder.decode(data).encode()).encode())
+        relay = JobOutputRelay(lambda data: escape_output(decoder.decode(data).encode()).encode())
         with relay.capture():
             process = subprocess.Popen(  # noqa: S603 - the crontab's line
                 [shell, *options, "-c", _encode(command)],
@@ -76,8 +76,11 @@ def run_line(local: LocalJobLine) -> int:
     return process.returncode if process.returncode >= 0 else SIGNALLED - process.returncode
 
 
-def split_command(local: LocalJobLine) -> tuple[str, str]:
-    """Return the line's command, with `--manual` after each `leader once`, and its input after a `%`."""
+def split_command(local: LocalJobCrontabLine) -> tuple[str, str]:
+    """Split a crontab line into its shell command and the standard input that follows a `%`.
+
+    `--manual` is added to each `leader once`, so that the run does not count as a scheduled one.
+    """
     entry, cron = local.line.entry, local.cron
     calls = [(script, call) for script, call in local.line.calls if call.name == "once"]
     edits = [script.text.insert_after(call.command.end, " --manual") for script, call in calls]
@@ -94,8 +97,8 @@ def split_command(local: LocalJobLine) -> tuple[str, str]:
     return _translate(command, escapes), _translate(stdin, {"\\%": "%"})
 
 
-def cron_environment(local: LocalJobLine, account: pwd.struct_passwd) -> dict[str, str]:
-    """Return the variables that cron gives the line; none comes from the caller."""
+def cron_environment(local: LocalJobCrontabLine, account: pwd.struct_passwd) -> dict[str, str]:
+    """Return the environment in which cron runs a crontab line; nothing is inherited from the caller."""
     cron, settings = local.cron, local.line.entry.settings
     defaults = {"SHELL": SHELL, "PATH": cron.path, "HOME": account.pw_dir}
     identity = dict.fromkeys(
@@ -129,7 +132,7 @@ def _translate(text: str, replacements: dict[str, str]) -> str:
 
 
 def _encode(text: str) -> bytes:
-    """Restore the crontab's bytes, whatever the caller's locale."""
+    """Encode crontab text back to its original bytes, regardless of the locale."""
     return text.encode(errors="surrogateescape")
 
 

@@ -10,15 +10,15 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 
 from leader.cron.dialects import CronDialect
-from leader.cron.guard_coverage import HARMLESS, IncompleteGuard, find_incomplete_guards
+from leader.cron.guard_coverage import HARMLESS, PartlyGuardedCommandList, find_incomplete_guards
 from leader.cron.guarded_lines import (
     COMMANDS,
     GUARDS,
     SHELLS,
     CallResolver,
-    GuardArguments,
-    LeaderInvocation,
-    ShellScript,
+    LeaderCommandArguments,
+    ParsedLeaderCommand,
+    ParsedShellLine,
     parse_script,
 )
 from leader.cron.shell_parser import ShellSyntaxError, SourceMappedText, TextEdit, parse
@@ -73,7 +73,7 @@ JobIndex = dict[tuple[str, ...], list[tuple[str, CronEntry, int]]]
 
 
 @dataclass(frozen=True)
-class CronHost:
+class CronHostEnvironment:
     """The properties of a machine that determine how its crontabs behave."""
 
     has_program: Callable[[str, str], bool]
@@ -83,7 +83,7 @@ class CronHost:
     """The full path of `leader`; empty if it was not found."""
     cron: CronDialect
     resolve_call: CallResolver
-    resolve_line: Callable[[str, Mapping[str, str], str], GuardArguments | None]
+    resolve_line: Callable[[str, Mapping[str, str], str], LeaderCommandArguments | None]
     """Resolves a line under SHELL=leader-once, given its variables and user; None if it has its own guard."""
     check_syntax: Callable[[str, str], str] = lambda _shell, _line: ""
     """Returns a shell's syntax error for a line, or an empty string."""
@@ -116,7 +116,7 @@ class CrontabLine:
     """A crontab entry with its parsed shell command."""
 
     entry: CronEntry
-    script: ShellScript | None
+    script: ParsedShellLine | None
     """None if the command could not be parsed."""
     syntax_error: str = ""
     """The syntax error reported by the shell, if any."""
@@ -124,11 +124,11 @@ class CrontabLine:
     """Offsets of unescaped % characters that truncate the command by accident."""
     character_fixes: tuple[TextEdit, ...] = ()
     lacks_user: bool = False
-    job: GuardArguments | None = None
+    job: LeaderCommandArguments | None = None
     """The job name and options, if the line's shell is leader-once."""
 
     @cached_property
-    def calls(self) -> list[tuple[ShellScript, LeaderInvocation]]:
+    def calls(self) -> list[tuple[ParsedShellLine, ParsedLeaderCommand]]:
         """The `leader` calls in the line, including those quoted after -c."""
         return list(self.script.all_calls()) if self.script else []
 
@@ -145,8 +145,8 @@ class CrontabLine:
         return self.job.shell.rpartition("/")[2] if self.job and self.job.shell else "sh"
 
     @cached_property
-    def incomplete_guards(self) -> list[IncompleteGuard]:
-        """The guards that are followed by an unguarded command."""
+    def incomplete_guards(self) -> list[PartlyGuardedCommandList]:
+        """The leadership checks that are followed by a command that still runs on every node."""
         return list(find_incomplete_guards(self.script)) if self.script and self.shell != ONCE_SHELL else []
 
     @cached_property
@@ -157,7 +157,7 @@ class CrontabLine:
         return bool(names or is_intended or (not self.script and MENTIONS_LEADER.search(self.entry.line)))
 
     @cached_property
-    def once_jobs(self) -> list[GuardArguments]:
+    def once_jobs(self) -> list[LeaderCommandArguments]:
         """The arguments of the valid jobs that `leader-once` or `leader once` runs for this line."""
         jobs = [self.job] if self.job else [call.parsed for _, call in self.calls if call.name == "once"]
         return [job for job in jobs if not job.error]
@@ -180,7 +180,7 @@ class ParsedCrontab:
     name: str
     text: str
     has_users: bool
-    host: CronHost
+    host: CronHostEnvironment
     elections: Collection[str]
     owner: str = ""
     """The user who owns a per-user crontab, if known."""
@@ -200,12 +200,12 @@ class ParsedCrontab:
 
     @cached_property
     def crontab(self) -> CrontabContents:
-        """The text as cron reads it."""
+        """The entries, variables and invalid lines, as this machine's cron parses them."""
         return parse_crontab(self.text, self.host.cron, has_users=self.has_users)
 
     @cached_property
     def lines(self) -> list[CrontabLine]:
-        """All entries."""
+        """All crontab lines that schedule a command, each with that command parsed."""
         return [self._line(entry) for entry in self.crontab.entries]
 
     @cached_property
@@ -284,7 +284,10 @@ def _as_argument(text: str) -> str:
 def _shell_text(
     entry: CronEntry, cron: CronDialect
 ) -> tuple[SourceMappedText, tuple[TextEdit, ...], tuple[int, ...]]:
-    """Return the intended shell text, the fixes for pasted characters, and the offsets of stray % signs."""
+    """Return a crontab entry's command as its author meant it, and the mistakes found in it.
+
+    The mistakes are edits that replace pasted typographic characters, and the offsets of unescaped % signs.
+    """
     line, start, end = entry.line, entry.start, entry.end
     percents = list(PERCENT.finditer(line, start, end)) if cron.percent_ends_command else []
     unescaped = tuple(percent.start() for percent in percents if percent.group() == "%")

@@ -5,7 +5,7 @@ import os
 from collections.abc import Callable, Mapping, Sequence
 
 from leader.api.claims import validate_name
-from leader.cron.guarded_lines import GuardArguments
+from leader.cron.guarded_lines import LeaderCommandArguments
 from leader.errors import LeaderError, UsageError
 from leader.fastpath import ArgumentError, duration_option_ms
 from leader.fastpath import parse_arguments as read_question
@@ -17,8 +17,10 @@ from leader.jobs.start import check_line, describe_exec_error, requires_shell, s
 
 
 def resolve_call(
-    command: str, arguments: Sequence[str], fallback: Callable[[str, list[str]], GuardArguments] | None = None
-) -> GuardArguments:
+    command: str,
+    arguments: Sequence[str],
+    fallback: Callable[[str, list[str]], LeaderCommandArguments] | None = None,
+) -> LeaderCommandArguments:
     """Parse the arguments of a `leader` subcommand; a usage error is returned in the result.
 
     Subcommands other than is-leader, once, run and fence are passed to `fallback`, if given.
@@ -35,13 +37,16 @@ def resolve_call(
             case "fence":
                 return _resolve_job(parse_job_arguments(args, fence.WITH_VALUE, ()), _check_fence)
             case _:
-                return fallback(command, args) if fallback else GuardArguments()
+                return fallback(command, args) if fallback else LeaderCommandArguments()
     except (ArgumentError, UsageError) as why:
-        return GuardArguments(error=str(why))
+        return LeaderCommandArguments(error=str(why))
 
 
-def resolve_line(line: str, settings: Mapping[str, str], user: str = "") -> GuardArguments | None:
-    """Resolve a user's line under SHELL=leader-once; return None if the line has its own guard."""
+def resolve_line(line: str, settings: Mapping[str, str], user: str = "") -> LeaderCommandArguments | None:
+    """Return the job name and options of a crontab command that runs under SHELL=leader-once.
+
+    Return None if the command calls `leader once` itself. `settings` holds the crontab's variables.
+    """
     encoded = os.fsencode(line)
     if is_once_call(encoded):
         return None
@@ -50,23 +55,25 @@ def resolve_line(line: str, settings: Mapping[str, str], user: str = "") -> Guar
         validate_name(args.positionals[0], "job")
         validate_name(args.values["--election"], "election")
     except LeaderError as why:
-        return GuardArguments(error=str(why))
-    return GuardArguments(tuple(args.positionals), args.values, shell=args.command[0])
+        return LeaderCommandArguments(error=str(why))
+    return LeaderCommandArguments(tuple(args.positionals), args.values, shell=args.command[0])
 
 
-def _resolve_is_leader(args: list[str]) -> GuardArguments:
+def _resolve_is_leader(args: list[str]) -> LeaderCommandArguments:
     options = read_question(args) or {}
     for name in ("--timeout", "--for") if options else ():
         duration_option_ms(options, name, 0)
     values = {name: value for name, value in options.items() if value is not None}
-    return GuardArguments((values.pop("ELECTION", "default"),), values)
+    return LeaderCommandArguments((values.pop("ELECTION", "default"),), values)
 
 
-def _resolve_job(args: ParsedArguments | None, check: Callable[[ParsedArguments], str]) -> GuardArguments:
+def _resolve_job(
+    args: ParsedArguments | None, check: Callable[[ParsedArguments], str]
+) -> LeaderCommandArguments:
     if args is None:
-        return GuardArguments()
+        return LeaderCommandArguments()
     wants_shell = bool(args.command) and requires_shell(args.command[0])
-    return GuardArguments(tuple(args.positionals), args.values, check(args), wants_shell)
+    return LeaderCommandArguments(tuple(args.positionals), args.values, check(args), wants_shell)
 
 
 def _check_once(args: ParsedArguments) -> str:
@@ -74,7 +81,7 @@ def _check_once(args: ParsedArguments) -> str:
         return shell_required_message((*args.positionals, "JOB")[0], args.command[0])
     if "-c" in args.values:
         check_line(args.values["-c"])
-    once.OnceOptions(args)
+    once.OnceCommandOptions(args)
     validate_name(once.job_argument(args), "job")
     validate_name(args.values.get("--election", "default"), "election")
     return ""

@@ -17,10 +17,17 @@ from leader.clock import MILLISECOND_NS
 from leader.cron.crontab_file import decode_crontab, load_crontab
 from leader.cron.dialects import DEBIAN, CronDialect
 from leader.cron.host import MAX_CRONTAB_BYTES
-from leader.cron.inventory_lines import UnresolvedGuardError, inventory_lines
-from leader.cron.parser import CronHost, ParsedCrontab
+from leader.cron.inventory_lines import UnresolvableCronLineError, inventory_lines
+from leader.cron.parser import CronHostEnvironment, ParsedCrontab
 from leader.paths import CRON_D, CRON_SPOOLS, SYSTEM_CRONTAB
-from leader.protocol.inventory import MAX_ISSUES, MAX_LINES, CrontabIssue, GuardedLine, Inventory, ScanError
+from leader.protocol.inventory import (
+    MAX_ISSUES,
+    MAX_LINES,
+    CrontabInventory,
+    CrontabIssue,
+    GuardedCrontabLine,
+    IncompleteScanReason,
+)
 from leader.protocol.schedule import TimeZone
 
 MAX_CPU_S, MAX_UNPRIVILEGED_CPU_S = 15.0, 1.0
@@ -30,16 +37,19 @@ USER_REFUSED = "crontab-user-refused"
 """The only finding that is published for the crontab of a user who may not claim jobs."""
 
 
-class _CpuLimitError(Exception):
-    """The scan has used up its CPU time."""
+class _ScanCpuLimitError(Exception):
+    """The crontab scan exceeded its CPU time limit."""
 
 
 @dataclass
 class CrontabScanner:
-    """One scan of the crontabs below `root`, for the agent at `host.socket`. It needs the main thread."""
+    """A single-use scanner for the crontab lines below `root` that use the agent at `host.socket`.
+
+    It must run on the main thread, because its CPU time limit uses a signal.
+    """
 
     root: Path
-    host: CronHost
+    host: CronHostEnvironment
     elections: Collection[str]
     zone: TimeZone
     critical_problems: Callable[[ParsedCrontab, bytes], Iterable[tuple[int, str]]]
@@ -47,18 +57,18 @@ class CrontabScanner:
     errors: list[CrontabIssue] = field(default_factory=list)
     changed_ms: int = 0
     """The latest change of a file with guarded lines."""
-    _lines: list[GuardedLine] = field(default_factory=list)
+    _lines: list[GuardedCrontabLine] = field(default_factory=list)
     _findings: list[CrontabIssue] = field(default_factory=list)
 
-    def scan(self) -> Inventory:
-        """Read all crontabs and return the inventory."""
+    def scan(self) -> CrontabInventory:
+        """Read all crontabs and return the lines that depend on leadership, with any problems found."""
         names = list(self._crontab_names())
         self._scan_files([name for name in names if self._is_privileged(name)], MAX_CPU_S)
         for line in self._lines[MAX_LINES:][:1]:
-            self._add_error(ScanError.TOO_LARGE, line.file, line.number)
+            self._add_error(IncompleteScanReason.TOO_LARGE, line.file, line.number)
         max_lines = min(MAX_LINES, len(self._lines) + MAX_UNPRIVILEGED_LINES)
         self._scan_files([name for name in names if not self._is_privileged(name)], MAX_UNPRIVILEGED_CPU_S)
-        return Inventory(
+        return CrontabInventory(
             tuple(self._lines[:max_lines]),
             self.zone,
             tuple(self.errors[:MAX_ISSUES]),
@@ -79,7 +89,7 @@ class CrontabScanner:
         except (FileNotFoundError, NotADirectoryError):
             return []
         except OSError:
-            self.errors.append(CrontabIssue(ScanError.UNREADABLE, directory))
+            self.errors.append(CrontabIssue(IncompleteScanReason.UNREADABLE, directory))
             return []
 
     def _scan_files(self, names: Iterable[str], max_cpu_s: float) -> None:
@@ -88,8 +98,8 @@ class CrontabScanner:
             with _cpu_limit(max_cpu_s):
                 for name in names:
                     self._try_file(name)
-        except _CpuLimitError:
-            self._add_error(ScanError.TOO_LARGE, name)
+        except _ScanCpuLimitError:
+            self._add_error(IncompleteScanReason.TOO_LARGE, name)
 
     def _try_file(self, name: str) -> None:
         try:
@@ -97,9 +107,9 @@ class CrontabScanner:
         except (FileNotFoundError, NotADirectoryError):
             return
         except OSError:
-            self._add_error(ScanError.UNREADABLE, name)
+            self._add_error(IncompleteScanReason.UNREADABLE, name)
         except (ValueError, RecursionError, MemoryError):
-            self._add_error(ScanError.MALFORMED, name)
+            self._add_error(IncompleteScanReason.MALFORMED, name)
 
     def _scan_file(self, name: str) -> None:
         status = self._path(name).stat()
@@ -109,7 +119,7 @@ class CrontabScanner:
         with os.fdopen(os.open(self._path(name), os.O_RDONLY | os.O_NONBLOCK), "rb") as file:
             content = file.read(max_bytes + 1) or b""
         if len(content) > max_bytes:
-            self._add_error(ScanError.TOO_LARGE, name, content.count(b"\n") + 1)
+            self._add_error(IncompleteScanReason.TOO_LARGE, name, content.count(b"\n") + 1)
         elif "leader" in (text := decode_crontab(content)):
             crontab = load_crontab(name, text, self.host, self.elections, status)
             if crontab.uses_leader:
@@ -124,7 +134,10 @@ class CrontabScanner:
             crontab.name, status, cron, self.root
         ):
             malformed = sorted(set(_malformed_lines(crontab, content)))
-            for code, numbers in ((ScanError.MALFORMED, malformed), (ScanError.UNRESOLVED, unresolved)):
+            for code, numbers in (
+                (IncompleteScanReason.MALFORMED, malformed),
+                (IncompleteScanReason.UNRESOLVED, unresolved),
+            ):
                 for number in numbers[:1]:
                     self._add_error(code, crontab.name, number)
             if not malformed or cron.ignored_on_error != DEBIAN.ignored_on_error:
@@ -138,8 +151,11 @@ class CrontabScanner:
             if number not in of_other_agents and (self._is_privileged(crontab.name) or code == USER_REFUSED)
         ]
 
-    def _resolve(self, crontab: ParsedCrontab) -> tuple[list[GuardedLine], list[int], set[int]]:
-        """Return this agent's lines, and the numbers of unresolved lines and of other agents' lines."""
+    def _resolve(self, crontab: ParsedCrontab) -> tuple[list[GuardedCrontabLine], list[int], set[int]]:
+        """Group a crontab's leader-only lines by the agent that they contact.
+
+        Return this agent's lines, the line numbers that cannot be analysed, and those of other agents.
+        """
         lines, unresolved, of_other_agents = [], [], set()
         own_socket = os.path.realpath(self.host.socket)
         for line in crontab.guarded:
@@ -149,12 +165,12 @@ class CrontabScanner:
                         lines.append(guarded)
                     elif os.path.lexists(socket):
                         of_other_agents.add(guarded.number)
-            except (UnresolvedGuardError, ValueError):
+            except (UnresolvableCronLineError, ValueError):
                 if self.host.may_claim(line.entry.user or crontab.owner):
                     unresolved.append(line.entry.number)
         return [line for line in lines if line.election in self.elections], unresolved, of_other_agents
 
-    def _add_error(self, code: ScanError, name: str, number: int = 0) -> None:
+    def _add_error(self, code: IncompleteScanReason, name: str, number: int = 0) -> None:
         if self._is_privileged(name) and has_valid_name(name, self.host.cron):
             self.errors.append(CrontabIssue(code, name, number))
 
@@ -211,7 +227,7 @@ def _cpu_limit(seconds: float) -> Iterator[None]:
     """Interrupt the block after this much CPU time, which unlike elapsed time does not depend on load."""
 
     def interrupt(*_: object) -> None:
-        raise _CpuLimitError
+        raise _ScanCpuLimitError
 
     signal.signal(signal.SIGPROF, interrupt)
     signal.setitimer(signal.ITIMER_PROF, seconds)

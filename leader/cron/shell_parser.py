@@ -48,7 +48,7 @@ class SourceMappedText:
         return TextEdit(self.offsets[start], self.offsets[end - 1] + 1, text)
 
     def insert_after(self, offset: int, text: str) -> TextEdit:
-        """Return an edit of the original line that inserts `text` after the character at `at - 1`."""
+        """Return an edit of the original line that inserts `text` after the character at `offset - 1`."""
         offset = self.offsets[offset - 1] + 1
         return TextEdit(offset, offset, text)
 
@@ -76,7 +76,7 @@ class ShellToken:
 
 
 @dataclass
-class SimpleCommand:
+class SimpleShellCommand:
     """A simple shell command: a program, its arguments and its redirections."""
 
     words: list[ShellToken] = field(default_factory=list)
@@ -84,11 +84,11 @@ class SimpleCommand:
 
 
 @dataclass
-class CompoundCommand:
+class CompoundShellCommand:
     """A `{`, `(`, `if`, `while`, `until`, `for` or `case` command with its command lists in order."""
 
     kind: str
-    lists: list["CommandList"] = field(default_factory=list)
+    lists: list["ShellCommandList"] = field(default_factory=list)
     redirects: list[str] = field(default_factory=list)
 
 
@@ -96,7 +96,7 @@ class CompoundCommand:
 class ShellPipeline:
     """A pipeline and the operator after it: `&&`, `||`, `;`, `&`, a newline, or none at the end."""
 
-    parts: list[SimpleCommand | CompoundCommand]
+    parts: list[SimpleShellCommand | CompoundShellCommand]
     is_negated: bool
     pipes: list[int]
     """The offset of each `|`."""
@@ -106,14 +106,14 @@ class ShellPipeline:
 
 
 @dataclass
-class CommandList:
+class ShellCommandList:
     """A sequence of pipelines; `end` is the offset after the last word."""
 
     pipelines: list[ShellPipeline] = field(default_factory=list)
     end: int = 0
 
 
-def parse(text: str, *, is_dash: bool) -> CommandList:
+def parse(text: str, *, is_dash: bool) -> ShellCommandList:
     """Parse a shell line.
 
     dash reads `&>` as `&` followed by a redirection; other shells read it as one redirection.
@@ -161,7 +161,7 @@ def _tokenize(text: str, *, is_dash: bool) -> Iterator[ShellToken]:
 
 
 def _segment_end(text: str, offset: int, depth: int) -> int:
-    """Return the end offset of the quoted, expanded or plain word segment that starts at `at`."""
+    """Return the end of the quoted, expanded or plain part of a shell word that starts at `offset`."""
     if depth > MAX_DEPTH:
         raise ShellSyntaxError("it is nested too deeply")
     character, prefix = text[offset], text[offset : offset + 2]
@@ -227,11 +227,11 @@ class _ShellParser:
         while self.next and self.next in tokens:
             self._position += 1
 
-    def command_list(self, depth: int) -> CommandList:
+    def command_list(self, depth: int) -> ShellCommandList:
         """Parse a command list up to its closing token."""
         if depth > MAX_DEPTH:
             raise ShellSyntaxError("it is nested too deeply")
-        node = CommandList()
+        node = ShellCommandList()
         self._skip("\n")
         while self.next not in CLOSERS:
             pipeline = self._pipeline(depth)
@@ -256,11 +256,11 @@ class _ShellParser:
             parts.append(self._command(depth))
         return ShellPipeline(parts, is_negated, pipes)
 
-    def _command(self, depth: int) -> SimpleCommand | CompoundCommand:
+    def _command(self, depth: int) -> SimpleShellCommand | CompoundShellCommand:
         kind = self.next
         if kind not in ("{", "(", "if", "while", "until", "for", "case"):
             return self._simple()
-        node = CompoundCommand(self.take().raw)
+        node = CompoundShellCommand(self.take().raw)
         if kind == "for":
             self._loop_head()
         if kind == "case":
@@ -274,7 +274,7 @@ class _ShellParser:
             self._redirect(node.redirects)
         return node
 
-    def _lists(self, node: CompoundCommand, depth: int) -> None:
+    def _lists(self, node: CompoundShellCommand, depth: int) -> None:
         """Parse the command lists and keywords of an `if` or a loop."""
         if node.kind != "for":
             node.lists.append(self.command_list(depth + 1))
@@ -291,7 +291,7 @@ class _ShellParser:
                 self.take()
         self._skip(";", "\n")
 
-    def _cases(self, node: CompoundCommand, depth: int) -> None:
+    def _cases(self, node: CompoundShellCommand, depth: int) -> None:
         self.take()
         self._skip("\n")
         self.take("in")
@@ -306,8 +306,8 @@ class _ShellParser:
             self._skip(";;", "\n")
         self.take("esac")
 
-    def _simple(self) -> SimpleCommand:
-        node = SimpleCommand()
+    def _simple(self) -> SimpleShellCommand:
+        node = SimpleShellCommand()
         while self._kind in ("word", "redirect"):
             if self._kind == "redirect":
                 self._redirect(node.redirects)

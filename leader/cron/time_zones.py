@@ -41,7 +41,10 @@ def named_zone(name: str) -> TimeZone | None:
 
 @cache
 def _expand(variable: str, name: str) -> TimeZone:
-    """List the offsets from last year to the year after next: whole years, so that nodes agree."""
+    """Build the time zone for the `TZ` value `variable`, with its UTC offset changes.
+
+    It covers last year to the year after next, in whole years so that all nodes get the same result.
+    """
     year = time.gmtime(clock.wall_ms() // 1000).tm_year
     start, end = (calendar.timegm((each, 1, 1, 0, 0, 0)) for each in (year - 1, year + 3))
     os.environ["TZ"] = variable

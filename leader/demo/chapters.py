@@ -73,7 +73,7 @@ def elect_first_leader(cluster: DemoCluster) -> Sequence[DemoMeasurement]:
 
 
 def run_without_faults(cluster: DemoCluster) -> Sequence[DemoMeasurement]:
-    """Check that each tick, and a compound crontab line, runs exactly once when there are no faults."""
+    """Check that, without faults, each scheduled run and a multi-command crontab line run exactly once."""
     leader = cluster.wait_for_leader()
     runs = check_ticks(cluster, leader, first=cluster.crontab.started, ticks=ORDINARY_TICKS)
     cluster.log(f"{runs} ticks of `leader is-leader && job` on every node: each ran once, on {leader.node}")
@@ -103,10 +103,10 @@ def kill_leader(cluster: DemoCluster) -> Sequence[DemoMeasurement]:
 
 
 def hand_over(cluster: DemoCluster) -> Sequence[DemoMeasurement]:
-    """Send SIGTERM to the leader's agent and check that it hands over immediately.
+    """Send SIGTERM to the leader's agent and check that another node takes over immediately.
 
-    The signal is sent between two ticks, because a planned hand-over can outdate a positive result of
-    `is-leader`.
+    The signal is sent between two scheduled runs, because a planned hand-over can invalidate a positive
+    result of `is-leader`.
     """
     leader = cluster.wait_for_leader()
     node = cluster.nodes[leader.node]
@@ -128,7 +128,7 @@ def hand_over(cluster: DemoCluster) -> Sequence[DemoMeasurement]:
 
 
 def fail_one_server(cluster: DemoCluster, name: str, fault: str) -> Sequence[DemoMeasurement]:
-    """Inject a fault into one server and check that it recovers with no leader change or missed tick."""
+    """Inject a fault into one Redis server; check that it recovers with no leader change or missed run."""
     leader = cluster.wait_for_leader()
     first = cluster.crontab.started
     same_leader = cluster.same_leader_check(leader)
@@ -247,10 +247,10 @@ def check_no_leader(cluster: DemoCluster) -> None:
 
 
 def check_ticks(cluster: DemoCluster, leader: ObservedLeader, first: int, ticks: int) -> int:
-    """Wait for at least `ticks` ticks starting at `first`, check them, and return how many finished.
+    """Wait for `ticks` scheduled runs from run number `first`, check them, and return how many finished.
 
     Raises:
-        DemoCheckError: A tick did not run exactly once, on the leader.
+        DemoCheckError: A scheduled run did not execute exactly once, on the leader.
     """
     cluster.wait_until(
         "ticks",

@@ -20,10 +20,10 @@ RECENT_TICKS = 60
 
 
 @dataclass(frozen=True, slots=True)
-class TickTotals:
-    """Totals of ticks and runs.
+class DemoRunTotals:
+    """The demo's totals of scheduled runs (`ticks`) and actual executions (`runs`).
 
-    `duplicates` counts the ticks that ran more than once, on any nodes; `missed` those that did not run.
+    `duplicates` counts the scheduled runs that executed more than once; `missed` those that never did.
     """
 
     ticks: int
@@ -33,31 +33,31 @@ class TickTotals:
 
 
 @dataclass(slots=True)
-class RunsByTick:
-    """The nodes that ran each tick; ticks are numbered from 0."""
+class DemoJobRunLog:
+    """A log of the nodes that executed each scheduled run of the demo job, numbered from 0."""
 
     _nodes: dict[int, list[str]] = field(default_factory=dict)
     _runs: Counter[str] = field(default_factory=Counter)
 
     def add(self, lines: Iterable[str]) -> None:
-        """Record the jobs' output lines, each of the form `node tick`."""
+        """Record the demo job's output lines, each a node name and the number of a scheduled run."""
         for line in lines:
             node, tick = line.split()
             self._nodes.setdefault(int(tick), []).append(node)
             self._runs[node] += 1
 
     def nodes(self, tick: int) -> list[str]:
-        """Return the nodes that ran a tick, in the order of their output."""
+        """Return the nodes that executed scheduled run number `tick`, in the order of their output."""
         return self._nodes.get(tick, [])
 
     def runs_of(self, node: str) -> int:
         """Return the total number of runs on a node."""
         return self._runs[node]
 
-    def count(self, ticks: Iterable[int]) -> TickTotals:
-        """Count the runs, duplicates and misses among these ticks."""
+    def count(self, ticks: Iterable[int]) -> DemoRunTotals:
+        """Count the executions, duplicates and misses among the scheduled runs numbered in `ticks`."""
         run_counts = [len(self.nodes(tick)) for tick in ticks]
-        return TickTotals(
+        return DemoRunTotals(
             ticks=len(run_counts),
             runs=sum(run_counts),
             duplicates=sum(1 for runs in run_counts if runs > 1),
@@ -81,8 +81,8 @@ def script_command(program: str, *fallback_args: str) -> list[str]:
     return [str(script)] if script.is_file() else [sys.executable, *fallback_args]
 
 
-class DemoScheduler:
-    """A cron substitute that starts the job on every node at each tick, from a background thread."""
+class DemoCronScheduler:
+    """A cron substitute that periodically starts the demo job on every node, from a background thread."""
 
     def __init__(self, nodes: Sequence[DemoNode], file: Path) -> None:
         file.touch()
@@ -96,21 +96,21 @@ class DemoScheduler:
         self._finished = 0
         self._offset = 0
         self._next_ns = clock.now_ns()
-        self._tally = RunsByTick()
+        self._tally = DemoJobRunLog()
         self._stopping = threading.Event()
         self._thread = threading.Thread(target=self._run, name="crontab")
 
     @property
     def started(self) -> int:
-        """The number of ticks started, which is also the number of the next tick."""
+        """The count of scheduled runs started, which is also the index of the next one."""
         return self._started
 
     @property
     def finished(self) -> int:
-        """The number of ticks that have finished on every node."""
+        """The number of scheduled runs that have finished on every node."""
         return self._finished
 
-    def tally(self) -> RunsByTick:
+    def tally(self) -> DemoJobRunLog:
         """Read new job output and return the record of all runs so far."""
         with self._lock, self._file.open() as file:
             file.seek(self._offset)
@@ -120,13 +120,13 @@ class DemoScheduler:
             self._offset += len(complete.encode()) + bool(complete)
             return self._tally
 
-    def count(self) -> TickTotals:
-        """Return the totals of all finished ticks."""
+    def count(self) -> DemoRunTotals:
+        """Count the executions, duplicates and misses among all finished scheduled runs."""
         finished = self._finished
         return self.tally().count(range(finished))
 
     def is_between_ticks(self) -> bool:
-        """Return whether no job is running and the next tick is not imminent."""
+        """Return whether no job is running and the next scheduled run is not imminent."""
         return self._finished == self._started and self._next_ns - clock.now_ns() > TICK_MARGIN_NS
 
     def start(self, group: int) -> None:
@@ -142,13 +142,13 @@ class DemoScheduler:
             self._thread.join()
 
     def start_compound_line(self) -> list[subprocess.Popen[bytes]]:
-        """Start `leader-once` with the compound line on every node at the same time."""
+        """Start a sample multi-command crontab line under `leader-once` on all nodes at the same time."""
         shell = script_command("leader-once", "-c", "from leader.__main__ import shell; shell()")
         variables = {"PLACE": str(self._file.parent)}
         return [self._start([*shell, "-c", COMPOUND_LINE], node, variables) for node in self._nodes]
 
     def compound_line_nodes(self) -> list[str]:
-        """Return the node that ran each command of the compound line."""
+        """Return the node that ran each command of the demo's multi-command crontab line."""
         file = self._file.with_name("line")
         return file.read_text().split() if file.exists() else []
 

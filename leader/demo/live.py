@@ -13,7 +13,7 @@ from typing import Any, Self
 
 from leader import clock
 from leader.demo.chapters import STORY, DemoChapter, DemoMeasurement, format_elapsed
-from leader.demo.crontab import RECENT_TICKS, TickTotals
+from leader.demo.crontab import RECENT_TICKS, DemoRunTotals
 from leader.demo.nodes import DemoNode
 from leader.demo.stage import (
     INSTANCES,
@@ -24,7 +24,7 @@ from leader.demo.stage import (
     DemoStoppedError,
     elapsed_ms,
 )
-from leader.tui.demo import DemoFrame, DemoNodeRow, DemoResultRow, DemoServerState
+from leader.tui.demo import DemoDisplayFrame, DemoNodeRow, DemoRedisServerState, DemoResultRow
 
 
 @dataclass(slots=True)
@@ -36,7 +36,7 @@ class DemoResults:
 
 
 def run_chapter(cluster: DemoCluster, chapter: DemoChapter, outcome: DemoResults) -> bool:
-    """Run one chapter, record its results and return whether its checks passed."""
+    """Run one demo scenario, add its results to `outcome` and return whether its checks passed."""
     try:
         outcome.measurements += chapter.run(cluster)
     except DemoCheckError as failure:
@@ -48,8 +48,8 @@ def run_chapter(cluster: DemoCluster, chapter: DemoChapter, outcome: DemoResults
     return True
 
 
-def result_rows(outcome: DemoResults, count: TickTotals) -> list[DemoResultRow]:
-    """Build the rows of the result table: measurements, failures and tick counts."""
+def result_rows(outcome: DemoResults, count: DemoRunTotals) -> list[DemoResultRow]:
+    """Build the rows of the demo's result table: measurements, failures and counts of scheduled runs."""
     lines = [
         _slowest_row(label, measurements)
         for label, measurements in _group_by_label(outcome.measurements).items()
@@ -103,8 +103,8 @@ class DemoEventLog:
         return list(self._messages)
 
 
-class ChapterRunner:
-    """Run the chapters in a loop on a background thread until the context exits."""
+class DemoChapterRunner:
+    """A context manager that repeats the demo's chapters (fault scenarios) on a background thread."""
 
     def __init__(self, cluster: DemoCluster, events: DemoEventLog) -> None:
         self.outcome = DemoResults()
@@ -150,14 +150,14 @@ class ChapterRunner:
         if chapter not in OPENING and chapter.title != "a majority killed":
             self._cluster.pass_time(PAUSE_MS)
 
-    def frame(self) -> DemoFrame:
+    def frame(self) -> DemoDisplayFrame:
         """Collect the current state of the cluster for one frame of the display."""
         cluster = self._cluster
         statuses = {name: node.status() for name, node in cluster.nodes.items()}
         tally = cluster.crontab.tally()
         finished = cluster.crontab.finished
         count = tally.count(range(finished))
-        return DemoFrame(
+        return DemoDisplayFrame(
             headline=_headline(statuses),
             lease_ms=LEASE_MS,
             nodes=[
@@ -193,12 +193,12 @@ def _node_line(node: DemoNode, status: dict[str, Any] | None, runs: int) -> Demo
     return DemoNodeRow(node.name, election["role"], election["term"], election["remaining_ms"], runs)
 
 
-def _instance_line(name: str, state: str, statuses: StatusByNode) -> DemoServerState:
+def _instance_line(name: str, state: str, statuses: StatusByNode) -> DemoRedisServerState:
     """Describe a server as the leader sees it or, without a leader, as any responding agent does."""
     responding = [status for status in statuses.values() if status]
     responding.sort(key=lambda status: status["elections"][0]["remaining_ms"], reverse=True)
     if not responding or state != UP:
-        return DemoServerState(name, state, "")
+        return DemoRedisServerState(name, state, "")
     votes = responding[0]["elections"][0]["votes"]
     vote = next(vote for vote in votes if vote["instance"] == name)
-    return DemoServerState(name, state, vote["holder"] if vote["state"] == "held" else vote["state"])
+    return DemoRedisServerState(name, state, vote["holder"] if vote["state"] == "held" else vote["state"])

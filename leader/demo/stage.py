@@ -14,9 +14,9 @@ from typing import Any, Self, TypeVar
 
 from leader import clock
 from leader.clock import MILLISECOND_NS
-from leader.demo.crontab import DemoScheduler
+from leader.demo.crontab import DemoCronScheduler
 from leader.demo.nodes import DemoNode, render_config
-from leader.instances.embedded import EmbeddedQuorum, OwnedProcessGroup
+from leader.instances.embedded import LocalRedisServers, OwnedProcessGroup
 
 LEASE_MS = 2000
 NODES = ("node-1", "node-2", "node-3")
@@ -48,7 +48,7 @@ class ObservedLeader:
 
 
 def no_check() -> None:
-    """Check nothing; this is the default invariant of a wait."""
+    """Do nothing; this is the default `invariant` callback of `DemoCluster.wait_until`."""
 
 
 def elapsed_ms(since_ns: int) -> int:
@@ -57,16 +57,16 @@ def elapsed_ms(since_ns: int) -> int:
 
 
 class DemoCluster:
-    """The demo's processes. The context manager runs the servers; the first chapter starts the rest."""
+    """The demo's Redis servers, agents and scheduler. Entering the context starts only the servers."""
 
     def __init__(self, directory: Path, log: Callable[[str], None]) -> None:
         """Prepare the cluster in `directory`; `log` receives the progress messages.
 
         Raises:
-            InstanceError: No Redis server executable was found.
+            RedisServerUnusableError: No Redis server executable was found.
         """
         self.log = log
-        self.quorum = EmbeddedQuorum(directory / "servers", len(INSTANCES))
+        self.quorum = LocalRedisServers(directory / "servers", len(INSTANCES))
         self.states = dict.fromkeys(INSTANCES, UP)
         urls = dict(zip(INSTANCES, self.quorum.urls, strict=True))
         self.nodes = {
@@ -75,7 +75,7 @@ class DemoCluster:
         self._group = OwnedProcessGroup()
         self._stack = ExitStack()
         self._stopping = threading.Event()
-        self.crontab = DemoScheduler(list(self.nodes.values()), directory / "ticks")
+        self.crontab = DemoCronScheduler(list(self.nodes.values()), directory / "ticks")
 
     def __enter__(self) -> Self:
         with ExitStack() as stack:
@@ -93,7 +93,7 @@ class DemoCluster:
         self._stack.close()
 
     def cancel_waits(self) -> None:
-        """Abort current and future waits."""
+        """Make current and future `wait_until` calls raise DemoStoppedError instead of waiting."""
         self._stopping.set()
 
     # Waiting.
@@ -251,16 +251,19 @@ class DemoCluster:
         return status
 
     def is_fault_detected(self, name: str, leader: ObservedLeader) -> bool:
-        """Return whether the leader has noticed that a server is unresponsive or has lost its record."""
+        """Return whether the leader noticed that Redis server `name` is unresponsive or lost its data."""
         vote, instance = self._vote_and_instance(name, leader)
         return bool(instance["problem"]) or vote["state"] == "fresh"
 
     def has_lost_record(self, name: str, leader: ObservedLeader) -> bool:
-        """Return whether the leader saw a fresh record on a server, which is unclaimable for one lease."""
+        """Return whether the leader saw that Redis server `name` lost its lease record.
+
+        Such a server cannot vote for one lease duration.
+        """
         return bool(self._vote_and_instance(name, leader)[0]["state"] == "fresh")
 
     def votes_for(self, name: str, leader: ObservedLeader) -> bool:
-        """Return whether a server responds and granted the leader's latest request."""
+        """Return whether Redis server `name` responds and granted the leader's latest lease request."""
         vote, instance = self._vote_and_instance(name, leader)
         return bool(vote["granted"] and vote["state"] == "held" and not instance["problem"])
 

@@ -4,15 +4,15 @@ import re
 from collections.abc import Iterator
 from difflib import get_close_matches
 
-from leader.cron.guard_coverage import IncompleteGuard
+from leader.cron.guard_coverage import PartlyGuardedCommandList
 from leader.cron.guarded_lines import (
     COMMANDS,
     GUARDS,
     OTHER_COMMANDS,
     USER_CHANGERS,
     WRAPPING_COMMANDS,
-    LeaderInvocation,
-    ShellScript,
+    ParsedLeaderCommand,
+    ParsedShellLine,
 )
 from leader.cron.parser import ONCE_SHELL, CrontabLine, ParsedCrontab
 from leader.cron.shell_parser import ShellToken, SourceMappedText, TextEdit
@@ -129,7 +129,7 @@ def check_arguments(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
 
 
 def _insert_dashes(
-    script: ShellScript, call: LeaderInvocation, crontab: ParsedCrontab
+    script: ParsedShellLine, call: ParsedLeaderCommand, crontab: ParsedCrontab
 ) -> tuple[TextEdit, ...]:
     """Suggest inserting `--` at the first position that makes the call valid."""
     words = [word.text for word in call.own_arguments]
@@ -144,7 +144,7 @@ def _insert_dashes(
 
 
 def check_once_line(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
-    """Report lines whose variables leader-once rejects."""
+    """Report crontab lines under SHELL=leader-once that have invalid LEADER_ variables."""
     for line in crontab.lines:
         error = line.job.error if line.job else ""
         if line.job and line.job.shell and not crontab.host.has_program(line.job.shell, ""):
@@ -177,7 +177,7 @@ def check_run_timeout(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
 
 
 def check_guard_coverage(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
-    """Report commands that follow a guard but run on every node."""
+    """Report commands that follow a leadership check in a crontab line but still run on every node."""
     alternative = _suggest_once_shell(crontab)
     for number, guard in (
         (line.entry.number, guard) for line in crontab.calling for guard in line.incomplete_guards
@@ -218,8 +218,8 @@ def _suggest_once_shell(crontab: ParsedCrontab) -> str:
     return f"put these lines into a file of their own below SHELL={shell}, without leader once JOB --; or "
 
 
-def _join_to_guard(guard: IncompleteGuard) -> tuple[TextEdit, ...]:
-    """Return edits that attach the remaining commands to the guard with `&&`, in braces if needed."""
+def _join_to_guard(guard: PartlyGuardedCommandList) -> tuple[TextEdit, ...]:
+    """Return edits that make later commands depend on the leadership check, using `&&` and braces."""
     text, pipeline = guard.script.text, guard.pipeline
     if guard.operator == "|":
         return (_replace_with_and(text, pipeline.pipes[0], "|"),)
@@ -237,8 +237,8 @@ def _join_to_guard(guard: IncompleteGuard) -> tuple[TextEdit, ...]:
     return tuple(edits)
 
 
-def _ends_at_bash_redirect(guard: IncompleteGuard) -> bool:
-    """Return whether the guard ends at `&>`, which dash reads as `&` and a redirection."""
+def _ends_at_bash_redirect(guard: PartlyGuardedCommandList) -> bool:
+    """Return whether a leadership check loses its effect at `&>`, which dash reads as `&` and `>`."""
     return guard.script.text.text.startswith("&>", guard.pipeline.start)
 
 
@@ -247,9 +247,9 @@ def _replace_with_and(text: SourceMappedText, index: int, old: str) -> TextEdit:
 
 
 def _wrap_in_shell(
-    script: ShellScript, call: LeaderInvocation, *, pipefail: bool = False
+    script: ParsedShellLine, call: ParsedLeaderCommand, *, pipefail: bool = False
 ) -> tuple[TextEdit, ...]:
-    """Return edits that move the rest of the command list into a shell started by the guard."""
+    """Return edits that quote the commands after a `leader` call as one -c script, so it runs them all."""
     if script.quote == "'":
         return ()
     if not call.dashes or not call.wrapped_command:
@@ -273,7 +273,7 @@ def _wrap_in_shell(
     )
 
 
-def _extend_quotes(text: SourceMappedText, call: LeaderInvocation) -> tuple[TextEdit, ...]:
+def _extend_quotes(text: SourceMappedText, call: ParsedLeaderCommand) -> tuple[TextEdit, ...]:
     """Return edits that extend the single-quoted -c argument to the end of the command list."""
     option, line = call.own_arguments[-2:] if len(call.own_arguments) > 1 else (call.program, call.program)
     if option.text != "-c" or not re.fullmatch("'[^']+'", line.raw):

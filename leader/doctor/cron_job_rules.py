@@ -5,9 +5,9 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from leader.cron.dialects import schedules_overlap
-from leader.cron.guarded_lines import GUARDS, ShellScript, command_name, program_name, simple_commands
+from leader.cron.guarded_lines import GUARDS, ParsedShellLine, command_name, program_name, simple_commands
 from leader.cron.parser import ONCE_SHELL, CrontabLine, JobIndex, ParsedCrontab
-from leader.cron.shell_parser import CommandList, SimpleCommand, TextEdit
+from leader.cron.shell_parser import ShellCommandList, SimpleShellCommand, TextEdit
 from leader.cron.syntax import CronEntry
 from leader.doctor.cron_problem import CRITICAL, INFO, WARNING, CrontabProblem, format_line_numbers
 
@@ -24,7 +24,7 @@ HOSTNAME = re.compile(r"(?<![\w.-])hostname(?![\w./=-])")
 
 
 def check_per_machine_jobs(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
-    """Report per-machine jobs below SHELL=leader-once."""
+    """Report jobs that every machine needs, but that SHELL=leader-once restricts to the leader."""
     impact = "below SHELL=…/leader-once it runs on only one node, and the others skip it silently"
     remedy = "keep lines for every node and lines for one node in two files, such as /etc/cron.d/cluster"
     for line in crontab.lines:
@@ -70,7 +70,7 @@ def check_job_names(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
 
 
 def check_duplicate_jobs(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
-    """Report simultaneous lines that share a job name, except exact copies in another file."""
+    """Report crontab lines that run under one job name at the same time, except copies in another file."""
     index: JobIndex = {} if crontab.host.jobs is None else crontab.host.jobs
     for line in crontab.lines:
         entry = replace(line.entry, user=line.entry.user or crontab.owner)
@@ -99,7 +99,7 @@ def _is_copy(entry: CronEntry, other: CronEntry) -> bool:
 
 
 def _jobs(line: CrontabLine, user: str) -> Iterator[tuple[tuple[str, ...], int, tuple[TextEdit, ...]]]:
-    """Yield the identity and gap of each job in a line, with edits that would rename the job.
+    """Yield, per job in a crontab line, its key, the minimum time between runs, and edits to rename it.
 
     The user is part of a generated name only: all users share an explicit name.
     """
@@ -117,7 +117,7 @@ def _jobs(line: CrontabLine, user: str) -> Iterator[tuple[tuple[str, ...], int, 
 
 
 def check_unguarded(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
-    """Report unguarded entries in a crontab that also has guarded ones."""
+    """Report crontab entries that have no leadership check and therefore run on every node."""
     others = [line for line in crontab.lines if not line.is_guarded]
     if not others:
         return
@@ -150,13 +150,13 @@ def check_mailed_output(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
         yield CrontabProblem(INFO, "crontab-mailed", number, summary, impact, remedy)
 
 
-def _has_output(script: ShellScript, commands: CommandList) -> bool:
+def _has_output(script: ParsedShellLine, commands: ShellCommandList) -> bool:
     """Return whether any command's output goes to cron without redirection."""
     for pipeline in commands.pipelines:
         last = pipeline.parts[-1]
         if any(redirect.startswith((">", "1>", "&>")) for redirect in last.redirects):
             continue
-        if not isinstance(last, SimpleCommand):
+        if not isinstance(last, SimpleShellCommand):
             if any(_has_output(script, body) for body in last.lists):
                 return True
             continue

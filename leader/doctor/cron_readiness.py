@@ -3,18 +3,18 @@
 from collections.abc import Iterable, Iterator
 
 from leader.doctor import DoctorFinding, FindingSeverity
-from leader.instances.node_entry import NodeEntry
-from leader.protocol.cron_readiness import CronState, cron_faults
+from leader.instances.node_entry import NodeRegistryEntry
+from leader.protocol.cron_readiness import CronReadiness, cron_faults
 
 REMEDIES = {
-    CronState.NO_LINES: "install the other nodes' crontab on {node}",
-    CronState.NO_DAEMON: "start cron on {node}",
-    CronState.SILENT: "on {node}, read cron's log, check for an expired account, and restart cron",
+    CronReadiness.NO_LINES: "install the other nodes' crontab on {node}",
+    CronReadiness.NO_DAEMON: "start cron on {node}",
+    CronReadiness.SILENT: "on {node}, read cron's log, check for an expired account, and restart cron",
 }
 
 
-def check_cron_readiness(entries: Iterable[NodeEntry]) -> Iterator[DoctorFinding]:
-    """Report the live nodes that are not cron-ready."""
+def check_cron_readiness(entries: Iterable[NodeRegistryEntry]) -> Iterator[DoctorFinding]:
+    """Report the live nodes whose cron daemon or crontabs would not run the cluster's jobs."""
     for entry in entries:
         for fault in cron_faults(entry.node, entry.readiness or {}):
             remedy = REMEDIES[fault.state].format(node=fault.node)

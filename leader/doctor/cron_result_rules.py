@@ -5,16 +5,16 @@ from collections.abc import Iterator
 from itertools import takewhile
 
 from leader.cron.guarded_lines import (
-    ShellScript,
+    ParsedShellLine,
     command_name,
     simple_commands,
 )
 from leader.cron.parser import CrontabLine, ParsedCrontab
 from leader.cron.shell_parser import (
-    CommandList,
-    CompoundCommand,
+    CompoundShellCommand,
+    ShellCommandList,
     ShellPipeline,
-    SimpleCommand,
+    SimpleShellCommand,
     TextEdit,
 )
 from leader.doctor.cron_problem import (
@@ -47,25 +47,27 @@ def check_pipes(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
                 )
 
 
-def _piped_programs(commands: CommandList) -> Iterator[str]:
+def _piped_programs(commands: ShellCommandList) -> Iterator[str]:
     """Yield the programs whose exit code a pipe discards.
 
     A final grep or head is exempt: it may close the pipe early, which pipefail would turn into a failure.
     """
     for pipeline in commands.pipelines:
         *sources, last = pipeline.parts
-        if isinstance(last, CompoundCommand):
+        if isinstance(last, CompoundShellCommand):
             for body in last.lists:
                 yield from _piped_programs(body)
         elif command_name(last) in ("grep", "head"):
             continue
-        for command, _ in simple_commands(CommandList([ShellPipeline(sources, is_negated=False, pipes=[])])):
+        for command, _ in simple_commands(
+            ShellCommandList([ShellPipeline(sources, is_negated=False, pipes=[])])
+        ):
             if command_name(command) not in TEXT_SOURCES:
                 yield command_name(command)
 
 
 def _enable_pipefail(line: CrontabLine) -> tuple[TextEdit, ...]:
-    """Return an edit that enables pipefail after the line's settings, which must stay in front."""
+    """Return an edit that inserts `set -o pipefail` after the variables that must start a crontab command."""
     settings = LEADING_SETTINGS.match(line.entry.line, line.entry.start)
     if settings is None or "LEADER_" in line.entry.line[settings.end() :]:
         return ()
@@ -89,7 +91,7 @@ def check_conditions(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
                 yield CrontabProblem(INFO, "crontab-condition", number, summary, impact, remedy)
 
 
-def _exit_if_false(script: ShellScript, test: SimpleCommand) -> tuple[TextEdit, ...]:
+def _exit_if_false(script: ParsedShellLine, test: SimpleShellCommand) -> tuple[TextEdit, ...]:
     """Return edits that make a false test exit with 0, without hiding the failure of an earlier command."""
     text, first = script.text, script.tree.pipelines[0]
     if first.parts[0] is test:
@@ -100,15 +102,17 @@ def _exit_if_false(script: ShellScript, test: SimpleCommand) -> tuple[TextEdit, 
     )
 
 
-def _final_tests(commands: CommandList) -> Iterator[SimpleCommand]:
+def _final_tests(commands: ShellCommandList) -> Iterator[SimpleShellCommand]:
     """Yield the tests that are joined to the last command by nothing but &&."""
     for pipeline in takewhile(lambda pipeline: pipeline.operator == "&&", reversed(commands.pipelines[:-1])):
         match pipeline.parts:
-            case [SimpleCommand() as command] if command_name(command) in TESTS and not pipeline.is_negated:
+            case [SimpleShellCommand() as command] if (
+                command_name(command) in TESTS and not pipeline.is_negated
+            ):
                 yield command
 
 
-def _recorded_scripts(line: CrontabLine) -> Iterator[ShellScript]:
+def _recorded_scripts(line: CrontabLine) -> Iterator[ParsedShellLine]:
     """Yield the scripts that run inside a job whose exit code is recorded."""
     if line.script and line.job:
         yield from line.script.all_scripts()

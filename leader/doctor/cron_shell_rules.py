@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from itertools import pairwise
 
 from leader.cron.guarded_lines import (
-    ShellScript,
+    ParsedShellLine,
     command_name,
     simple_commands,
 )
@@ -115,7 +115,7 @@ def _keep_shell_remedy(crontab: ParsedCrontab, setting: CrontabVariable) -> str:
 
 
 def check_bash_syntax(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
-    """Report bash syntax in guarded commands that dash runs."""
+    """Report bash-only syntax in leader-only cron jobs that the dash shell runs."""
     for line in crontab.guarded:
         for script, shell in _scripts_with_shells(line):
             syntax = next(_bash_syntax(script), "") if crontab.host.is_dash(shell) else ""
@@ -136,7 +136,7 @@ def _bash_remedy(crontab: ParsedCrontab, line: CrontabLine) -> str:
     return f"put this above line {line.entry.number}: {variable}=/bin/bash"
 
 
-def _scripts_with_shells(line: CrontabLine) -> Iterator[tuple[ShellScript, str]]:
+def _scripts_with_shells(line: CrontabLine) -> Iterator[tuple[ParsedShellLine, str]]:
     """Yield the line and its nested lines, each with the name of its shell; empty if that is unknown."""
     if line.script:
         yield line.script, line.interpreter
@@ -146,7 +146,7 @@ def _scripts_with_shells(line: CrontabLine) -> Iterator[tuple[ShellScript, str]]
                     yield inner, line.interpreter if command_id in script.calls else inner.shell
 
 
-def _bash_syntax(script: ShellScript) -> Iterator[str]:
+def _bash_syntax(script: ParsedShellLine) -> Iterator[str]:
     """Yield the constructs that dash lacks, ignoring comments and quoted text."""
     text = script.text.text[: script.tree.end]
     yield from BASH_OPERATOR.findall(QUOTED_OR_ESCAPED.sub(" ", text))

@@ -35,7 +35,7 @@ def check_reboot_jobs(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
 
 
 def check_random_minutes(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
-    """Report guarded jobs that may start in a different minute on each node."""
+    """Report leader-only jobs that a randomized schedule may start at a different minute on each node."""
     for line in crontab.guarded:
         is_random = "~" in line.entry.line[: line.entry.user_at]
         has_random_delay = (
@@ -57,7 +57,7 @@ def check_random_minutes(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
 
 
 def check_random_sleep(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
-    """Report a random delay before the line's first guard."""
+    """Report a random sleep before a leadership check, which makes nodes check at different times."""
     for line in crontab.calling:
         guards = [
             script.text.offsets[call.program.start] for script, call in line.calls if call.name in GUARDS
@@ -86,7 +86,7 @@ def check_summer_time(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
 
 
 def check_overlap(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
-    """Report jobs that allow overlapping runs under a cron that never starts them."""
+    """Report jobs that allow overlapping runs although this cron skips a job that is still running."""
     cron = crontab.host.cron
     lines = [
         line
@@ -104,7 +104,7 @@ def check_overlap(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
 
 
 def check_gap(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
-    """Report `leader once` calls whose gap is not shorter than the schedule's period."""
+    """Report a `leader once --gap` (minimum time between runs) that is not below the schedule's period."""
     for line in crontab.calling:
         period_ms = shortest_period_ms(line.entry.schedule)
         for script, call in line.calls:

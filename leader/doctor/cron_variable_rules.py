@@ -8,7 +8,7 @@ from itertools import pairwise
 from leader.config.keys import VARIABLES
 from leader.cron.guarded_lines import (
     ASSIGNMENT,
-    ShellScript,
+    ParsedShellLine,
     simple_commands,
 )
 from leader.cron.parser import CRONTAB_VARIABLES, ONCE_SHELL, ParsedCrontab
@@ -95,8 +95,8 @@ def check_variable_position(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             )
 
 
-def _late_setting(script: ShellScript) -> tuple[ShellToken, ShellToken] | None:
-    """Return the first leader-once variable set before a later command, and the word after it."""
+def _late_setting(script: ParsedShellLine) -> tuple[ShellToken, ShellToken] | None:
+    """Find a `leader-once` variable assigned after the first command; return it and the next word."""
     has_command = False
     for simple, _ in simple_commands(script.tree):
         for word, following in pairwise(simple.words):
@@ -124,7 +124,7 @@ def check_variable_names(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
 
 
 def check_variables_without_shell(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
-    """Report leader-once variables that apply only to lines with another guard."""
+    """Report variables that only `leader-once` reads, set for crontab lines that do not use it."""
     others = [line for line in crontab.calling if not line.job and ONCE_SHELL not in line.entry.line]
     names = [(line.entry.number, name) for line in others for name in line.assignments]
     if others and ONCE_SHELL not in crontab.text:

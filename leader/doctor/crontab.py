@@ -4,7 +4,7 @@ import os
 from collections.abc import Collection
 
 from leader.cron.crontab_file import STDIN, decode_crontab, is_backup, load_crontab, read_crontab
-from leader.cron.parser import CronHost, ParsedCrontab
+from leader.cron.parser import CronHostEnvironment, ParsedCrontab
 from leader.cron.shell_parser import TextEdit
 from leader.doctor import (
     DoctorFinding,
@@ -32,7 +32,7 @@ RULES = (
 """In the order in which their findings are reported."""
 
 
-def check_file(path: str, elections: Collection[str], host: CronHost) -> list[DoctorFinding]:
+def check_file(path: str, elections: Collection[str], host: CronHostEnvironment) -> list[DoctorFinding]:
     """Check a crontab file, or standard input for `-`.
 
     Election names are not checked if `elections` is empty.
@@ -47,7 +47,11 @@ def check_file(path: str, elections: Collection[str], host: CronHost) -> list[Do
 
 
 def check_text(
-    name: str, text: str, elections: Collection[str], host: CronHost, status: os.stat_result | None = None
+    name: str,
+    text: str,
+    elections: Collection[str],
+    host: CronHostEnvironment,
+    status: os.stat_result | None = None,
 ) -> list[DoctorFinding]:
     """Check the decoded text of a crontab."""
     crontab = load_crontab(name, text, host, elections, status)

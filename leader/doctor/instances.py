@@ -122,7 +122,7 @@ def check_instances(quorum: QuorumProbeResults, wall_ms: int) -> list[DoctorFind
 
 
 def _vote(probe: RedisProbeResult, quorum: QuorumProbeResults) -> Iterator[DoctorFinding]:
-    """Report why a server cannot vote, or which permissions its user lacks."""
+    """Report why a Redis server cannot vote in elections, or which ACL permissions its user lacks."""
     severity = FindingSeverity.WARNING if quorum.spare >= 0 else FindingSeverity.CRITICAL
     if probe.missing:
         yield DoctorFinding(
@@ -249,7 +249,7 @@ def _persistence(probe: RedisProbeResult, quorum: QuorumProbeResults) -> Iterato
 
 
 def _replicas_and_clients(probe: RedisProbeResult) -> Iterator[DoctorFinding]:
-    """Check a server's replicas and clients."""
+    """Report a Redis server that has replicas or is close to its client limit."""
     replicas = _number(probe, "connected_slaves")
     if replicas:
         yield DoctorFinding(

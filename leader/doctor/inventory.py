@@ -4,36 +4,36 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from leader.doctor import DoctorFinding, FindingSeverity
-from leader.protocol.inventory import MAX_LINES, CrontabIssue, GuardKind, ScanError
+from leader.protocol.inventory import MAX_LINES, CronGuardCommand, CrontabIssue, IncompleteScanReason
 
 SCAN_ERRORS: Mapping[str, tuple[str, str]] = {
-    ScanError.UNREADABLE: (
+    IncompleteScanReason.UNREADABLE: (
         "the agent cannot read {location}",
         (
             "with the package, run systemctl start leader-scan.socket && systemctl reload leader; "
             "otherwise give the agent's user read access, or run the agent as root"
         ),
     ),
-    ScanError.TOO_LARGE: (
+    IncompleteScanReason.TOO_LARGE: (
         "the scan reached a size limit at {location}",
         f"keep each crontab below 2 MB, and all together within {MAX_LINES} guarded lines",
     ),
-    ScanError.MALFORMED: ("{location} is malformed", "correct it: leader doctor --crontab {file}"),
-    ScanError.UNRESOLVED: (
+    IncompleteScanReason.MALFORMED: ("{location} is malformed", "correct it: leader doctor --crontab {file}"),
+    IncompleteScanReason.UNRESOLVED: (
         "the guard at {location} cannot be resolved without running the line",
         "write the job, election and socket without variables or substitutions, in sh or bash syntax",
     ),
-    ScanError.UNKNOWN_SCHEDULER: (
+    IncompleteScanReason.UNKNOWN_SCHEDULER: (
         "its scheduler is not recognised",
         "use Debian's cron, cronie or BusyBox's crond with their default directories, or monitor it yourself",
     ),
-    ScanError.FAILED: ("the last scan failed", "see the agent's log; a reload scans again"),
+    IncompleteScanReason.FAILED: ("the last scan failed", "see the agent's log; a reload scans again"),
 }
 """The description and remedy of each scan error."""
 
 
 def check_inventories(document: Mapping[str, Any]) -> list[DoctorFinding]:
-    """Check all published inventories, reporting nodes with the same one together."""
+    """Check the crontab scan results of all nodes, reporting nodes with identical results together."""
     inventories, findings = document["inventories"], []
     uses_cron = any(inventory["lines"] for inventory in inventories.values())
     for digest, inventory in inventories.items():
@@ -45,7 +45,10 @@ def check_inventories(document: Mapping[str, Any]) -> list[DoctorFinding]:
 
 
 def _incomplete(nodes: str, issue: CrontabIssue, *, uses_cron: bool) -> DoctorFinding:
-    """Report a scan error. One that names no line is only a note in a cluster that may not use cron."""
+    """Build the finding for an error during the crontab scan on `nodes`.
+
+    It is a warning if the error names a line or the cluster is known to use cron, else informational.
+    """
     cause, remedy = SCAN_ERRORS.get(issue.code, (issue.code + " at {location}", "run leader doctor there"))
     return DoctorFinding(
         FindingSeverity.WARNING if uses_cron or issue.number else FindingSeverity.INFO,
@@ -57,9 +60,11 @@ def _incomplete(nodes: str, issue: CrontabIssue, *, uses_cron: bool) -> DoctorFi
 
 
 def _check_users(nodes: str, inventory: Mapping[str, Any]) -> Iterator[DoctorFinding]:
-    """Note the first `is-leader` line of each user who may not claim jobs."""
+    """Report the first `is-leader` crontab line of each user who lacks permission for `leader once`."""
     lines = [
-        line for line in inventory["lines"] if line["guard"] == GuardKind.IS_LEADER and not line["may_claim"]
+        line
+        for line in inventory["lines"]
+        if line["guard"] == CronGuardCommand.IS_LEADER and not line["may_claim"]
     ]
     for user, line in sorted({line["user"]: line for line in reversed(lines)}.items()):
         yield DoctorFinding(
@@ -72,7 +77,7 @@ def _check_users(nodes: str, inventory: Mapping[str, Any]) -> Iterator[DoctorFin
 
 
 def _check_time_zones(document: Mapping[str, Any]) -> Iterator[DoctorFinding]:
-    """Report nodes with guarded lines whose clocks show different times."""
+    """Report differing time zones among the nodes that have leader-only cron jobs."""
     groups: dict[int, list[str]] = {}
     for node in document["nodes"]:
         inventory = document["inventories"].get(node["inventory"])

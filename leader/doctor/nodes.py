@@ -7,7 +7,7 @@ from itertools import groupby
 from leader.doctor import DoctorFinding, FindingSeverity
 from leader.doctor.cron_readiness import check_cron_readiness
 from leader.durations import format_duration
-from leader.instances.node_entry import NodeEntry
+from leader.instances.node_entry import NodeRegistryEntry
 from leader.protocol.snapshot import describe_clock_skew
 
 LIVE_LEASES = 3
@@ -15,15 +15,15 @@ LIVE_LEASES = 3
 
 
 @dataclass(frozen=True, slots=True)
-class NodeObservation:
+class ObservedNodeRegistryEntry:
     """A node's registry entry on one Redis server, with its age."""
 
-    entry: NodeEntry
+    entry: NodeRegistryEntry
     age_ms: int
 
 
 @dataclass(frozen=True, slots=True)
-class ClusterFacts:
+class ClusterDiagnosticData:
     """The facts needed to compare this node with the other nodes.
 
     `processes` maps each Redis address to the server process that this node reaches there (empty if none).
@@ -36,16 +36,16 @@ class ClusterFacts:
     generation: int
     elections: Collection[str]
     processes: Mapping[str, str]
-    registry_samples: Sequence[Sequence[Sequence[NodeObservation]]]
+    registry_samples: Sequence[Sequence[Sequence[ObservedNodeRegistryEntry]]]
     cluster: str = ""
     other_clusters: Collection[str] = ()
     """Other clusters with live nodes on the same Redis servers."""
     unresolved: Collection[str] = ()
     """The addresses in this node's list whose host name does not resolve."""
 
-    def latest(self) -> dict[str, NodeObservation]:
-        """Return each node's most recent entry."""
-        by_node: dict[str, NodeObservation] = {}
+    def latest(self) -> dict[str, ObservedNodeRegistryEntry]:
+        """Return each node's most recent registration on any Redis server, by node name."""
+        by_node: dict[str, ObservedNodeRegistryEntry] = {}
         for observation in (
             observation
             for samples in self.registry_samples
@@ -56,16 +56,19 @@ class ClusterFacts:
                 by_node[observation.entry.node] = observation
         return dict(sorted(by_node.items()))
 
-    def live(self) -> dict[str, NodeObservation]:
-        """Return the most recent entries of the live nodes."""
+    def live(self) -> dict[str, ObservedNodeRegistryEntry]:
+        """Return the latest registration in Redis of each recently seen node, by node name."""
         max_ms = LIVE_LEASES * self.lease_ms
         return {
             node: observation for node, observation in self.latest().items() if observation.age_ms <= max_ms
         }
 
 
-def find_misspelt_hosts(facts: ClusterFacts) -> dict[str, list[str]]:
-    """Map each live node to the addresses that it lists instead of this node's unresolvable ones."""
+def find_misspelt_hosts(facts: ClusterDiagnosticData) -> dict[str, list[str]]:
+    """Find likely corrections for the Redis host names that this node cannot resolve.
+
+    Return, for each other live node, the Redis addresses that it lists and this node does not.
+    """
     by_node = {}
     for node, observation in facts.live().items():
         unlisted = sorted(set(observation.entry.processes) - set(facts.processes))
@@ -74,7 +77,7 @@ def find_misspelt_hosts(facts: ClusterFacts) -> dict[str, list[str]]:
     return by_node
 
 
-def check_nodes(facts: ClusterFacts) -> list[DoctorFinding]:
+def check_nodes(facts: ClusterDiagnosticData) -> list[DoctorFinding]:
     """Check the nodes of this cluster."""
     findings, live = [*_wrong_cluster(facts), *_misspelt(facts), *_clock_skew(facts)], facts.live()
     findings += check_cron_readiness(observation.entry for observation in live.values())
@@ -91,7 +94,7 @@ def check_nodes(facts: ClusterFacts) -> list[DoctorFinding]:
     return findings
 
 
-def _wrong_cluster(facts: ClusterFacts) -> Iterator[DoctorFinding]:
+def _wrong_cluster(facts: ClusterDiagnosticData) -> Iterator[DoctorFinding]:
     """Report a node that is alone in its cluster while another cluster uses the same servers."""
     if facts.other_clusters and facts.live().keys() <= {facts.node}:
         names = ", ".join(sorted(facts.other_clusters))
@@ -104,7 +107,7 @@ def _wrong_cluster(facts: ClusterFacts) -> Iterator[DoctorFinding]:
         )
 
 
-def _misspelt(facts: ClusterFacts) -> Iterator[DoctorFinding]:
+def _misspelt(facts: ClusterDiagnosticData) -> Iterator[DoctorFinding]:
     """Report a mistyped host name once, instead of each of its consequences."""
     if others := find_misspelt_hosts(facts):
         expected = sorted({address for unlisted in others.values() for address in unlisted})
@@ -118,7 +121,7 @@ def _misspelt(facts: ClusterFacts) -> Iterator[DoctorFinding]:
         )
 
 
-def _clock_skew(facts: ClusterFacts) -> Iterator[DoctorFinding]:
+def _clock_skew(facts: ClusterDiagnosticData) -> Iterator[DoctorFinding]:
     """Report clock skew that makes live nodes start a scheduled run far apart."""
     if skew := describe_clock_skew(
         {node: observation.entry.ahead_s for node, observation in facts.live().items()}
@@ -132,8 +135,8 @@ def _clock_skew(facts: ClusterFacts) -> Iterator[DoctorFinding]:
         )
 
 
-def _duplicate_names(node: str, facts: ClusterFacts) -> Iterator[DoctorFinding]:
-    """Report two agents with the same name: their entries alternate, unlike after a restart."""
+def _duplicate_names(node: str, facts: ClusterDiagnosticData) -> Iterator[DoctorFinding]:
+    """Report two agents with one node name: their registrations alternate, unlike after a restart."""
     for samples in facts.registry_samples:
         seen = [s.entry.incarnation for sample in samples for s in sample if s.entry.node == node]
         sequence = [incarnation for incarnation, _ in groupby(seen)]
@@ -149,7 +152,7 @@ def _duplicate_names(node: str, facts: ClusterFacts) -> Iterator[DoctorFinding]:
             return
 
 
-def _gone(node: str, observation: NodeObservation) -> DoctorFinding:
+def _gone(node: str, observation: ObservedNodeRegistryEntry) -> DoctorFinding:
     return DoctorFinding(
         FindingSeverity.INFO,
         "node-gone",
@@ -159,7 +162,7 @@ def _gone(node: str, observation: NodeObservation) -> DoctorFinding:
     )
 
 
-def _is_unknown(entry: NodeEntry, facts: ClusterFacts) -> bool:
+def _is_unknown(entry: NodeRegistryEntry, facts: ClusterDiagnosticData) -> bool:
     """Return whether a node shares neither an election nor a Redis address with this node."""
     return not (set(entry.priorities) & set(facts.elections) or set(entry.processes) & set(facts.processes))
 
@@ -174,8 +177,8 @@ def _unknown(node: str) -> DoctorFinding:
     )
 
 
-def _servers(entry: NodeEntry, facts: ClusterFacts) -> Iterator[DoctorFinding]:
-    """Compare a node's generation, server list and reached server processes with this node's."""
+def _servers(entry: NodeRegistryEntry, facts: ClusterDiagnosticData) -> Iterator[DoctorFinding]:
+    """Report a node whose quorum configuration version or Redis servers differ from this node's."""
     unlisted = sorted(set(entry.processes) - set(facts.processes))
     if entry.generation != facts.generation:
         yield _other_generation(entry, facts)
@@ -200,7 +203,7 @@ def _servers(entry: NodeEntry, facts: ClusterFacts) -> Iterator[DoctorFinding]:
             )
 
 
-def _other_generation(entry: NodeEntry, facts: ClusterFacts) -> DoctorFinding:
+def _other_generation(entry: NodeRegistryEntry, facts: ClusterDiagnosticData) -> DoctorFinding:
     summary = (
         f"node {entry.node} runs generation {entry.generation} of the quorum, and this node's file says "
     )
@@ -221,7 +224,7 @@ def _other_generation(entry: NodeEntry, facts: ClusterFacts) -> DoctorFinding:
     )
 
 
-def _state(entry: NodeEntry, facts: ClusterFacts) -> Iterator[DoctorFinding]:
+def _state(entry: NodeRegistryEntry, facts: ClusterDiagnosticData) -> Iterator[DoctorFinding]:
     if not entry.sees_majority:
         yield DoctorFinding(
             FindingSeverity.WARNING,

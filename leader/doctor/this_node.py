@@ -10,7 +10,7 @@ from leader.config.model import Config
 from leader.doctor import DoctorFinding, FindingSeverity
 from leader.durations import format_duration
 from leader.protocol.runs import MAX_JOBS
-from leader.protocol.snapshot import NO_LEADER_YET, AgentView, HistoryView, NodeView
+from leader.protocol.snapshot import NO_LEADER_YET, ClusterStatusView, LeadershipHistoryView, NodeView
 
 RECENT_MS = 60 * 60 * 1000
 _START = "start it: systemctl start leader, or `leader agent`"
@@ -18,18 +18,18 @@ _RELOAD = "reload the agent (systemctl reload leader, or SIGHUP), or restart it"
 
 
 @dataclass(frozen=True, slots=True)
-class AgentFacts:
+class AgentDiagnosticData:
     """The agent's process and status, or the reason why it did not respond."""
 
     socket: str
     error: str = ""
     pid: int = 0
     uid: int = 0
-    view: AgentView | None = None
-    history: HistoryView | None = None
+    view: ClusterStatusView | None = None
+    history: LeadershipHistoryView | None = None
 
 
-def check_agent(facts: AgentFacts, version: str, config: Config | None) -> list[DoctorFinding]:
+def check_agent(facts: AgentDiagnosticData, version: str, config: Config | None) -> list[DoctorFinding]:
     """Check the agent; without a configuration, skip the checks that need one."""
     if facts.view is None:
         return [_absent(facts)]
@@ -44,7 +44,7 @@ def check_agent(facts: AgentFacts, version: str, config: Config | None) -> list[
     return findings if config is None else [*findings, *_configuration(facts, facts.view, config)]
 
 
-def _absent(facts: AgentFacts) -> DoctorFinding:
+def _absent(facts: AgentDiagnosticData) -> DoctorFinding:
     summary, _, remedy = facts.error.partition(": ")
     return DoctorFinding(
         FindingSeverity.WARNING,
@@ -55,7 +55,7 @@ def _absent(facts: AgentFacts) -> DoctorFinding:
     )
 
 
-def _version(view: AgentView, version: str) -> Iterator[DoctorFinding]:
+def _version(view: ClusterStatusView, version: str) -> Iterator[DoctorFinding]:
     if view.version != version:
         yield DoctorFinding(
             FindingSeverity.WARNING,
@@ -66,7 +66,9 @@ def _version(view: AgentView, version: str) -> Iterator[DoctorFinding]:
         )
 
 
-def _configuration(facts: AgentFacts, view: AgentView, config: Config) -> Iterator[DoctorFinding]:
+def _configuration(
+    facts: AgentDiagnosticData, view: ClusterStatusView, config: Config
+) -> Iterator[DoctorFinding]:
     """Report differences between the running agent's settings and the configuration file."""
     differences = list(_differences(view, config))
     if differences:
@@ -81,7 +83,7 @@ def _configuration(facts: AgentFacts, view: AgentView, config: Config) -> Iterat
         )
 
 
-def _differences(view: AgentView, config: Config) -> Iterator[str]:
+def _differences(view: ClusterStatusView, config: Config) -> Iterator[str]:
     pairs = {
         "cluster": (view.cluster, config.cluster),
         "node": (view.node, config.node.name),
@@ -105,7 +107,7 @@ def _priorities(priorities: dict[str, int]) -> str:
     return ", ".join(f"{name} {priority}" for name, priority in sorted(priorities.items()))
 
 
-def _leaderless(view: AgentView) -> Iterator[DoctorFinding]:
+def _leaderless(view: ClusterStatusView) -> Iterator[DoctorFinding]:
     """Report elections without a leader, and why each candidate cannot lead."""
     for election in view.elections:
         if election.leader or election.unknown:
@@ -124,8 +126,8 @@ def _leaderless(view: AgentView) -> Iterator[DoctorFinding]:
         )
 
 
-def _jobs(view: AgentView) -> Iterator[DoctorFinding]:
-    """Report a full job table, in which each new job evicts another."""
+def _jobs(view: ClusterStatusView) -> Iterator[DoctorFinding]:
+    """Warn if the number of tracked jobs has reached its limit, so that each new job evicts another."""
     if len(view.jobs) >= MAX_JOBS:
         yield DoctorFinding(
             FindingSeverity.WARNING,
@@ -145,7 +147,7 @@ def _obstacle(node: NodeView, lease_ms: int) -> str:
     return "" if node.sees_majority else f"{node.name} sees no majority of the Redis servers"
 
 
-def _ineligibility(view: AgentView) -> Iterator[DoctorFinding]:
+def _ineligibility(view: ClusterStatusView) -> Iterator[DoctorFinding]:
     """Report why this node deliberately stays out of elections."""
     if view.pause is not None:
         yield DoctorFinding(
@@ -165,8 +167,8 @@ def _ineligibility(view: AgentView) -> Iterator[DoctorFinding]:
         )
 
 
-def _incidents(history: HistoryView | None) -> Iterator[DoctorFinding]:
-    """Report the incidents on this machine in the last hour."""
+def _incidents(history: LeadershipHistoryView | None) -> Iterator[DoctorFinding]:
+    """Report this machine's freezes and clock jumps in the last hour."""
     for incident in history.incidents if history else ():
         if incident.ms_ago <= RECENT_MS:
             yield DoctorFinding(
@@ -186,7 +188,7 @@ BRIEF_SLEEP_MS = 1_000
 
 
 @dataclass(frozen=True, slots=True)
-class HostFacts:
+class HostDiagnosticData:
     """Facts about this machine's clock, limits and agent socket; None means unknown."""
 
     clock_source: str | None = None
@@ -201,12 +203,12 @@ class HostFacts:
     """The path of the configured watchdog device, if it does not exist."""
 
 
-def check_machine(facts: HostFacts) -> list[DoctorFinding]:
+def check_machine(facts: HostDiagnosticData) -> list[DoctorFinding]:
     """Check this machine for conditions that affect the agent."""
     return [*_clocks(facts), *_sleep(facts), *_socket(facts), *_files(facts), *_watchdog(facts)]
 
 
-def _clocks(facts: HostFacts) -> Iterator[DoctorFinding]:
+def _clocks(facts: HostDiagnosticData) -> Iterator[DoctorFinding]:
     if facts.clock_source in SLOW_CLOCKS:
         yield DoctorFinding(
             FindingSeverity.WARNING,
@@ -228,7 +230,7 @@ def _clocks(facts: HostFacts) -> Iterator[DoctorFinding]:
         )
 
 
-def _sleep(facts: HostFacts) -> Iterator[DoctorFinding]:
+def _sleep(facts: HostDiagnosticData) -> Iterator[DoctorFinding]:
     if facts.slept_ms > BRIEF_SLEEP_MS:
         yield DoctorFinding(
             FindingSeverity.INFO,
@@ -239,7 +241,7 @@ def _sleep(facts: HostFacts) -> Iterator[DoctorFinding]:
         )
 
 
-def _socket(facts: HostFacts) -> Iterator[DoctorFinding]:
+def _socket(facts: HostDiagnosticData) -> Iterator[DoctorFinding]:
     if facts.socket_exists and not facts.may_use_socket:
         yield DoctorFinding(
             FindingSeverity.CRITICAL,
@@ -250,7 +252,7 @@ def _socket(facts: HostFacts) -> Iterator[DoctorFinding]:
         )
 
 
-def _files(facts: HostFacts) -> Iterator[DoctorFinding]:
+def _files(facts: HostDiagnosticData) -> Iterator[DoctorFinding]:
     if facts.file_limit is not None and facts.file_limit < MIN_OPEN_FILES:
         yield DoctorFinding(
             FindingSeverity.WARNING,
@@ -261,7 +263,7 @@ def _files(facts: HostFacts) -> Iterator[DoctorFinding]:
         )
 
 
-def _watchdog(facts: HostFacts) -> Iterator[DoctorFinding]:
+def _watchdog(facts: HostDiagnosticData) -> Iterator[DoctorFinding]:
     if facts.missing_watchdog:
         yield DoctorFinding(
             FindingSeverity.WARNING,

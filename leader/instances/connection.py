@@ -238,7 +238,7 @@ class RedisConnection(Connection):
             raise RedisError("closed by this node")
 
     def _new_protocol(self) -> asyncio.Protocol:
-        """Use a new stream, because a failed handshake with another address may have closed the last."""
+        """Create a protocol with a new stream, since a failed TLS handshake may have closed the old one."""
         self._stream = _SizeLimitedStream(self._stream.max_bytes)
         return asyncio.StreamReaderProtocol(self._stream)
 

@@ -19,9 +19,9 @@ from collections.abc import Iterator
 from pathlib import Path
 from types import FrameType
 
-from leader.errors import InstanceError
+from leader.errors import RedisServerUnusableError
 from leader.files import check_directory_owner, open_regular_file
-from leader.instances.embedded import EmbeddedQuorum
+from leader.instances.embedded import LocalRedisServers
 from leader.instances.executable import find_server
 
 DEFAULT_COUNT = 3
@@ -39,8 +39,8 @@ _SUPERVISE = (
 )
 
 
-class DevQuorumHandle:
-    """A handle on the shared `--dev` quorum, which runs while any agent holds one."""
+class DevRedisServersHandle:
+    """A handle on the shared `--dev` Redis servers, which run while any agent holds one."""
 
     def __init__(self, urls: list[str], connection: socket.socket) -> None:
         self.urls = urls
@@ -55,19 +55,19 @@ class DevQuorumHandle:
         self._connection.close()
 
 
-def join_dev_quorum(directory: Path, count: int = DEFAULT_COUNT) -> DevQuorumHandle:
+def join_dev_quorum(directory: Path, count: int = DEFAULT_COUNT) -> DevRedisServersHandle:
     """Connect to the quorum in `directory`, starting `count` servers if it is not running.
 
     Block until the servers are ready. No process outlives the last agent.
 
     Raises:
-        InstanceError: no server is installed, or it failed to start.
+        RedisServerUnusableError: no server is installed, or it failed to start.
     """
     directory = directory.absolute()
     with locked(directory):
         connection = _connect(directory) or _start(directory, count)
         try:
-            return DevQuorumHandle(_read_urls(connection, directory), connection)
+            return DevRedisServersHandle(_read_urls(connection, directory), connection)
         except BaseException:
             connection.close()
             raise
@@ -78,13 +78,15 @@ def locked(directory: Path) -> Iterator[None]:
     """Create and lock the directory, so that no other process joins or stops the quorum.
 
     Raises:
-        InstanceError: the directory cannot be created or used.
+        RedisServerUnusableError: the directory cannot be created or used.
     """
     try:
         descriptor = _lock(directory)
     except OSError as error:
         message = f"the directory {directory} of the --dev quorum cannot be used ({error.strerror})"
-        raise InstanceError(f"{message}; remove it, or set LEADER_RUNTIME_DIR to another") from error
+        raise RedisServerUnusableError(
+            f"{message}; remove it, or set LEADER_RUNTIME_DIR to another"
+        ) from error
     try:
         yield
     finally:
@@ -157,7 +159,9 @@ def _start(directory: Path, count: int) -> socket.socket:
         )
     connection = _connect(directory)
     if connection is None:
-        raise InstanceError(f"the --dev quorum in {directory} does not start; see {directory / _LOG_NAME}")
+        raise RedisServerUnusableError(
+            f"the --dev quorum in {directory} does not start; see {directory / _LOG_NAME}"
+        )
     return connection
 
 
@@ -178,7 +182,7 @@ def _listen(directory: Path) -> socket.socket:
     except OSError as error:
         listener.close()
         message = f"no socket can be made in {directory} ({error.strerror or error}); choose a shorter path"
-        raise InstanceError(message) from error
+        raise RedisServerUnusableError(message) from error
     return listener
 
 
@@ -191,9 +195,9 @@ def _read_urls(connection: socket.socket, directory: Path) -> list[str]:
                 raise ConnectionResetError
             received += chunk
     except ConnectionError as error:
-        raise InstanceError(_startup_error(directory)) from error
+        raise RedisServerUnusableError(_startup_error(directory)) from error
     except OSError as error:
-        raise InstanceError(
+        raise RedisServerUnusableError(
             f"the --dev quorum in {directory} does not answer; end it and try again"
         ) from error
     urls: list[str] = json.loads(received)
@@ -217,11 +221,11 @@ def supervise() -> None:
     directory, count, program, descriptor = sys.argv[1:]
     signal.signal(signal.SIGTERM, _exit_on_signal)
     listener = socket.socket(fileno=int(descriptor))
-    supervisor = _DevQuorumSupervisor(Path(directory), listener)
+    supervisor = _DevAgentConnectionTracker(Path(directory), listener)
     try:
-        with EmbeddedQuorum(Path(directory), int(count), program=Path(program)) as quorum:
+        with LocalRedisServers(Path(directory), int(count), program=Path(program)) as quorum:
             supervisor.serve(quorum.urls)
-    except InstanceError as error:
+    except RedisServerUnusableError as error:
         sys.exit(str(error))
     supervisor.remove_directory()
 
@@ -230,8 +234,11 @@ def _exit_on_signal(_signal: int, _frame: FrameType | None) -> None:
     sys.exit()
 
 
-class _DevQuorumSupervisor:
-    """Tracks connected agents. The first one holds the directory lock until it receives the URLs."""
+class _DevAgentConnectionTracker:
+    """Track the connected `--dev` agents, so that their shared Redis servers stop after the last.
+
+    The first agent holds the directory lock until it receives the server URLs.
+    """
 
     def __init__(self, directory: Path, listener: socket.socket) -> None:
         self._directory = directory

@@ -18,7 +18,7 @@ from types import TracebackType
 from typing import Literal, Self
 
 from leader import clock
-from leader.errors import InstanceError
+from leader.errors import RedisServerUnusableError
 from leader.instances.connection import execute_blocking
 from leader.instances.executable import find_server, server_name
 
@@ -64,7 +64,7 @@ _READY = "eady to accept connections"  # in the log of every version: "Ready" or
 _POLL_S = 0.002
 
 
-class EmbeddedQuorum:
+class LocalRedisServers:
     """A set of independent local Redis servers. Use it as a context manager, or call `start` and `stop`.
 
     Indexes start at 0. With `save`, `save_now` writes a snapshot that a restart can load.
@@ -83,7 +83,7 @@ class EmbeddedQuorum:
         """Prepare the servers without starting them. `options` are extra command-line arguments.
 
         Raises:
-            InstanceError: no server is installed, or `directory` is too long for Unix sockets.
+            RedisServerUnusableError: no server is installed, or `directory` is too long for Unix sockets.
         """
         self._program = program or find_server()
         self._saves = save
@@ -109,7 +109,7 @@ class EmbeddedQuorum:
         """Start all stopped servers and wait until they are ready.
 
         Raises:
-            InstanceError: a server failed to start; the message quotes its log.
+            RedisServerUnusableError: a server failed to start; the message quotes its log.
         """
         self._run([server for server in self._servers if not server.is_running])
 
@@ -136,7 +136,7 @@ class EmbeddedQuorum:
         """Kill one server and start it again, from its last snapshot if `keep_data` is set.
 
         Raises:
-            InstanceError: it failed to start.
+            RedisServerUnusableError: it failed to start.
         """
         server = self._servers[index]
         server.kill()
@@ -146,7 +146,7 @@ class EmbeddedQuorum:
 
     def save_now(self, index: int) -> None:
         """Write a snapshot of one server's data, which a later restart may go back to."""
-        assert self._saves, "these servers keep nothing: EmbeddedQuorum(…, save=True)"
+        assert self._saves, "these servers keep nothing: LocalRedisServers(…, save=True)"
         self.execute(index, "SAVE")
 
     def flush(self, index: int) -> None:
@@ -168,7 +168,7 @@ class EmbeddedQuorum:
         try:
             for server in servers:
                 server.wait_until_ready(deadline)
-        except InstanceError:
+        except RedisServerUnusableError:
             self.stop()
             raise
 
@@ -197,7 +197,7 @@ class _RedisProcess:
             self.url = f"unix://{path}"
             listen_args = ("--port", "0", "--unixsocket", path, "--unixsocketperm", "700")
             if len(os.fsencode(path)) > _MAX_SOCKET_PATH_BYTES:
-                raise InstanceError(
+                raise RedisServerUnusableError(
                     f"the path {path} is too long for a Unix socket ({_MAX_SOCKET_PATH_BYTES} "
                     "bytes at most); "
                     "choose a directory with a shorter one"
@@ -232,9 +232,9 @@ class _RedisProcess:
         while not self._is_ready():
             if self.process.poll() is not None:
                 self.process = None
-                raise InstanceError(f"a server did not start: {self._last_log_line()}")
+                raise RedisServerUnusableError(f"a server did not start: {self._last_log_line()}")
             if clock.now_ns() > deadline_ns:
-                raise InstanceError(f"a server does not answer; see its log {self._log}")
+                raise RedisServerUnusableError(f"a server does not answer; see its log {self._log}")
             time.sleep(_POLL_S)
 
     def execute(self, command: Sequence[str]) -> bytes:

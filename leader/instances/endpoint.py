@@ -13,7 +13,7 @@ from leader.config.address import RedisAddress, hide_password, parse_address
 from leader.config.certificates import TlsFileError, client_context
 from leader.config.secrets import read_password_file
 from leader.errors import ConfigurationError
-from leader.instances.problems import CredentialFileError
+from leader.instances.problems import RedisTlsFileError
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,7 +40,7 @@ class RedisCredentials:
         """Build a TLS context, re-reading the files so that certificates can be rotated.
 
         Raises:
-            CredentialFileError: a file is unreadable or invalid.
+            RedisTlsFileError: a file is unreadable or invalid.
         """
         files = (self.ca_file, self.cert_file, self.key_file, self.pinned_file)
         try:
@@ -49,7 +49,7 @@ class RedisCredentials:
             message = (
                 f"the TLS file {error.path} cannot be used (it {error.rule}); correct tls under [quorum]"
             )
-            raise CredentialFileError(message) from error
+            raise RedisTlsFileError(message) from error
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,18 +2,18 @@
 
 from pathlib import Path
 
-from leader.config.model import Config, InstanceConfig, QuorumConfig
+from leader.config.model import Config, QuorumConfig, RedisServerConfig
 from leader.instances.endpoint import RedisCredentials
-from leader.instances.instance import RedisInstance
+from leader.instances.instance import RedisServerClient
 from leader.instances.probe import RedisProbe
-from leader.instances.registry import RegistrationCache
+from leader.instances.registry import NodeRegistryPayloadCache
 from leader.instances.wire import RedisClientIdentity
 
 
-def make_instances(config: Config) -> list[RedisInstance]:
+def make_instances(config: Config) -> list[RedisServerClient]:
     """Create an unconnected client for each Redis server of the quorum."""
     instances = [
-        RedisInstance(
+        RedisServerClient(
             instance.name,
             instance.url,
             cluster=config.cluster,
@@ -23,7 +23,7 @@ def make_instances(config: Config) -> list[RedisInstance]:
         )
         for instance in config.quorum.all_instances
     ]
-    cache = RegistrationCache()
+    cache = NodeRegistryPayloadCache()
     for client in instances:
         client.registration_cache = cache
     return instances
@@ -43,7 +43,7 @@ def make_probes(config: Config) -> list[RedisProbe]:
     ]
 
 
-def _credentials(instance: InstanceConfig, quorum: QuorumConfig) -> RedisCredentials:
+def _credentials(instance: RedisServerConfig, quorum: QuorumConfig) -> RedisCredentials:
     is_from_file = bool(instance.password) and not instance.has_own_password
     return RedisCredentials(
         instance.username,

@@ -7,22 +7,22 @@ from typing import TypeVar
 from leader.clock import SECOND_NS
 from leader.config.model import Config
 from leader.instances.factory import make_instances
-from leader.instances.instance import RedisInstance
-from leader.instances.problems import NoVoteError, RedisProblem
+from leader.instances.instance import RedisServerClient
+from leader.instances.problems import RedisProblem, RedisRequestError
 
 REQUEST_TIMEOUT_NS = 2 * SECOND_NS
 Result = TypeVar("Result")
 
 
 async def request_all(
-    config: Config, request: Callable[[RedisInstance], Awaitable[Result]]
+    config: Config, request: Callable[[RedisServerClient], Awaitable[Result]]
 ) -> dict[str, Result | RedisProblem]:
     """Run a request on all Redis servers concurrently; return each result or error by server name."""
 
-    async def answer(instance: RedisInstance) -> Result | RedisProblem:
+    async def answer(instance: RedisServerClient) -> Result | RedisProblem:
         try:
             return await request(instance)
-        except NoVoteError as error:
+        except RedisRequestError as error:
             return error.problem
         finally:
             await instance.close()

@@ -12,11 +12,11 @@ from leader.instances.wire import require_strings
 
 
 def inventory_keys(cluster: str) -> tuple[str, str]:
-    """Return the keys of the inventories and of their index."""
+    """Return the keys of the crontab inventories and of their index."""
     return f"leader:{cluster}:inventories", f"leader:{cluster}:inventory-index"
 
 
-class InventoryStore:
+class RedisCrontabStore:
     """The inventories on one server. Methods raise RedisError, or ValueError for a malformed reply."""
 
     def __init__(self, cluster: str) -> None:
@@ -28,7 +28,10 @@ class InventoryStore:
     async def publish(
         self, digest: str, text: str, used: Collection[str], connection: RedisConnection
     ) -> None:
-        """Write an inventory if it is missing, and delete those that were also unused at the last call."""
+        """Store a crontab inventory under its digest if it is missing, and delete unused ones.
+
+        An inventory is deleted when its digest is absent from `used` in two consecutive calls.
+        """
         exists, index = raise_on_error(
             await connection.execute_pipeline(("HEXISTS", self._key, digest), ("HGETALL", self._index_key))
         )

@@ -14,11 +14,11 @@ from leader.clock import MAX_WALL_MS
 from leader.protocol.inventory import (
     MAX_ISSUES,
     MAX_LINES,
-    CronStatus,
+    CronGuardCommand,
+    CrontabInventory,
     CrontabIssue,
-    GuardedLine,
-    GuardKind,
-    Inventory,
+    GuardedCrontabLine,
+    NodeCronStatus,
 )
 from leader.protocol.schedule import DAY_MS, Schedule, TimeZone
 from leader.sanitize import is_valid_name, printable
@@ -37,8 +37,8 @@ def digest_of(text: str) -> str:
     return hashlib.sha256(text.encode(errors="replace")).hexdigest()[:DIGEST_CHARS]
 
 
-def encode_inventory(inventory: Inventory) -> str:
-    """Serialize an inventory as ASCII. Equal inventories give equal text."""
+def encode_inventory(inventory: CrontabInventory) -> str:
+    """Serialize a crontab inventory as ASCII. Equal inventories give equal text."""
     zones = _positions([inventory.zone, *(line.zone for line in inventory.lines)])
     schedules = _positions(line.schedule for line in inventory.lines)
     files = _positions(line.file for line in inventory.lines)
@@ -60,8 +60,8 @@ def encode_inventory(inventory: Inventory) -> str:
     return json.dumps(document, separators=(",", ":"))
 
 
-def decode_inventory(text: str) -> Inventory | None:
-    """Parse an inventory, or return None if it is malformed or too large."""
+def decode_inventory(text: str) -> CrontabInventory | None:
+    """Parse a crontab inventory, or return None if it is malformed or too large."""
     if len(text) > MAX_INVENTORY_BYTES:
         return None
     try:
@@ -69,7 +69,7 @@ def decode_inventory(text: str) -> Inventory | None:
         zones = [_zone(row) for row in _list(document["zones"], MAX_LINES + 1)]
         schedules = [_schedule(row) for row in _list(document["schedules"], MAX_LINES)]
         files = [_text(name) for name in _list(document["files"], MAX_LINES)]
-        return Inventory(
+        return CrontabInventory(
             tuple(_line(row, schedules, zones, files) for row in _list(document["lines"], MAX_LINES)),
             zones[0],
             _issues(document["scan_errors"]),
@@ -80,13 +80,13 @@ def decode_inventory(text: str) -> Inventory | None:
         return None
 
 
-def read_cron_status(values: Mapping[str, Any] | None) -> CronStatus | None:
+def read_cron_status(values: Mapping[str, Any] | None) -> NodeCronStatus | None:
     """Parse the cron status of a registration, or return None if it is absent or malformed."""
     if values is None:
         return None
     try:
         running, stepped_ms = values["cron_running"], values["clock_stepped_ms"]
-        return CronStatus(
+        return NodeCronStatus(
             _text(values["digest"]),
             _integer(values["changed_ms"]),
             bool(values["is_stale"]),
@@ -104,12 +104,12 @@ def _positions(items: Iterable[_Item]) -> dict[_Item, int]:
 
 def _line(
     row: Sequence[Any], schedules: Sequence[Schedule], zones: Sequence[TimeZone], files: Sequence[str]
-) -> GuardedLine:
+) -> GuardedCrontabLine:
     job, election, guard, schedule, zone, user, file, number, may_claim, is_predictable, *_ = row
-    return GuardedLine(
+    return GuardedCrontabLine(
         _name(job),
         _name(election),
-        GuardKind(guard),
+        CronGuardCommand(guard),
         schedules[_integer(schedule)],
         zones[_integer(zone)],
         _text(user),

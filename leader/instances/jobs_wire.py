@@ -21,15 +21,15 @@ from leader.protocol.calls import RECORD_FORMAT
 from leader.protocol.runs import (
     MAX_JOBS,
     MAX_STORED_RUNS,
-    ClaimTick,
+    ClaimScheduledRun,
+    JobRunsRedisRequest,
+    JobsLuaScriptReply,
     ReadRuns,
-    ReportRun,
+    ReportRunOutcome,
+    RunOperationResult,
+    RunOperationVerdict,
     RunRecord,
     RunState,
-    TickCall,
-    TickCallResult,
-    TickReply,
-    TickVerdict,
 )
 
 _MAX_EXIT_CODE = 255
@@ -39,10 +39,10 @@ _NO_RUN = ("", "", "", "", "0", "0", "0", "0", "0")
 
 
 def encode(
-    caller: RedisClientIdentity, calls: Sequence[TickCall], sent_ms: int
+    caller: RedisClientIdentity, calls: Sequence[JobRunsRedisRequest], sent_ms: int
 ) -> tuple[list[str], list[str]]:
     """Build KEYS and ARGV for the jobs script. `sent_ms` is the server's estimated time, 0 if unknown."""
-    claims = [call.operation for call in calls if isinstance(call.operation, ClaimTick)]
+    claims = [call.operation for call in calls if isinstance(call.operation, ClaimScheduledRun)]
     elections = list(dict.fromkeys(claim.run.election for claim in claims))
     keys = [caller.jobs_key, *(caller.record_key(election) for election in elections)]
     arguments = [str(RECORD_FORMAT), caller.jobs_channel, str(MAX_STORED_RUNS), str(MAX_JOBS), str(sent_ms)]
@@ -51,13 +51,13 @@ def encode(
     return keys, arguments
 
 
-def _encode_call(call: TickCall, elections: list[str]) -> list[str]:
+def _encode_call(call: JobRunsRedisRequest, elections: list[str]) -> list[str]:
     match call.operation:
         case ReadRuns():
             return ["look", call.job, *_NO_RUN, "0", "0", "", ""]
-        case ReportRun(run, gap_ms):
+        case ReportRunOutcome(run, gap_ms):
             return ["report", call.job, *_encode_run(run), str(gap_ms), "0", "", ""]
-        case ClaimTick(holder, run, gap_ms, judged):
+        case ClaimScheduledRun(holder, run, gap_ms, judged):
             index = elections.index(run.election) + _FIRST_RECORD
             return [
                 "claim",
@@ -75,7 +75,7 @@ def _encode_run(run: RunRecord) -> tuple[str, ...]:
     return (run.nonce, run.state, run.node, run.election, *map(str, numbers))
 
 
-def decode(reply: object, calls: Sequence[TickCall]) -> TickReply:
+def decode(reply: object, calls: Sequence[JobRunsRedisRequest]) -> JobsLuaScriptReply:
     """Decode the jobs script's reply.
 
     Raises:
@@ -87,17 +87,19 @@ def decode(reply: object, calls: Sequence[TickCall]) -> TickReply:
     answers = require_list(parts[2])
     if len(answers) != len(calls):
         raise ValueError(f"{len(answers)} answers to {len(calls)} calls")
-    return TickReply(
+    return JobsLuaScriptReply(
         require_process_id(require_string(parts[1])),
         tuple(_decode_answer(require_list(answer)) for answer in answers),
     )
 
 
-def _decode_answer(parts: list[object]) -> TickCallResult:
+def _decode_answer(parts: list[object]) -> RunOperationResult:
     verdict, *runs = parts
     if len(runs) > MAX_JOBS * MAX_STORED_RUNS:
         raise ValueError(f"{len(runs)} runs")
-    return TickCallResult(TickVerdict(require_string(verdict)), tuple(decode_run(run) for run in runs))
+    return RunOperationResult(
+        RunOperationVerdict(require_string(verdict)), tuple(decode_run(run) for run in runs)
+    )
 
 
 def decode_run(values: object) -> RunRecord:
@@ -116,7 +118,7 @@ def decode_run(values: object) -> RunRecord:
 
 @lru_cache(maxsize=128)
 def _decode_start(fields: tuple[str, ...]) -> tuple[str, str, RunState, str, str, int, int]:
-    """Decode the fields before the age, which every server repeats in every reply about a job."""
+    """Decode a run's identity, state and call time; cached because every reply repeats them."""
     job, nonce, state, node, election, term, tick_ms = fields
     return (
         require_name(job),

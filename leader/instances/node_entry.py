@@ -9,9 +9,9 @@ from typing import Any
 
 from leader.instances.inventory_wire import read_cron_status
 from leader.instances.readiness_wire import decode_readiness, encode_readiness
-from leader.protocol.cron_readiness import CronReport
-from leader.protocol.inventory import CronStatus
-from leader.protocol.snapshot import VitalsView
+from leader.protocol.cron_readiness import CronReadinessReport
+from leader.protocol.inventory import NodeCronStatus
+from leader.protocol.snapshot import HostResourceUsage
 from leader.sanitize import is_valid_name, printable
 
 MAX_REASON_CHARS, MAX_CAUSE_CHARS = 500, 40
@@ -32,7 +32,10 @@ class PublishedLeadershipEnd:
 
 
 def trim_ends(ends: Sequence[PublishedLeadershipEnd]) -> tuple[PublishedLeadershipEnd, ...]:
-    """Keep the newest (last) items that fit, because readers ignore an oversized registration."""
+    """Keep the newest (last) ended leaderships that fit into a node's registry entry.
+
+    Other nodes ignore an oversized entry.
+    """
     lengths = accumulate(len(json.dumps(end.reason)) + END_OVERHEAD_CHARS for end in reversed(ends))
     return tuple(ends[len(ends) - sum(length < MAX_ENDS_CHARS for length in lengths) :])
 
@@ -65,7 +68,7 @@ FEATURES = (JOB_CONTROL,)
 
 
 @dataclass(frozen=True, slots=True)
-class NodeEntry:
+class NodeRegistryEntry:
     """The state that a node publishes in the registry.
 
     `processes` maps each Redis address to the identity of the process there. `started_ms` is when the
@@ -84,20 +87,20 @@ class NodeEntry:
     paused: bool = False
     fit: bool = True
     reason: str = ""
-    vitals: VitalsView | None = None
+    vitals: HostResourceUsage | None = None
     priorities: Mapping[str, int] = field(default_factory=dict)
     roles: Mapping[str, str] = field(default_factory=dict)
     processes: Mapping[str, str] = field(default_factory=dict)
     ended: tuple[PublishedLeadershipEnd, ...] = ()
     ahead_s: int | None = None
     leaves: bool = False
-    readiness: Mapping[str, CronReport] | None = None
+    readiness: Mapping[str, CronReadinessReport] | None = None
     """Its cron readiness by election; None for an older agent."""
-    cron: CronStatus | None = None
+    cron: NodeCronStatus | None = None
     features: tuple[str, ...] = ()
 
 
-def encode(entry: NodeEntry) -> str:
+def encode(entry: NodeRegistryEntry) -> str:
     """Serialize an entry as JSON, without the node name, which is its hash key."""
     values = asdict(entry)
     del values["node"]
@@ -105,11 +108,11 @@ def encode(entry: NodeEntry) -> str:
     return json.dumps(values, separators=(",", ":"))
 
 
-def decode(node: str, text: str) -> NodeEntry | None:
+def decode(node: str, text: str) -> NodeRegistryEntry | None:
     """Parse a node's JSON entry, or return None if this version cannot read it."""
     try:
         values = json.loads(text)
-        return NodeEntry(
+        return NodeRegistryEntry(
             node=node,
             version=_sanitize(values["version"]),
             generation=_require_unsigned(values["generation"]),
@@ -135,14 +138,14 @@ def decode(node: str, text: str) -> NodeEntry | None:
         return None
 
 
-def _vitals(values: dict[str, Any] | None) -> VitalsView | None:
+def _vitals(values: dict[str, Any] | None) -> HostResourceUsage | None:
     if values is None:
         return None
     free = {
         printable(path, MAX_PATH_CHARS): _require_finite(share)
         for path, share in values["free_disk_percent"].items()
     }
-    return VitalsView(
+    return HostResourceUsage(
         _require_finite(values["load_per_cpu"]), _require_finite(values["memory_percent"]), free
     )
 

@@ -18,18 +18,18 @@ from leader import clock
 from leader.instances.connection import RedisConnection
 from leader.instances.endpoint import RedisCredentials, RedisEndpoint
 from leader.instances.error_replies import RedisProblemKind
-from leader.instances.instance import RedisInstance
+from leader.instances.instance import RedisServerClient
 from leader.instances.problems import (
-    NoReplyError,
-    NoVoteError,
     RedisErrorContext,
+    RedisNoReplyError,
     RedisProblem,
+    RedisRequestError,
     explain_error_reply,
 )
 from leader.instances.registry import other_clusters, read_index, wall_ms
 from leader.instances.resolver import CachingDnsResolver
 from leader.instances.wire import RedisClientIdentity, require_strings
-from leader.protocol.calls import NodeRegistration, QuorumConfiguration
+from leader.protocol.calls import QuorumConfiguration, RawNodeRegistryEntry
 from leader.sanitize import printable
 
 _NO_COMMAND = "permissions to run"
@@ -38,7 +38,7 @@ _NO_KEY = "key"
 
 
 @dataclass(frozen=True, slots=True)
-class MissingPermissions:
+class MissingAclPermissions:
     """The commands, key pattern and channel pattern that an ACL user lacks."""
 
     commands: tuple[str, ...] = ()
@@ -58,7 +58,7 @@ class MissingPermissions:
 
 async def find_missing_permissions(
     connection: RedisConnection, caller: RedisClientIdentity, elections: list[str]
-) -> MissingPermissions:
+) -> MissingAclPermissions:
     """Find the permissions that the user lacks. The connection ends up subscribed and cannot be reused.
 
     Raises:
@@ -74,7 +74,7 @@ async def find_missing_permissions(
             channels = caller.acl_pattern if name == "subscribe" else channels
         elif _NO_KEY in error:
             keys = caller.acl_pattern
-    return MissingPermissions(tuple(dict.fromkeys(commands)), keys, channels)
+    return MissingAclPermissions(tuple(dict.fromkeys(commands)), keys, channels)
 
 
 def _no_op_commands(caller: RedisClientIdentity, elections: list[str]) -> list[tuple[str, ...]]:
@@ -115,7 +115,7 @@ async def _permission_error(connection: RedisConnection, command: list[str]) -> 
     return ""
 
 
-NOTHING_MISSING = MissingPermissions()
+NOTHING_MISSING = MissingAclPermissions()
 
 WATCHED_LEASES = 1.25 / 3
 """Sampling time in leases: just over one heartbeat, so that every agent registers, duplicates included."""
@@ -135,7 +135,7 @@ _WRITE_ERRORS = {
 
 
 @dataclass(frozen=True, slots=True)
-class ClockSample:
+class RedisClockOffset:
     """How far a server's wall clock is ahead of ours, accurate to `uncertainty_ms`."""
 
     ahead_ms: int
@@ -159,11 +159,11 @@ class RedisProbeResult:
     configuration: QuorumConfiguration | None = None
     configured_by: str = ""
     info: Mapping[str, str] = field(default_factory=dict)
-    missing: MissingPermissions = NOTHING_MISSING
+    missing: MissingAclPermissions = NOTHING_MISSING
     connect_ns: int = 0
     heartbeats_ns: tuple[int, ...] = ()
-    clocks: tuple[ClockSample, ...] = ()
-    registry_samples: tuple[tuple[NodeRegistration, ...], ...] = ()
+    clocks: tuple[RedisClockOffset, ...] = ()
+    registry_samples: tuple[tuple[RawNodeRegistryEntry, ...], ...] = ()
     certificate_expiry_ms: int | None = None
     other_clusters: tuple[str, ...] = ()
     """Other clusters with live nodes, if the ACL allows listing them."""
@@ -186,7 +186,7 @@ class RedisProbe:
         Raises:
             ConfigurationError: `url` is invalid.
         """
-        self._instance = RedisInstance(
+        self._instance = RedisServerClient(
             name,
             url,
             cluster=caller.cluster,
@@ -211,9 +211,9 @@ class RedisProbe:
         self._timeout_ns = timeout_ns
         try:
             await self._first_heartbeat()
-        except NoVoteError as error:
+        except RedisRequestError as error:
             self._result.problem = error.problem
-            if isinstance(error, NoReplyError):
+            if isinstance(error, RedisNoReplyError):
                 return self._result
         self._result.server = self._instance.server
         await self._run_check(self._collect_info)
@@ -234,7 +234,7 @@ class RedisProbe:
         reply = await self._instance.call([], registration="", timeout_ns=timeout_ns)
         after_ms = clock.wall_ms()
         elapsed_ms = abs(after_ms - before_ms)
-        sample = ClockSample(reply.wall_ms - (before_ms + after_ms) // 2, elapsed_ms // 2 + 1)
+        sample = RedisClockOffset(reply.wall_ms - (before_ms + after_ms) // 2, elapsed_ms // 2 + 1)
         found.process = reply.process
         found.configuration, found.configured_by = reply.configuration, reply.configured_by
         found.heartbeats_ns += (self._instance.round_trip_ns or 0,)
@@ -311,12 +311,12 @@ class RedisProbe:
             for _ in range(_HEARTBEAT_SAMPLES):
                 await self._heartbeat()
                 await asyncio.sleep(self._watch_s / _HEARTBEAT_SAMPLES)
-        except NoVoteError as error:
+        except RedisRequestError as error:
             self._result.problem = error.problem
         await watching
 
     async def _sample_registry(self, connection: RedisConnection) -> None:
-        """Take registry snapshots without removing expired entries, as an agent would."""
+        """Take repeated snapshots of the node registry. Unlike an agent, leave expired entries in place."""
         for _ in range(_REGISTRY_SAMPLES):
             now_ms = wall_ms(await connection.execute("TIME"))
             fields = require_strings(await connection.execute("HGETALL", self._caller.nodes_key))
@@ -324,7 +324,7 @@ class RedisProbe:
             index = read_index(fields, now_ms)
             payloads = dict(zip(about[::2], about[1::2], strict=True))
             sample = tuple(
-                NodeRegistration(node, age_ms, payloads[node])
+                RawNodeRegistryEntry(node, age_ms, payloads[node])
                 for node, age_ms, stamp in sorted(index.entries)
                 if stamp and node in payloads
             )

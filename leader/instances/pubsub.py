@@ -19,7 +19,7 @@ from leader.instances.endpoint import RedisEndpoint
 from leader.instances.problems import RedisErrorContext, RedisProblem, explain_error_reply
 from leader.instances.resolver import CachingDnsResolver
 from leader.instances.wire import RedisClientIdentity, decode_announcement, decode_notice
-from leader.protocol.calls import HandoverAnnouncement, PublishedRecord
+from leader.protocol.calls import HandoverAnnouncement, PublishedLeaseRecord
 from leader.protocol.runs import RunRecord
 
 MessageHandler = Callable[[str], None]
@@ -138,7 +138,7 @@ class PubSubListener:
 
     async def listen(
         self,
-        on_notice: Callable[[PublishedRecord], None],
+        on_notice: Callable[[PublishedLeaseRecord], None],
         on_run: Callable[[RunRecord], None],
         on_announcement: Callable[[HandoverAnnouncement], None],
         on_shared_record: MessageHandler,

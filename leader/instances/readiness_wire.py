@@ -5,16 +5,16 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from leader.protocol.calls import MAX_TERM
-from leader.protocol.cron_readiness import CronReport, CronState, HandoverBlocker
+from leader.protocol.cron_readiness import CronReadiness, CronReadinessReport, HandoverBlockReason
 
 OTHER_ELECTIONS = "*"
 
 
-def encode_readiness(reports: Mapping[str, CronReport] | None) -> dict[str, list[object]] | None:
+def encode_readiness(reports: Mapping[str, CronReadinessReport] | None) -> dict[str, list[object]] | None:
     """Encode the reports by election. The most common one is written once, to keep the entry small."""
     if reports is None:
         return None
-    common = CronReport() if not reports else Counter(reports.values()).most_common(1)[0][0]
+    common = CronReadinessReport() if not reports else Counter(reports.values()).most_common(1)[0][0]
     exceptions = {election: report for election, report in reports.items() if report != common}
     return {
         election: [report.state, int(report.ranks_last), report.blocker or "", report.silent_term]
@@ -24,7 +24,7 @@ def encode_readiness(reports: Mapping[str, CronReport] | None) -> dict[str, list
 
 def decode_readiness(
     values: Mapping[str, Any] | None, elections: Iterable[str]
-) -> dict[str, CronReport] | None:
+) -> dict[str, CronReadinessReport] | None:
     """Decode the report for each of a node's elections; return None for an older agent, which has none."""
     if values is None:
         return None
@@ -32,14 +32,17 @@ def decode_readiness(
     return {name: _decode_report(values[name]) if name in values else common for name in elections}
 
 
-def _decode_report(fields: list[Any]) -> CronReport:
+def _decode_report(fields: list[Any]) -> CronReadinessReport:
     """Decode one report. One that is malformed, or from a newer version, counts as unknown."""
     try:
         state, ranks_last, blocker, term, *_ = fields
         if isinstance(term, int) and 0 <= term <= MAX_TERM:
-            return CronReport(
-                CronState(state), bool(ranks_last), HandoverBlocker(blocker) if blocker else None, term
+            return CronReadinessReport(
+                CronReadiness(state),
+                bool(ranks_last),
+                HandoverBlockReason(blocker) if blocker else None,
+                term,
             )
     except (ValueError, TypeError):
         pass
-    return CronReport()
+    return CronReadinessReport()

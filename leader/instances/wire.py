@@ -16,16 +16,16 @@ from leader.protocol.calls import (
     RECORD_FORMAT,
     HandoverAnnouncement,
     HeartbeatReply,
-    LeaseCall,
-    LeaseCallResult,
     LeaseHolder,
+    LeaseOperationResult,
     LeaseRecord,
+    LeaseRecordVersion,
+    LeaseRequest,
     LeaseState,
     LeaseVerdict,
     ObserveLease,
-    PublishedRecord,
+    PublishedLeaseRecord,
     QuorumConfiguration,
-    RecordVersion,
     ReleaseLease,
     RenewLease,
     ResumeLease,
@@ -66,7 +66,7 @@ class RedisClientIdentity:
         return f"leader:{self.cluster}:{self.database}"
 
     def keys(self, elections: Iterable[str]) -> list[str]:
-        """Return the keys of the configuration, the two registry hashes and each election's record."""
+        """Return the keys of the configuration, the two registry hashes and each election's lease record."""
         return [
             f"leader:{self.cluster}:configuration",
             self.nodes_key,
@@ -85,7 +85,7 @@ class RedisClientIdentity:
         return f"leader:{self.cluster}:about"
 
     def record_key(self, election: str) -> str:
-        """Return the key of an election's record."""
+        """Return the key of an election's lease record."""
         return f"leader:{self.cluster}:election:{election}"
 
     @property
@@ -122,7 +122,7 @@ class RefusedHeartbeat:
 
 
 @dataclass(frozen=True, slots=True)
-class ExecutedHeartbeat:
+class AcceptedHeartbeatReply:
     """The reply to an executed heartbeat. `publish_error` is set if notices could not be published."""
 
     reply: HeartbeatReply
@@ -130,7 +130,7 @@ class ExecutedHeartbeat:
 
 
 def encode(
-    caller: RedisClientIdentity, calls: Sequence[LeaseCall], registration: str
+    caller: RedisClientIdentity, calls: Sequence[LeaseRequest], registration: str
 ) -> tuple[list[str], list[str]]:
     """Build KEYS and ARGV for the heartbeat script."""
     elections = list(dict.fromkeys(call.election for call in calls))
@@ -164,12 +164,12 @@ def _encode_previous(own: QuorumConfiguration) -> str:
     return f"{own.previous}:{own.previous_lease_ms}" if own.previous else ""
 
 
-def _encode_call(call: LeaseCall, index: int) -> list[str]:
+def _encode_call(call: LeaseRequest, index: int) -> list[str]:
     kind, expected, holder, lease_ms, extra = _encode_operation(call)
     return [kind, str(index), call.nonce, str(call.known_term), expected, holder, str(lease_ms), extra]
 
 
-def _encode_operation(call: LeaseCall) -> tuple[str, str, str, int, str]:
+def _encode_operation(call: LeaseRequest) -> tuple[str, str, str, int, str]:
     match call.operation:
         case ObserveLease():
             return "observe", "", "", 0, ""
@@ -191,7 +191,7 @@ def _encode_operation(call: LeaseCall) -> tuple[str, str, str, int, str]:
     assert_never(call.operation)
 
 
-def decode(reply: object, calls: Sequence[LeaseCall]) -> ExecutedHeartbeat | RefusedHeartbeat:
+def decode(reply: object, calls: Sequence[LeaseRequest]) -> AcceptedHeartbeatReply | RefusedHeartbeat:
     """Decode the heartbeat script's reply.
 
     Raises:
@@ -205,7 +205,7 @@ def decode(reply: object, calls: Sequence[LeaseCall]) -> ExecutedHeartbeat | Ref
         return RefusedHeartbeat(eligibility)
     configuration, configured_by = _decode_configuration(tuple(require_strings(parts[4])))
     answers = _decode_answers(require_list(parts[5]), calls)
-    return ExecutedHeartbeat(
+    return AcceptedHeartbeatReply(
         HeartbeatReply(
             process=require_process_id(require_string(parts[2])),
             wall_ms=parse_timestamp_ms(require_string(parts[3])),
@@ -217,10 +217,10 @@ def decode(reply: object, calls: Sequence[LeaseCall]) -> ExecutedHeartbeat | Ref
     )
 
 
-def decode_notice(values: object) -> PublishedRecord:
-    """Decode a published record change, or raise ValueError."""
+def decode_notice(values: object) -> PublishedLeaseRecord:
+    """Decode a published lease record change, or raise ValueError."""
     election, *fields = require_strings(values)
-    return PublishedRecord(require_name(election), _decode_record(fields))
+    return PublishedLeaseRecord(require_name(election), _decode_record(fields))
 
 
 def encode_announcement(announcement: HandoverAnnouncement) -> list[str]:
@@ -234,8 +234,8 @@ def decode_announcement(values: object) -> HandoverAnnouncement:
     return HandoverAnnouncement(node, dict(zip(names[::2], names[1::2], strict=True)))
 
 
-def _decode_answers(values: list[object], calls: Sequence[LeaseCall]) -> tuple[LeaseCallResult, ...]:
-    """Decode one result per call, checking that each grant echoes its call's nonce (rule R8)."""
+def _decode_answers(values: list[object], calls: Sequence[LeaseRequest]) -> tuple[LeaseOperationResult, ...]:
+    """Decode one result per call, checking that each grant echoes its call's nonce (rule R8 in DESIGN.md)."""
     if len(values) != len(calls):
         raise ValueError(f"{len(values)} answers to {len(calls)} calls")
     answers = tuple(_decode_answer(require_strings(value)) for value in values)
@@ -245,9 +245,9 @@ def _decode_answers(values: list[object], calls: Sequence[LeaseCall]) -> tuple[L
     return answers
 
 
-def _decode_answer(fields: list[str]) -> LeaseCallResult:
+def _decode_answer(fields: list[str]) -> LeaseOperationResult:
     verdict, *record = fields
-    return LeaseCallResult(LeaseVerdict(verdict), _decode_record(record))
+    return LeaseOperationResult(LeaseVerdict(verdict), _decode_record(record))
 
 
 def _decode_record(fields: list[str]) -> LeaseRecord:
@@ -256,7 +256,7 @@ def _decode_record(fields: list[str]) -> LeaseRecord:
     _, process, sequence, nonce, state, term, holder, lease_ms, successor = fields
     return LeaseRecord(
         process=require_printable(process),
-        version=RecordVersion(parse_unsigned(sequence), require_name(nonce)),
+        version=LeaseRecordVersion(parse_unsigned(sequence), require_name(nonce)),
         state=LeaseState(state),
         term=parse_unsigned(term),
         holder=_decode_holder(holder) if holder else None,

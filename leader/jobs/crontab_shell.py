@@ -45,7 +45,7 @@ RATE_LIMIT_MS = 55 * 60 * 1000
 
 
 def main(arguments: list[str]) -> int:
-    """Run the crontab line if this node wins the tick, and return the exit code."""
+    """Run the crontab line if this node claims its scheduled run, and return the exit code."""
     open_standard_streams()
     match arguments:
         case ["-c", _]:
@@ -124,7 +124,7 @@ def current_user() -> str:
 
 
 def resolve_shell(path: str) -> str:
-    """Return the shell that runs the line, validated before any tick is claimed.
+    """Validate and return the shell for a crontab line: `path`, or the default shell if it is empty.
 
     Raises:
         UsageError: the path is relative, is this program, or is not executable.
@@ -137,7 +137,7 @@ def resolve_shell(path: str) -> str:
 
 
 def should_report(key: str) -> bool:
-    """Apply the hourly rate limit to an error key; always allow it if the state file is unusable."""
+    """Return whether to print the error `key`: once an hour, or always if the state file is unusable."""
     directory = RATE_LIMIT_DIR.format(os.getuid())
     try:
         with contextlib.suppress(FileExistsError):

@@ -66,7 +66,7 @@ def parse_term(text: str) -> int:
     return term
 
 
-class FenceFile:
+class FencingTokenFile:
     """A file with the highest fencing term, locked until `descriptor` and its copies are closed."""
 
     def __init__(self, path: str, timeout_ms: int | None = None) -> None:
@@ -291,7 +291,7 @@ def run(args: ParsedArguments) -> int:
     path, term, code = file_argument(args), term_argument(args), refused_exit(args)
     timeout_ms = args.milliseconds("--timeout")
     try:
-        file = FenceFile(path, timeout_ms)
+        file = FencingTokenFile(path, timeout_ms)
         file.admit(term)
         file.make_inheritable()
         start_lock_holder(file)
@@ -341,7 +341,7 @@ def refused_exit(args: ParsedArguments) -> int:
     return args.exit_code("--refused-exit", REFUSED)
 
 
-def start_lock_holder(file: FenceFile) -> None:
+def start_lock_holder(file: FencingTokenFile) -> None:
     """Start a background process that holds the lock until this process exits, even after an exec.
 
     It is detached, so the command has no unexpected child to wait for. Without pidfd (Linux 5.3), only the
@@ -368,7 +368,10 @@ def start_lock_holder(file: FenceFile) -> None:
 
 
 def _hold_lock_detached(watched: int, descriptor: int) -> NoReturn:
-    """Fork a detached process that ignores the command's signals and waits for it to exit."""
+    """Fork a detached process that keeps the lock `descriptor` open until the command exits.
+
+    `watched` is the command's pidfd. The process ignores the signals that stop the command.
+    """
     code = 1
     try:
         os.setsid()

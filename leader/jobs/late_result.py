@@ -7,7 +7,10 @@ from leader.api.claims import retry_end_report
 
 
 def retry_in_process(path: str, request: bytes) -> None:
-    """Retry in a child that keeps no file open: cron waits for its pipes, and `flock` for its lock."""
+    """Keep resending a job's result to the agent from a background process.
+
+    It closes all inherited files, because cron waits for its pipes and `flock` for its lock.
+    """
     import signal  # noqa: PLC0415 - too slow to load for every job
 
     with contextlib.suppress(OSError):

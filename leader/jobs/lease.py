@@ -5,8 +5,8 @@ A response counts from just before its request was sent (rule R6), so no pause o
 
 import time
 
-from leader.api.guard import GuardConnection
-from leader.api.lease_policy import LeasePolicy
+from leader.api.guard import HandoverGuardConnection
+from leader.api.lease_policy import JobStopPolicy
 from leader.clock import MILLISECOND_NS, now_ns
 from leader.errors import AgentUnreachable, UnknownElection
 from leader.fastpath import (
@@ -24,10 +24,10 @@ REPORT_AFTER_NS = 2_000 * MILLISECOND_NS
 MIN_MARGIN_NS = 50 * MILLISECOND_NS
 
 
-class JobLease:
-    """A job's view of the agent's lease, and the guard connection that registers the job."""
+class JobLeadershipClient:
+    """A job's client for the local agent: it queries the leadership and registers the job as running."""
 
-    guard: GuardConnection | None = None
+    guard: HandoverGuardConnection | None = None
 
     def __init__(self, path: str, election: str, *, for_claimed_run: bool = False) -> None:
         self._for_claimed_run = for_claimed_run
@@ -58,35 +58,35 @@ class JobLease:
         self.until_ns = sent_ns + int(headers["leader-remaining-ms"]) * MILLISECOND_NS
         return self.term
 
-    def open_guard(self, deadline_ns: int) -> GuardConnection:
+    def open_guard(self, deadline_ns: int) -> HandoverGuardConnection:
         """Register the job with the agent by opening a guard connection.
 
         Raises:
             AgentUnreachable: the agent times out or accepts no more guards.
         """
-        self.guard = GuardConnection(
+        self.guard = HandoverGuardConnection(
             self.path, self.election, deadline_ns, for_claimed_run=self._for_claimed_run
         )
         return self.guard
 
     def close_guard(self) -> None:
-        """Close this process's copy of the guard connection."""
+        """Close this process's copy of the connection that registers the job with the agent."""
         if self.guard is not None:
             self.guard.close()
             self.guard = None
 
-    def create_policy(self, lease_ms: int, grace_ms: int | None = None) -> LeasePolicy:
+    def create_policy(self, lease_ms: int, grace_ms: int | None = None) -> JobStopPolicy:
         """Create the policy for a job starting now; SIGTERM comes `grace_ms` before the deadline."""
         lease_ns = lease_ms * MILLISECOND_NS
         grace_ns = None if grace_ms is None else grace_ms * MILLISECOND_NS
         margin_ns = max(lease_ns // 40, MIN_MARGIN_NS)
-        return LeasePolicy(now_ns(), lease_ns, self.term, self.until_ns, grace_ns, margin_ns)
+        return JobStopPolicy(now_ns(), lease_ns, self.term, self.until_ns, grace_ns, margin_ns)
 
 
 def wait_to_lead(
-    lease: JobLease, until_ns: int, program: str, *, retry_unknown: bool = False
-) -> GuardConnection | None:
-    """Wait until this node leads and return a guard connection, or None on timeout.
+    lease: JobLeadershipClient, until_ns: int, program: str, *, retry_unknown: bool = False
+) -> HandoverGuardConnection | None:
+    """Wait until this node leads; return a connection that registers the job, or None on timeout.
 
     Leadership is checked again after connecting, to detect a hand-over in between. With `retry_unknown`, a
     missing election is retried, since a reload may restore it.

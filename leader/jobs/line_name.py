@@ -52,7 +52,7 @@ def job_name_for_line(user: str, election: str, line: bytes) -> str:
 
 
 def leading_assignments(line: bytes) -> dict[str, str]:
-    """Return the variables assigned before the line's first command."""
+    """Return the shell variables assigned before the first command of a crontab line."""
     settings: dict[str, str] = {}
     for words in split_commands(line):
         for word in words:
@@ -64,7 +64,7 @@ def leading_assignments(line: bytes) -> dict[str, str]:
 
 
 def is_once_call(line: bytes) -> bool:
-    """Return whether the line is nothing but a call of `leader once`."""
+    """Return whether a crontab line consists of a single `leader once` command."""
     commands = split_commands(line)
     words = [word for word in commands[0] if not is_assignment(word)] if len(commands) == 1 else []
     return [word.rpartition("/")[2] for word in words[:2]] == ["leader", "once"]

@@ -9,17 +9,17 @@ import contextlib
 import os
 
 from leader.api.claims import (
-    ClaimAttempt,
     Headers,
-    OnceCall,
-    OnceRun,
+    JobClaimRetryState,
+    JobInvocation,
+    JobRunLivenessConnection,
+    JobRunReportBuilder,
     RequestFields,
-    RunConnection,
     claim_tick,
     is_claim_granted,
     report_end,
 )
-from leader.api.lease_policy import NEVER_NS, LeasePolicy
+from leader.api.lease_policy import NEVER_NS, JobStopPolicy
 from leader.clock import MILLISECOND_NS, now_ns
 from leader.durations import format_duration
 from leader.errors import AgentUnreachable, LeaderError, Refused, UsageError
@@ -37,14 +37,14 @@ from leader.jobs.start import (
     shell_argv,
     shell_required_message,
 )
-from leader.jobs.supervisor import ForegroundProcess, JobExitStatus
+from leader.jobs.supervisor import ForegroundJobRunner, JobExitStatus
 from leader.paths import client_socket
 from leader.protocol.gap import DEFAULT_GAP_MS, MAX_GAP_MS, max_wait_ms
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from leader.jobs.lease import JobLease
-    from leader.jobs.output_relay import OutputRelay
+    from leader.jobs.lease import JobLeadershipClient
+    from leader.jobs.output_relay import JobOutputRelay
 
 PROGRAM = "leader once"
 UNDECIDED = 75
@@ -65,7 +65,7 @@ WITH_VALUE = (
 FLAGS = ("--rerun-interrupted", "--stop-on-loss", "--manual")
 
 
-class OnceOptions:
+class OnceCommandOptions:
     """The validated options of `leader once`; `wait_ms` is None for the agent's default."""
 
     def __init__(self, args: ParsedArguments, program: str = PROGRAM) -> None:
@@ -104,27 +104,27 @@ def main(arguments: list[str]) -> int | None:
 
 
 def exit_code_for(error: LeaderError) -> int:
-    """Return the exit code for an error that prevented a decision."""
+    """Return the exit code for an error that prevented deciding whether this node runs the job."""
     return UNDECIDED if isinstance(error, AgentUnreachable | Refused) else error.exit_code
 
 
 def once(args: ParsedArguments, program: str = PROGRAM) -> int:
-    """Claim the tick, run the command if the claim wins, and return the exit code.
+    """Claim the scheduled run, run the command if the claim is granted, and return the exit code.
 
     Raises:
         LeaderError: the arguments or election are invalid, or the agent refuses or cannot decide.
     """
-    options = OnceOptions(args, program)
+    options = OnceCommandOptions(args, program)
     if options.stops_on_loss:
         # Load it before waiting for the claim, during which an upgrade may replace the files.
         import leader.jobs.lease  # noqa: F401, PLC0415 - too slow to load for every job
     path = client_socket(os.environ, args.values.get("--socket"))
     election = args.values.get("--election", "default")
-    call = OnceCall(path, job_argument(args), election, manual="--manual" in args.values)
+    call = JobInvocation(path, job_argument(args), election, manual="--manual" in args.values)
     if os.isatty(2) and not call.is_manual:
         options.claim_options["by_hand"] = True
         explain_wait(call, program)
-    response = claim_tick(ClaimAttempt(call, options.claim_options, options.gap_ms, options.wait_ms))
+    response = claim_tick(JobClaimRetryState(call, options.claim_options, options.gap_ms, options.wait_ms))
     if is_claim_granted(response):
         return run_claimed_job(call, response, args, options)
     if os.isatty(2):
@@ -132,8 +132,8 @@ def once(args: ParsedArguments, program: str = PROGRAM) -> int:
     return options.skipped_exit
 
 
-def skip_reason(job: str, response: Headers, options: OnceOptions) -> str:
-    """Explain to an interactive user why a claim was not granted."""
+def skip_reason(job: str, response: Headers, options: OnceCommandOptions) -> str:
+    """Explain to an interactive user why this run of the job is skipped."""
     if "leader-disabled" in response:
         return f"it is disabled; see `leader jobs {job}`"
     other = "another run"
@@ -145,7 +145,7 @@ def skip_reason(job: str, response: Headers, options: OnceOptions) -> str:
     return f"{other} is within the gap of {format_duration(options.gap_ms)}; to run it again, {advice}"
 
 
-def explain_wait(call: OnceCall, program: str) -> None:
+def explain_wait(call: JobInvocation, program: str) -> None:
     """Explain to an interactive user that the call will wait because this node does not lead."""
     try:
         status, headers, _ = request_leadership(call.path, call.election, now_ns() + REQUEST_TIMEOUT_NS)
@@ -176,7 +176,7 @@ def job_argument(args: ParsedArguments) -> str:
 
 
 def parse_gap_and_wait(args: ParsedArguments) -> tuple[int, int | None]:
-    """Return `--gap` and `--wait` in milliseconds.
+    """Return the minimum gap between two runs (`--gap`) and the claim timeout (`--wait`) in milliseconds.
 
     Raises:
         UsageError: a duration is invalid, the gap exceeds claim retention, or the wait is too long for it.
@@ -207,7 +207,9 @@ def parse_overlap(value: str, source: str) -> str:
     return value
 
 
-def run_claimed_job(call: OnceCall, response: Headers, args: ParsedArguments, options: OnceOptions) -> int:
+def run_claimed_job(
+    call: JobInvocation, response: Headers, args: ParsedArguments, options: OnceCommandOptions
+) -> int:
     """Run the command and report its result; return its exit code, or 75 if it was stopped.
 
     Raises:
@@ -218,16 +220,16 @@ def run_claimed_job(call: OnceCall, response: Headers, args: ParsedArguments, op
     environment = job_environment(call.path, call.election, term, node, cluster)
     environment |= {"LEADER_JOB": call.job, "LEADER_TICK": response["leader-tick"]}
     limits = create_policy(call, term, options)
-    run = OnceRun(call, term)
+    run = JobRunReportBuilder(call, term)
     run.retry_in_background = retry_in_process
     if limits is None:
         print_error(options.program, "the command was not started: this node no longer leads")
         report_end(run, "stopped", UNDECIDED)
         return UNDECIDED
     relay = start_relay() if "leader-keep-output" in response else None
-    run_connection = RunConnection(run)
+    run_connection = JobRunLivenessConnection(run)
     try:
-        foreground = ForegroundProcess(options.program, ignored_signals(), *limits, run_connection)
+        foreground = ForegroundJobRunner(options.program, ignored_signals(), *limits, run_connection)
         with relay.capture() if relay else contextlib.nullcontext():
             result = foreground.run(args.command, environment)
     except OSError:
@@ -238,33 +240,33 @@ def run_claimed_job(call: OnceCall, response: Headers, args: ParsedArguments, op
     return report_result(run, result, options.program, relay)
 
 
-def start_relay() -> "OutputRelay | None":
-    """Start the output relay, unless the job has a terminal. If that fails, the job runs without it."""
+def start_relay() -> "JobOutputRelay | None":
+    """Start the process that forwards and records the job's output; return None on a terminal or on error."""
     if os.isatty(1) or os.isatty(2):
         return None
     try:
-        from leader.jobs.output_relay import OutputRelay  # noqa: PLC0415 - only keep_output needs it
+        from leader.jobs.output_relay import JobOutputRelay  # noqa: PLC0415 - only keep_output needs it
 
-        return OutputRelay()
+        return JobOutputRelay()
     except (OSError, ImportError):  # an upgrade may be replacing the files
         return None
 
 
 def create_policy(
-    call: OnceCall, term: int, options: OnceOptions
-) -> "tuple[LeasePolicy, JobLease | None] | None":
+    call: JobInvocation, term: int, options: OnceCommandOptions
+) -> "tuple[JobStopPolicy, JobLeadershipClient | None] | None":
     """Return the job's stop policy and optional lease, or None if the required lease is lost."""
     if not options.stops_on_loss:
         policy, lease = (
-            LeasePolicy(
+            JobStopPolicy(
                 now_ns(), NEVER_NS, grace_ns=KILL_GRACE_NS + REPORT_TIMEOUT_NS, margin_ns=REPORT_TIMEOUT_NS
             ),
             None,
         )
     else:
-        from leader.jobs.lease import JobLease, wait_to_lead  # noqa: PLC0415 - preloaded by `once`
+        from leader.jobs.lease import JobLeadershipClient, wait_to_lead  # noqa: PLC0415 - preloaded by `once`
 
-        lease = JobLease(call.path, call.election, for_claimed_run=True)
+        lease = JobLeadershipClient(call.path, call.election, for_claimed_run=True)
         guard = wait_to_lead(lease, now_ns() + RESTART_TIMEOUT_NS, options.program)
         if guard is None or lease.term != term:
             lease.close_guard()
@@ -275,7 +277,9 @@ def create_policy(
     return policy, lease
 
 
-def report_result(run: OnceRun, result: JobExitStatus, program: str, relay: "OutputRelay | None") -> int:
+def report_result(
+    run: JobRunReportBuilder, result: JobExitStatus, program: str, relay: "JobOutputRelay | None"
+) -> int:
     """Report the job's result to the agent and return the exit code."""
     code, message = result.exit_code, ""
     if result.stop_reason:

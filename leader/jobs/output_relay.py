@@ -29,8 +29,8 @@ DRAIN_TIMEOUT_MS = 5_000
 OutputFilter = Callable[[bytes], bytes]
 
 
-class OutputRelay:
-    """The caller's handle on a relay process for its standard output and error."""
+class JobOutputRelay:
+    """A handle on the helper process that forwards a job's stdout and stderr and keeps their last bytes."""
 
     def __init__(self, terminal_filter: OutputFilter | None = None) -> None:
         """Start the relay; `terminal_filter` converts the output that goes to a terminal.
@@ -49,7 +49,7 @@ class OutputRelay:
             pipes = [_open_pipe(relay_ends, own_ends) for _ in destinations]
             self._inputs = [writing for _, writing in pipes]
             streams = [
-                _Stream(reading, destination, terminal_filter)
+                _ForwardedOutputPipe(reading, destination, terminal_filter)
                 for (reading, _), destination in zip(pipes, destinations, strict=True)
             ]
             _run_detached(lambda: _relay(streams, request, response))
@@ -57,7 +57,7 @@ class OutputRelay:
 
     @contextlib.contextmanager
     def capture(self) -> Iterator[None]:
-        """Redirect this process's output to the relay, and afterwards fetch the tail."""
+        """Redirect stdout and stderr to the relay within the context; on exit, fetch their last bytes."""
         originals = os.dup(1), os.dup(2)
         _replace_output(self._inputs[0], self._inputs[-1])
         try:
@@ -78,7 +78,7 @@ class OutputRelay:
                 self.write_errno, self.tail = response[0], response[1:]
 
 
-class _Stream:
+class _ForwardedOutputPipe:
     """A pipe from the job, and the descriptor that its data goes to."""
 
     def __init__(self, source: int, destination: int, terminal_filter: OutputFilter | None) -> None:
@@ -92,7 +92,7 @@ class _Stream:
         self._total_bytes = 0
 
     def forward(self, tail: bytearray) -> int:
-        """Forward the contents of the readable pipe, update the tail, and return the number of bytes."""
+        """Forward the data in the pipe, keep its last bytes in `tail`, and return the number of bytes."""
         size = int.from_bytes(fcntl.ioctl(self.source, termios.FIONREAD, bytes(4)), sys.byteorder)
         data = os.read(self.source, size - self._splice(size - TAIL_BYTES))
         tail += data[-TAIL_BYTES:]
@@ -126,8 +126,11 @@ class _Stream:
                 fcntl.fcntl(descriptor, fcntl.F_SETPIPE_SZ, PIPE_BYTES)
 
 
-def _relay(streams: list[_Stream], request: int, response: int) -> None:
-    """Forward the streams until end of file, and respond to one request for the tail."""
+def _relay(streams: list[_ForwardedOutputPipe], request: int, response: int) -> None:
+    """Forward a job's output streams until end of file.
+
+    When the `request` pipe becomes readable, write the last bytes of output to the `response` pipe, once.
+    """
     ends = {end for stream in streams for end in (stream.source, stream.destination)}
     _close_all_except({request, response, *ends})
     tail, requests = bytearray(), [request]

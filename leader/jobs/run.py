@@ -5,16 +5,16 @@ It waits for leadership (`lease.py`), then runs the command under a supervisor (
 
 import os
 
-from leader.api.guard import GuardConnection
+from leader.api.guard import HandoverGuardConnection
 from leader.api.lease_policy import NEVER_NS
 from leader.clock import MILLISECOND_NS, now_ns
 from leader.durations import format_duration
 from leader.errors import LeaderError, UsageError
-from leader.jobs.lease import JobLease, wait_to_lead
+from leader.jobs.lease import JobLeadershipClient, wait_to_lead
 from leader.jobs.options import ParsedArguments, parse_job_arguments
 from leader.jobs.processes import ignored_signals
 from leader.jobs.start import job_environment, open_standard_streams, print_error
-from leader.jobs.supervisor import ForegroundProcess
+from leader.jobs.supervisor import ForegroundJobRunner
 from leader.paths import client_socket
 
 PROGRAM = "leader run"
@@ -51,13 +51,15 @@ def run(args: ParsedArguments) -> int:
     ignored, has_run = ignored_signals(), False
     while True:
         until_ns = NEVER_NS if timeout_ms is None else now_ns() + timeout_ms * MILLISECOND_NS
-        lease = JobLease(path, election)
+        lease = JobLeadershipClient(path, election)
         guard = wait_to_lead(lease, until_ns, PROGRAM, retry_unknown=has_run)
         if guard is None:
             print_error(PROGRAM, f"the command was not started: {lease.reason}")
             return STOPPED
         check_grace(args, grace_ms, guard)
-        foreground = ForegroundProcess(PROGRAM, ignored, lease.create_policy(guard.lease_ms, grace_ms), lease)
+        foreground = ForegroundJobRunner(
+            PROGRAM, ignored, lease.create_policy(guard.lease_ms, grace_ms), lease
+        )
         environment = job_environment(path, election, lease.term, guard.node, guard.cluster)
         result = foreground.run(args.command, environment)
         if not result.stop_reason:
@@ -68,7 +70,7 @@ def run(args: ParsedArguments) -> int:
         has_run = True
 
 
-def check_grace(args: ParsedArguments, grace_ms: int | None, guard: GuardConnection) -> None:
+def check_grace(args: ParsedArguments, grace_ms: int | None, guard: HandoverGuardConnection) -> None:
     """Check that the grace period allows for a late renewal, or every job would stop at once.
 
     Raises:

@@ -1,8 +1,8 @@
 """Supervision of a job by two processes, each of which kills the job if the other dies.
 
 The foreground process, which the caller sees, forwards signals and returns the exit code. Its child, the
-supervisor, follows a `LeasePolicy`: it polls the lease, listens for hand-overs and stops the process tree in
-time. It adopts orphans, so only processes of another user can escape.
+supervisor, follows a `JobStopPolicy`: it polls the lease, listens for hand-overs and stops the process tree
+in time. It adopts orphans, so only processes of another user can escape.
 """
 
 import _signal as signal  # type: ignore[import-not-found] # see options.py
@@ -12,7 +12,7 @@ import os
 import select
 from collections.abc import Iterator, Mapping
 
-from leader.api.lease_policy import REASON_HANDOVER, LeaseAction, LeasePolicy
+from leader.api.lease_policy import REASON_HANDOVER, JobStopPolicy, JobSupervisionAction
 from leader.clock import MILLISECOND_NS, now_ns
 from leader.errors import AgentUnreachable, UnknownElection
 from leader.jobs import processes
@@ -22,8 +22,8 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import NoReturn, Self
 
-    from leader.api.claims import RunConnection
-    from leader.jobs.lease import JobLease
+    from leader.api.claims import JobRunLivenessConnection
+    from leader.jobs.lease import JobLeadershipClient
 
 SIGNALLED = 128
 MAX_POLL_MS = 3_600_000
@@ -76,16 +76,16 @@ def _remaining_ms(until_ns: int) -> int:
     return min(max(0, -(-(until_ns - now_ns()) // MILLISECOND_NS)), MAX_POLL_MS)
 
 
-class ForegroundProcess:
+class ForegroundJobRunner:
     """The process that the caller sees: it forwards signals to a job and monitors its supervisor."""
 
     def __init__(
         self,
         program: str,
         ignored: frozenset[int],
-        policy: LeasePolicy,
-        lease: "JobLease | None" = None,
-        run_connection: "RunConnection | None" = None,
+        policy: JobStopPolicy,
+        lease: "JobLeadershipClient | None" = None,
+        run_connection: "JobRunLivenessConnection | None" = None,
     ) -> None:
         """Prepare to run a job for as long as `policy` allows, optionally under a lease.
 
@@ -240,7 +240,7 @@ class ForegroundProcess:
 class JobSupervisor:
     """Run a job and stop its process tree when its lease or time limit ends."""
 
-    def __init__(self, policy: LeasePolicy, lease: "JobLease | None") -> None:
+    def __init__(self, policy: JobStopPolicy, lease: "JobLeadershipClient | None") -> None:
         self._policy = policy
         self._lease = lease
         self._status: int | None = None
@@ -294,15 +294,15 @@ class JobSupervisor:
     def _step(self, control: int) -> None:
         step, until_ns = self._policy.next_action(now_ns())
         match step:
-            case LeaseAction.WAIT:
+            case JobSupervisionAction.WAIT:
                 self._wait(control, until_ns)
-            case LeaseAction.CONNECT:
+            case JobSupervisionAction.CONNECT:
                 self._open_guard(until_ns)
-            case LeaseAction.QUERY:
+            case JobSupervisionAction.QUERY:
                 self._query_lease(until_ns)
-            case LeaseAction.STOP:
+            case JobSupervisionAction.STOP:
                 self._terminate()
-            case LeaseAction.KILL:
+            case JobSupervisionAction.KILL:
                 self._kill()
 
     def _wait(self, control: int, until_ns: int) -> None:
@@ -331,7 +331,7 @@ class JobSupervisor:
                 self._policy.end("")
 
     def _read_guard(self) -> None:
-        """Read the guard connection and handle a hand-over or disconnect."""
+        """Read the connection to the agent, and handle a request to stop the job or a disconnect."""
         assert self._lease is not None
         assert self._lease.guard is not None
         try:
@@ -361,7 +361,10 @@ class JobSupervisor:
         self._send_report(f"sure {self._policy.deadline_ns}")
 
     def _terminate(self) -> None:
-        """Send SIGTERM to the tree; a job that exits by itself without a lease may leave processes."""
+        """Send SIGTERM to the job's process tree.
+
+        If the job needs no lease and exited by itself, its background processes are left running.
+        """
         self._policy.stop_signalled(now_ns())
         if self._lease is None and not self._policy.stop_reason:
             self._done = True

@@ -11,15 +11,15 @@ from leader.cli.main import COMMANDS
 from leader.manual import bash, fish, zsh
 from leader.manual.pages import render_pages
 from leader.manual.reference import reference
-from leader.manual.tree import CommandSpec, read_tree
+from leader.manual.tree import CliCommandSpec, read_tree
 
 
-def completions(tree: CommandSpec) -> dict[str, str]:
+def completions(tree: CliCommandSpec) -> dict[str, str]:
     """Return the completion scripts, keyed by the file name that each shell expects."""
     return {"leader.bash": bash.script(tree), "_leader": zsh.script(tree), "leader.fish": fish.script(tree)}
 
 
-def render_overview(_tree: CommandSpec) -> dict[str, str]:
+def render_overview(_tree: CliCommandSpec) -> dict[str, str]:
     """Pre-render `leader --help`, which would otherwise have to import every command."""
     with redirect_stdout(StringIO()) as output:
         run(["--help"], COMMANDS)

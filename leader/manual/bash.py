@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from leader.manual.tree import CommandSpec, CompletionSource, completion_source
+from leader.manual.tree import CliCommandSpec, ShellCompletionSource, completion_source
 
 HEAD = r"""# bash completion for leader
 
@@ -71,7 +71,7 @@ complete -W -c leader-once
 """
 
 
-def script(tree: CommandSpec) -> str:
+def script(tree: CliCommandSpec) -> str:
     """Render the bash completion script."""
     names = " ".join(command.name for command in tree.commands)
     own = " ".join(name for option in tree.options for name in option.names)
@@ -85,7 +85,7 @@ def script(tree: CommandSpec) -> str:
     return HEAD + "\n".join(lines) + TAIL
 
 
-def _case(command: CommandSpec) -> Iterator[str]:
+def _case(command: CliCommandSpec) -> Iterator[str]:
     """Yield the `case` branch that completes one command's options, values and arguments."""
     argument = command.first_argument
     options = " ".join(name for option in command.options for name in option.names)
@@ -100,5 +100,5 @@ def _case(command: CommandSpec) -> Iterator[str]:
     yield "            esac ;;"
 
 
-def _word(kind: CompletionSource) -> str:
+def _word(kind: ShellCompletionSource) -> str:
     return "file" if kind.is_file else kind.names or " ".join(kind.choices)

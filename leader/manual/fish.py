@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from leader.manual.tree import CommandSpec, CompletionSource, OptionSpec, completion_source
+from leader.manual.tree import CliCommandSpec, CliOptionSpec, ShellCompletionSource, completion_source
 
 HEAD = r"""# fish completion for leader
 
@@ -44,7 +44,7 @@ complete -c leader -n 'contains -- -- (commandline -opc)' -a '(__leader_command)
 """
 
 
-def script(tree: CommandSpec) -> str:
+def script(tree: CliCommandSpec) -> str:
     """Render the fish completion script."""
     lines = [*_names(tree, "test (count (commandline -opc)) -eq 1")]
     for group in (command for command in tree.commands if command.commands):
@@ -54,13 +54,13 @@ def script(tree: CommandSpec) -> str:
     return HEAD + "\n".join(lines) + "\n"
 
 
-def _names(command: CommandSpec, condition: str) -> Iterator[str]:
+def _names(command: CliCommandSpec, condition: str) -> Iterator[str]:
     for one in command.commands:
         yield f"complete -c leader -n '{condition}' -a {one.name} -d {_quoted(one.summary)}"
     yield from (_option(option, condition) for option in command.options)
 
 
-def _words(command: CommandSpec) -> Iterator[str]:
+def _words(command: CliCommandSpec) -> Iterator[str]:
     condition = f"__leader_is {' '.join(command.path[1:])}"
     argument = command.first_argument
     if argument is not None:
@@ -68,7 +68,7 @@ def _words(command: CommandSpec) -> Iterator[str]:
     yield from (_option(option, condition) for option in command.options)
 
 
-def _option(option: OptionSpec, condition: str) -> str:
+def _option(option: CliOptionSpec, condition: str) -> str:
     names = "".join(
         f" -l {name[2:]}" if name.startswith("--") else f" -s {name[1:]}" for name in option.names
     )
@@ -76,12 +76,12 @@ def _option(option: OptionSpec, condition: str) -> str:
     return f"complete -c leader -n '{condition}'{names}{value} -d {_quoted(option.help)}"
 
 
-def _option_value(kind: CompletionSource) -> str:
+def _option_value(kind: ShellCompletionSource) -> str:
     """Return the flags that complete an option's value, offering files only where they apply."""
     return " -r -F" if kind.is_file else f" -x{_value(kind)}"
 
 
-def _value(kind: CompletionSource) -> str:
+def _value(kind: ShellCompletionSource) -> str:
     if kind.is_file:
         return " -F"
     if kind.names:

@@ -6,23 +6,23 @@ from pathlib import Path
 from leader import __version__
 from leader.cli.app import DURATIONS
 from leader.config.keys import SECTIONS, ConfigKeyDoc
-from leader.manual.tree import ArgumentSpec, CommandSpec, OptionSpec
+from leader.manual.tree import CliArgumentSpec, CliCommandSpec, CliOptionSpec
 from leader.manual.troff import bold, escape, heading, inline, italic, item, markdown
 
 CHAPTERS = Path(__file__).parent
 
 
-def render_pages(tree: CommandSpec) -> dict[str, str]:
+def render_pages(tree: CliCommandSpec) -> dict[str, str]:
     """Return the text of each man page by file name."""
     commands = {f"{_title(command)}.1": _page(command, tree) for command in (tree, *tree.commands)}
     return {**commands, "leader.toml.5": _configuration_page()}
 
 
-def _title(command: CommandSpec) -> str:
+def _title(command: CliCommandSpec) -> str:
     return "-".join(command.path)
 
 
-def _page(command: CommandSpec, tree: CommandSpec) -> str:
+def _page(command: CliCommandSpec, tree: CliCommandSpec) -> str:
     lines = [
         *_head(_title(command), 1, command.summary),
         heading("synopsis"),
@@ -46,7 +46,7 @@ def _head(title: str, section: int, short: str) -> Iterator[str]:
     yield f"{escape(title)} \\- {inline(description)}"
 
 
-def _synopsis(command: CommandSpec) -> Iterator[str]:
+def _synopsis(command: CliCommandSpec) -> Iterator[str]:
     if len(command.path) == 1:
         yield f"{bold(command.name)} {italic('COMMAND')} [{italic('ARGUMENTS')}]"
         return
@@ -55,29 +55,29 @@ def _synopsis(command: CommandSpec) -> Iterator[str]:
         yield from (".PP", bold(" ".join(one.path)), *words)
 
 
-def _option_word(option: OptionSpec) -> str:
+def _option_word(option: CliOptionSpec) -> str:
     value = f"\\ {italic(option.metavar)}" if option.metavar else ""
     return f"[{bold(option.names[-1])}{value}]"
 
 
-def _argument_word(argument: ArgumentSpec) -> str:
+def _argument_word(argument: CliArgumentSpec) -> str:
     dashes, word = _split(argument)
     whole = f"{bold(dashes)} {italic(word)}" if dashes else italic(word)
     return whole if argument.is_required else f"[{whole}]"
 
 
-def _split(argument: ArgumentSpec) -> tuple[str, str]:
+def _split(argument: CliArgumentSpec) -> tuple[str, str]:
     """Split an argument's metavar into its leading `--`, if any, and its name."""
     dashes, _, word = argument.metavar.rpartition(" ")
     return dashes, word + ("…" if argument.is_variadic and not word.endswith("…") else "")
 
 
-def _paragraphs(command: CommandSpec) -> Iterator[str]:
+def _paragraphs(command: CliCommandSpec) -> Iterator[str]:
     for paragraph in command.paragraphs:
         yield from (".PP", inline(paragraph))
 
 
-def _parameters(command: CommandSpec) -> Iterator[str]:
+def _parameters(command: CliCommandSpec) -> Iterator[str]:
     """Yield the sections on arguments and options."""
     if command.arguments:
         yield heading("arguments")
@@ -87,12 +87,12 @@ def _parameters(command: CommandSpec) -> Iterator[str]:
         yield from _options(command)
 
 
-def _arguments(command: CommandSpec) -> Iterator[str]:
+def _arguments(command: CliCommandSpec) -> Iterator[str]:
     for argument in command.arguments:
         yield from item(italic(" ".join(_split(argument)).strip()), argument.help)
 
 
-def _options(command: CommandSpec) -> Iterator[str]:
+def _options(command: CliCommandSpec) -> Iterator[str]:
     for option in command.options:
         value = f" {italic(option.metavar)}" if option.metavar else ""
         default = f" Default: {option.default}." if option.default else ""
@@ -101,14 +101,14 @@ def _options(command: CommandSpec) -> Iterator[str]:
         yield from (".PP", escape(DURATIONS))
 
 
-def _inner_command(command: CommandSpec) -> Iterator[str]:
+def _inner_command(command: CliCommandSpec) -> Iterator[str]:
     yield heading(" ".join(command.path[1:]))
     yield from _paragraphs(command)
     yield from _arguments(command)
     yield from _options(command)
 
 
-def _commands(tree: CommandSpec) -> Iterator[str]:
+def _commands(tree: CliCommandSpec) -> Iterator[str]:
     yield heading("commands")
     for command in tree.commands:
         yield from item(f"{bold(_title(command))}(1)", command.summary)
@@ -117,13 +117,13 @@ def _commands(tree: CommandSpec) -> Iterator[str]:
 
 
 def _chapter(name: str) -> Iterator[str]:
-    """Yield the page's Markdown chapter as troff, if it has one."""
+    """Yield a man page's additional text from the file `name`.md as troff, if that file exists."""
     file = CHAPTERS / f"{name}.md"
     if file.exists():
         yield from markdown(file.read_text(encoding="utf-8"))
 
 
-def _see_also(command: CommandSpec, tree: CommandSpec) -> Iterator[str]:
+def _see_also(command: CliCommandSpec, tree: CliCommandSpec) -> Iterator[str]:
     first = [] if command is tree else [f"{bold(_title(tree))}(1)"]
     yield heading("see also")
     yield ", ".join([*first, f"{bold('leader.toml')}(5)"])

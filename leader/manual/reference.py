@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator
 from leader.cli.app import DURATIONS
 from leader.config.keys import SECTIONS, ConfigKeyDoc, ConfigSectionDoc
 from leader.manual.pages import CHAPTERS
-from leader.manual.tree import CommandSpec
+from leader.manual.tree import CliCommandSpec
 
 NAME = "reference.md"
 _MAN_PAGE = re.compile(r"`?(leader[\w-]*)\(1\)`?|leader\.toml\(5\)")
@@ -31,7 +31,7 @@ CONFIGURATION = """\
 """
 
 
-def reference(tree: CommandSpec) -> dict[str, str]:
+def reference(tree: CliCommandSpec) -> dict[str, str]:
     """Return the reference page, keyed by its file name."""
     parts = [
         INTRODUCTION,
@@ -49,13 +49,13 @@ def _link(found: re.Match[str]) -> str:
     return f"[`{command.replace('-', ' ', 1)}`](#{command})" if command else "[leader.toml](#configuration)"
 
 
-def _table_of_commands(tree: CommandSpec) -> str:
+def _table_of_commands(tree: CliCommandSpec) -> str:
     rows = [(f"[`{' '.join(one.path)}`](#{'-'.join(one.path)})", one.summary) for one in tree.commands]
     return f"## Commands\n\n{_table(('command', 'purpose'), rows)}"
 
 
-def _command(command: CommandSpec) -> str:
-    """Render a command's help and a link to its chapter."""
+def _command(command: CliCommandSpec) -> str:
+    """Render a command's help as Markdown, with a link to its longer documentation, if any."""
     name = command.name
     lines = [f"### {' '.join(command.path)}", "", *_help(command)]
     for inner in command.commands:
@@ -67,7 +67,7 @@ def _command(command: CommandSpec) -> str:
     return "\n".join(lines)
 
 
-def _help(command: CommandSpec) -> Iterator[str]:
+def _help(command: CliCommandSpec) -> Iterator[str]:
     for paragraph in command.paragraphs:
         yield from (paragraph, "")
     rows = [

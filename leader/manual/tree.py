@@ -16,7 +16,7 @@ FILES = ("FILE", "PATH")
 
 
 @dataclass(frozen=True, slots=True)
-class CompletionSource:
+class ShellCompletionSource:
     """The source of a value's completions: names from the agent, files, fixed choices, or none."""
 
     names: str = ""
@@ -25,7 +25,7 @@ class CompletionSource:
 
 
 @dataclass(frozen=True, slots=True)
-class OptionSpec:
+class CliOptionSpec:
     """A command-line option: its names (short first), metavar (empty for a flag), help and default."""
 
     names: tuple[str, ...]
@@ -34,12 +34,12 @@ class OptionSpec:
     default: str
 
 
-HELP = OptionSpec(("-h", "--help"), "", "Show this message and exit.", "")
+HELP = CliOptionSpec(("-h", "--help"), "", "Show this message and exit.", "")
 """The option that typer adds automatically."""
 
 
 @dataclass(frozen=True, slots=True)
-class ArgumentSpec:
+class CliArgumentSpec:
     """A positional argument: its metavar, whether it is optional or repeatable, and its default."""
 
     metavar: str
@@ -50,15 +50,15 @@ class ArgumentSpec:
 
 
 @dataclass(frozen=True, slots=True)
-class CommandSpec:
+class CliCommandSpec:
     """A command, such as `leader config check`, with its summary, help and parameters."""
 
     path: tuple[str, ...]
     summary: str
     paragraphs: tuple[str, ...]
-    arguments: tuple[ArgumentSpec, ...]
-    options: tuple[OptionSpec, ...]
-    commands: tuple["CommandSpec", ...]
+    arguments: tuple[CliArgumentSpec, ...]
+    options: tuple[CliOptionSpec, ...]
+    commands: tuple["CliCommandSpec", ...]
 
     @property
     def name(self) -> str:
@@ -66,33 +66,33 @@ class CommandSpec:
         return self.path[-1]
 
     @property
-    def first_argument(self) -> ArgumentSpec | None:
+    def first_argument(self) -> CliArgumentSpec | None:
         """The first positional argument, not counting a wrapped command after `--`."""
         return next((one for one in self.arguments if not one.metavar.startswith("-- ")), None)
 
-    def leaves(self) -> Iterator["CommandSpec"]:
+    def leaves(self) -> Iterator["CliCommandSpec"]:
         """Yield the leaf commands below this one, recursively."""
         for command in self.commands:
             yield from command.commands or (command,)
 
 
-def read_tree() -> CommandSpec:
+def read_tree() -> CliCommandSpec:
     """Build the tree of all `leader` commands."""
     return _command(("leader",), build(COMMANDS))
 
 
-def completion_source(metavar: str) -> CompletionSource:
+def completion_source(metavar: str) -> ShellCompletionSource:
     """Return how to complete a value with this metavar."""
     word = metavar.rstrip("…")
     if word in NAMES:
-        return CompletionSource(names=word)
-    return CompletionSource(is_file=word in FILES, choices=tuple(word.split("|")) if "|" in word else ())
+        return ShellCompletionSource(names=word)
+    return ShellCompletionSource(is_file=word in FILES, choices=tuple(word.split("|")) if "|" in word else ())
 
 
-def _command(path: tuple[str, ...], command: Any) -> CommandSpec:  # noqa: ANN401 - typer's own kind of command
+def _command(path: tuple[str, ...], command: Any) -> CliCommandSpec:  # noqa: ANN401 - typer's own kind of command
     paragraphs = tuple(" ".join(part.split()) for part in (command.help or "").split("\n\n"))
     within = getattr(command, "commands", {})
-    return CommandSpec(
+    return CliCommandSpec(
         path,
         command.short_help or paragraphs[0],
         paragraphs,
@@ -102,14 +102,16 @@ def _command(path: tuple[str, ...], command: Any) -> CommandSpec:  # noqa: ANN40
     )
 
 
-def _option(option: Any) -> OptionSpec:  # noqa: ANN401
+def _option(option: Any) -> CliOptionSpec:  # noqa: ANN401
     names = tuple(sorted(option.opts, key=len))
     default = "" if option.is_flag or option.default in (None, "", []) else str(option.default)
-    return OptionSpec(names, "" if option.is_flag else option.metavar or "VALUE", option.help or "", default)
+    return CliOptionSpec(
+        names, "" if option.is_flag else option.metavar or "VALUE", option.help or "", default
+    )
 
 
-def _argument(argument: Any) -> ArgumentSpec:  # noqa: ANN401
+def _argument(argument: Any) -> CliArgumentSpec:  # noqa: ANN401
     metavar = argument.metavar or argument.name.upper()
     is_many = argument.nargs != 1
     default = "" if is_many else str(argument.default or "")
-    return ArgumentSpec(metavar, argument.help or "", argument.required, is_many, default)
+    return CliArgumentSpec(metavar, argument.help or "", argument.required, is_many, default)

@@ -3,7 +3,7 @@
 import re
 from collections.abc import Iterator
 
-from leader.manual.tree import CommandSpec, CompletionSource, OptionSpec, completion_source
+from leader.manual.tree import CliCommandSpec, CliOptionSpec, ShellCompletionSource, completion_source
 
 HEAD = r"""#compdef leader leader-once
 
@@ -36,12 +36,12 @@ _leader() {
 """
 
 
-def script(tree: CommandSpec) -> str:
+def script(tree: CliCommandSpec) -> str:
     """Render the zsh completion script."""
     return HEAD + "\n".join([*_level(tree, "    "), "}", "", '_leader "$@"']) + "\n"
 
 
-def _level(command: CommandSpec, indent: str) -> Iterator[str]:
+def _level(command: CliCommandSpec, indent: str) -> Iterator[str]:
     """Yield the completion code for a command with subcommands."""
     yield f"{indent}_arguments -C \\"
     yield from (f"{indent}    {_option(option)} \\" for option in command.options)
@@ -63,7 +63,7 @@ def _level(command: CommandSpec, indent: str) -> Iterator[str]:
     yield f"{indent}esac"
 
 
-def _leaf(command: CommandSpec, indent: str) -> Iterator[str]:
+def _leaf(command: CliCommandSpec, indent: str) -> Iterator[str]:
     argument = command.first_argument
     words = [_option(option) for option in command.options]
     if argument is not None:
@@ -76,7 +76,7 @@ def _leaf(command: CommandSpec, indent: str) -> Iterator[str]:
     yield f"{indent}                    {words[-1]}"
 
 
-def _option(option: OptionSpec) -> str:
+def _option(option: CliOptionSpec) -> str:
     """Render an option's `_arguments` spec: mutually exclusive names, help and value."""
     text = f"[{_plain(option.help)}]"
     if option.metavar:
@@ -86,7 +86,7 @@ def _option(option: OptionSpec) -> str:
     return f"'({' '.join(option.names)})'{{{','.join(option.names)}}}{_quoted(text)}"
 
 
-def _action(kind: CompletionSource) -> str:
+def _action(kind: ShellCompletionSource) -> str:
     if kind.is_file:
         return "_files"
     return (

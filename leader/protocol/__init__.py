@@ -18,17 +18,18 @@ disks do. Two majorities share an instance, so two leaders would need a record t
 
 The rules, stated in full in `leader/DESIGN.md`, are implemented here:
 
-- R1 watch: `InstanceTracker.takeable_at`; each (process, version) is timed from its first reply.
-- R2 claim: `Elector._consider_claim`, `QuorumTracker.opens_at` and `next_term`.
+- R1 watch: `ServerLeaseTracker.takeable_at`; each (process, version) is timed from its first reply.
+- R2 claim: `Elector._consider_claim`, `ElectionStateTracker.opens_at` and `next_term`.
 - R3 deadline: `JointQuorum.deadline`; `LeaseTenure.update_deadline` never moves a leader's deadline back;
   `Elector._send_heartbeat` renews each instance independently.
 - R4 stop first: `Elector._yield`, `_erase_holder` and `_release`; `LeaseTenure.enter` and `persisted`.
 - R5 resume: `resume.resumable_holders`, `Elector._resumption`.
 - R6 answer: `LeaseTenure.leads`, computed for each request.
-- R7 one server, one vote: `quorum.votes`, `QuorumTracker.ambiguous_instances`.
-- R8 silence is unknown: `InstanceTracker.on_timeout`; a late grant counts from its send time or not at all.
-- R9 memory of terms: `TermPersistence`; `Elector._consider_claim`, `_presave_term` and `_request_votes`.
-- R10 one configuration: `QuorumTracker.accepts_configuration`, and the script `instances/beat.lua`.
+- R7 one server, one vote: `quorum.votes`, `ElectionStateTracker.ambiguous_instances`.
+- R8 silence is unknown: `ServerLeaseTracker.on_timeout`; a late grant counts from its send time or not at
+  all.
+- R9 memory of terms: `TermWriteTracker`; `Elector._consider_claim`, `_presave_term` and `_request_votes`.
+- R10 one configuration: `ElectionStateTracker.accepts_configuration`, and the script `instances/beat.lua`.
 - Joint quorum: `JointQuorum`; `QuorumConfiguration` has the steps of a change and its two leases.
 
 At-most-once ticks (`tick_claim.py`, `runs.py`). A *tick* is one scheduled time of a *job*, at which every

@@ -12,8 +12,14 @@ from typing import NamedTuple, Protocol
 from leader.protocol import notification_policy
 from leader.protocol.cluster_state import ClusterState
 from leader.protocol.job_problems import failure_problem
-from leader.protocol.missed_runs import DRIFT_MINUTES, ScheduleCheckpoint, check_schedule
-from leader.protocol.notification_policy import Alert, Delivery, Notification, Resolution, due_notifications
+from leader.protocol.missed_runs import DRIFT_MINUTES, MissedRunCheckpoint, check_schedule
+from leader.protocol.notification_policy import (
+    Alert,
+    AlertDeliveryRecord,
+    AlertResolution,
+    Notification,
+    due_notifications,
+)
 from leader.protocol.problem_rules import find_problems
 from leader.protocol.problems import EVENT_KINDS, FAILURE_KINDS, Problem, ProblemKind, ProblemReport
 from leader.protocol.records import Value
@@ -51,8 +57,8 @@ BASELINE_KEY = "cluster"
 NO_JOBS = Problem(ProblemKind.NO_JOBS, "no node has a guarded crontab line any more", command="leader doctor")
 
 
-class AlertBaseline(NamedTuple):
-    """The cluster-wide memory of alerting. The fields are a stored format."""
+class ClusterAlertingState(NamedTuple):
+    """The alerting state that all nodes share. The fields are a stored format."""
 
     since_ms: int
     """Failures that ended before this time, and are resolved, predate notifications."""
@@ -61,8 +67,8 @@ class AlertBaseline(NamedTuple):
     """The nodes that report a lost majority. They are stored because the registry is then unreadable."""
 
 
-class SharedTable(Protocol[Value]):
-    """A table of shared records."""
+class ReplicatedTable(Protocol[Value]):
+    """A key-value table that is replicated to every agent and Redis server."""
 
     def get(self, key: str, /) -> Value | None:
         """Return a value, if there is one."""
@@ -78,9 +84,9 @@ class SharedTable(Protocol[Value]):
 class AlertTables:
     """The persistent state of alerting."""
 
-    alerts: SharedTable[Alert]
-    checkpoints: SharedTable[ScheduleCheckpoint]
-    baseline: SharedTable[AlertBaseline]
+    alerts: ReplicatedTable[Alert]
+    checkpoints: ReplicatedTable[MissedRunCheckpoint]
+    baseline: ReplicatedTable[ClusterAlertingState]
 
 
 class AlertEngine:
@@ -104,7 +110,10 @@ class AlertEngine:
         return ProblemReport(state.view.node, state.now_ms, tuple(problems))
 
     def update(self, state: ClusterState, uptime_ms: int) -> list[tuple[JobKey, int]]:
-        """Advance the timers and alerts; return the job and due time of each newly missed run."""
+        """Raise and resolve alerts, and return the job and due time of each newly missed run.
+
+        `uptime_ms` is the time since this machine booted.
+        """
         if not _is_connected(state):
             self._connected_at = None
         elif self._connected_at is None:
@@ -124,7 +133,7 @@ class AlertEngine:
         return list(self._find_missed_runs(state)) if self._is_settled else []
 
     def raise_alert(self, problem: Problem, now_ms: int, age_ms: int = 0) -> None:
-        """Store an alert for its sender, unless it is already raised."""
+        """Create or reopen the alert for a problem that began `age_ms` ago."""
         alert = self._tables.alerts.get(alert_key(problem))
         if alert is not None and problem.run == alert.problem.run and problem.kind == ProblemKind.MISSED:
             problem = alert.problem  # keep the cause, which may have been repaired since
@@ -145,14 +154,14 @@ class AlertEngine:
         """Record a delivered message. Its alerts may have changed meanwhile."""
         for sent, _, is_final in notifications:
             alert = self._tables.alerts.get(alert_key(sent.problem)) or sent
-            delivery = Delivery(sent.episode, sent.problem.run, is_final, now_ms)
+            delivery = AlertDeliveryRecord(sent.episode, sent.problem.run, is_final, now_ms)
             self._put(alert.delivered(receiver, delivery, self._receivers))
 
     def _put(self, alert: Alert) -> None:
         self._tables.alerts.put(alert_key(alert.problem), alert)
 
     def _alertable_problems(self, state: ClusterState) -> Iterator[Problem]:
-        """Yield the problems that can raise alerts. A lost majority stands for its consequences."""
+        """Yield the problems that can raise alerts, omitting those implied by a lost Redis majority."""
         consequences = (ProblemKind.NO_LEADER, ProblemKind.SERVER_DOWN) if state.view.tolerates < 0 else ()
         for problem in find_problems(state):
             if problem.kind in ALERT_DELAY_MINUTES and problem.kind not in consequences:
@@ -187,18 +196,21 @@ class AlertEngine:
     def _update_baseline(self, state: ClusterState, uptime_ms: int) -> None:
         if not self._is_sender(state, NO_JOBS):
             return
-        old = self._tables.baseline.get(BASELINE_KEY) or AlertBaseline(state.now_ms - HOUR_MS)
+        old = self._tables.baseline.get(BASELINE_KEY) or ClusterAlertingState(state.now_ms - HOUR_MS)
         has_lines = _has_lines(state) or (old.has_lines and not self._is_raised(NO_JOBS, uptime_ms))
         # Not `alive`: as an outage begins, each node can briefly see only itself alive.
         recent = {node.name for node in state.view.nodes if node.seen_ms_ago < SENDER_EXPIRY_MS}
         senders = old.outage_senders
         if self._is_settled or not senders:
             senders = _choose_outage_senders(recent.intersection(state.notifiers))
-        baseline = AlertBaseline(min(old.since_ms, state.now_ms), has_lines, senders)
+        baseline = ClusterAlertingState(min(old.since_ms, state.now_ms), has_lines, senders)
         self._tables.baseline.put(BASELINE_KEY, baseline)
 
     def _raise_overtaken_failures(self, state: ClusterState) -> None:
-        """Raise the failures that a success resolved before any sender saw them. Histories keep the last."""
+        """Raise an alert for each job that failed and then succeeded before the failure was noticed.
+
+        A job's history always keeps its last failure.
+        """
         baseline = self._tables.baseline.get(BASELINE_KEY)
         if baseline is None:
             return
@@ -228,7 +240,7 @@ class AlertEngine:
         nodes = [node for node in state.alive if node not in state.outdated_nodes]
         for election in (entry.election for entry in state.view.elections):
             if _choose_node(state, nodes, election) == state.view.node:
-                checkpoint = self._tables.checkpoints.get(election) or ScheduleCheckpoint(state.now_ms)
+                checkpoint = self._tables.checkpoints.get(election) or MissedRunCheckpoint(state.now_ms)
                 missed, checkpoint = check_schedule(state, election, checkpoint)
                 self._tables.checkpoints.put(election, checkpoint)
                 yield from (((run.job, election), run.due_ms) for run in missed)
@@ -252,9 +264,10 @@ def _has_lines(state: ClusterState) -> bool:
 
 
 def _choose_node(state: ClusterState, names: Collection[str], election: str) -> str:
-    """Choose the node that acts for an election: its leader, else a member, else any that sees a majority.
+    """Choose the node that handles an election's alerts, among those that reach a Redis majority.
 
-    Problems of the whole cluster go to the node that acts for the first election.
+    Prefer the leader, then another participant. Cluster-wide problems, whose `election` is empty, go to the
+    node for the first election.
     """
     nodes = [n for n in state.view.nodes if n.name in names and n.name in state.alive and n.sees_majority]
     election = election or min((name for node in nodes for name in node.roles), default="")
@@ -263,25 +276,28 @@ def _choose_node(state: ClusterState, names: Collection[str], election: str) -> 
 
 
 def _choose_outage_senders(nodes: Collection[str]) -> tuple[str, ...]:
-    """Choose the first, middle and last node, since machines with adjacent names tend to fail together."""
+    """Choose the nodes that report a lost Redis majority: the first, middle and last by name.
+
+    Machines with adjacent names tend to fail together.
+    """
     names = sorted(nodes)
     return tuple(sorted({names[0], names[len(names) // 2], names[-1]})) if names else ()
 
 
-def _find_resolution(state: ClusterState, problem: Problem) -> Resolution | None:
+def _find_resolution(state: ClusterState, problem: Problem) -> AlertResolution | None:
     """Return why a problem is no longer found, or None if this node merely cannot see it."""
     if problem.job:
         job = state.jobs.get((problem.job, problem.election))
         if job is None or state.is_removed(job):
-            return Resolution.REMOVED
-        return Resolution.CLEARED if job.cleared_ms >= problem.at_ms else Resolution.RECOVERED
+            return AlertResolution.REMOVED
+        return AlertResolution.CLEARED if job.cleared_ms >= problem.at_ms else AlertResolution.RECOVERED
     if problem.node and problem.node not in state.alive:
-        return None if problem.node in state.inventories else Resolution.REMOVED
+        return None if problem.node in state.inventories else AlertResolution.REMOVED
     if problem.kind not in (ProblemKind.NO_LEADER, ProblemKind.LEADER_NOT_READY):
-        return Resolution.RECOVERED
+        return AlertResolution.RECOVERED
     if not any(problem.election in node.roles for node in state.view.nodes):
-        return Resolution.REMOVED
+        return AlertResolution.REMOVED
     able = set(state.alive)
     if problem.kind == ProblemKind.LEADER_NOT_READY:  # a new term hides the problem for a grace period
         able -= {fault.node for fault in state.cron_faults if fault.election == problem.election}
-    return Resolution.RECOVERED if state.leader_of(problem.election) in able else None
+    return AlertResolution.RECOVERED if state.leader_of(problem.election) in able else None

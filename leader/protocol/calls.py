@@ -1,7 +1,7 @@
 """Lease records, the operations on them, and the replies of Redis instances.
 
-A `LeaseCall` is one operation on one `LeaseRecord`. An instance runs all calls of a heartbeat atomically in
-one script and returns a verdict and the resulting record for each. The operations are implemented in
+A `LeaseRequest` is one operation on one `LeaseRecord`. An instance runs all calls of a heartbeat atomically
+in one script and returns a verdict and the resulting record for each. The operations are implemented in
 `leader/instances/beat.lua` and modelled in `tests/simulation/instance.py`. `leader/protocol/__init__.py`
 defines the terms.
 """
@@ -18,7 +18,10 @@ MAX_TERM = 2**53 - 1
 
 
 def run_id_of(process: str) -> str:
-    """Extract the Redis `run_id`, which survives a change of replication id (rule R7)."""
+    """Extract the Redis `run_id` from a `run_id:master_replid` string.
+
+    It identifies a server even if the replication id changes (rule R7 in DESIGN.md).
+    """
     return process.partition(":")[0]
 
 
@@ -31,8 +34,8 @@ class LeaseState(StrEnum):
 
 
 @dataclass(frozen=True, slots=True, order=True)
-class RecordVersion:
-    """Identifies one write of a record by a growing sequence number and the caller's random nonce."""
+class LeaseRecordVersion:
+    """Identifies one write of a lease record by a growing sequence number and the caller's random nonce."""
 
     sequence: int
     nonce: str
@@ -54,7 +57,7 @@ class LeaseHolder:
 
     @classmethod
     def parse(cls, text: str) -> "LeaseHolder":
-        """Parse the string form of a holder.
+        """Parse the string form of a lease holder.
 
         Raises:
             ValueError: the text is not `node:incarnation:term`.
@@ -65,14 +68,14 @@ class LeaseHolder:
 
 @dataclass(frozen=True, slots=True)
 class LeaseRecord:
-    """The state of one election as stored on one Redis instance.
+    """The state of one election as stored on one Redis server.
 
-    `term` is the highest term the instance has seen. The holder's term may be lower, if an incumbent leader
-    extended its lease to an instance that had seen a later claim.
+    `term` is the highest term the Redis server has seen. The holder's term may be lower, if an incumbent
+    leader extended its lease to a server that had seen a later claim.
     """
 
     process: str
-    version: RecordVersion
+    version: LeaseRecordVersion
     state: LeaseState
     term: int = 0
     holder: LeaseHolder | None = None
@@ -80,18 +83,18 @@ class LeaseRecord:
     successor: str | None = None
 
     def is_held_by(self, holder: LeaseHolder | None) -> bool:
-        """Return whether exactly this holder, including its term, holds the record."""
+        """Return whether exactly this lease holder, including its term, holds the record."""
         return self.state is LeaseState.HELD and self.holder is not None and self.holder == holder
 
 
 @dataclass(frozen=True, slots=True)
 class ObserveLease:
-    """Read the record, first resetting it to `fresh` if it is missing or from another Redis process."""
+    """Read the lease record, first resetting it to `fresh` if it is missing or from another Redis process."""
 
 
 @dataclass(frozen=True, slots=True)
 class TakeLease:
-    """Assign the record to `holder` if it still has the expected version.
+    """Assign the lease record to `holder` if it still has the expected version.
 
     - `released`: the record was not watched for a lease, so it must still be `released`.
     - `incumbent`: a leader extends its lease to another instance. Its term may be lower than the stored one,
@@ -99,7 +102,7 @@ class TakeLease:
     - `updates_configuration`: overwrite the older configuration of a lagging instance.
     """
 
-    expected: RecordVersion
+    expected: LeaseRecordVersion
     holder: LeaseHolder
     lease_ms: int
     released: bool = False
@@ -109,7 +112,7 @@ class TakeLease:
 
 @dataclass(frozen=True, slots=True)
 class RenewLease:
-    """Write a new version of the record if `holder` still holds it."""
+    """Write a new version of the lease record if `holder` still holds it."""
 
     holder: LeaseHolder
     lease_ms: int
@@ -117,7 +120,7 @@ class RenewLease:
 
 @dataclass(frozen=True, slots=True)
 class ResumeLease:
-    """Transfer the record to a restarted agent's incarnation if `holder` still holds it."""
+    """Transfer the lease record to a restarted agent's incarnation if `holder` still holds it."""
 
     holder: LeaseHolder
     incarnation: str
@@ -126,7 +129,7 @@ class ResumeLease:
 
 @dataclass(frozen=True, slots=True)
 class ReleaseLease:
-    """Mark the record `released` if `holder` still holds it."""
+    """Mark the lease record `released` if `holder` still holds it."""
 
     holder: LeaseHolder
     successor: str | None = None
@@ -136,8 +139,8 @@ LeaseOperation = ObserveLease | TakeLease | RenewLease | ResumeLease | ReleaseLe
 
 
 @dataclass(frozen=True, slots=True)
-class LeaseCall:
-    """One operation on an election's record, with a nonce that is never reused.
+class LeaseRequest:
+    """One operation on an election's lease record, with a nonce that is never reused.
 
     The script raises the stored term to `known_term`, the highest that the agent has seen.
     """
@@ -167,9 +170,9 @@ class LeaseVerdict(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class QuorumConfiguration:
-    """The settings that must be compatible for two agents to share a quorum (rule R10).
+    """The settings that must be compatible for two agents to share a quorum (rule R10 in DESIGN.md).
 
-    `fingerprint` identifies the instance list. While the list or the lease changes, `previous` and
+    `fingerprint` identifies the Redis server list. While the list or the lease changes, `previous` and
     `previous_lease_ms` hold the old fingerprint and lease; otherwise they are empty.
     """
 
@@ -181,12 +184,15 @@ class QuorumConfiguration:
 
     @property
     def held_lease_ms(self) -> int:
-        """The lease that a holder relies on; during a change, the shorter of the two."""
+        """The lease duration that a leader relies on; while it is being changed, the shorter value."""
         return min(self.lease_ms, self.previous_lease_ms or self.lease_ms)
 
     @property
     def watched_lease_ms(self) -> int:
-        """The time a record must stay unchanged before a takeover; during a change, the longer lease."""
+        """The time for which a lease must go unrenewed before another node may take it.
+
+        While the lease duration is being changed, this is the longer of the old and new values.
+        """
         return max(self.lease_ms, self.previous_lease_ms)
 
     def is_adjacent_to(self, other: "QuorumConfiguration") -> bool:
@@ -194,7 +200,10 @@ class QuorumConfiguration:
         return self.follows(other) or other.follows(self)
 
     def follows(self, earlier: "QuorumConfiguration") -> bool:
-        """Return whether this configuration begins a change from `earlier` or completes its change."""
+        """Return whether this configuration is the step directly after `earlier` in a quorum change.
+
+        A change goes from the old settings to both old and new, and then to only the new.
+        """
         if self.generation != earlier.generation + 1 or bool(self.previous) == bool(earlier.previous):
             return False
         ours = (self.previous, self.previous_lease_ms) if self.previous else (self.fingerprint, self.lease_ms)
@@ -202,7 +211,7 @@ class QuorumConfiguration:
 
 
 @dataclass(frozen=True, slots=True)
-class LeaseCallResult:
+class LeaseOperationResult:
     """The verdict on one lease operation and the resulting record."""
 
     verdict: LeaseVerdict
@@ -210,11 +219,11 @@ class LeaseCallResult:
 
 
 @dataclass(frozen=True, slots=True)
-class NodeRegistration:
-    """One entry in an instance's node registry.
+class RawNodeRegistryEntry:
+    """One entry in a Redis server's node registry.
 
-    `age_ms` uses the instance's clock, so it serves ranking and display, never safety. `text` is the node's
-    payload, opaque to the instance, and empty after the node has left.
+    `age_ms` uses the Redis server's clock, so it serves ranking and display, never safety. `text` is the
+    node's payload, opaque to the server, and empty after the node has left.
     """
 
     node: str
@@ -224,7 +233,7 @@ class NodeRegistration:
 
 @dataclass(frozen=True, slots=True)
 class HeartbeatReply:
-    """An instance's reply to one call of the heartbeat script.
+    """A Redis server's reply to one call of the heartbeat script.
 
     `process` is its `run_id` and `master_replid`, and `wall_ms` its Unix time. `configuration` belongs to
     `configured_by`, the last leader that renewed there.
@@ -234,7 +243,7 @@ class HeartbeatReply:
     wall_ms: int
     configuration: QuorumConfiguration | None
     configured_by: str
-    results: tuple[LeaseCallResult, ...]
+    results: tuple[LeaseOperationResult, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -246,8 +255,8 @@ class HandoverAnnouncement:
 
 
 @dataclass(frozen=True, slots=True)
-class PublishedRecord:
-    """A record published by its instance after a write."""
+class PublishedLeaseRecord:
+    """A lease record published by its Redis server after a write."""
 
     election: str
     record: LeaseRecord

@@ -5,29 +5,32 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from functools import cached_property
 
-from leader.protocol.cron_readiness import CronFault
-from leader.protocol.inventory import GuardedLine, NodeInventory
+from leader.protocol.cron_readiness import NodeCronReadinessFault
+from leader.protocol.inventory import GuardedCrontabLine, NodeCrontabInventory
 from leader.protocol.job_history import JobHistory
-from leader.protocol.job_status import JobDisable
+from leader.protocol.job_status import JobDisableRecord
 from leader.protocol.runs import JobKey
-from leader.protocol.snapshot import AgentView, IncidentView, LeadershipView
+from leader.protocol.snapshot import ClusterStatusView, LeadershipPeriodView, StallOrClockJumpView
 
 
 @dataclass(frozen=True)
 class ClusterState:
-    """One node's knowledge at one time. `view.jobs` is not used."""
+    """A snapshot of the cluster's nodes, jobs and crontabs as one node sees them.
 
-    view: AgentView
+    Jobs are read from `jobs`, not from `view.jobs`.
+    """
+
+    view: ClusterStatusView
     now_ms: int
     alive: Collection[str]
     jobs: Mapping[JobKey, JobHistory] = field(default_factory=dict)
-    incidents: Sequence[IncidentView] = ()
-    leaderships: Callable[[], Sequence[LeadershipView]] = tuple
+    incidents: Sequence[StallOrClockJumpView] = ()
+    leaderships: Callable[[], Sequence[LeadershipPeriodView]] = tuple
     """The past leaderships, newest first. They are costly to list and rarely needed."""
-    inventories: Mapping[str, NodeInventory] = field(default_factory=dict)
+    inventories: Mapping[str, NodeCrontabInventory] = field(default_factory=dict)
     """Those of all registered nodes, alive or not."""
-    disables: Mapping[JobKey, JobDisable] = field(default_factory=dict)
-    cron_faults: Sequence[CronFault] = ()
+    disables: Mapping[JobKey, JobDisableRecord] = field(default_factory=dict)
+    cron_faults: Sequence[NodeCronReadinessFault] = ()
     storage_problem: str = ""
     limit_warning: str = ""
     outdated_nodes: Collection[str] = ()
@@ -38,17 +41,17 @@ class ClusterState:
     """Whether the shared records have been read from a majority since the agent started."""
 
     @cached_property
-    def live_inventories(self) -> list[NodeInventory]:
-        """The inventories of the live nodes, by name."""
+    def live_inventories(self) -> list[NodeCrontabInventory]:
+        """The crontab inventories of the live nodes, by name."""
         return [self.inventories[name] for name in sorted(self.inventories) if name in self.alive]
 
     @cached_property
     def are_inventories_known(self) -> bool:
-        """Whether no guarded line can be missing on any node."""
+        """Whether every node's crontab scan is complete and up to date."""
         return all(node.is_known for node in self.inventories.values())
 
     @cached_property
-    def lines(self) -> Mapping[JobKey, GuardedLine]:
+    def lines(self) -> Mapping[JobKey, GuardedCrontabLine]:
         """One crontab line of each job, preferably from a live node."""
         nodes = sorted(self.inventories.values(), key=lambda node: node.node in self.alive)
         distinct = {id(node.inventory): node for node in nodes}.values()
@@ -60,8 +63,8 @@ class ClusterState:
             return False
         return self.are_inventories_known if job.was_in_crontab else job.is_expired(self.now_ms)
 
-    def candidates(self, election: str) -> list[NodeInventory]:
-        """Return the inventories of the live nodes that may lead an election."""
+    def candidates(self, election: str) -> list[NodeCrontabInventory]:
+        """Return the crontab inventories of the live nodes that may lead an election."""
         names = {node.name for node in self.view.nodes if node.priority.get(election)}
         return [node for node in self.live_inventories if node.node in names]
 
@@ -69,7 +72,7 @@ class ClusterState:
         """Return an election's leader, or an empty string."""
         return next((entry.leader for entry in self.view.elections if entry.election == election), "")
 
-    def leadership_at(self, election: str, at_ms: int) -> LeadershipView | None:
+    def leadership_at(self, election: str, at_ms: int) -> LeadershipPeriodView | None:
         """Return the leadership of that time, if this node has recorded one."""
         for entry in self.leaderships():
             if entry.election == election and parse_utc(entry.began) <= at_ms:

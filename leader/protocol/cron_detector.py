@@ -6,9 +6,9 @@ that too, so that leadership does not move to a second silent cron.
 
 from dataclasses import dataclass, field
 
-from leader.protocol.cron_readiness import CronState
+from leader.protocol.cron_readiness import CronReadiness
 from leader.protocol.events import NS_PER_MS, Instant
-from leader.protocol.inventory import GuardKind, NodeInventory
+from leader.protocol.inventory import CronGuardCommand, NodeCrontabInventory
 from leader.protocol.schedule import HOUR_MS, MINUTE_MS
 
 CALL_TIMEOUT_MS = 15_000
@@ -24,8 +24,8 @@ MAX_EXTERNAL_JOBS, MAX_KNOWN_JOBS = 20, 2000
 
 
 @dataclass(slots=True)
-class CronEvidence:
-    """The observations of one election that survive a restart of the agent."""
+class SavedCronObservations:
+    """The observations of cron's activity for one election, saved across agent restarts."""
 
     silent_at: Instant | None = None
     """When cron last failed to call, unless it has called since."""
@@ -33,13 +33,13 @@ class CronEvidence:
     """The last start of each job that ran here and was never in the inventory, oldest first."""
 
 
-class CronStateDetector:
+class CronReadinessDetector:
     """Determine this node's cron state for one election. Call `observe` every few seconds."""
 
-    def __init__(self, election: str, evidence: CronEvidence, now: Instant) -> None:
+    def __init__(self, election: str, evidence: SavedCronObservations, now: Instant) -> None:
         self.evidence = evidence
         self._election = election
-        self._node = NodeInventory("")
+        self._node = NodeCrontabInventory("")
         self._known_jobs: set[str] = set()
         self._observed_at, self._observed_wall_ms = now, 0
         self._expects_calls_after = now
@@ -48,7 +48,7 @@ class CronStateDetector:
         self._checked_minute_ms = 0
 
     def on_call(self, job: str, now: Instant, *, leads: bool) -> None:
-        """Record a call of `once` that was not made by hand, whatever its outcome."""
+        """Record a non-manual call of `leader once`; `leads` is whether this node is the leader."""
         self._expects_calls_after = now + CLOCK_TOLERANCE_NS
         if job in self._known_jobs:
             self.evidence.silent_at = None
@@ -60,7 +60,7 @@ class CronStateDetector:
                 del jobs[next(iter(jobs))]
 
     def on_job_running(self, now: Instant) -> None:
-        """Record that a job is still running, for which some crons skip its line."""
+        """Record that a job is still running, since some cron daemons then skip its next run."""
         self._running_at = now
 
     def on_cron_restarted(self, now: Instant) -> None:
@@ -71,31 +71,34 @@ class CronStateDetector:
         """Return whether this node recently ran a job that a timer or a script called."""
         return any(now - at < EXTERNAL_JOB_TTL_NS for at in self.evidence.external_jobs.values())
 
-    def observe(self, node: NodeInventory, now: Instant, wall_ms: int) -> CronState:
-        """Return the current state, given this node's inventory and wall clock."""
+    def observe(self, node: NodeCrontabInventory, now: Instant, wall_ms: int) -> CronReadiness:
+        """Return the current state, given this node's crontab inventory and wall clock."""
         if node.inventory is not self._node.inventory:
             self._record_jobs({line.job for line in node.lines(self._election)})
         self._node = node
         state = _inventory_state(node, self._election)
         gap_ns = now - self._observed_at
         has_stepped = abs((wall_ms - self._observed_wall_ms) * NS_PER_MS - gap_ns) > CLOCK_TOLERANCE_NS
-        if state is not CronState.READY or has_stepped or gap_ns > MAX_OBSERVATION_GAP_NS:
+        if state is not CronReadiness.READY or has_stepped or gap_ns > MAX_OBSERVATION_GAP_NS:
             self._expects_calls_after = max(self._expects_calls_after, now)
         self._observed_at, self._observed_wall_ms = now, wall_ms
         if node.is_known:
             self._check_last_minute(now, wall_ms)
         silent_at = self.evidence.silent_at
         is_silent = silent_at is not None and now - silent_at < MAX_SILENCE_NS
-        return CronState.SILENT if is_silent and state is CronState.READY else state
+        return CronReadiness.SILENT if is_silent and state is CronReadiness.READY else state
 
     def _record_jobs(self, jobs: set[str]) -> None:
-        """Add the inventory's jobs to the known ones. Cron may have called a new line before the scan."""
+        """Remember these jobs as crontab jobs, and stop counting them as started outside cron.
+
+        Cron may have run a new crontab line before it was scanned.
+        """
         self._known_jobs = jobs | self._known_jobs if len(self._known_jobs) < MAX_KNOWN_JOBS else jobs
         for job in jobs & self.evidence.external_jobs.keys():
             del self.evidence.external_jobs[job]
 
     def _check_last_minute(self, now: Instant, wall_ms: int) -> None:
-        """Mark cron as silent if a line was surely due at the last minute whose timeout has passed."""
+        """Mark cron as silent if a job was certainly due and cron called none within the timeout."""
         minute_ms = (wall_ms - CALL_TIMEOUT_MS) // MINUTE_MS * MINUTE_MS
         due_at = now - (wall_ms - minute_ms) * NS_PER_MS
         if minute_ms == self._checked_minute_ms or due_at <= self._expects_calls_after:
@@ -105,23 +108,23 @@ class CronStateDetector:
         if any(
             minute_ms in self._node.surely_due_times(line, minute_ms - 1, minute_ms, is_running=was_running)
             for line in self._node.lines(self._election)
-            if line.guard is not GuardKind.IS_LEADER  # it reads a file instead of calling the agent
+            if line.guard is not CronGuardCommand.IS_LEADER  # it reads a file instead of calling the agent
         ):
             self.evidence.silent_at = now
 
 
 def next_call_timeout(now: Instant, wall_ms: int) -> Instant:
-    """Return the next time at which a missing call can be detected."""
+    """Return the next time to check whether cron called the jobs due at the start of the minute."""
     return now + (MINUTE_MS - (wall_ms - CALL_TIMEOUT_MS) % MINUTE_MS) * NS_PER_MS
 
 
-def _inventory_state(node: NodeInventory, election: str) -> CronState:
+def _inventory_state(node: NodeCrontabInventory, election: str) -> CronReadiness:
     match node.has_lines(election), node.status.cron_running:
         case False, _:
-            return CronState.NO_LINES
+            return CronReadiness.NO_LINES
         case True, False:
-            return CronState.NO_DAEMON
+            return CronReadiness.NO_DAEMON
         case True, True:
-            return CronState.READY
+            return CronReadiness.READY
         case _:
-            return CronState.UNKNOWN
+            return CronReadiness.UNKNOWN

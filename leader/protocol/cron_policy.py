@@ -3,7 +3,7 @@
 1. A candidate that is known not to be cron-ready ranks last, and no leader is preempted for it. Each node
    decides this for itself and publishes it, so all nodes use the same order.
 2. A leader that stays not cron-ready for a grace period hands over to a node that has been ready for 30 s.
-3. Where that could do harm, it keeps leading and publishes a `HandoverBlocker`, which raises an alert.
+3. Where that could do harm, it keeps leading and publishes a `HandoverBlockReason`, which raises an alert.
 
 No rule makes a node ineligible, so none leaves an election without a leader, and safety depends on none.
 Leadership cannot circle: rule 2 moves it only to a ready node, and rule 1 keeps preemption from moving it
@@ -12,8 +12,8 @@ back. An older agent does not know rule 1, which is why it blocks rule 2.
 
 from dataclasses import dataclass
 
-from leader.protocol.cron_readiness import CronReport, CronState, HandoverBlocker
-from leader.protocol.events import NS_PER_MS, CandidateNode, CronObserved, Instant
+from leader.protocol.cron_readiness import CronReadiness, CronReadinessReport, HandoverBlockReason
+from leader.protocol.events import NS_PER_MS, CandidateNode, CronReadinessObserved, Instant
 from leader.protocol.successors import PreemptionPolicy, is_live
 
 GRACE_NS = 9000 * NS_PER_MS
@@ -26,7 +26,7 @@ RANK_HOLD_NS = 30_000 * NS_PER_MS
 
 
 @dataclass(slots=True)
-class CronHandoverMemory:
+class SavedCronHandoverState:
     """The policy's state that survives a restart of the agent."""
 
     pinned_term: int = 0
@@ -37,15 +37,15 @@ class CronHandoverMemory:
     ranks_last_until: Instant = 0
 
 
-class CronPolicy:
-    """Decide whether this node ranks last in an election, and whether it must hand over."""
+class CronHandoverPolicy:
+    """The policy that moves leadership away from a node whose cron cannot start jobs."""
 
     def __init__(self, election: str, lease_ns: int) -> None:
-        self.memory = CronHandoverMemory()
+        self.memory = SavedCronHandoverState()
         self.successors = PreemptionPolicy(election, 0, MIN_READY_MS, lease_ns)
         """Tracks how long other nodes have been ready, and backs off if they fail to take over."""
         self._lease_ns = lease_ns
-        self._observed = CronObserved(CronState.UNKNOWN)
+        self._observed = CronReadinessObserved(CronReadiness.UNKNOWN)
         self._fault_since: Instant | None = None
         """The first fault since the node was last ready. A rescan, which is unknown, does not reset it."""
         self._candidates: tuple[CandidateNode, ...] = ()
@@ -55,14 +55,14 @@ class CronPolicy:
 
     # Inputs.
 
-    def observe(self, observed: CronObserved, term: int, now: Instant) -> None:
-        """Record this node's state. `term` is that of its leadership, or 0."""
+    def observe(self, observed: CronReadinessObserved, term: int, now: Instant) -> None:
+        """Record whether this node's cron can start jobs. `term` is 0 unless this node leads."""
         if observed.state.is_fault and self._fault_since is None:
             self._fault_since = now
         self._observed = observed
         if term and self._chosen_at is not None and now - self._chosen_at < self._lease_ns + GRACE_NS:
             self.memory.pinned_term, self._chosen_at = term, None
-        if observed.state is CronState.READY:
+        if observed.state is CronReadiness.READY:
             self.memory.pinned_term = self.memory.ranks_last_until = 0
             self._fault_since = None
         self._update_rank(now)
@@ -70,7 +70,7 @@ class CronPolicy:
     def update_candidates(self, candidates: tuple[CandidateNode, ...], now: Instant) -> None:
         """Record the other nodes' reports."""
         self._candidates = candidates
-        self._ready = [c for c in candidates if c.cron and c.cron.state is CronState.READY]
+        self._ready = [c for c in candidates if c.cron and c.cron.state is CronReadiness.READY]
         self.successors.update_candidates(self._ready, now)
         for other in candidates:
             if other.cron and other.cron.silent_term > self.memory.silent_term:
@@ -84,7 +84,10 @@ class CronPolicy:
     # Rule 1.
 
     def ranks_last(self, now: Instant) -> bool:
-        """Return whether this node is not cron-ready, while another candidate is or may be."""
+        """Return whether this node is a last choice for leader because its cron cannot start jobs.
+
+        That applies only while another candidate's cron works or may work.
+        """
         return now < self.memory.ranks_last_until
 
     def _update_rank(self, now: Instant) -> None:
@@ -94,18 +97,21 @@ class CronPolicy:
         if any(is_live(c, now, self._lease_ns) and self._is_better(c.cron) for c in self._candidates):
             self.memory.ranks_last_until = now + 2 * hold_ns  # renewed halfway, as each change is saved
 
-    def _is_better(self, other: CronReport | None) -> bool:
-        """Return whether another node is more likely to start the jobs. A silent cron may have recovered."""
+    def _is_better(self, other: CronReadinessReport | None) -> bool:
+        """Return whether another node's cron is more likely than ours to start the jobs.
+
+        A cron that only missed a run may have recovered, so it beats a stopped cron or a missing crontab.
+        """
         if other is None or not other.state.is_fault:
             return True
-        return other.state is CronState.SILENT and self._observed.state is not CronState.SILENT
+        return other.state is CronReadiness.SILENT and self._observed.state is not CronReadiness.SILENT
 
     def _has_fault(self) -> bool:
-        """Return whether this node is not cron-ready in an election that is known to have cron jobs."""
+        """Return whether this node has a cron fault in an election that is known to have cron jobs."""
         return self._observed.state.is_fault and self._has_cron_jobs()
 
-    def fault_of(self, node: str) -> CronState | None:
-        """Return another node's state if it is not cron-ready and the election has cron jobs."""
+    def fault_of(self, node: str) -> CronReadiness | None:
+        """Return another node's state if it has a cron fault and the election has cron jobs."""
         report = next((other.cron for other in self._candidates if other.node == node), None)
         return report.state if report and report.state.is_fault and self._has_cron_jobs() else None
 
@@ -116,13 +122,14 @@ class CronPolicy:
     # Rules 2 and 3.
 
     def handover_at(self, led_since: Instant) -> Instant | None:
-        """Return when a leader's hand-over is due, or None if it needs none.
+        """Return when the leader should hand over because of a cron fault, or None without a fault.
 
-        A new leader first waits to learn of an operator's choice, or of its predecessor's silent cron.
+        A new leader first waits to learn whether an operator chose it, or its predecessor's cron also missed
+        a run.
         """
         if self._fault_since is None or not self._has_fault():
             return None
-        if self._observed.state is CronState.SILENT:
+        if self._observed.state is CronReadiness.SILENT:
             return led_since + max(GRACE_NS, self._lease_ns)
         return max(led_since, self._fault_since) + GRACE_NS
 
@@ -133,14 +140,14 @@ class CronPolicy:
         successor = self._successor(led_since, now)
         assert successor is not None
         self.successors.begin_attempt(successor, term, now)
-        if self._observed.state is CronState.SILENT:
+        if self._observed.state is CronReadiness.SILENT:
             self._own_silent_term = term
             self._limit_silent_handovers(term, now)
         return successor
 
-    def report(self, term: int, led_since: Instant, now: Instant) -> CronReport:
+    def report(self, term: int, led_since: Instant, now: Instant) -> CronReadinessReport:
         """Return this node's report for the registry. `term` is that of its leadership, or 0."""
-        return CronReport(
+        return CronReadinessReport(
             self._observed.state,
             self.ranks_last(now),
             self._blocker(term, led_since, now) if term and self._is_due(led_since, now) else None,
@@ -151,17 +158,17 @@ class CronPolicy:
         due_at = self.handover_at(led_since)
         return due_at is not None and now >= due_at
 
-    def _blocker(self, term: int, led_since: Instant, now: Instant) -> HandoverBlocker | None:
-        observed, is_silent = self._observed, self._observed.state is CronState.SILENT
+    def _blocker(self, term: int, led_since: Instant, now: Instant) -> HandoverBlockReason | None:
+        observed, is_silent = self._observed, self._observed.state is CronReadiness.SILENT
         alive = (c for c in self._candidates if c.priority > 0 and now - c.seen_at < self._lease_ns)
         conditions = {
-            HandoverBlocker.OPERATOR: term == self.memory.pinned_term,
-            HandoverBlocker.HOOKS: observed.has_hooks,
-            HandoverBlocker.GUARD: observed.has_guard,
-            HandoverBlocker.EXTERNAL_JOBS: observed.has_external_jobs,
-            HandoverBlocker.OLDER_NODE: any(other.cron is None for other in alive),
-            HandoverBlocker.NO_SUCCESSOR: self._successor(led_since, now) is None,
-            HandoverBlocker.RATE_LIMIT: is_silent and now < self.memory.silent_limit_until,
+            HandoverBlockReason.OPERATOR: term == self.memory.pinned_term,
+            HandoverBlockReason.HOOKS: observed.has_hooks,
+            HandoverBlockReason.GUARD: observed.has_guard,
+            HandoverBlockReason.EXTERNAL_JOBS: observed.has_external_jobs,
+            HandoverBlockReason.OLDER_NODE: any(other.cron is None for other in alive),
+            HandoverBlockReason.NO_SUCCESSOR: self._successor(led_since, now) is None,
+            HandoverBlockReason.RATE_LIMIT: is_silent and now < self.memory.silent_limit_until,
         }
         return next((blocker for blocker, applies in conditions.items() if applies), None)
 

@@ -10,7 +10,7 @@ from enum import StrEnum
 MAX_DESCRIBED_FAULTS = 3
 
 
-class CronState(StrEnum):
+class CronReadiness(StrEnum):
     """A node's ability to start one election's jobs from cron."""
 
     READY = "ready"
@@ -29,7 +29,7 @@ class CronState(StrEnum):
     @property
     def has_lines(self) -> bool:
         """Whether the node is known to have a guarded line for the election."""
-        return self not in (CronState.UNKNOWN, CronState.NO_LINES)
+        return self not in (CronReadiness.UNKNOWN, CronReadiness.NO_LINES)
 
     def describe(self, node: str, election: str) -> str:
         """Describe a fault, naming the node."""
@@ -37,14 +37,14 @@ class CronState(StrEnum):
 
 
 _CAUSES = {
-    CronState.NO_LINES: "no crontab on {node} has a job of election {election}",
-    CronState.NO_DAEMON: "cron is not running on {node}",
-    CronState.SILENT: "cron on {node} did not start a due job of election {election}",
+    CronReadiness.NO_LINES: "no crontab on {node} has a job of election {election}",
+    CronReadiness.NO_DAEMON: "cron is not running on {node}",
+    CronReadiness.SILENT: "cron on {node} did not start a due job of election {election}",
 }
 
 
-class HandoverBlocker(StrEnum):
-    """The reason why a leader that is not cron-ready keeps leading."""
+class HandoverBlockReason(StrEnum):
+    """The reason why a leader that has a cron fault keeps leading."""
 
     OPERATOR = "operator"
     HOOKS = "hooks"
@@ -56,62 +56,68 @@ class HandoverBlocker(StrEnum):
 
 
 _BLOCKERS = {
-    HandoverBlocker.OPERATOR: "an operator chose it with `leader step-down --to`",
-    HandoverBlocker.HOOKS: "a hand-over would run the election's hooks",
-    HandoverBlocker.GUARD: "a hand-over would stop work under `leader run` or --stop-on-loss",
-    HandoverBlocker.EXTERNAL_JOBS: "it has recently run jobs that are in none of its crontabs",
-    HandoverBlocker.OLDER_NODE: "another candidate runs an older version of leader",
-    HandoverBlocker.RATE_LIMIT: "leadership already moved for this reason in the last 10 minutes",
-    HandoverBlocker.NO_SUCCESSOR: "no other node is ready to take over the jobs",
+    HandoverBlockReason.OPERATOR: "an operator chose it with `leader step-down --to`",
+    HandoverBlockReason.HOOKS: "a hand-over would run the election's hooks",
+    HandoverBlockReason.GUARD: "a hand-over would stop work under `leader run` or --stop-on-loss",
+    HandoverBlockReason.EXTERNAL_JOBS: "it has recently run jobs that are in none of its crontabs",
+    HandoverBlockReason.OLDER_NODE: "another candidate runs an older version of leader",
+    HandoverBlockReason.RATE_LIMIT: "leadership already moved for this reason in the last 10 minutes",
+    HandoverBlockReason.NO_SUCCESSOR: "no other node is ready to take over the jobs",
 }
 
 
 @dataclass(frozen=True, slots=True)
-class CronReport:
+class CronReadinessReport:
     """A node's cron readiness in one election, as published in the registry."""
 
-    state: CronState = CronState.UNKNOWN
+    state: CronReadiness = CronReadiness.UNKNOWN
     ranks_last: bool = False
-    blocker: HandoverBlocker | None = None
+    blocker: HandoverBlockReason | None = None
     """Set only on a leader whose hand-over is overdue."""
     silent_term: int = 0
     """The term that this node recently gave up because its cron was silent, or 0."""
 
 
 @dataclass(frozen=True, slots=True)
-class CronFault:
-    """A candidate that cannot start an election's jobs. With a `blocker`, it leads and the jobs are lost."""
+class NodeCronReadinessFault:
+    """The reason why one node's cron cannot start an election's jobs.
+
+    If `blocker` is set, the node leads and cannot hand over, so the jobs do not run.
+    """
 
     election: str
     node: str
-    state: CronState
-    blocker: HandoverBlocker | None = None
+    state: CronReadiness
+    blocker: HandoverBlockReason | None = None
 
     @property
     def message(self) -> str:
-        """The node and the cause, and for a leader the reason why it stays."""
+        """A sentence that describes the fault and, if the node leads, why it does not hand over."""
         cause = self.state.describe(self.node, self.election)
         if self.blocker is None:
             return cause
         return f"{cause}, and {self.node} still leads {self.election} because {_BLOCKERS[self.blocker]}"
 
 
-def cron_faults(node: str, reports: Mapping[str, CronReport]) -> list[CronFault]:
+def cron_faults(node: str, reports: Mapping[str, CronReadinessReport]) -> list[NodeCronReadinessFault]:
     """Return a node's faults from its reports by election, leaving out elections without cron jobs."""
     return [
-        CronFault(election, node, report.state, report.blocker)
+        NodeCronReadinessFault(election, node, report.state, report.blocker)
         for election, report in reports.items()
         if report.state.is_fault and (report.state.has_lines or report.ranks_last or report.blocker)
     ]
 
 
-def describe_cron_faults(node: str, reports: Mapping[str, CronReport]) -> str:
+def describe_cron_faults(node: str, reports: Mapping[str, CronReadinessReport]) -> str:
     """Summarize a node's most urgent faults in one line, or return "" if it has none."""
     faults = sorted(cron_faults(node, reports), key=lambda fault: fault.blocker is None)
     return "; ".join(list(dict.fromkeys(fault.message for fault in faults))[:MAX_DESCRIBED_FAULTS])
 
 
 def mentions_cron_fault(summary: str, node: str, election: str) -> bool:
-    """Return whether such a summary covers an election. The status schema has no other field for that."""
+    """Return whether a summary from `describe_cron_faults` has a fault that affects this election.
+
+    The text is searched because the status schema has no field for this.
+    """
     causes = summary.replace(";", ",").split(", ")
     return any(state.describe(node, election) in causes for state in _CAUSES)

@@ -11,55 +11,55 @@ from typing import assert_never
 from leader.protocol import successors
 from leader.protocol.calls import (
     MAX_TERM,
-    LeaseCall,
     LeaseHolder,
     LeaseOperation,
     LeaseRecord,
+    LeaseRequest,
     LeaseState,
     LeaseVerdict,
     ObserveLease,
     QuorumConfiguration,
     ReleaseLease,
 )
-from leader.protocol.cron_policy import CronPolicy
-from leader.protocol.cron_readiness import CronReport
-from leader.protocol.electorate import QuorumTracker
+from leader.protocol.cron_policy import CronHandoverPolicy
+from leader.protocol.cron_readiness import CronReadinessReport
+from leader.protocol.electorate import ElectionStateTracker
 from leader.protocol.events import (
     NS_PER_MS,
-    CallUnanswered,
     CandidateNode,
-    ChosenByOperator,
-    ClaimBlockReason,
-    ClaimFailed,
-    ClaimsUnblocked,
-    CronObserved,
+    CronReadinessObserved,
     ElectorEffect,
     ElectorEvent,
     EligibilityChanged,
-    EndJobs,
     HandoverAnnounced,
-    HolderNotSaved,
-    HolderSaved,
     Instant,
-    JobsEnded,
+    LeaderJobsEnded,
     LeadershipEndCause,
     LeadershipEnded,
     LeadershipGained,
+    LeaseClaimBlockReason,
+    LeaseClaimFailed,
+    LeaseClaimsUnblocked,
+    LeaseHolderSaved,
+    LeaseHolderSaveFailed,
+    LeaseRecordPublished,
+    LeaseReplyReceived,
+    LeaseRequestUnanswered,
     NodeRegistryRead,
+    OperatorChoseThisNode,
     PreemptionDeferred,
-    RecordPublished,
-    ReplyReceived,
-    SaveHolder,
+    SaveLeaseHolder,
     SaveTerm,
-    SendCall,
+    SendLeaseRequest,
     StepDownRequested,
+    StopLeaderJobs,
     TermNotSaved,
     TermSaved,
     TimerFired,
 )
-from leader.protocol.instance_tracker import InstanceTracker, PendingCall
+from leader.protocol.instance_tracker import PendingLeaseRequest, ServerLeaseTracker
 from leader.protocol.quorum import JointQuorum, validity_ns
-from leader.protocol.resume import TermPersistence
+from leader.protocol.resume import TermWriteTracker
 from leader.protocol.snapshot import NO_MAJORITY_SEEN, ElectionRole
 from leader.protocol.successors import PreemptionPolicy, SuccessorChoice, SuccessorSelector
 from leader.protocol.tenure import LeaseTenure, TenureStage
@@ -70,7 +70,7 @@ class ElectorSettings:
     """The identity and configuration of one node in one election.
 
     `heartbeat_offset_ns` aligns the heartbeats of an agent's elections so that one script call carries them
-    all. The node stops leading `reserve_ms` earlier than rule R3 requires.
+    all. The node stops leading `reserve_ms` earlier than rule R3 in DESIGN.md requires.
     """
 
     election: str
@@ -96,27 +96,27 @@ class Elector:
     | none, at start| the file names holders (R5)                   | saving resume |
     | saving term   | `TermSaved`, and all still holds              | claiming      |
     | saving term   | `TermNotSaved`, or it does not hold any more  | none          |
-    | saving resume | `HolderSaved`                                 | resuming      |
-    | saving resume | `HolderNotSaved`                              | none          |
+    | saving resume | `LeaseHolderSaved`                                 | resuming      |
+    | saving resume | `LeaseHolderSaveFailed`                              | none          |
     | claiming      | a majority of grants (R3)                     | leading       |
     | claiming      | a quarter of the lease without it             | erasing       |
     | resuming      | a majority of grants                          | leading       |
     | resuming      | refused, or too late                          | yielding      |
     | leading       | step-down, pause, stop, a better candidate    | yielding      |
     | leading       | the deadline passes                           | erasing       |
-    | yielding      | `JobsEnded`, or the deadline passes (R4)      | erasing       |
-    | erasing       | `HolderSaved` without it: it is released      | none          |
-    | erasing       | `HolderNotSaved`: it runs out instead         | none          |
+    | yielding      | `LeaderJobsEnded`, or the deadline passes (R4)      | erasing       |
+    | erasing       | `LeaseHolderSaved` without it: it is released      | none          |
+    | erasing       | `LeaseHolderSaveFailed`: it runs out instead         | none          |
 
-    The driver (`leader/agent/election_driver.py`, through `ClusterMember`) calls `start` once, then `handle`.
-    It must:
+    The driver (`leader/agent/election_driver.py`, through `NodeElectionCoordinator`) calls `start` once, then
+    `handle`. It must:
 
     1. Deliver one event at a time with the current time, and `TimerFired` no later than `wake_at`.
     2. Apply an event's effects in order, before the next event.
-    3. Answer each `SendCall` once, with `ReplyReceived` or `CallUnanswered`, and never resend it (R8).
-    4. Answer `SaveTerm` and `SaveHolder` when the write has completed or failed.
-    5. Answer `EndJobs` with `JobsEnded` when no job process or hook is left.
-    6. Answer clients from `leads(now)`, never from a cached result (R6).
+    3. Answer each `SendLeaseRequest` once, with `LeaseReplyReceived` or `LeaseRequestUnanswered`, and never
+    resend it (R8). 4. Answer `SaveTerm` and `SaveLeaseHolder` when the write has completed or failed. 5.
+    Answer `StopLeaderJobs` with `LeaderJobsEnded` when no job process or hook is left. 6. Answer clients from
+    `leads(now)`, never from a cached result (R6).
 
     `highest_term` is the highest term ever seen, from the state directory (R9). `resumable` lists the
     holders, all of one term, that this node may resume after a restart (R5).
@@ -132,7 +132,7 @@ class Elector:
         resumable: tuple[LeaseHolder, ...] = (),
     ) -> None:
         self.settings = settings
-        self.quorum_tracker = QuorumTracker(settings.quorum, settings.configuration, highest_term, now)
+        self.quorum_tracker = ElectionStateTracker(settings.quorum, settings.configuration, highest_term, now)
         self.lease_ns = self.quorum_tracker.lease_ns
         self.heartbeat_ns = self.lease_ns // 3
         self.call_timeout_ns = self.lease_ns // 10
@@ -142,7 +142,7 @@ class Elector:
         self.reason = ""
         """Why this node may not contend, or why its last leadership ended."""
         self._random = random
-        self._disk = TermPersistence(highest_term)
+        self._disk = TermWriteTracker(highest_term)
         self._failures = 0
         self._backoff_until = now
         self._cooldown_until = now
@@ -152,10 +152,10 @@ class Elector:
             if settings.preempt
             else None
         )
-        self.cron_policy = CronPolicy(settings.election, self.lease_ns)
+        self.cron_policy = CronHandoverPolicy(settings.election, self.lease_ns)
         self._deferral = PreemptionDeferred(now, now)
         self._claim_at: Instant | None = None
-        self._block_reason: ClaimBlockReason | None = None
+        self._block_reason: LeaseClaimBlockReason | None = None
         self._unreleasable: set[LeaseHolder] = set()
         """Holders that the file may still name, so that they must not be released."""
         self.wake_at = now
@@ -182,19 +182,22 @@ class Elector:
             return 0
         return (self.tenure.deadline or now) - now
 
-    def cron_report(self, now: Instant) -> CronReport:
+    def cron_report(self, now: Instant) -> CronReadinessReport:
         """Return this node's cron readiness, for the registry."""
         return self.cron_policy.report(self._leading_term(now), self.role_since, now)
 
     def cron_handover_at(self, now: Instant) -> Instant | None:
-        """Return the time from which a `CronObserved` event may end this leadership, if any."""
+        """Return when this leader should hand over because its cron cannot start jobs, or None."""
         return self.cron_policy.handover_at(self.role_since) if self.leads(now) else None
 
     def _leading_term(self, now: Instant) -> int:
         return self.tenure.holder.term if self.tenure is not None and self.tenure.leads(now) else 0
 
     def disk_fails(self, now: Instant) -> bool:
-        """Return whether saving a term fails or outlasts a heartbeat, which blocks claims (rule R9)."""
+        """Return whether writing the election term to disk failed or takes over a heartbeat interval.
+
+        The node cannot claim the lease until the term is saved (rule R9 in DESIGN.md).
+        """
         tenure = self.tenure
         waits = (
             tenure is not None
@@ -219,7 +222,10 @@ class Elector:
         return self._successor_selector(now).best() if to is None else self._successor_selector(now).named(to)
 
     def has_ready_successor(self, since: Instant, watch_ns: int, now: Instant) -> bool:
-        """Return whether a node seen since `since` has watched for `watch_ns` and could take over now."""
+        """Return whether another node could take over as leader now.
+
+        It must have been seen at or after `since`, and have been running for at least `watch_ns`.
+        """
         return any(candidate.seen_at >= since for candidate in self._successor_selector(now).ready(watch_ns))
 
     def _successor_selector(self, now: Instant) -> SuccessorSelector:
@@ -268,7 +274,7 @@ class Elector:
         """Return the initial effects: the required writes, then the first calls."""
         self._effects = []
         if self.tenure is not None:
-            self._effects.append(SaveHolder((*self.tenure.ancestors, self.tenure.holder)))
+            self._effects.append(SaveLeaseHolder((*self.tenure.ancestors, self.tenure.holder)))
         self._advance(now)
         self.wake_at = self._next_wake()
         return self._effects
@@ -284,11 +290,11 @@ class Elector:
 
     def _dispatch(self, event: ElectorEvent, now: Instant) -> None:  # noqa: C901, PLR0912  # one line per event
         match event:
-            case ReplyReceived():
+            case LeaseReplyReceived():
                 self._on_reply(event, now)
-            case CallUnanswered():
+            case LeaseRequestUnanswered():
                 self._on_timeout(event)
-            case RecordPublished():
+            case LeaseRecordPublished():
                 self._on_published(event, now)
             case HandoverAnnounced():
                 self._presave_term(now)
@@ -298,9 +304,9 @@ class Elector:
                 self._on_term_saved(event.term, now)
             case TermNotSaved():
                 self._on_term_not_saved(now)
-            case HolderSaved():
+            case LeaseHolderSaved():
                 self._on_holder_saved(event.holders, now)
-            case HolderNotSaved():
+            case LeaseHolderSaveFailed():
                 self._on_holder_not_saved(now)
             case NodeRegistryRead():
                 self._on_registry(event.candidates, now)
@@ -308,13 +314,13 @@ class Elector:
                 self._on_eligibility(event, now)
             case StepDownRequested():
                 self._on_step_down(event, now)
-            case CronObserved():
+            case CronReadinessObserved():
                 self._on_cron_observed(event, now)
-            case ChosenByOperator():
+            case OperatorChoseThisNode():
                 self.cron_policy.on_chosen(now)
             case PreemptionDeferred():
                 self._deferral = event
-            case JobsEnded():
+            case LeaderJobsEnded():
                 self._on_jobs_ended(event.term, now)
             case _:
                 assert_never(event)
@@ -347,16 +353,19 @@ class Elector:
             self._save_term(self.quorum_tracker.known_term, urgent=False)
 
     def _report_block(self, now: Instant) -> None:
-        """Emit an effect when claims become blocked or unblocked (rules R7, R10)."""
+        """Notify the agent when a misconfiguration starts or stops blocking lease claims.
+
+        See rules R7 and R10 in DESIGN.md.
+        """
         block = self.quorum_tracker.claim_block(now)
         reason = block.reason if block else None
         if reason is not self._block_reason:
             self._block_reason = reason
-            self._effects.append(block or ClaimsUnblocked())
+            self._effects.append(block or LeaseClaimsUnblocked())
 
     # Replies, timeouts and published records.
 
-    def _on_reply(self, reply: ReplyReceived, now: Instant) -> None:
+    def _on_reply(self, reply: LeaseReplyReceived, now: Instant) -> None:
         tracker = self.quorum_tracker.trackers[reply.instance]
         pending = tracker.on_reply(reply, now)
         if pending is not None and pending.sent_at >= tracker.requested_at:
@@ -366,7 +375,7 @@ class Elector:
             self._count_vote(self.tenure, tracker, pending, reply, now)
         self._resend_lost_release(tracker, now)
 
-    def _on_timeout(self, event: CallUnanswered) -> None:
+    def _on_timeout(self, event: LeaseRequestUnanswered) -> None:
         tracker = self.quorum_tracker.trackers[event.instance]
         pending = tracker.on_timeout(event.nonce)
         if pending is None or self.tenure is None:
@@ -374,7 +383,7 @@ class Elector:
         if self.tenure.stage is TenureStage.CLAIMING and self.tenure.counts_as_vote(pending.operation):
             self.tenure.unknown.add(event.instance)
 
-    def _on_published(self, event: RecordPublished, now: Instant) -> None:
+    def _on_published(self, event: LeaseRecordPublished, now: Instant) -> None:
         tracker = self.quorum_tracker.trackers[event.instance]
         if tracker.on_published(event.record, now):
             self.quorum_tracker.record_term(tracker, event.record)
@@ -382,8 +391,12 @@ class Elector:
             if event.record.state is LeaseState.RELEASED:
                 self._on_released(tracker, event.record, now)
 
-    def _on_released(self, tracker: InstanceTracker, record: LeaseRecord, now: Instant) -> None:
-        """Add a released record to the claim in progress, or prepare to claim as named successor."""
+    def _on_released(self, tracker: ServerLeaseTracker, record: LeaseRecord, now: Instant) -> None:
+        """Handle the news that the lease was released on one Redis server.
+
+        If this node is claiming the lease, request that server's vote. Otherwise, if it is the named
+        successor, save the next term in advance.
+        """
         tenure = self.tenure
         if tenure is not None and tenure.stage is TenureStage.CLAIMING:
             may_request = tracker.name not in tenure.requested and record.term < tenure.holder.term
@@ -396,12 +409,12 @@ class Elector:
     def _count_vote(
         self,
         tenure: LeaseTenure,
-        tracker: InstanceTracker,
-        pending: PendingCall,
-        reply: ReplyReceived,
+        tracker: ServerLeaseTracker,
+        pending: PendingLeaseRequest,
+        reply: LeaseReplyReceived,
         now: Instant,
     ) -> None:
-        """Record a reply as a grant or refusal for the current tenure, if it is either."""
+        """Count a Redis server's reply as a vote for or against this node's lease, if it is either."""
         if tenure.counts_as_vote(pending.operation):
             if reply.result.verdict is LeaseVerdict.GRANTED:
                 tenure.grant(tracker.name, reply.process, pending.sent_at)
@@ -417,8 +430,8 @@ class Elector:
         elif tenure.is_named_by(tracker) and tracker.name not in tenure.grants:
             tracker.due = now
 
-    def _resend_lost_release(self, tracker: InstanceTracker, now: Instant) -> None:
-        """Resend a lost release if the record still names a finished holder of this incarnation."""
+    def _resend_lost_release(self, tracker: ServerLeaseTracker, now: Instant) -> None:
+        """Resend the release if a Redis server still shows a lease that this process has given up."""
         record = tracker.record
         if record is None or record.state is not LeaseState.HELD or record.holder is None:
             return
@@ -434,14 +447,14 @@ class Elector:
         heartbeats = (now - self.settings.heartbeat_offset_ns) // self.heartbeat_ns
         return (heartbeats + 1) * self.heartbeat_ns + self.settings.heartbeat_offset_ns
 
-    def _send(self, tracker: InstanceTracker, operation: LeaseOperation, now: Instant) -> None:
+    def _send(self, tracker: ServerLeaseTracker, operation: LeaseOperation, now: Instant) -> None:
         nonce = f"{self._random.getrandbits(64):016x}"
         tracker.on_send(nonce, operation, now)
-        call = LeaseCall(self.settings.election, nonce, self.quorum_tracker.known_term, operation)
-        self._effects.append(SendCall(tracker.name, call))
+        call = LeaseRequest(self.settings.election, nonce, self.quorum_tracker.known_term, operation)
+        self._effects.append(SendLeaseRequest(tracker.name, call))
 
-    def _send_heartbeat(self, tracker: InstanceTracker, now: Instant) -> None:
-        """Send the call that is due at one instance and schedule the next (rule R3)."""
+    def _send_heartbeat(self, tracker: ServerLeaseTracker, now: Instant) -> None:
+        """Send the call that is due at one Redis server and schedule the next (rule R3 in DESIGN.md)."""
         tenure = self.tenure
         operation = ObserveLease() if tenure is None else tenure.due_operation(tracker, now)
         tracker.due = self._next_heartbeat(now)
@@ -452,13 +465,14 @@ class Elector:
     # Claiming (rules R1, R2, R9).
 
     def may_contend(self, now: Instant) -> bool:
-        """Return whether this node would claim an open election."""
+        """Return whether this node would try to become leader if the lease were free."""
         return self.allowed and self.settings.priority > 0 and self.quorum_tracker.claim_block(now) is None
 
     def _next_claim(self, now: Instant) -> Instant | None:
-        """Return the earliest time at which this node may claim, or None if it cannot.
+        """Return the earliest time at which this node may claim the lease, or None if it cannot.
 
-        The rank delay is added only once the election is open. The caller has just refreshed `_block_reason`.
+        Once the lease is free, this includes a delay that lets preferred candidates go first. `_block_reason`
+        must be up to date.
         """
         is_able = self.allowed and self.settings.priority > 0 and self._block_reason is None
         opens = self.quorum_tracker.opens_at() if is_able else None
@@ -490,7 +504,7 @@ class Elector:
             self._save_term(term, urgent=True)
 
     def _new_tenure(self, term: int, stage: TenureStage, now: Instant) -> LeaseTenure:
-        """Create the tenure for a claim or resumption by this incarnation."""
+        """Create the state for a new attempt to claim or resume the lease."""
         settings = self.settings
         holder = LeaseHolder(settings.node, settings.incarnation, term)
         reserve_ns = settings.reserve_ms * NS_PER_MS
@@ -500,7 +514,7 @@ class Elector:
         """Save the next term early, so that an expected hand-over need not wait for the disk.
 
         No claim has used this term, since it exceeds all known terms. Like any claimed term it must be near
-        the instances' clocks, because this node will remember it (rules R2, R9).
+        the Redis servers' clocks, because this node will remember it (rules R2, R9 in DESIGN.md).
         """
         term = self.quorum_tracker.next_term()
         is_free = self.tenure is None and self.may_contend(now) and term <= MAX_TERM
@@ -522,7 +536,10 @@ class Elector:
             self._request_votes(tenure, now)
 
     def _request_votes(self, tenure: LeaseTenure, now: Instant) -> None:
-        """Start a claim whose term is saved, if its preconditions still hold."""
+        """Ask the Redis servers for the lease, or drop the attempt if it is no longer possible.
+
+        The attempt's term must already be on disk.
+        """
         term = tenure.holder.term
         takeable = self.quorum_tracker.takeable(now)
         servers = {tracker.name: tracker.server for tracker in takeable}
@@ -535,7 +552,7 @@ class Elector:
         for tracker in takeable:
             self._request_vote(tenure, tracker, now)
 
-    def _request_vote(self, tenure: LeaseTenure, tracker: InstanceTracker, now: Instant) -> None:
+    def _request_vote(self, tenure: LeaseTenure, tracker: ServerLeaseTracker, now: Instant) -> None:
         tenure.requested.add(tracker.name)
         self._send(tracker, tenure.take(tracker, incumbent=False), now)
 
@@ -546,7 +563,7 @@ class Elector:
             self._backoff_until = now + self.heartbeat_ns
 
     def _resolve_stage(self, tenure: LeaseTenure, now: Instant) -> None:
-        """Win or abandon the current attempt, or finish a hand-over that has timed out."""
+        """Become leader or give up, depending on the votes so far; finish a timed-out hand-over."""
         end = self._stage_deadline(tenure)
         if tenure.stage is TenureStage.YIELDING:
             if end is not None and now >= end:
@@ -584,7 +601,7 @@ class Elector:
         self.reason = ""
         self._failures = 0
         tenure.persisted = True
-        self._effects += [SaveHolder((tenure.holder,)), LeadershipGained(tenure.holder, resumed)]
+        self._effects += [SaveLeaseHolder((tenure.holder,)), LeadershipGained(tenure.holder, resumed)]
         if self.settings.priority == 0:
             self._yield("this node only observes", LeadershipEndCause.OBSERVES, now)
         elif not self.allowed:
@@ -593,7 +610,7 @@ class Elector:
     def _abandon_attempt(self, tenure: LeaseTenure, now: Instant) -> None:
         """Abandon a failed attempt: release wherever it may have been granted, and back off."""
         counts = len(tenure.grants), len(tenure.refused), len(tenure.unknown)
-        self._effects.append(ClaimFailed(tenure.holder.term, *counts))
+        self._effects.append(LeaseClaimFailed(tenure.holder.term, *counts))
         max_backoff_ns = successors.max_backoff_ns(
             self._failures, self.quorum_tracker.round_trip_ns(), self.lease_ns
         )
@@ -607,7 +624,11 @@ class Elector:
     # Giving up a lease: stop leading, erase the holder, drop the grants, then release (rule R4).
 
     def _on_eligibility(self, event: EligibilityChanged, now: Instant) -> None:
-        """Hand over if no longer eligible; a resumption finishes first, as ownership is unknown."""
+        """Record whether this node may lead, and hand over if it may not.
+
+        An attempt to resume the lease after a restart finishes first, because the lease's owner is unknown
+        until then.
+        """
         self._eligibility = event
         self.reason = event.reason
         if not event.allowed:
@@ -620,8 +641,11 @@ class Elector:
                 self._cooldown_until = now + self.lease_ns
             self._yield(event.reason, event.cause, now, event.successor)
 
-    def _on_cron_observed(self, event: CronObserved, now: Instant) -> None:
-        """Hand over if this node's cron cannot start the jobs, without a cooldown in case that fails."""
+    def _on_cron_observed(self, event: CronReadinessObserved, now: Instant) -> None:
+        """Hand over leadership if this node's cron cannot start the jobs.
+
+        There is no cooldown, so this node can lead again if the successor does not take over.
+        """
         term = self._leading_term(now)
         self.cron_policy.observe(event, term, now)
         if term and (successor := self.cron_policy.begin_handover(term, self.role_since, now)):
@@ -637,7 +661,10 @@ class Elector:
             self._preemption.update_candidates(candidates, now)
 
     def _preempt_if_due(self, preemption: PreemptionPolicy, now: Instant) -> None:
-        """Hand over to a stable higher-priority candidate, without a cooldown in case that fails."""
+        """Hand over leadership to a higher-priority node that has been eligible for long enough.
+
+        There is no cooldown, so this node can lead again if the successor does not take over.
+        """
         if preemption.has_pending_attempt:
             preemption.evaluate_attempt(self.quorum_tracker.current_holder(now), now)
         tenure = self.tenure
@@ -659,10 +686,13 @@ class Elector:
         tenure.yield_until = tenure.deadline or now
         tenure.enter(TenureStage.YIELDING, now)
         self._lose(tenure, reason, cause, now)
-        self._effects.append(EndJobs(tenure.holder.term))
+        self._effects.append(StopLeaderJobs(tenure.holder.term))
 
     def _await_previous_deadline(self, tenure: LeaseTenure, now: Instant) -> None:
-        """Wait out the previous incarnation's latest possible deadline, when its jobs end (rule R4)."""
+        """Delay releasing the lease until that of the previous agent process has certainly expired.
+
+        Its jobs may run until then (rule R4 in DESIGN.md).
+        """
         tenure.yield_until = tenure.began + validity_ns(tenure.lease_ms)
         tenure.enter(TenureStage.YIELDING, now)
         if now >= tenure.yield_until:
@@ -679,10 +709,10 @@ class Elector:
             self._erase_holder(tenure, now)
 
     def _erase_holder(self, tenure: LeaseTenure, now: Instant) -> None:
-        """Remove the holder from the holder file, if it is there, and then release the lease."""
+        """Remove the lease from the file used to resume it after a restart, and then release it."""
         tenure.enter(TenureStage.ERASING, now)
         if tenure.persisted:
-            self._effects.append(SaveHolder(()))
+            self._effects.append(SaveLeaseHolder(()))
         else:
             self._release(tenure, now)
 
@@ -705,7 +735,10 @@ class Elector:
                     tracker.due = now
 
     def _on_holder_not_saved(self, now: Instant) -> None:
-        """Handle a failed write: the file may still name the holder, so let its lease expire."""
+        """Handle a failed write of the file used to resume leases after a restart.
+
+        A lease that the file may still list is left to expire instead of being released.
+        """
         tenure = self.tenure
         if tenure is not None and tenure.stage is TenureStage.LEADING:
             tenure.persisted = bool(tenure.ancestors)  # a resumed holder was saved earlier

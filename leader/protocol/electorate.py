@@ -19,20 +19,20 @@ from leader.protocol.calls import (
 from leader.protocol.events import (
     NS_PER_MS,
     CandidateNode,
-    ClaimBlockReason,
-    ClaimsBlocked,
     Instant,
-    ReplyReceived,
+    LeaseClaimBlockReason,
+    LeaseClaimsBlocked,
+    LeaseReplyReceived,
 )
-from leader.protocol.instance_tracker import ConfigurationMatch, InstanceTracker
+from leader.protocol.instance_tracker import QuorumConfigComparison, ServerLeaseTracker
 from leader.protocol.quorum import JointQuorum, lower_median, majority
 from leader.protocol.successors import is_live, max_rank, rank_wait_ns, ranked_before
 
 TEN_YEARS_MS = 10 * 366 * 24 * 3600 * 1000
 
 
-class QuorumTracker:
-    """Track the Redis instances, the other candidates and the highest term of one election."""
+class ElectionStateTracker:
+    """Track the Redis servers, the other candidates and the highest term of one election."""
 
     def __init__(
         self, quorum: JointQuorum, configuration: QuorumConfiguration, known_term: int, now: Instant
@@ -41,7 +41,7 @@ class QuorumTracker:
         self.quorum = quorum
         self.lease_ns = configuration.held_lease_ms * NS_PER_MS
         self.watch_ms = configuration.watched_lease_ms
-        self.trackers = {name: InstanceTracker(name, due=now) for name in quorum.instances}
+        self.trackers = {name: ServerLeaseTracker(name, due=now) for name in quorum.instances}
         self.candidates: tuple[CandidateNode, ...] = ()
         self.known_term = known_term
         self.conflicts: dict[str, Instant] = {}
@@ -56,17 +56,23 @@ class QuorumTracker:
 
     # Updates.
 
-    def record_reply(self, tracker: InstanceTracker, reply: ReplyReceived) -> None:
-        """Record the stored configuration and the local wall time from an instance's newest reply."""
+    def record_reply(self, tracker: ServerLeaseTracker, reply: LeaseReplyReceived) -> None:
+        """Record the stored configuration and the local wall time from a Redis server's newest reply."""
         self._own_wall_ms = reply.own_wall_ms
         tracker.configured_by = reply.configured_by
         before = tracker.configuration_match
         tracker.record_configuration(reply.configuration, self.configuration)
         if tracker.configuration_match is not before:
-            self._refusing = self._instances_matching(ConfigurationMatch.OLDER, ConfigurationMatch.OTHER)
+            self._refusing = self._instances_matching(
+                QuorumConfigComparison.OLDER, QuorumConfigComparison.OTHER
+            )
 
-    def record_term(self, tracker: InstanceTracker, record: LeaseRecord) -> None:
-        """Track the highest term, ignoring one that is ten years ahead of the clocks (rule R2)."""
+    def record_term(self, tracker: ServerLeaseTracker, record: LeaseRecord) -> None:
+        """Update the highest known election term from a lease record.
+
+        Terms follow Unix milliseconds, so one that is ten years in the future is ignored (rule R2 in
+        DESIGN.md).
+        """
         term = max(record.term, record.holder.term if record.holder else 0)
         tracker.plausible = term <= self.known_term or term <= self._highest_plausible_term()
         if tracker.plausible:
@@ -92,18 +98,27 @@ class QuorumTracker:
         return self.first_seen.get((candidate.node, candidate.incarnation), candidate.seen_at)
 
     def _sees_another(self, name: str, process: str) -> bool:
-        """Return whether another server now replies under this name; a silent one may have restarted."""
+        """Return whether this node reaches a different Redis server than `process` under `name`.
+
+        An unresponsive server does not count, since it may have restarted.
+        """
         tracker = self.trackers.get(name)
         return tracker is not None and not tracker.unresponsive and tracker.server != run_id_of(process)
 
     # The state of the election.
 
     def median_ms(self) -> int:
-        """Return the lower median of the instances' wall clocks; with two lists, the later median."""
+        """Return the lower median of the Redis servers' wall clocks.
+
+        While the server list is being changed, use the later of the old and new lists' medians.
+        """
         return max(lower_median(self._clocks(names)) for names in self.quorum.lists)
 
     def _majority_ms(self) -> int:
-        """Return the median clock once a majority has replied, else 0, so that one liar cannot set it."""
+        """Return the median of the Redis servers' clocks, or 0 until a majority has replied.
+
+        This keeps one wrong clock from deciding the result.
+        """
         medians = [
             lower_median(clocks)
             for names in self.quorum.lists
@@ -112,7 +127,7 @@ class QuorumTracker:
         return max(medians, default=0)
 
     def knows_clocks(self) -> bool:
-        """Return whether a majority of every list has reported its clock, to outvote a wrong one."""
+        """Return whether a majority of Redis servers has reported the time, to outvote a wrong clock."""
         return (
             self.quorum.spare_votes(name for name, tracker in self.trackers.items() if tracker.wall_ms) >= 0
         )
@@ -121,26 +136,29 @@ class QuorumTracker:
         return [wall_ms for name in names if (wall_ms := self.trackers[name].wall_ms)]
 
     def next_term(self) -> int:
-        """Return the next term to claim: above all known terms and near the clocks (rule R2)."""
+        """Return the next election term: above all known terms, and at least the Redis time in ms.
+
+        See rule R2 in DESIGN.md.
+        """
         return max(self.known_term + 1, self.median_ms())
 
     def accepts_configuration(self, now: Instant) -> bool:
-        """Return whether no instance refuses this configuration, or a majority stores it (rule R10).
+        """Return whether no Redis server refuses this configuration, or a majority stores it (rule R10).
 
-        An instance with an older generation merely lags, if a majority of some list has moved on and no live
-        node still runs such a generation.
+        A Redis server with an older generation merely lags, if a majority of some list has moved on and no
+        live node still runs such a generation.
         """
         if (
             not self._refusing
-            or self.quorum.spare_votes(self._instances_matching(ConfigurationMatch.OURS)) >= 0
+            or self.quorum.spare_votes(self._instances_matching(QuorumConfigComparison.OURS)) >= 0
         ):
             return True
         came_further = self.quorum.has_any_majority(
-            self._instances_matching(ConfigurationMatch.OURS, ConfigurationMatch.ADJACENT)
+            self._instances_matching(QuorumConfigComparison.OURS, QuorumConfigComparison.ADJACENT)
         )
         return (
             came_further
-            and not self._instances_matching(ConfigurationMatch.OTHER)
+            and not self._instances_matching(QuorumConfigComparison.OTHER)
             and not self._sees_older_node(now)
         )
 
@@ -148,29 +166,32 @@ class QuorumTracker:
         oldest = self.configuration.generation - 1
         return any(0 < c.generation < oldest and now - c.seen_at < self.lease_ns for c in self.candidates)
 
-    def _instances_matching(self, *matches: ConfigurationMatch) -> list[str]:
+    def _instances_matching(self, *matches: QuorumConfigComparison) -> list[str]:
         return [name for name, tracker in self.trackers.items() if tracker.configuration_match in matches]
 
     def ambiguous_instances(self, now: Instant) -> list[str]:
-        """Return voting instance names that have led to two live servers for a lease (rule R7).
+        """Return the server names under which nodes have reached different Redis servers for a lease.
 
-        A server in a restart loop also looks different to each agent, but never gets a vote.
+        Only voting servers count (rule R7 in DESIGN.md). One in a restart loop also looks different to each
+        node, but never votes.
         """
         if not self.conflicts:
             return []
         lasting = [name for name, since in self.conflicts.items() if now - since >= self.lease_ns]
         return sorted(name for name in lasting if not self.trackers[name].is_new(self.watch_ms, now))
 
-    def claim_block(self, now: Instant) -> ClaimsBlocked | None:
-        """Return the condition that blocks this node's claims, if any."""
+    def claim_block(self, now: Instant) -> LeaseClaimsBlocked | None:
+        """Return the condition that blocks this node's lease claims, if any."""
         if not self.accepts_configuration(now):
             refusing = self.trackers[self._refusing[0]]
-            return ClaimsBlocked(ClaimBlockReason.OTHER_CONFIGURATION, refusing.name, refusing.configured_by)
+            return LeaseClaimsBlocked(
+                LeaseClaimBlockReason.OTHER_CONFIGURATION, refusing.name, refusing.configured_by
+            )
         ambiguous = self.ambiguous_instances(now)
-        return ClaimsBlocked(ClaimBlockReason.TWO_SERVERS, ambiguous[0]) if ambiguous else None
+        return LeaseClaimsBlocked(LeaseClaimBlockReason.TWO_SERVERS, ambiguous[0]) if ambiguous else None
 
-    def takeable(self, now: Instant) -> list[InstanceTracker]:
-        """Return the responsive instances whose record may be taken now (rule R1)."""
+    def takeable(self, now: Instant) -> list[ServerLeaseTracker]:
+        """Return the responsive Redis servers whose lease record may be taken now (rule R1 in DESIGN.md)."""
         return [
             tracker
             for tracker in self.trackers.values()
@@ -178,7 +199,10 @@ class QuorumTracker:
         ]
 
     def opens_at(self) -> Instant | None:
-        """Return when a majority of records may be taken, or None if too few reply (rule R2)."""
+        """Return when the lease is free on a majority of Redis servers, or None if too few reply.
+
+        See rule R2 in DESIGN.md.
+        """
         moments = {
             tracker.name: (tracker.server, at)
             for tracker in self.trackers.values()
@@ -187,14 +211,14 @@ class QuorumTracker:
         return self.quorum.majority_ready_at(moments)
 
     def round_trip_ns(self) -> int:
-        """Return the highest current round-trip time among responsive instances."""
+        """Return the highest current round-trip time among responsive Redis servers."""
         return max(
             (tracker.round_trip_ns for tracker in self.trackers.values() if not tracker.unresponsive),
             default=0,
         )
 
     def current_holder(self, now: Instant) -> LeaseHolder | None:
-        """Return the holder that a majority of the last seen records names, if any.
+        """Return the lease holder that a majority of the last seen records names, if any.
 
         Records unchanged for longer than their lease are ignored. During a quorum change, a majority of one
         list suffices for a holder of an adjacent step; if two qualify, the newer wins.
@@ -207,7 +231,7 @@ class QuorumTracker:
         return max(leading, key=lambda holder: holder.term, default=None)
 
     def may_have_unseen_holder(self, now: Instant) -> bool:
-        """Return whether unresponsive instances could complete a majority for some holder."""
+        """Return whether some node could hold a majority if the unresponsive servers voted for it."""
         silent = [tracker.name for tracker in self.trackers.values() if tracker.unresponsive]
         return any(
             self.quorum.has_any_majority([*silent, *names])
@@ -215,7 +239,7 @@ class QuorumTracker:
         )
 
     def _instances_by_holder(self, now: Instant) -> dict[LeaseHolder, list[str]]:
-        """Group the instances with unexpired records by holder."""
+        """Group the Redis servers with unexpired lease records by holder."""
         named: dict[LeaseHolder, list[str]] = defaultdict(list)
         for tracker in self.trackers.values():
             if tracker.record and tracker.record.holder and tracker.is_held(now):
@@ -235,9 +259,11 @@ class QuorumTracker:
     def claim_delay_ns(
         self, election: str, node: str, priority: int, opens: Instant, *, ranks_last: bool = False
     ) -> int:
-        """Return the delay before claiming: a step per better rank, plus 0.1 lease for a successor.
+        """Return how long a node waits to claim a lease that becomes free at `opens`.
 
-        A node that ranks last adds another 0.1 lease, since a step is too short to lose the race reliably.
+        Each preferred candidate adds a short delay. A tenth of a lease is added if another node is the named
+        successor. Another tenth is added for `ranks_last` (a cron fault), since the short delay would not
+        lose the race reliably.
         """
         successors = self.successors()
         if node in successors:

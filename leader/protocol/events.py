@@ -7,8 +7,14 @@ log can be replayed as a test.
 from dataclasses import dataclass
 from enum import StrEnum
 
-from leader.protocol.calls import LeaseCall, LeaseCallResult, LeaseHolder, LeaseRecord, QuorumConfiguration
-from leader.protocol.cron_readiness import CronReport, CronState
+from leader.protocol.calls import (
+    LeaseHolder,
+    LeaseOperationResult,
+    LeaseRecord,
+    LeaseRequest,
+    QuorumConfiguration,
+)
+from leader.protocol.cron_readiness import CronReadiness, CronReadinessReport
 
 Instant = int
 """A moment on this host's suspend-proof monotonic clock, nanoseconds. Never leaves the machine."""
@@ -17,8 +23,8 @@ NS_PER_MS = 1_000_000
 
 
 @dataclass(frozen=True, slots=True)
-class ReplyReceived:
-    """An instance replied to a call. `own_wall_ms` is local time, used only for plausibility checks."""
+class LeaseReplyReceived:
+    """A Redis server replied to a call. `own_wall_ms` is local time, used only for plausibility checks."""
 
     instance: str
     nonce: str
@@ -27,11 +33,11 @@ class ReplyReceived:
     own_wall_ms: int
     configuration: QuorumConfiguration | None
     configured_by: str
-    result: LeaseCallResult
+    result: LeaseOperationResult
 
 
 @dataclass(frozen=True, slots=True)
-class CallUnanswered:
+class LeaseRequestUnanswered:
     """A call got no usable reply; it may have been executed, or may still be."""
 
     instance: str
@@ -39,8 +45,8 @@ class CallUnanswered:
 
 
 @dataclass(frozen=True, slots=True)
-class RecordPublished:
-    """An instance published a record."""
+class LeaseRecordPublished:
+    """A Redis server published a lease record."""
 
     instance: str
     record: LeaseRecord
@@ -71,15 +77,15 @@ class TermNotSaved:
 
 
 @dataclass(frozen=True, slots=True)
-class HolderSaved:
-    """The holder file was rewritten and now lists these holders."""
+class LeaseHolderSaved:
+    """The file used to resume leases after a restart was written and now lists these lease holders."""
 
     holders: tuple[LeaseHolder, ...]
 
 
 @dataclass(frozen=True, slots=True)
-class HolderNotSaved:
-    """The holder file could not be rewritten and may still list its previous holders."""
+class LeaseHolderSaveFailed:
+    """The file used to resume leases after a restart could not be written and may be outdated."""
 
 
 class LeadershipEndCause(StrEnum):
@@ -130,12 +136,12 @@ class CandidateNode:
     """The node's configuration generation, or 0 if unknown."""
     leaves: bool = False
     """Whether the node is waiting for a successor so that it can restart."""
-    cron: CronReport | None = None
+    cron: CronReadinessReport | None = None
     """None for an older agent, which does not follow cron."""
 
     @property
     def ranks_last(self) -> bool:
-        """Whether the node ranks last because it is not cron-ready."""
+        """Whether the node ranks last because it has a cron fault."""
         return self.cron is not None and self.cron.ranks_last
 
 
@@ -168,64 +174,67 @@ class StepDownRequested:
 
 
 @dataclass(frozen=True, slots=True)
-class CronObserved:
+class CronReadinessObserved:
     """The local node's current cron state, and the work that a hand-over would disturb.
 
     Only this event starts a hand-over to a cron-ready node, so that decision never rests on old facts.
     """
 
-    state: CronState
+    state: CronReadiness
     has_hooks: bool = False
     has_guard: bool = False
     has_external_jobs: bool = False
 
 
 @dataclass(frozen=True, slots=True)
-class ChosenByOperator:
-    """An operator named this node as the successor although it is not cron-ready."""
+class OperatorChoseThisNode:
+    """An operator named this node as the successor although it has a cron fault."""
 
 
 @dataclass(frozen=True, slots=True)
 class PreemptionDeferred:
-    """No preemption may start in this period, because an `is-leader` line is due. It replaces the last."""
+    """No hand-over to a higher-priority node may start in this period, as an `is-leader` job is due.
+
+    The period replaces any earlier one.
+    """
 
     start: Instant
     end: Instant
 
 
 @dataclass(frozen=True, slots=True)
-class JobsEnded:
+class LeaderJobsEnded:
     """No process that this leadership started is left running."""
 
     term: int
 
 
 ElectorEvent = (
-    ReplyReceived
-    | CallUnanswered
-    | RecordPublished
+    LeaseReplyReceived
+    | LeaseRequestUnanswered
+    | LeaseRecordPublished
     | HandoverAnnounced
     | TimerFired
     | TermSaved
     | TermNotSaved
-    | HolderSaved
-    | HolderNotSaved
+    | LeaseHolderSaved
+    | LeaseHolderSaveFailed
     | NodeRegistryRead
     | EligibilityChanged
     | StepDownRequested
-    | CronObserved
-    | ChosenByOperator
+    | CronReadinessObserved
+    | OperatorChoseThisNode
     | PreemptionDeferred
-    | JobsEnded
+    | LeaderJobsEnded
 )
 
 
 @dataclass(frozen=True, slots=True)
-class SendCall:
-    """Send a call to an instance, then report `ReplyReceived` or `CallUnanswered`."""
+class SendLeaseRequest:
+    """Send a call to a Redis server, then report `LeaseReplyReceived` or `LeaseRequestUnanswered`."""
 
     instance: str
-    call: LeaseCall
+    call: LeaseRequest
 
 
 @dataclass(frozen=True, slots=True)
@@ -240,10 +249,10 @@ class SaveTerm:
 
 
 @dataclass(frozen=True, slots=True)
-class SaveHolder:
-    """Save the holders that a restart may resume; an empty tuple removes the election from the file.
+class SaveLeaseHolder:
+    """Save the lease holders that a restart may resume; an empty tuple removes the election from the file.
 
-    Report `HolderSaved` or `HolderNotSaved` before applying any later effect.
+    Report `LeaseHolderSaved` or `LeaseHolderSaveFailed` before applying any later effect.
     """
 
     holders: tuple[LeaseHolder, ...]
@@ -267,8 +276,8 @@ class LeadershipEnded:
 
 
 @dataclass(frozen=True, slots=True)
-class ClaimFailed:
-    """A claim did not reach a majority; it is released everywhere and tried again later."""
+class LeaseClaimFailed:
+    """A lease claim did not reach a majority; it is released everywhere and tried again later."""
 
     term: int
     granted: int
@@ -277,13 +286,13 @@ class ClaimFailed:
 
 
 @dataclass(frozen=True, slots=True)
-class EndJobs:
-    """Stop every job of this leadership, then answer `JobsEnded`."""
+class StopLeaderJobs:
+    """Stop every job of this leadership, then answer `LeaderJobsEnded`."""
 
     term: int
 
 
-class ClaimBlockReason(StrEnum):
+class LeaseClaimBlockReason(StrEnum):
     """A cluster misconfiguration that prevents a node from claiming leadership."""
 
     OTHER_CONFIGURATION = "other-configuration"
@@ -293,27 +302,27 @@ class ClaimBlockReason(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class ClaimsBlocked:
+class LeaseClaimsBlocked:
     """The local node may no longer claim leadership; `node` wrote the conflicting configuration."""
 
-    reason: ClaimBlockReason
+    reason: LeaseClaimBlockReason
     instance: str
     node: str = ""
 
 
 @dataclass(frozen=True, slots=True)
-class ClaimsUnblocked:
+class LeaseClaimsUnblocked:
     """The local node may claim leadership again."""
 
 
 ElectorEffect = (
-    SendCall
+    SendLeaseRequest
     | SaveTerm
-    | SaveHolder
+    | SaveLeaseHolder
     | LeadershipGained
     | LeadershipEnded
-    | ClaimFailed
-    | EndJobs
-    | ClaimsBlocked
-    | ClaimsUnblocked
+    | LeaseClaimFailed
+    | StopLeaderJobs
+    | LeaseClaimsBlocked
+    | LeaseClaimsUnblocked
 )

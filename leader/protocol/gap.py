@@ -13,10 +13,16 @@ MAX_OUTPUT_BYTES = 8192
 
 
 def max_wait_ms(gap_ms: int) -> int:
-    """Return the longest wait that cannot outlast the gap and so start a tick twice."""
+    """Return how long `leader once` may wait for a leader without risking a duplicate run.
+
+    `gap_ms` is the minimum time between two runs of the job.
+    """
     return max(0, gap_ms - MAX_CLOCK_LAG_MS)
 
 
 def default_wait_ms(gap_ms: int, lease_ms: int) -> int:
-    """Return the default wait: two leases, capped at the gap minus 15 s, and at least 0."""
+    """Return how long `leader once` waits for a leader by default.
+
+    This is two leases, capped at 15 s below `gap_ms` (the minimum time between two runs), and never negative.
+    """
     return max(0, min(2 * lease_ms, gap_ms - MAX_CLOCK_LAG_MS * 3 // 2))

@@ -8,7 +8,7 @@ such a line is due. `leader once` needs no wait, because its claim survives the 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
-from leader.protocol.inventory import GuardedLine, GuardKind, NodeInventory
+from leader.protocol.inventory import CronGuardCommand, GuardedCrontabLine, NodeCrontabInventory
 from leader.protocol.schedule import MINUTE_MS
 
 BEFORE_DUE_MS = 3_000
@@ -18,10 +18,10 @@ AFTER_DUE_MS = 5_000
 
 
 @dataclass(frozen=True, slots=True)
-class DueWindow:
-    """The wall-clock period around a run of an `is-leader` line in which planned hand-overs wait."""
+class HandoverBlackoutWindow:
+    """The seconds around a scheduled `is-leader` job during which planned hand-overs are postponed."""
 
-    line: GuardedLine
+    line: GuardedCrontabLine
     start_ms: int
     end_ms: int
 
@@ -30,34 +30,34 @@ class DueWindow:
         return self.start_ms <= now_ms < self.end_ms
 
 
-def is_leader_lines(node: NodeInventory, election: str | None = None) -> list[GuardedLine]:
-    """Return the `is-leader` lines of users who may claim jobs, for one election or for all."""
-    return [line for line in node.lines(election) if line.guard == GuardKind.IS_LEADER]
+def is_leader_lines(node: NodeCrontabInventory, election: str | None = None) -> list[GuardedCrontabLine]:
+    """Return the `is-leader` crontab lines of users who may claim jobs, for one election or for all."""
+    return [line for line in node.lines(election) if line.guard == CronGuardCommand.IS_LEADER]
 
 
 def window_minute_ms(now_ms: int) -> int:
-    """Return the first minute whose window has not ended."""
+    """Return the start of the earliest minute whose hand-over blackout has not ended yet."""
     return ((now_ms - AFTER_DUE_MS) // MINUTE_MS + 1) * MINUTE_MS
 
 
-def due_windows(node: NodeInventory, now_ms: int) -> dict[str, DueWindow]:
-    """Return, by election, the window that is open now or opens at the next minute.
+def due_windows(node: NodeCrontabInventory, now_ms: int) -> dict[str, HandoverBlackoutWindow]:
+    """Return, by election, the current or next minute's hand-over blackout for `is-leader` jobs.
 
-    A needless wait is harmless, so lines count even if they are not surely due. Without cron there is no
-    window, since only a successor could still start the run.
+    A needless wait is harmless, so jobs count even if they may not run. There is no blackout if cron is
+    stopped, since only a successor could start the run.
     """
     if node.status.cron_running is False:
         return {}
     due_ms = window_minute_ms(now_ms)
     return {
-        line.election: DueWindow(line, due_ms - BEFORE_DUE_MS, due_ms + AFTER_DUE_MS)
+        line.election: HandoverBlackoutWindow(line, due_ms - BEFORE_DUE_MS, due_ms + AFTER_DUE_MS)
         for line in reversed(is_leader_lines(node))
         if due_ms in line.due_times(due_ms - 1, due_ms)
     }
 
 
-class DrainBacklog:
-    """The `once` runs that a drain waits for: those that were running when it began.
+class DrainingJobRuns:
+    """The job runs that a leader waits for before stepping down: those running when the drain began.
 
     Later runs still start, or they would be lost. Waiting for them too could take forever.
     """

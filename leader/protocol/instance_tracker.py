@@ -17,7 +17,7 @@ from leader.protocol.calls import (
     ReleaseLease,
     run_id_of,
 )
-from leader.protocol.events import NS_PER_MS, Instant, ReplyReceived
+from leader.protocol.events import NS_PER_MS, Instant, LeaseReplyReceived
 
 MAX_PENDING_CALLS = 64
 """Replies to calls older than this many are ignored.
@@ -26,8 +26,8 @@ An elector makes fewer calls per lease, so such a vote has expired, and the next
 """
 
 
-class ConfigurationMatch(Enum):
-    """How the configuration stored on an instance relates to this agent's."""
+class QuorumConfigComparison(Enum):
+    """How the configuration stored on a Redis server relates to this agent's."""
 
     NONE = auto()
     OURS = auto()
@@ -40,16 +40,20 @@ class ConfigurationMatch(Enum):
 
 def _compare_configurations(
     configuration: QuorumConfiguration, own: QuorumConfiguration
-) -> ConfigurationMatch:
+) -> QuorumConfigComparison:
     if configuration == own:
-        return ConfigurationMatch.OURS
+        return QuorumConfigComparison.OURS
     if configuration.is_adjacent_to(own):
-        return ConfigurationMatch.ADJACENT
-    return ConfigurationMatch.OLDER if configuration.generation < own.generation else ConfigurationMatch.OTHER
+        return QuorumConfigComparison.ADJACENT
+    return (
+        QuorumConfigComparison.OLDER
+        if configuration.generation < own.generation
+        else QuorumConfigComparison.OTHER
+    )
 
 
 @dataclass(frozen=True, slots=True)
-class PendingCall:
+class PendingLeaseRequest:
     """A call that has been sent and not yet answered."""
 
     operation: LeaseOperation
@@ -57,8 +61,8 @@ class PendingCall:
 
 
 @dataclass(slots=True)
-class InstanceTracker:
-    """Track one Redis instance's record and pending calls; `due` is the time of the next call."""
+class ServerLeaseTracker:
+    """Track one Redis server's lease record and pending calls; `due` is the time of the next call."""
 
     name: str
     due: Instant
@@ -69,7 +73,7 @@ class InstanceTracker:
     """The longest lease ever seen here; a holder may rely on it after the record is lost."""
     process: str = ""
     wall_ms: int = 0
-    configuration_match: ConfigurationMatch = ConfigurationMatch.NONE
+    configuration_match: QuorumConfigComparison = QuorumConfigComparison.NONE
     """How the stored configuration relates to ours (rule R10)."""
     configured_by: str = ""
     unresponsive: bool = True
@@ -80,20 +84,20 @@ class InstanceTracker:
     """When the newest call that was answered was sent."""
     replied_at: Instant | None = None
     round_trip_ns: int = 0
-    pending: dict[str, PendingCall] = field(default_factory=dict)
+    pending: dict[str, PendingLeaseRequest] = field(default_factory=dict)
 
     @property
     def server(self) -> str:
-        """The run id of the Redis server, by which votes are counted (rule R7)."""
+        """The run id of the Redis server, by which votes are counted (rule R7 in DESIGN.md)."""
         return run_id_of(self.process)
 
     def on_send(self, nonce: str, operation: LeaseOperation, now: Instant) -> None:
         """Record a call as pending."""
-        self.pending[nonce] = PendingCall(operation, now)
+        self.pending[nonce] = PendingLeaseRequest(operation, now)
         if len(self.pending) > MAX_PENDING_CALLS:
             del self.pending[next(iter(self.pending))]
 
-    def on_reply(self, reply: ReplyReceived, now: Instant) -> PendingCall | None:
+    def on_reply(self, reply: LeaseReplyReceived, now: Instant) -> PendingLeaseRequest | None:
         """Process a reply and return the matching pending call, or None if there is none."""
         pending = self.pending.pop(reply.nonce, None)
         if pending is None:
@@ -109,7 +113,7 @@ class InstanceTracker:
         self._store_record(reply.result.record, now)
         return pending
 
-    def on_timeout(self, nonce: str) -> PendingCall | None:
+    def on_timeout(self, nonce: str) -> PendingLeaseRequest | None:
         """Record a timeout. The call stays pending, since its reply may arrive late (rule R8)."""
         pending = self.pending.get(nonce)
         if pending is None:
@@ -125,7 +129,7 @@ class InstanceTracker:
         return any(isinstance(pending.operation, ReleaseLease) for pending in self.pending.values())
 
     def on_published(self, record: LeaseRecord, now: Instant) -> bool:
-        """Store a published record if it is newer than the known one; return whether it was.
+        """Store a published lease record if it is newer than the known one; return whether it was.
 
         A record from a different Redis process is ignored until a reply shows it.
         """
@@ -161,15 +165,17 @@ class InstanceTracker:
     def record_configuration(
         self, configuration: QuorumConfiguration | None, own: QuorumConfiguration
     ) -> None:
-        """Record the configuration that the instance stores, if any (rule R10)."""
+        """Record the configuration that the Redis server stores, if any (rule R10 in DESIGN.md)."""
         self.configuration_match = (
-            ConfigurationMatch.NONE if configuration is None else _compare_configurations(configuration, own)
+            QuorumConfigComparison.NONE
+            if configuration is None
+            else _compare_configurations(configuration, own)
         )
         if configuration is not None:
             self.max_lease_ms = max(self.max_lease_ms, configuration.watched_lease_ms)
 
     def takeable_at(self, lease_ms: int) -> Instant | None:
-        """Return when the record may be taken (rule R1), or None if it is unknown or implausible."""
+        """Return when the lease record may be taken (rule R1), or None if it is unknown or implausible."""
         if self.record is None or not self.plausible:
             return None
         if self.record.state is LeaseState.RELEASED:
@@ -182,7 +188,10 @@ class InstanceTracker:
         return moment is not None and moment <= now
 
     def is_new(self, lease_ms: int, now: Instant) -> bool:
-        """Return whether the record is `fresh` and must still be watched before it can vote (rule R1)."""
+        """Return whether the lease record was created so recently that the server cannot vote yet.
+
+        It must first stay unchanged for a full lease (rule R1 in DESIGN.md).
+        """
         record = self.record
         return record is not None and record.state is LeaseState.FRESH and not self.is_takeable(lease_ms, now)
 
@@ -194,12 +203,12 @@ class InstanceTracker:
         return now - self.unchanged_since <= record.lease_ms * NS_PER_MS
 
     def is_held_by_node(self, node: str) -> bool:
-        """Return whether the last seen record is held by this node, in any term."""
+        """Return whether the last seen lease record is held by this node, in any term."""
         record = self.record
         if record is None or record.state is not LeaseState.HELD or record.holder is None:
             return False
         return record.holder.node == node
 
     def is_held_by(self, holder: LeaseHolder) -> bool:
-        """Return whether the last seen record is held by exactly this holder."""
+        """Return whether the last seen lease record is held by exactly this holder."""
         return self.record is not None and self.record.is_held_by(holder)

@@ -20,7 +20,7 @@ SCAN_TIMEOUT_S = 60
 LineKey = tuple[str, str, str, str]
 
 
-class GuardKind(StrEnum):
+class CronGuardCommand(StrEnum):
     """The command that restricts a crontab line to one node."""
 
     IS_LEADER = "is-leader"
@@ -28,8 +28,8 @@ class GuardKind(StrEnum):
     LEADER_ONCE = "leader-once"
 
 
-class ScanError(StrEnum):
-    """The reason why an inventory is incomplete."""
+class IncompleteScanReason(StrEnum):
+    """The reason why a crontab inventory is incomplete."""
 
     UNREADABLE = "unreadable"
     TOO_LARGE = "too-large"
@@ -40,8 +40,12 @@ class ScanError(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class ScanRequest:
-    """The agent's settings that decide which lines count; the last three say which users may claim jobs."""
+class CrontabScanSettings:
+    """The agent's settings for a crontab scan.
+
+    `socket` and `elections` select the relevant crontab lines. `users`, `group` and `agent_uid` determine
+    which users may claim jobs.
+    """
 
     socket: str
     elections: Sequence[str]
@@ -51,12 +55,15 @@ class ScanRequest:
 
 
 @dataclass(frozen=True, slots=True)
-class GuardedLine:
-    """One guard in a crontab line. An `is-leader` line gets the job name that `leader-once` would give it."""
+class GuardedCrontabLine:
+    """A crontab line's call of `leader-once`, `leader once` or `leader is-leader`.
+
+    An `is-leader` call gets the job name that `leader-once` would give it.
+    """
 
     job: str
     election: str = "default"
-    guard: GuardKind = GuardKind.LEADER_ONCE
+    guard: CronGuardCommand = CronGuardCommand.LEADER_ONCE
     schedule: Schedule = EVERY_MINUTE
     zone: TimeZone = UTC
     user: str = "root"
@@ -69,7 +76,7 @@ class GuardedLine:
 
     @property
     def key(self) -> LineKey:
-        """The identity of the line, regardless of where it is written."""
+        """The identity of the crontab line, regardless of where it is written."""
         return self.election, self.job, self.guard, self.schedule.text
 
     @property
@@ -101,10 +108,10 @@ class CrontabIssue:
 
 
 @dataclass(frozen=True)
-class Inventory:
+class CrontabInventory:
     """The result of scanning one machine's crontabs. Machines with the same crontabs share one."""
 
-    lines: tuple[GuardedLine, ...] = ()
+    lines: tuple[GuardedCrontabLine, ...] = ()
     zone: TimeZone = UTC
     scan_errors: tuple[CrontabIssue, ...] = ()
     """The reasons why lines may be missing."""
@@ -115,22 +122,22 @@ class Inventory:
 
     @property
     def is_complete(self) -> bool:
-        """Whether no guarded line can be missing."""
+        """Whether all crontabs were scanned without errors, so that no job can be missing."""
         return not self.scan_errors
 
     @property
     def has_failed(self) -> bool:
         """Whether the last scan failed, so that all other fields are older or defaults."""
-        return CrontabIssue(ScanError.FAILED) in self.scan_errors
+        return CrontabIssue(IncompleteScanReason.FAILED) in self.scan_errors
 
     @cached_property
     def elections(self) -> frozenset[str]:
-        """The elections that have a line of a user who may claim jobs."""
+        """The elections that have a crontab line of a user who may claim jobs."""
         return frozenset(line.election for line in self.lines if line.may_claim)
 
 
 @dataclass(frozen=True, slots=True)
-class CronStatus:
+class NodeCronStatus:
     """The part of a node's registration that describes its cron. Times are by its wall clock."""
 
     digest: str = ""
@@ -147,35 +154,35 @@ class CronStatus:
 
 
 @dataclass(frozen=True, slots=True)
-class NodeInventory:
-    """A node's cron status and inventory. The inventory is None if the node has published none."""
+class NodeCrontabInventory:
+    """A node's cron status and crontab inventory. The inventory is None if the node has published none."""
 
     node: str
-    status: CronStatus = field(default_factory=CronStatus)
-    inventory: Inventory | None = None
+    status: NodeCronStatus = field(default_factory=NodeCronStatus)
+    inventory: CrontabInventory | None = None
     installed_ms: Mapping[LineKey, int] = field(default_factory=dict)
     """When each line that predates `status.changed_ms` was installed."""
 
     @property
     def is_known(self) -> bool:
-        """Whether the inventory is complete and current, and so counts as evidence."""
+        """Whether the node's crontab scan is complete and up to date, so decisions may rely on it."""
         return self.inventory is not None and self.inventory.is_complete and not self.status.is_stale
 
-    def lines(self, election: str | None = None) -> list[GuardedLine]:
-        """Return the lines of users who may claim jobs, for one election or for all."""
+    def lines(self, election: str | None = None) -> list[GuardedCrontabLine]:
+        """Return the crontab lines of users who may claim jobs, for one election or for all."""
         lines = self.inventory.lines if self.inventory else ()
         return [line for line in lines if line.may_claim and election in (None, line.election)]
 
     def has_lines(self, election: str) -> bool | None:
-        """Return whether the node has a line for an election, or None if that is unknown."""
+        """Return whether the node has a crontab line for an election, or None if that is unknown."""
         if self.inventory is not None and election in self.inventory.elections:
             return True
         return False if self.is_known else None
 
     def surely_due_times(
-        self, line: GuardedLine, after_ms: int, until_ms: int, *, is_running: bool = False
+        self, line: GuardedCrontabLine, after_ms: int, until_ms: int, *, is_running: bool = False
     ) -> Iterator[int]:
-        """Yield the times in (`after_ms`, `until_ms`] at which a working cron must call the line's guard.
+        """Yield the times in (`after_ms`, `until_ms`] at which a working cron must run a crontab line.
 
         `is_running` means that an earlier run of the line may still have been running on this node.
         """
@@ -189,17 +196,17 @@ class NodeInventory:
             if all(abs(due_ms - at) > CLOCK_CHANGE_MARGIN_MS for at, _ in line.zone.changes):
                 yield due_ms
 
-    def updated(self, status: CronStatus, inventory: Inventory) -> "NodeInventory":
-        """Return the node's next state, in which unchanged lines keep their installation times."""
+    def updated(self, status: NodeCronStatus, inventory: CrontabInventory) -> "NodeCrontabInventory":
+        """Return the node's next state, in which unchanged crontab lines keep their installation times."""
         if inventory is self.inventory and status.changed_ms == self.status.changed_ms:
-            return NodeInventory(self.node, status, inventory, self.installed_ms)
+            return NodeCrontabInventory(self.node, status, inventory, self.installed_ms)
         current = {(line.key, line.zone.name) for line in inventory.lines}
         kept = [
             line for line in self.lines() if line.is_predictable and (line.key, line.zone.name) in current
         ]
-        return NodeInventory(
+        return NodeCrontabInventory(
             self.node, status, inventory, {line.key: self._installed_ms(line) for line in kept}
         )
 
-    def _installed_ms(self, line: GuardedLine) -> int:
+    def _installed_ms(self, line: GuardedCrontabLine) -> int:
         return self.installed_ms.get(line.key, self.status.changed_ms)

@@ -25,7 +25,7 @@ JOB_EXPIRY_MS = 35 * 24 * 3_600_000
 """A job that is in no crontab is dropped after this long without a call."""
 
 
-class HistoryRun(NamedTuple):
+class JobHistoryEntry(NamedTuple):
     """One call of a job. The order of the fields is a stored format."""
 
     nonce: str
@@ -45,7 +45,7 @@ class HistoryRun(NamedTuple):
     """For a skipped call, how many were skipped in a row."""
 
     @classmethod
-    def from_record(cls, run: RunRecord) -> "HistoryRun":
+    def from_record(cls, run: RunRecord) -> "JobHistoryEntry":
         """Convert a run as the Redis servers store it."""
         times = run.tick_ms, run.tick_ms, run.duration_ms
         return cls(run.nonce, run.state, run.node, run.term, *times, run.code)
@@ -57,7 +57,7 @@ class HistoryRun(NamedTuple):
 
     @property
     def ended_ms(self) -> int:
-        """When the run ended, on the scale of `order_ms`."""
+        """The run's end time for sorting: its start time (`order_ms`) plus its duration."""
         return self.order_ms + self.duration_ms
 
     @property
@@ -67,10 +67,10 @@ class HistoryRun(NamedTuple):
 
     @property
     def is_scheduled_start(self) -> bool:
-        """Whether the run claimed a tick."""
+        """Whether the run was started on schedule, rather than missed, skipped or started manually."""
         return self.state != RunState.MISSED and self.state not in SKIP_STATES and not self.is_manual
 
-    def merge(self, other: "HistoryRun") -> "HistoryRun":
+    def merge(self, other: "JobHistoryEntry") -> "JobHistoryEntry":
         """Combine two reports of one run. A result is final; until then the later observation wins."""
         if self == other:
             return self
@@ -80,7 +80,7 @@ class HistoryRun(NamedTuple):
             in_crontab=self.in_crontab or other.in_crontab,
         )
 
-    def is_same_tick(self, other: "HistoryRun") -> bool:
+    def is_same_tick(self, other: "JobHistoryEntry") -> bool:
         """Return whether both are calls for the same scheduled run."""
         gap_ms = max(self.gap_ms, other.gap_ms)
         if gap_ms < 0 or (gap_ms > DEFAULT_GAP_MS and {self.state, other.state} & {*SKIP_STATES}):
@@ -88,7 +88,7 @@ class HistoryRun(NamedTuple):
         return abs(self.tick_ms - other.tick_ms) < gap_ms and not (self.is_manual or other.is_manual)
 
 
-def _report_rank(run: HistoryRun) -> tuple[object, ...]:
+def _report_rank(run: JobHistoryEntry) -> tuple[object, ...]:
     precedence = _PRECEDENCE.get(run.state, 2), run.duration_ms, run.state != RunState.RUNNING
     return *precedence, run.state, run.node, run.term, run.tick_ms, run.code, run.streak
 
@@ -98,7 +98,7 @@ class JobHistory:
     """A job's runs, newest first, and totals that only increase."""
 
     key: JobKey
-    runs: tuple[HistoryRun, ...] = ()
+    runs: tuple[JobHistoryEntry, ...] = ()
     longest_success_ms: int = 0
     skipped_total: int = 0
     cleared_ms: int = 0
@@ -107,27 +107,27 @@ class JobHistory:
     """The position of the newest run that was trimmed."""
 
     @property
-    def last_success(self) -> HistoryRun | None:
+    def last_success(self) -> JobHistoryEntry | None:
         """The newest successful run."""
         return next((run for run in self.runs if run.state == RunState.DONE), None)
 
     @property
-    def last_start(self) -> HistoryRun | None:
-        """The newest run that claimed a tick."""
+    def last_start(self) -> JobHistoryEntry | None:
+        """The newest run that was started on schedule, if any."""
         return next((run for run in self.runs if run.is_scheduled_start), None)
 
     @cached_property
-    def running(self) -> tuple[HistoryRun, ...]:
+    def running(self) -> tuple[JobHistoryEntry, ...]:
         """The runs that have not ended."""
         return tuple(run for run in self.runs if run.state == RunState.RUNNING)
 
     @cached_property
-    def failures(self) -> tuple[HistoryRun, ...]:
+    def failures(self) -> tuple[JobHistoryEntry, ...]:
         """The unsuccessful runs that were not cleared, including those that a success has resolved."""
         return tuple(r for r in self.runs if r.state in FAILURE_STATES and r.ended_ms > self.cleared_ms)
 
     @cached_property
-    def failure(self) -> HistoryRun | None:
+    def failure(self) -> JobHistoryEntry | None:
         """The latest failure that was neither cleared nor resolved by a success."""
         successes = [run for run in self.runs if run.state == RunState.DONE]
         unresolved = (run for run in self.failures if not any(_resolves(done, run) for done in successes))
@@ -135,33 +135,36 @@ class JobHistory:
 
     @property
     def skips_in_a_row(self) -> int:
-        """The number of calls skipped for overlap since the last start."""
+        """The number of consecutive runs skipped because an earlier run was still running."""
         ignored = RunState.MISSED, DISABLED
         return next((run.streak for run in self.runs if run.state not in ignored), 0)
 
     @property
     def was_in_crontab(self) -> bool:
-        """Whether the latest scheduled call came from a line in the inventory."""
+        """Whether the latest scheduled call came from a crontab line in the inventory."""
         return next((run.in_crontab for run in self.runs if run.gap_ms >= 0 and not run.is_manual), False)
 
     def is_expired(self, now_ms: int) -> bool:
         """Return whether the job is not running and has not been called for a long time."""
         return not self.running and all(now_ms - run.ended_ms > JOB_EXPIRY_MS for run in self.runs)
 
-    def find(self, nonce: str) -> HistoryRun | None:
+    def find(self, nonce: str) -> JobHistoryEntry | None:
         """Return the run with this nonce, if any."""
         return next((run for run in self.runs if run.nonce == nonce), None)
 
     def next_order_ms(self, tick_ms: int, now_ms: int) -> int:
-        """Return the position of a new run, which follows everything that is dated in the future."""
+        """Return the sort time of a new run that was called at `tick_ms`.
+
+        If a wrong clock left entries dated in the future, the new run sorts after them.
+        """
         latest_ms = max((self.cleared_ms, self.trimmed_ms, *(run.ended_ms for run in self.runs)))
         return max(tick_ms, latest_ms + 1) if latest_ms > now_ms else tick_ms
 
-    def with_runs(self, runs: Iterable[HistoryRun]) -> "JobHistory":
+    def with_runs(self, runs: Iterable[JobHistoryEntry]) -> "JobHistory":
         """Return the history with these runs added or updated."""
         return self.merge(JobHistory(self.key, tuple(runs)))
 
-    def with_skip(self, run: HistoryRun) -> "JobHistory":
+    def with_skip(self, run: JobHistoryEntry) -> "JobHistory":
         """Add a skipped call. Skips are numbered, so that nodes that record the same one count it once."""
         number = self.skipped_total + 1
         streak = self.skips_in_a_row + 1 if run.state == SKIPPED else 0
@@ -170,7 +173,7 @@ class JobHistory:
 
     def merge(self, other: "JobHistory") -> "JobHistory":
         """Combine two versions of a job's history."""
-        runs: dict[str, HistoryRun] = {}
+        runs: dict[str, JobHistoryEntry] = {}
         for source, opposite in ((self, other), (other, self)):
             for run in source.runs:
                 # Running runs are never trimmed, so one that the other side trimmed has ended.
@@ -189,22 +192,22 @@ class JobHistory:
         return _trim(merged)
 
 
-def _resolves(success: HistoryRun, failure: HistoryRun) -> bool:
+def _resolves(success: JobHistoryEntry, failure: JobHistoryEntry) -> bool:
     """Return whether a success both started and ended after a failure, or is its rerun."""
     is_later = success.order_ms > failure.order_ms and success.ended_ms >= failure.ended_ms
     return is_later or (failure.state == RunState.INTERRUPTED and success.is_same_tick(failure))
 
 
-def _end_order(run: HistoryRun) -> tuple[int, str]:
+def _end_order(run: JobHistoryEntry) -> tuple[int, str]:
     return run.ended_ms, run.nonce
 
 
-def _start_order(run: HistoryRun) -> tuple[int, str]:
+def _start_order(run: JobHistoryEntry) -> tuple[int, str]:
     return run.order_ms, run.nonce
 
 
-def _without_false_misses(runs: Iterable[HistoryRun]) -> tuple[HistoryRun, ...]:
-    """Sort newest first, dropping each miss whose tick was started, skipped or already reported."""
+def _without_false_misses(runs: Iterable[JobHistoryEntry]) -> tuple[JobHistoryEntry, ...]:
+    """Sort runs newest first, dropping each missed run whose scheduled time has another entry."""
     ordered = sorted(runs, key=_start_order)
     kept = [run for run in ordered if run.state != RunState.MISSED]
     for run in ordered:

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from leader.protocol.cluster_state import ClusterState, parse_utc
-from leader.protocol.job_history import END_STATES, FAILURE_STATES, HistoryRun, JobHistory
+from leader.protocol.job_history import END_STATES, FAILURE_STATES, JobHistory, JobHistoryEntry
 from leader.protocol.problems import Problem, ProblemKind
 from leader.protocol.runs import RunState
 from leader.protocol.schedule import HOUR_MS, MINUTE_MS
@@ -29,7 +29,7 @@ def job_problems(state: ClusterState) -> Iterator[Problem]:
         yield from _stuck_run(state, job)
 
 
-def failure_problem(state: ClusterState, job: JobHistory, run: HistoryRun) -> Problem:
+def failure_problem(state: ClusterState, job: JobHistory, run: JobHistoryEntry) -> Problem:
     """Describe an unsuccessful run."""
     if run.state == RunState.MISSED:
         outcome = f"was missed{_describe_miss(state, job, run)}"
@@ -42,8 +42,8 @@ def failure_problem(state: ClusterState, job: JobHistory, run: HistoryRun) -> Pr
     return replace(_job_problem(state, job, run, ProblemKind(run.state), outcome), detail=detail)
 
 
-def _describe_miss(state: ClusterState, job: JobHistory, run: HistoryRun) -> str:
-    """Name the leader of that time and the cause, as far as they are known."""
+def _describe_miss(state: ClusterState, job: JobHistory, run: JobHistoryEntry) -> str:
+    """Return a phrase that names the leader at the time of a missed run and the cause, if known."""
     election = job.key[1]
     leadership = state.leadership_at(election, run.tick_ms)
     if leadership is None:
@@ -80,7 +80,9 @@ def _lost_runs(state: ClusterState, job: JobHistory) -> Iterator[Problem]:
             )
 
 
-def _job_problem(state: ClusterState, job: JobHistory, run: HistoryRun, kind: str, outcome: str) -> Problem:
+def _job_problem(
+    state: ClusterState, job: JobHistory, run: JobHistoryEntry, kind: str, outcome: str
+) -> Problem:
     name, election = job.key
     line = state.lines.get(job.key)
     command = "leader job logs" if run.state in END_STATES else "leader jobs"

@@ -7,15 +7,15 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import Any, TypeVar
 
-from leader.protocol.inventory import GuardedLine, NodeInventory
-from leader.protocol.job_history import END_STATES, HistoryRun, JobHistory
+from leader.protocol.inventory import GuardedCrontabLine, NodeCrontabInventory
+from leader.protocol.job_history import END_STATES, JobHistory, JobHistoryEntry
 from leader.protocol.runs import MAX_STORED_RUNS, JobKey, RunState
 
 MAX_REASON_CHARS = 200
 
 
 @dataclass(frozen=True, slots=True)
-class JobDisable:
+class JobDisableRecord:
     """An operator's order to skip a job's scheduled runs, until `until_ms` or until it is enabled."""
 
     since_ms: int
@@ -44,7 +44,7 @@ class JobRunStatus:
 
 
 @dataclass(frozen=True, slots=True)
-class JobLineStatus:
+class JobCrontabLineView:
     """A crontab line that calls a job, and the nodes that have it."""
 
     file: str
@@ -64,10 +64,10 @@ class JobStatus:
 
     job: str
     election: str = "default"
-    lines: tuple[JobLineStatus, ...] = ()
+    lines: tuple[JobCrontabLineView, ...] = ()
     next_run_ms: int | None = None
     removed: bool = False
-    disabled: JobDisable | None = None
+    disabled: JobDisableRecord | None = None
     failure: JobRunStatus | None = None
     cleared_ms: int | None = None
     running: tuple[JobRunStatus, ...] = ()
@@ -110,8 +110,8 @@ class JobOutputView:
 Model = TypeVar("Model")
 FIELD_MODELS: dict[str, type] = {
     "jobs": JobStatus,
-    "lines": JobLineStatus,
-    "disabled": JobDisable,
+    "lines": JobCrontabLineView,
+    "disabled": JobDisableRecord,
     **dict.fromkeys(("failure", "running", "last_result", "run", "runs"), JobRunStatus),
 }
 """The dataclass of each field that holds objects."""
@@ -139,7 +139,7 @@ def _decode_field(model: type, value: Any) -> object:  # noqa: ANN401 - JSON
     return decode_job_document(model, value)
 
 
-def run_status(run: HistoryRun) -> JobRunStatus:
+def run_status(run: JobHistoryEntry) -> JobRunStatus:
     """Convert a run for display."""
     duration_ms, code = (run.duration_ms, run.code) if run.state in END_STATES else (None, None)
     return JobRunStatus(
@@ -170,18 +170,20 @@ def job_status(history: JobHistory, alive: Collection[str], *, with_runs: bool) 
     )
 
 
-def lines_by_job(nodes: Iterable[NodeInventory], now_ms: int) -> dict[JobKey, tuple[JobLineStatus, ...]]:
-    """Return each job's distinct lines, in the order of the nodes."""
-    by_inventory: dict[object, tuple[tuple[GuardedLine, ...], list[str]]] = {}
+def lines_by_job(
+    nodes: Iterable[NodeCrontabInventory], now_ms: int
+) -> dict[JobKey, tuple[JobCrontabLineView, ...]]:
+    """Return each job's distinct crontab lines, in the order of the nodes."""
+    by_inventory: dict[object, tuple[tuple[GuardedCrontabLine, ...], list[str]]] = {}
     for node in nodes:
         if node.inventory is not None:
             identity = node.status.digest or id(node.inventory)
             by_inventory.setdefault(identity, (node.inventory.lines, []))[1].append(node.node)
-    jobs: dict[JobKey, dict[JobLineStatus, list[str]]] = {}
+    jobs: dict[JobKey, dict[JobCrontabLineView, list[str]]] = {}
     for lines, names in by_inventory.values():
         for line in lines:
             source = line.file, line.number, line.user, line.guard, line.schedule.text, line.zone.name
-            status = JobLineStatus(*source, line.may_claim, line.next_run_ms(now_ms), ())
+            status = JobCrontabLineView(*source, line.may_claim, line.next_run_ms(now_ms), ())
             jobs.setdefault((line.job, line.election), {}).setdefault(status, []).extend(names)
     return {
         key: tuple(replace(line, nodes=tuple(sorted(set(names)))) for line, names in statuses.items())

@@ -3,8 +3,8 @@
 Like `Elector`, this is a pure state machine. Its driver, the agent or a simulation, follows the elector's
 contract and these rules:
 
-1. Answer `RunHooks` with `HooksEnded`. An election requests no further hooks until then.
-2. Send `JobsEnded` when no job process is left. This module makes hand-overs wait for hooks too.
+1. Answer `RunLeadershipHooks` with `HooksEnded`. An election requests no further hooks until then.
+2. Send `LeaderJobsEnded` when no job process is left. This module makes hand-overs wait for hooks too.
 3. Before a restart, withdraw from `unpersisted_elections`, then exit when `is_quiescent`.
 4. Start no `leader run` in an election that `is_draining`. Scheduled runs still start.
 """
@@ -19,9 +19,9 @@ from leader.protocol.events import (
     ElectorEvent,
     EligibilityChanged,
     Instant,
-    JobsEnded,
+    LeaderJobsEnded,
     LeadershipEnded,
-    SaveHolder,
+    SaveLeaseHolder,
 )
 from leader.protocol.tenure import TenureStage
 
@@ -30,7 +30,7 @@ NOT_RESUMED = "it could not be resumed after a restart"
 
 @dataclass(frozen=True, slots=True)
 class HooksEnded:
-    """All hooks of one `RunHooks` effect have exited or been killed."""
+    """All hooks of one `RunLeadershipHooks` effect have exited or been killed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,8 +41,11 @@ class ElectionWithdrawn:
 
 
 @dataclass(frozen=True, slots=True)
-class RunHooks:
-    """Persist `hook_term` and run the operator's hooks; `event` is `gained` or `lost`."""
+class RunLeadershipHooks:
+    """An instruction to run the `on_gained` or `on_lost` hooks; `event` is `gained` or `lost`.
+
+    The agent must also save `hook_term`.
+    """
 
     event: str
     term: int
@@ -50,16 +53,16 @@ class RunHooks:
 
     @property
     def hook_term(self) -> int:
-        """The term whose `on_gained` is in effect after these hooks, or 0."""
+        """The term to save as still needing an `on_lost` hook: `term` for a `gained` event, else 0."""
         return self.term if self.event == "gained" else 0
 
 
 MemberEvent = ElectorEvent | HooksEnded | ElectionWithdrawn
-MemberEffect = ElectorEffect | RunHooks
+MemberEffect = ElectorEffect | RunLeadershipHooks
 
 
-class ClusterMember:
-    """Coordinate one node's electors with its hooks and drains.
+class NodeElectionCoordinator:
+    """Coordinate one node's elections with its leadership hooks and graceful step-downs.
 
     `hook_terms` maps each election with hooks to the term for which `on_gained` has run and `on_lost` has
     not, or 0. It persists across restarts.
@@ -71,7 +74,7 @@ class ClusterMember:
         self._running_hooks: set[str] = set()
         self._reasons: dict[str, str] = {}
         """Why the last leadership of each election ended."""
-        self._jobs_ended: dict[str, JobsEnded] = {}
+        self._jobs_ended: dict[str, LeaderJobsEnded] = {}
         """Events deferred until the election's hooks have finished."""
         self._withdrawn: set[str] = set()
         self._drains: Counter[str] = Counter()
@@ -102,7 +105,7 @@ class ClusterMember:
                 if hooks or election not in self._jobs_ended:
                     return hooks
                 event = self._jobs_ended.pop(election)
-            case JobsEnded() if election in self._running_hooks:
+            case LeaderJobsEnded() if election in self._running_hooks:
                 self._jobs_ended[election] = event
                 return []
             case ElectionWithdrawn(reason):
@@ -117,10 +120,10 @@ class ClusterMember:
         return [*effects, *self._next_hooks(election)]
 
     def _next_hooks(self, election: str) -> list[MemberEffect]:
-        """Return the next hooks needed to match the current leadership, if any.
+        """Return the effects that run `on_gained` or `on_lost`, if leadership changed since they ran.
 
-        A resumed leadership runs no hooks. The holder is erased before `on_lost` runs, or a restart could
-        resume it, unless the file already lists a newer leadership in its place.
+        A leadership resumed after a restart runs no hooks. The saved lease is erased before `on_lost` runs,
+        so that a restart cannot resume it, unless a newer lease has replaced it.
         """
         elector, hook_term = self.electors[election], self._hook_terms.get(election)
         if hook_term is None or election in self._running_hooks or elector.is_resuming:
@@ -130,23 +133,23 @@ class ClusterMember:
         if leading_term == hook_term:
             return []
         hooks = (
-            RunHooks("lost", hook_term, self._reasons.get(election, NOT_RESUMED))
+            RunLeadershipHooks("lost", hook_term, self._reasons.get(election, NOT_RESUMED))
             if hook_term
-            else RunHooks("gained", leading_term)
+            else RunLeadershipHooks("gained", leading_term)
         )
         self._running_hooks.add(election)
         self._hook_terms[election] = hooks.hook_term
         is_replaced = tenure is not None and leading_term and tenure.persisted
-        return [hooks] if is_replaced else [SaveHolder(()), hooks]
+        return [hooks] if is_replaced else [SaveLeaseHolder(()), hooks]
 
     # Drains.
 
     def begin_drain(self, election: str) -> None:
-        """Block `leader run` in this election until every drain has ended."""
+        """Block new `leader run` commands in this election until the matching `end_drain` call."""
         self._drains[election] += 1
 
     def end_drain(self, election: str) -> None:
-        """End one drain, whether or not it succeeded."""
+        """Undo one `begin_drain` call; new `leader run` commands may start once none is left."""
         self._drains[election] -= 1
 
     def is_draining(self, election: str) -> bool:
@@ -164,6 +167,6 @@ class ClusterMember:
 
     @property
     def unpersisted_elections(self) -> list[str]:
-        """The elections that a restart could not resume, because no holder is saved for them."""
+        """The elections that a restart could not resume, because no lease holder is saved for them."""
         tenures = {election: elector.tenure for election, elector in self.electors.items()}
         return [election for election, tenure in tenures.items() if tenure is None or not tenure.persisted]

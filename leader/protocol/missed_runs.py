@@ -10,8 +10,13 @@ from typing import NamedTuple
 
 from leader.protocol.cluster_state import ClusterState
 from leader.protocol.gap import DEFAULT_GAP_MS
-from leader.protocol.inventory import CLOCK_CHANGE_MARGIN_MS, GuardedLine, GuardKind, NodeInventory
-from leader.protocol.job_history import JOB_EXPIRY_MS, SKIP_STATES, HistoryRun, JobHistory
+from leader.protocol.inventory import (
+    CLOCK_CHANGE_MARGIN_MS,
+    CronGuardCommand,
+    GuardedCrontabLine,
+    NodeCrontabInventory,
+)
+from leader.protocol.job_history import JOB_EXPIRY_MS, SKIP_STATES, JobHistory, JobHistoryEntry
 from leader.protocol.runs import MAX_STORED_RUNS, JobKey, RunState
 from leader.protocol.schedule import DAY_MS, HOUR_MS, MINUTE_MS, YEAR_MS, Schedule, TimeZone
 
@@ -30,16 +35,19 @@ class DueRun(NamedTuple):
     due_ms: int
 
 
-class ScheduleCheckpoint(NamedTuple):
-    """The time up to which an election's runs are checked, and the runs that await the end of a rollout."""
+class MissedRunCheckpoint(NamedTuple):
+    """The progress of the search for missed runs in one election.
+
+    `deferred` lists runs to check again, because a crontab change may still be reaching the nodes.
+    """
 
     checked_ms: int
     deferred: tuple[DueRun, ...] = ()
 
 
 def check_schedule(
-    state: ClusterState, election: str, checkpoint: ScheduleCheckpoint
-) -> tuple[list[DueRun], ScheduleCheckpoint]:
+    state: ClusterState, election: str, checkpoint: MissedRunCheckpoint
+) -> tuple[list[DueRun], MissedRunCheckpoint]:
     """Return the runs that were missed since a checkpoint, and the next checkpoint.
 
     While nothing is due, the checkpoint advances only hourly, so that an idle cluster writes little.
@@ -60,15 +68,15 @@ def check_schedule(
         else:
             missed.append(run)
     is_idle = not due and abs(until_ms - checkpoint.checked_ms) < HOUR_MS
-    return missed, ScheduleCheckpoint(checkpoint.checked_ms if is_idle else until_ms, tuple(deferred))
+    return missed, MissedRunCheckpoint(checkpoint.checked_ms if is_idle else until_ms, tuple(deferred))
 
 
-Sources = dict[str, GuardedLine]
+Sources = dict[str, GuardedCrontabLine]
 """The line that makes a run due, by node."""
 
 
 def _surely_due(
-    nodes: Sequence[NodeInventory], election: str, after_ms: int, until_ms: int
+    nodes: Sequence[NodeCrontabInventory], election: str, after_ms: int, until_ms: int
 ) -> dict[DueRun, Sources]:
     @cache
     def search_start(schedule: Schedule, zone: TimeZone) -> int | None:
@@ -81,10 +89,10 @@ def _surely_due(
         return times[-MAX_STORED_RUNS:][0] - 1 if times else None
 
     due: dict[DueRun, Sources] = {}
-    due_lines: dict[int, list[tuple[GuardedLine, int]]] = {}
+    due_lines: dict[int, list[tuple[GuardedCrontabLine, int]]] = {}
     for node in nodes:
         if id(node.inventory) not in due_lines:
-            lines = (line for line in node.lines(election) if line.guard != GuardKind.IS_LEADER)
+            lines = (line for line in node.lines(election) if line.guard != CronGuardCommand.IS_LEADER)
             starts = ((line, search_start(line.schedule, line.zone)) for line in lines)
             due_lines[id(node.inventory)] = [(line, start) for line, start in starts if start is not None]
         for line, start_ms in due_lines[id(node.inventory)]:
@@ -93,8 +101,8 @@ def _surely_due(
     return due
 
 
-def _find_sources(nodes: Sequence[NodeInventory], election: str, run: DueRun) -> Sources:
-    """Return the lines that still schedule a deferred run, however recently they were installed."""
+def _find_sources(nodes: Sequence[NodeCrontabInventory], election: str, run: DueRun) -> Sources:
+    """Return the crontab lines that still schedule a deferred run, however recently they were installed."""
     return {
         node.node: line
         for node in nodes
@@ -103,15 +111,21 @@ def _find_sources(nodes: Sequence[NodeInventory], election: str, run: DueRun) ->
     }
 
 
-def _is_call_for(call: HistoryRun, line: GuardedLine, due_ms: int) -> bool:
-    """Return whether a call was for that time, or so shortly before it that it took its place."""
+def _is_call_for(call: JobHistoryEntry, line: GuardedCrontabLine, due_ms: int) -> bool:
+    """Return whether a recorded call of a job counts as its run scheduled for `due_ms`.
+
+    A call shortly before that time counts too, since it suppresses the scheduled run.
+    """
     if call.is_manual or not -max(call.gap_ms, DEFAULT_GAP_MS) < call.tick_ms - due_ms < CALL_TIMEOUT_MS:
         return False
     return not any(line.due_times(due_ms, call.tick_ms))
 
 
 def _is_accounted_for(state: ClusterState, run: DueRun, sources: Sources) -> bool:
-    """Return whether a run was called or disabled, or whether the history could not show a call."""
+    """Return whether a due run must not be reported as missed.
+
+    That is the case if the job was called or disabled, or if its history may lack the call.
+    """
     line = next(iter(sources.values()))
     key = run.job, line.election
     job, disable = state.jobs.get(key) or JobHistory(key), state.disables.get(key)
@@ -126,11 +140,14 @@ def _is_accounted_for(state: ClusterState, run: DueRun, sources: Sources) -> boo
     return any(_may_skip_silently(state, call, run.due_ms) for call in job.runs)
 
 
-def _may_skip_silently(state: ClusterState, call: HistoryRun, due_ms: int) -> bool:
-    """Return whether a run was still running under a cron or an older agent that records no skips."""
+def _may_skip_silently(state: ClusterState, call: JobHistoryEntry, due_ms: int) -> bool:
+    """Return whether `call` was still running at `due_ms` on a node that records no skipped runs.
+
+    Some cron daemons and older agents skip an overlapping run without a trace.
+    """
     if call.tick_ms > due_ms or (call.state != RunState.RUNNING and call.ended_ms < due_ms):
         return False
-    inventory = state.inventories.get(call.node, NodeInventory(call.node)).inventory
+    inventory = state.inventories.get(call.node, NodeCrontabInventory(call.node)).inventory
     return inventory is None or inventory.skips_running_lines
 
 
@@ -162,10 +179,13 @@ def _leader_has_other_lines(state: ClusterState, run: DueRun, sources: Sources) 
     return bool(leader.has_lines(election)) or abs(leader.status.changed_ms - run.due_ms) < DRIFT_PERIOD_MS
 
 
-def is_false_miss(key: JobKey, called_ms: int, own: NodeInventory, leader: NodeInventory | None) -> bool:
-    """Return whether a follower's unclaimed call was manual or part of a rollout, and so is not reported.
+def is_false_miss(
+    key: JobKey, called_ms: int, own: NodeCrontabInventory, leader: NodeCrontabInventory | None
+) -> bool:
+    """Return whether a job call that no leader ran should be ignored instead of reported as missed.
 
-    If a run was surely due after all, `check_schedule` reports it.
+    That applies to manual calls, and while a crontab change is reaching the nodes. If the run was due after
+    all, `check_schedule` reports it.
     """
     job, election = key
     lines = [line for line in own.lines(election) if line.job == job]
@@ -186,7 +206,7 @@ def is_false_miss(key: JobKey, called_ms: int, own: NodeInventory, leader: NodeI
     return any(line.key not in settled for line in lines)
 
 
-def _is_surely_not_due(node: NodeInventory, line: GuardedLine, called_ms: int) -> bool:
+def _is_surely_not_due(node: NodeCrontabInventory, line: GuardedCrontabLine, called_ms: int) -> bool:
     clock_changes = [node.status.clock_stepped_ms, *(at for at, _ in line.zone.changes)]
     if any(at is not None and abs(called_ms - at) <= CLOCK_CHANGE_MARGIN_MS for at in clock_changes):
         return False

@@ -25,7 +25,7 @@ def has_elapsed(minutes: int, since_ms: int, now_ms: int) -> bool:
     return not -MINUTE_MS < now_ms - since_ms < minutes * MINUTE_MS
 
 
-class Resolution(StrEnum):
+class AlertResolution(StrEnum):
     """The way in which a problem ended."""
 
     RECOVERED = "recovered"
@@ -33,7 +33,7 @@ class Resolution(StrEnum):
     REMOVED = "removed"
 
 
-class Delivery(NamedTuple):
+class AlertDeliveryRecord(NamedTuple):
     """The last notification that a receiver got about an alert. The fields are a stored format."""
 
     episode: int
@@ -51,17 +51,17 @@ class Alert:
     episode: int = 1
     """Increases when the problem returns after its recovery may have been sent."""
     is_flapping: bool = False
-    resolution: Resolution | None = None
+    resolution: AlertResolution | None = None
     resolved_ms: int = 0
     is_closed: bool = False
     """Whether all receivers of some sender have had the final notification."""
-    deliveries: Mapping[str, Delivery] = field(default_factory=dict)
+    deliveries: Mapping[str, AlertDeliveryRecord] = field(default_factory=dict)
 
     def is_over(self, now_ms: int) -> bool:
         """Return whether the problem has been gone for long enough to announce that."""
         if self.is_closed or self.problem.kind in EVENT_KINDS:
             return True
-        is_held = self.is_flapping and self.resolution is Resolution.RECOVERED
+        is_held = self.is_flapping and self.resolution is AlertResolution.RECOVERED
         minutes = FLAPPING_MINUTES if is_held else RECOVERY_MINUTES
         return self.resolution is not None and has_elapsed(minutes, self.resolved_ms, now_ms)
 
@@ -72,7 +72,7 @@ class Alert:
         is_flapping = not has_elapsed(FLAPPING_MINUTES, self.resolved_ms, now_ms)
         return Alert(problem, now_ms, self.episode + 1, is_flapping, deliveries=self.deliveries)
 
-    def delivered(self, receiver: str, delivery: Delivery, receivers: Collection[str]) -> "Alert":
+    def delivered(self, receiver: str, delivery: AlertDeliveryRecord, receivers: Collection[str]) -> "Alert":
         """Return the alert after a delivery to one of the sender's receivers."""
         others = [item for item in self.deliveries.items() if item[0] != receiver]
         deliveries = dict([*others[1 - MAX_DELIVERIES :], (receiver, delivery)])
@@ -81,7 +81,7 @@ class Alert:
 
 
 class Notification(NamedTuple):
-    """One entry of a message. It reports a problem, its end, or both if the receiver never got the first."""
+    """One alert within a message: it announces a problem, its resolution, or both."""
 
     alert: Alert
     reports_problem: bool

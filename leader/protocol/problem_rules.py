@@ -6,11 +6,11 @@ They have no memory: `alert_engine.py` measures how long a problem has lasted.
 from collections.abc import Iterable, Iterator, Sequence
 
 from leader.protocol.cluster_state import ClusterState
-from leader.protocol.inventory import CrontabIssue, NodeInventory
-from leader.protocol.job_history import HistoryRun, JobHistory
+from leader.protocol.inventory import CrontabIssue, NodeCrontabInventory
+from leader.protocol.job_history import JobHistory, JobHistoryEntry
 from leader.protocol.job_problems import WARNING_WINDOW_MS, job_problems
 from leader.protocol.problems import CRITICAL, FAILURE_KINDS, Problem, ProblemKind, ProblemReport, list_names
-from leader.protocol.snapshot import AgentView, IncidentView, JobView
+from leader.protocol.snapshot import ClusterStatusView, JobView, StallOrClockJumpView
 
 MAX_SUBJECT_CHARS = 200
 STATUS, DOCTOR = "leader status", "leader doctor"
@@ -23,13 +23,13 @@ def find_problems(state: ClusterState) -> list[Problem]:
 
 
 def report_from_status(
-    view: AgentView, jobs: Iterable[JobView], incidents: Sequence[IncidentView], now_ms: int
+    view: ClusterStatusView, jobs: Iterable[JobView], incidents: Sequence[StallOrClockJumpView], now_ms: int
 ) -> ProblemReport:
     """Apply the rules to the documents of an agent that is too old to list its problems."""
     histories, unexplained = {}, []
     for job in jobs:
         times = ((run, now_ms - run.ms_ago) for run in job.runs)
-        runs = (HistoryRun(r.tick, r.state, r.node, r.term, at, at, code=r.code or 0) for r, at in times)
+        runs = (JobHistoryEntry(r.tick, r.state, r.node, r.term, at, at, code=r.code or 0) for r, at in times)
         history = JobHistory((job.job, job.election), tuple(runs))
         if job.in_trouble == (history.failure is not None):  # such an agent has its own rule for expiry
             histories[history.key] = history
@@ -107,7 +107,10 @@ def _crontabs(state: ClusterState) -> Iterator[Problem]:
 
 
 def _drift(state: ClusterState) -> Iterator[Problem]:
-    """Compare the candidates. One without any line of an election only ranks last, which is no problem."""
+    """Yield a problem when candidate nodes differ in crontabs, time zones or `[jobs]` settings.
+
+    Having no job at all for an election is not a difference: that node is just the last choice for leader.
+    """
     settings: dict[str, set[str]] = {}
     for election in (entry.election for entry in state.view.elections):
         candidates = state.candidates(election)
@@ -122,8 +125,8 @@ def _drift(state: ClusterState) -> Iterator[Problem]:
         yield Problem(ProblemKind.DRIFT, message, subject="settings", command="leader config show")
 
 
-def _describe_drift(nodes: Sequence[NodeInventory], election: str, now_ms: int) -> str:
-    by_inventory: dict[int, list[NodeInventory]] = {}
+def _describe_drift(nodes: Sequence[NodeCrontabInventory], election: str, now_ms: int) -> str:
+    by_inventory: dict[int, list[NodeCrontabInventory]] = {}
     for node in nodes:
         by_inventory.setdefault(id(node.inventory), []).append(node)
     if len(by_inventory) <= 1:

@@ -13,12 +13,12 @@ T = TypeVar("T")
 
 
 def majority(instances: int) -> int:
-    """Return the size of a majority of this many instances."""
+    """Return the size of a majority of this many Redis servers."""
     return instances // 2 + 1
 
 
 def validity_ns(lease_ms: int) -> int:
-    """Return how long a grant may be relied on: 0.9 of the lease (rule R3).
+    """Return how long a grant may be relied on: 0.9 of the lease (rule R3 in DESIGN.md).
 
     The remainder allows for clock rates that differ by less than 10 %.
     """
@@ -34,7 +34,10 @@ class LeaseGrant:
 
 
 def votes(grants: Mapping[str, LeaseGrant]) -> list[Instant]:
-    """Return the send times of all grants that count, newest first: one per name and one per server."""
+    """Return when each Redis server's latest lease grant was requested, newest first.
+
+    A server that is listed under several names counts once.
+    """
     newest: dict[str, Instant] = {}
     for grant in grants.values():
         newest[grant.server] = max(grant.sent_at, newest.get(grant.server, grant.sent_at))
@@ -42,7 +45,10 @@ def votes(grants: Mapping[str, LeaseGrant]) -> list[Instant]:
 
 
 def deadline(grants: Mapping[str, LeaseGrant], needed: int, lease_ms: int) -> Instant | None:
-    """Return the `needed`-th newest send time plus 0.9 lease, or None with too few grants (rule R3)."""
+    """Return until when `needed` Redis servers' lease grants are all valid, or None with too few.
+
+    A grant is valid for 90 % of `lease_ms` from when its request was sent (rule R3 in DESIGN.md).
+    """
     sent = votes(grants)
     if len(sent) < needed:
         return None
@@ -52,7 +58,7 @@ def deadline(grants: Mapping[str, LeaseGrant], needed: int, lease_ms: int) -> In
 def nth_earliest(moments: Iterable[tuple[str, Instant]], needed: int) -> Instant | None:
     """Return when `needed` servers are ready, given (server, time) pairs, or None with too few.
 
-    If a server appears more than once, its latest time counts (rule R7).
+    If a server appears more than once, its latest time counts (rule R7 in DESIGN.md).
     """
     latest: dict[str, Instant] = {}
     for server, moment in moments:
@@ -63,25 +69,29 @@ def nth_earliest(moments: Iterable[tuple[str, Instant]], needed: int) -> Instant
 
 @dataclass(frozen=True, slots=True)
 class JointQuorum:
-    """The instance lists that each need a majority: the current one and, during a change, the old.
+    """The lists of Redis servers that must each give a majority.
 
-    Adjacent steps of a change thus share a list, and two majorities of one list share an instance.
+    There is normally one. While the servers are being changed, both the old and new lists count, so the
+    majorities of consecutive configurations always overlap.
     """
 
     lists: tuple[tuple[str, ...], ...]
 
     @property
     def instances(self) -> tuple[str, ...]:
-        """The instance names of all lists, without duplicates."""
+        """The Redis server names of all lists, without duplicates."""
         return tuple(dict.fromkeys(name for names in self.lists for name in names))
 
     def _by_list(self, votes: Mapping[str, T]) -> Iterator[tuple[dict[str, T], int]]:
-        """Yield each list's votes, by instance name, and its majority size."""
+        """Yield each list's votes, by Redis server name, and its majority size."""
         for names in self.lists:
             yield {name: vote for name, vote in votes.items() if name in names}, majority(len(names))
 
     def has_majority(self, servers: Mapping[str, str]) -> bool:
-        """Return whether these instances, counted once per server, are a majority of every list (R7)."""
+        """Return whether these Redis servers form a majority of every server list.
+
+        `servers` maps names to Redis run ids; names with the same id count once (rule R7 in DESIGN.md).
+        """
         return all(len(set(members.values())) >= needed for members, needed in self._by_list(servers))
 
     def deadline(self, grants: Mapping[str, LeaseGrant], lease_ms: int) -> Instant | None:
@@ -90,17 +100,23 @@ class JointQuorum:
         return None if None in ends else min(end for end in ends if end is not None)
 
     def majority_ready_at(self, moments: Mapping[str, tuple[str, Instant]]) -> Instant | None:
-        """Return when a majority of every list is ready, if ever, given (server, time) by instance."""
+        """Return when a majority of every Redis server list is ready, or None with too few servers.
+
+        `moments` maps each server's name to its run id and the time at which it is ready.
+        """
         ready = [nth_earliest(members.values(), needed) for members, needed in self._by_list(moments)]
         return None if None in ready else max(moment for moment in ready if moment is not None)
 
     def spare_votes(self, names: Iterable[str]) -> int:
-        """Return how many of these instances may fail without losing quorum; negative without quorum."""
+        """Return how many of these Redis servers may fail without losing quorum; negative without quorum."""
         given = set(names)
         return min(len(given.intersection(members)) - majority(len(members)) for members in self.lists)
 
     def has_any_majority(self, names: Iterable[str]) -> bool:
-        """Return whether these are a majority of any list, which may suffice for an adjacent step."""
+        """Return whether the named Redis servers form a majority of at least one server list.
+
+        During a quorum change, that may suffice for a node on the previous or next configuration.
+        """
         given = set(names)
         return any(len(given.intersection(members)) >= majority(len(members)) for members in self.lists)
 

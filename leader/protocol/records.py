@@ -20,7 +20,7 @@ STAMP_DIGITS = VERSION_DIGITS + CHECKSUM_DIGITS + 1
 
 
 @dataclass(frozen=True)
-class RecordSchema(Generic[Value]):
+class ReplicatedTableSchema(Generic[Value]):
     """The name, limits and JSON format of one table of shared records.
 
     `decode` gets untrusted JSON and raises ValueError, TypeError or LookupError if it is invalid. Invalid
@@ -50,7 +50,7 @@ class SharedRecord(NamedTuple):
 
     @classmethod
     def create(cls, path: str, version: int, text: str, *, pinned: bool) -> "SharedRecord":
-        """Build a record with its stamp."""
+        """Build a record, encoding its version, checksum and pinned flag in the `stamp` field."""
         checksum = int.from_bytes(hashlib.blake2b(f"{path} {text}".encode(), digest_size=4).digest())
         version = min(version, 10**VERSION_DIGITS - 1)
         return cls(path, f"{version:0{VERSION_DIGITS}}{checksum:0{CHECKSUM_DIGITS}}{pinned:d}", text)
@@ -81,11 +81,11 @@ class SharedRecord(NamedTuple):
 
 
 def is_stamp(text: str) -> bool:
-    """Return whether a string has the form of a record's stamp."""
+    """Return whether a string has the fixed number of digits of a shared record's version stamp."""
     return len(text) == STAMP_DIGITS and text.isascii() and text.isdecimal()
 
 
-class RecordRequest(NamedTuple):
+class SharedRecordRequest(NamedTuple):
     """One operation of `records.lua`: `read`, `write` or `delete`."""
 
     operation: str

@@ -11,7 +11,7 @@ from leader.protocol.calls import QuorumConfiguration
 
 
 @dataclass(frozen=True, slots=True)
-class RunningQuorum:
+class ActiveQuorumConfig:
     """The quorum configuration that an agent runs, and the file that it came from.
 
     `usable` is false if the Redis servers refuse it or no majority of them responds. `generations` has the
@@ -30,7 +30,7 @@ def is_legal_step(current: QuorumConfiguration, new: QuorumConfiguration) -> boo
     return new == current or new.is_adjacent_to(current)
 
 
-def reload_refusal(running: RunningQuorum, cluster: str, new: QuorumConfiguration) -> str:
+def reload_refusal(running: ActiveQuorumConfig, cluster: str, new: QuorumConfiguration) -> str:
     """Return why the agent must keep its configuration, or an empty string if it may switch to `new`."""
     current = running.configuration
     if new == current or cluster != running.cluster or not running.usable:

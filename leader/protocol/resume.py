@@ -13,7 +13,7 @@ from leader.protocol.calls import LeaseHolder, QuorumConfiguration
 from leader.protocol.events import Instant
 
 
-class TermPersistence:
+class TermWriteTracker:
     """Track the highest term saved to disk, pending writes and write failures."""
 
     def __init__(self, highest_term: int) -> None:
@@ -51,8 +51,8 @@ class TermPersistence:
 
 
 @dataclass(frozen=True, slots=True)
-class HolderFileScope:
-    """The boot, machine, directory and configuration in which a holder file is valid.
+class LeaseResumeScope:
+    """The boot, machine, directory and configuration that must match to resume a saved lease.
 
     `directory` is the device and inode of the runtime directory, so a copy does not match.
     """
@@ -66,24 +66,27 @@ class HolderFileScope:
 
 
 def encode_holder_file(
-    scope: HolderFileScope,
+    scope: LeaseResumeScope,
     holders: Mapping[str, tuple[LeaseHolder, ...]],
     hook_terms: Mapping[str, int] | None = None,
 ) -> str:
-    """Serialize the holder file: its scope, each election's holders, and the hook terms."""
+    """Serialize the file that lets a restarted agent resume its leases.
+
+    `hook_terms` has, by election, the term for which the `on_gained` hook has run and `on_lost` has not.
+    """
     named = {election: [str(holder) for holder in ours] for election, ours in holders.items() if ours}
     hooks = {"hooks": dict(hook_terms)} if hook_terms else {}
     return json.dumps({"place": _scope_dict(scope), "holders": named, **hooks})
 
 
 @lru_cache(maxsize=1)
-def _scope_dict(scope: HolderFileScope) -> dict[str, object]:
-    """Convert the scope to a dict; cached because the file is written while there is no leader."""
+def _scope_dict(scope: LeaseResumeScope) -> dict[str, object]:
+    """Convert the scope to a dict, cached because this runs during time-critical hand-overs."""
     return asdict(scope)
 
 
-def resumable_holders(text: str, scope: HolderFileScope) -> dict[str, tuple[LeaseHolder, ...]]:
-    """Return the holders to resume by election, or none if the file's scope does not match.
+def resumable_holders(text: str, scope: LeaseResumeScope) -> dict[str, tuple[LeaseHolder, ...]]:
+    """Return the lease holders to resume by election, or none if the file's scope does not match.
 
     Only the newest term of an election counts; its holders are incarnations of one leadership. Without a boot
     id nothing is resumed, since the file could predate the boot.
@@ -108,8 +111,8 @@ def _newest(holders: tuple[LeaseHolder, ...], node: str) -> tuple[LeaseHolder, .
     return tuple(holder for holder in holders if holder.term == term and holder.node == node)
 
 
-def read_hook_terms(text: str, scope: HolderFileScope, elections: Iterable[str]) -> dict[str, int]:
-    """R, by election, the term for which `on_gained` has run and `on_lost` has not, or 0.
+def read_hook_terms(text: str, scope: LeaseResumeScope, elections: Iterable[str]) -> dict[str, int]:
+    """Return, by election, the saved term for which `on_gained` has run and `on_lost` has not, or 0.
 
     This state survives configuration changes but not reboots. An election without an entry had no hooks yet,
     so its held term is used.
@@ -117,7 +120,7 @@ def read_hook_terms(text: str, scope: HolderFileScope, elections: Iterable[str])
     found = dict.fromkeys(elections, 0)
     try:
         saved = json.loads(text)
-        saved_scope = HolderFileScope(**saved["place"])
+        saved_scope = LeaseResumeScope(**saved["place"])
         if scope.boot and (saved_scope.boot, saved_scope.machine, saved_scope.directory) == (
             scope.boot,
             scope.machine,

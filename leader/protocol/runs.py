@@ -46,7 +46,7 @@ class RunState(StrEnum):
 
     @property
     def is_start(self) -> bool:
-        """Whether the job may have been started, so that it must not be started again within the gap."""
+        """Whether the job may have been started, so that this scheduled run must not start again."""
         return self is not RunState.MISSED
 
     @property
@@ -65,10 +65,11 @@ _RANKS = {RunState.MISSED: 0, RunState.RUNNING: 1, RunState.INTERRUPTED: 2}
 
 @dataclass(frozen=True, slots=True)
 class RunRecord:
-    """One scheduled run of a job, as stored on an instance.
+    """One scheduled run of a job, as stored on a Redis server.
 
-    `tick_ms` is the Unix time at which `once` was called on `node`, and distinguishes ticks. `age_ms` is the
-    time since then on the instance's clock. `duration_ms` and `code` are 0 until the run ends.
+    `tick_ms` is the Unix time at which `leader once` was called on `node`, and distinguishes scheduled runs.
+    `age_ms` is the time since then on the Redis server's clock. `duration_ms` and `code` are 0 until the run
+    ends.
     """
 
     job: str
@@ -89,10 +90,11 @@ class ReadRuns:
 
 
 @dataclass(frozen=True, slots=True)
-class ClaimTick:
-    """Claim a tick as leader; `cleared` lists the nonces of the starts known not to conflict.
+class ClaimScheduledRun:
+    """The Redis operation by which the leader claims one scheduled run of a job.
 
-    An instance that stores any other start refuses. Missed runs within `gap_ms` no longer count as missed.
+    `cleared` lists the nonces of started runs known not to conflict; a server that stores any other started
+    run refuses. Missed runs within `gap_ms` of this one no longer count as missed.
     """
 
     holder: LeaseHolder
@@ -102,26 +104,26 @@ class ClaimTick:
 
 
 @dataclass(frozen=True, slots=True)
-class ReportRun:
+class ReportRunOutcome:
     """Store a run's outcome; a missed run is stored only if none started within `gap_ms`."""
 
     run: RunRecord
     gap_ms: int = 0
 
 
-TickOperation = ReadRuns | ClaimTick | ReportRun
+TickOperation = ReadRuns | ClaimScheduledRun | ReportRunOutcome
 
 
 @dataclass(frozen=True, slots=True)
-class TickCall:
-    """One operation on one job's runs."""
+class JobRunsRedisRequest:
+    """A request to a Redis server to read, claim or report runs of one job."""
 
     job: str
     operation: TickOperation
 
 
-class TickVerdict(StrEnum):
-    """The outcome of an operation on a job's runs at one instance."""
+class RunOperationVerdict(StrEnum):
+    """The outcome of an operation on a job's runs at one Redis server."""
 
     SEEN = "seen"
     """The read or write was performed."""
@@ -136,19 +138,19 @@ class TickVerdict(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class TickCallResult:
+class RunOperationResult:
     """The verdict on one call and the job's resulting runs, newest first."""
 
-    verdict: TickVerdict
+    verdict: RunOperationVerdict
     runs: tuple[RunRecord, ...]
 
 
 @dataclass(frozen=True, slots=True)
-class TickReply:
-    """An instance's reply to one call of the jobs script."""
+class JobsLuaScriptReply:
+    """A Redis server's reply to one call of the jobs script."""
 
     process: str
-    results: tuple[TickCallResult, ...]
+    results: tuple[RunOperationResult, ...]
 
 
 # The agent's cache.
@@ -170,7 +172,7 @@ class CachedRun:
     """The first call time reported by each instance."""
 
     def record_call_time(self, instance: str, since: Instant) -> None:
-        """Refine the run's call time with one instance's estimate."""
+        """Refine the estimate of when the job was called, given one Redis server's value `since`."""
         self.is_confirmed = True
         if instance not in self._call_times and not self.is_own:
             self._call_times[instance] = since
@@ -178,7 +180,7 @@ class CachedRun:
 
 
 class RunCache:
-    """The recent runs of each job, merged from all instances."""
+    """The recent runs of each job, merged from all Redis servers."""
 
     def __init__(self) -> None:
         self._jobs: dict[JobKey, dict[str, CachedRun]] = {}
@@ -186,12 +188,12 @@ class RunCache:
     # Updates.
 
     def on_reply(self, instance: str, runs: Iterable[RunRecord], now: Instant) -> None:
-        """Merge the runs from an instance's reply."""
+        """Merge the runs from a Redis server's reply."""
         for run in runs:
             self._merge(run, now).record_call_time(instance, now - run.age_ms * NS_PER_MS)
 
     def on_published(self, run: RunRecord, now: Instant) -> None:
-        """Merge a run that an instance published."""
+        """Merge a run that a Redis server published."""
         self._merge(run, now)
 
     def add_own(self, run: RunRecord, since: Instant) -> None:
@@ -220,7 +222,10 @@ class RunCache:
             del self._jobs[min(self._jobs, key=lambda job: max(r.since for r in self._jobs[job].values()))]
 
     def forget_missed(self, stored: Iterable[str], only: str = "") -> None:
-        """Drop missed runs that no instance stores, as they did start; `only` selects one job."""
+        """Drop cached missed runs whose nonces are not in `stored`; `only` limits this to one job.
+
+        Redis servers delete a missed run when it turns out to have started.
+        """
         nonces = set(stored)
         for job, runs in tuple(self._jobs.items()):
             if only not in ("", job[0]):
@@ -250,14 +255,17 @@ class RunCache:
         return self._jobs.get((run.job, run.election), {}).get(run.nonce)
 
     def orphaned_runs(self, node: str, held: Container[str], before: Instant) -> list[CachedRun]:
-        """Return this node's unfinished runs older than `before` that no client holds."""
+        """Return a node's unfinished runs from before `before` that have no connected client.
+
+        `held` contains the nonces of the runs that have one.
+        """
         ours = (known for known in self.all() if known.run.node == node and known.run.nonce not in held)
         return [known for known in ours if known.run.state is RunState.RUNNING and known.since < before]
 
     def runs_to_rewrite(self, node: str, stored: Iterable[RunRecord]) -> list[CachedRun]:
-        """Return this node's runs that are missing or outdated among an instance's `stored` runs.
+        """Return this node's runs that are missing or outdated among a Redis server's `stored` runs.
 
-        Rewriting them preserves each job's newest starts, and the results of older runs, when an instance
+        Rewriting them preserves each job's newest starts, and the results of older runs, when a Redis server
         loses data. A claim that may not have won is left out, since copying it would make it look won.
         """
         ranks = {run.nonce: run.state.rank for run in stored}
@@ -272,7 +280,10 @@ class RunCache:
         ]
 
     def _newest_starts(self, job: JobKey) -> list[CachedRun]:
-        """Return the starts of the newest tick by the callers' clocks; an instance's may be set back."""
+        """Return the started runs that belong to a job's latest scheduled time.
+
+        Times come from the calling nodes, because a Redis server's clock may be set back.
+        """
         starts = [known for known in self._jobs[job].values() if known.run.state.is_start]
         newest_ms = max((known.run.tick_ms for known in starts), default=0)
         return [known for known in starts if known.run.tick_ms > newest_ms - DEFAULT_GAP_MS]

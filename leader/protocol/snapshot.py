@@ -28,7 +28,7 @@ class ElectionRole(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class LeadershipStatus:
-    """Whether this node leads an election, computed at the time of the request (rule R6).
+    """Whether this node leads an election, computed at the time of the request (rule R6 in DESIGN.md).
 
     `remaining_ms` is the guaranteed remaining lease, or 0 if this node does not lead. If `holder` is empty,
     `unknown` explains why the leader is unknown; if both are empty, there is no leader.
@@ -50,8 +50,8 @@ class LeadershipStatus:
 
 
 @dataclass(frozen=True, slots=True)
-class VoteView:
-    """One instance's lease record for an election, as last seen by this node."""
+class ServerLeaseView:
+    """One Redis server's lease record for an election, as last seen by this node."""
 
     instance: str
     state: str
@@ -65,9 +65,9 @@ class VoteView:
 class ElectionView:
     """One election as this node sees it.
 
-    `leader` is the node named by a majority of instances, or empty. `since_ms` is how long this node has had
-    its role, and `reason` explains why it does not lead. `takeover_in_ms` is the time until it could claim,
-    or None if unknown.
+    `leader` is the node named by a majority of Redis servers, or empty. `since_ms` is how long this node has
+    had its role, and `reason` explains why it does not lead. `takeover_in_ms` is the time until it could
+    claim, or None if unknown.
     """
 
     election: str
@@ -80,7 +80,7 @@ class ElectionView:
     preempt: bool
     reason: str
     takeover_in_ms: int | None
-    votes: tuple[VoteView, ...]
+    votes: tuple[ServerLeaseView, ...]
     barred: str = ""
     """The misconfiguration that blocks this node's claims (rules R7, R10), or empty."""
     unknown: str = ""
@@ -88,8 +88,8 @@ class ElectionView:
 
 
 @dataclass(frozen=True, slots=True)
-class InstanceView:
-    """One Redis instance as this node sees it.
+class RedisServerView:
+    """One Redis server as this node sees it.
 
     `votes` is true if it replied within the last lease and may vote. Round-trip times are the median and 99th
     percentile of recent calls. `problem` describes a fault and its fix, or is empty. `errors` counts failed
@@ -111,7 +111,7 @@ class InstanceView:
 
 
 @dataclass(frozen=True, slots=True)
-class VitalsView:
+class HostResourceUsage:
     """A machine's 1-minute load per CPU, memory usage and free disk space."""
 
     load_per_cpu: float
@@ -125,7 +125,8 @@ class NodeView:
     """One registered node; `roles` maps election to role.
 
     `reason` explains why it is paused, unhealthy or not cron-ready. `ahead_s` is how far its wall clock is
-    ahead of most instances, or None if not reported. That and `vitals` date from when the node was last seen.
+    ahead of most Redis servers, or None if not reported. That and `vitals` date from when the node was last
+    seen.
     """
 
     name: str
@@ -138,7 +139,7 @@ class NodeView:
     fit: bool
     reason: str
     sees_majority: bool
-    vitals: VitalsView | None
+    vitals: HostResourceUsage | None
     ahead_s: int | None = None
 
 
@@ -153,7 +154,7 @@ def describe_clock_skew(ahead_s: Mapping[str, int | None]) -> str:
 
 
 @dataclass(frozen=True, slots=True)
-class PauseView:
+class NodePauseView:
     """A node's pause: reason, requester (uid and pid), UTC start, and time left (None if unlimited)."""
 
     reason: str
@@ -163,11 +164,11 @@ class PauseView:
 
 
 @dataclass(frozen=True, slots=True)
-class AgentView:
+class ClusterStatusView:
     """The full cluster status as one agent sees it.
 
-    `tolerates` is how many more instances may fail, or -1 without a majority. `changes` describes a quorum
-    change in progress and `unfit` a failed health check; both are otherwise empty.
+    `tolerates` is how many more Redis servers may fail, or -1 without a majority. `changes` describes a
+    quorum change in progress and `unfit` a failed health check; both are otherwise empty.
     """
 
     cluster: str
@@ -178,10 +179,10 @@ class AgentView:
     majority: int
     tolerates: int
     verdict: str
-    pause: PauseView | None
+    pause: NodePauseView | None
     unfit: str
     elections: tuple[ElectionView, ...]
-    instances: tuple[InstanceView, ...]
+    instances: tuple[RedisServerView, ...]
     nodes: tuple[NodeView, ...]
     jobs: "tuple[JobView, ...]" = ()
     """The jobs known to this node, each with only its latest run."""
@@ -223,7 +224,7 @@ class JobView:
 
 
 @dataclass(frozen=True, slots=True)
-class LeadershipView:
+class LeadershipPeriodView:
     """A past or current leadership.
 
     `began` and `ended` are UTC. `cause` is a `LeadershipEndCause` and `reason` a sentence; like `ended`, they
@@ -242,7 +243,7 @@ class LeadershipView:
 
 
 @dataclass(frozen=True, slots=True)
-class IncidentView:
+class StallOrClockJumpView:
     """A stall or clock jump on this node; `kind` is frozen, suspended or clock-jumped.
 
     `duration_ms` is the length of the stall or the size of the jump, negative if backwards.
@@ -256,13 +257,13 @@ class IncidentView:
 
 
 @dataclass(frozen=True, slots=True)
-class HistoryView:
+class LeadershipHistoryView:
     """The leaderships and incidents that a node has recorded, newest first."""
 
-    leaderships: tuple[LeadershipView, ...]
-    incidents: tuple[IncidentView, ...]
+    leaderships: tuple[LeadershipPeriodView, ...]
+    incidents: tuple[StallOrClockJumpView, ...]
 
-    def filtered(self, election: str, limit: int | None) -> "HistoryView":
+    def filtered(self, election: str, limit: int | None) -> "LeadershipHistoryView":
         """Filter leaderships by election, if one is given, and cut both lists to `limit` entries."""
         wanted = tuple(leadership for leadership in self.leaderships if election in ("", leadership.election))
-        return HistoryView(wanted[:limit], self.incidents[:limit])
+        return LeadershipHistoryView(wanted[:limit], self.incidents[:limit])

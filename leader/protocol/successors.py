@@ -55,22 +55,22 @@ def best_candidate(election: str, rivals: Iterable[CandidateNode]) -> str | None
 
 
 def step_ns(round_trip_ns: int) -> int:
-    """Return the claim delay per rank: four round trips, at least 10 ms."""
+    """Return how long to delay a lease claim per preferred rival: four round trips, at least 10 ms."""
     return max(4 * round_trip_ns, MIN_STEP_NS)
 
 
 def rank_wait_ns(rank: int, round_trip_ns: int, lease_ns: int) -> int:
-    """Return how long the candidate of this rank waits once an election is open."""
+    """Return how long a node with `rank` preferred rivals waits before claiming a free lease."""
     return min(MAX_RANK_WAIT_NS, lease_ns // 10, rank * step_ns(round_trip_ns))
 
 
 def max_rank(round_trip_ns: int) -> int:
-    """Return the rank beyond which the claim delay stops growing."""
+    """Return the rank beyond which the lease claim delay stops growing."""
     return MAX_RANK_WAIT_NS // step_ns(round_trip_ns) + 1
 
 
 def max_backoff_ns(failures: int, round_trip_ns: int, lease_ns: int) -> int:
-    """Return the upper bound of the random backoff after consecutive failed claims."""
+    """Return the upper bound of the random backoff after consecutive failed lease claims."""
     return min((1 << min(failures, 16)) * step_ns(round_trip_ns), lease_ns // 2)
 
 
@@ -104,7 +104,7 @@ class SuccessorSelector:
         )
 
     def ready(self, watch_ns: int) -> list[CandidateNode]:
-        """Return the eligible nodes that have watched records for `watch_ns` and could lead now.
+        """Return the eligible nodes that have been running for `watch_ns` and could lead now.
 
         Nodes about to restart are excluded, unless all are; then they restart in order of name.
         """
@@ -253,10 +253,10 @@ class PreemptionPolicy:
         self._attempt = PreemptionAttempt(successor, term, now)
 
     def evaluate_attempt(self, holder: LeaseHolder | None, now: Instant) -> None:
-        """Resolve a preemption: success if the successor leads after the delay, failure if another led.
+        """Record whether the last hand-over succeeded, given the current lease holder.
 
-        Records may briefly name a successor that never learned of its grants. Only a real leader renews them
-        beyond one lease.
+        It failed if another node leads, and succeeded once the successor has outlasted the preemption delay
+        and one lease. Redis may briefly name a successor that never learned that it won.
         """
         attempt = self._attempt
         if attempt is None or holder is None or holder.term <= attempt.term:

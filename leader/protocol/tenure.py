@@ -20,7 +20,7 @@ from leader.protocol.calls import (
     run_id_of,
 )
 from leader.protocol.events import Instant
-from leader.protocol.instance_tracker import ConfigurationMatch, InstanceTracker
+from leader.protocol.instance_tracker import QuorumConfigComparison, ServerLeaseTracker
 from leader.protocol.quorum import JointQuorum, LeaseGrant, validity_ns
 
 
@@ -76,7 +76,10 @@ class LeaseTenure:
         return self.configuration.held_lease_ms
 
     def enter(self, stage: TenureStage, now: Instant) -> None:
-        """Enter a stage, dropping all grants unless that stage collects them (rule R4)."""
+        """Move to a stage, discarding the servers' votes unless it is claiming, resuming or leading.
+
+        See rule R4 in DESIGN.md.
+        """
         self.stage = stage
         self.began = now
         if stage not in COLLECTING:
@@ -84,7 +87,7 @@ class LeaseTenure:
         self.update_deadline()
 
     def grant(self, instance: str, process: str, sent_at: Instant) -> None:
-        """Count a vote, by the time its request was sent (rules R3, R8)."""
+        """Count a vote, by the time its request was sent (rules R3, R8 in DESIGN.md)."""
         newest = self.grants.get(instance)
         if newest is None or sent_at > newest.sent_at:
             self.grants[instance] = LeaseGrant(run_id_of(process), sent_at)
@@ -93,7 +96,7 @@ class LeaseTenure:
         self.update_deadline()
 
     def update_deadline(self) -> None:
-        """Recompute the deadline from the grants (rule R3); it is cached because reads dominate.
+        """Recompute the deadline from the grants (rule R3 in DESIGN.md); it is cached because reads dominate.
 
         A leader's deadline never moves back. A newer vote can count for less than the one it replaces, if an
         instance name now leads to another listed server. But clients already have the old deadline, and the
@@ -119,18 +122,21 @@ class LeaseTenure:
             case _:
                 assert_never(operation)
 
-    def can_resume(self, tracker: InstanceTracker) -> bool:
-        """Return whether the record names an earlier incarnation that this holder may resume (rule R5)."""
+    def can_resume(self, tracker: ServerLeaseTracker) -> bool:
+        """Return whether a Redis server shows this node's lease from before a restart, ready to resume.
+
+        See rule R5 in DESIGN.md.
+        """
         return self.stage is TenureStage.RESUMING and any(
             tracker.is_held_by(ancestor) for ancestor in self.ancestors
         )
 
-    def is_named_by(self, tracker: InstanceTracker) -> bool:
-        """Return whether the instance's record names this holder or one that it can resume."""
+    def is_named_by(self, tracker: ServerLeaseTracker) -> bool:
+        """Return whether a Redis server shows this lease, or a resumable one from before a restart."""
         return self.stage in COLLECTING and (tracker.is_held_by(self.holder) or self.can_resume(tracker))
 
-    def due_operation(self, tracker: InstanceTracker, now: Instant) -> LeaseOperation:
-        """Return the operation to send to an instance at its next heartbeat."""
+    def due_operation(self, tracker: ServerLeaseTracker, now: Instant) -> LeaseOperation:
+        """Return the operation to send to a Redis server at its next heartbeat."""
         record = tracker.record
         if record is None or self.stage not in COLLECTING:
             return ObserveLease()
@@ -148,28 +154,29 @@ class LeaseTenure:
             return self.take(tracker, incumbent=True)
         return ObserveLease()
 
-    def take(self, tracker: InstanceTracker, *, incumbent: bool) -> TakeLease:
-        """Build the compare-and-set operation that takes the instance's last seen record."""
+    def take(self, tracker: ServerLeaseTracker, *, incumbent: bool) -> TakeLease:
+        """Build the compare-and-set operation that takes the Redis server's last seen lease record."""
         record = tracker.record
         assert record is not None
         released = record.state is LeaseState.RELEASED
-        updates = tracker.configuration_match is ConfigurationMatch.OLDER
+        updates = tracker.configuration_match is QuorumConfigComparison.OLDER
         return TakeLease(record.version, self.holder, self.lease_ms, released, incumbent, updates)
 
     def leads(self, now: Instant) -> bool:
-        """Return whether this holder is the leader at this moment: computed, never stored (rule R6)."""
+        """Return whether this lease holder is the leader at this moment: computed, never stored (rule R6)."""
         moment = self.deadline
         return self.stage is TenureStage.LEADING and moment is not None and now < moment
 
     def publishable_deadline(self, now: Instant) -> Instant | None:
-        """Return the deadline that may be published to clients that cannot query again, or None.
+        """Return the lease expiry time that clients may rely on without asking the agent, or None.
 
-        Only a holder in the holder file (rule R5) qualifies, since it is erased before its release (rule R4).
+        Only a lease saved to disk qualifies, since the saved copy is erased before an early release (rules
+        R4, R5 in DESIGN.md).
         """
         return self.deadline if self.persisted and self.leads(now) else None
 
     def relies_on(self, instance: str, now: Instant) -> bool:
-        """Return whether that instance's vote still counts at this moment."""
+        """Return whether that Redis server's vote still counts at this moment."""
         grant = self.grants.get(instance)
         return grant is not None and now < grant.sent_at + validity_ns(self.lease_ms) - self.reserve_ns
 

@@ -21,51 +21,51 @@ from leader.protocol.quorum import JointQuorum
 from leader.protocol.runs import (
     FOREVER,
     CachedRun,
-    ClaimTick,
+    ClaimScheduledRun,
     JobKey,
     ReadRuns,
-    ReportRun,
+    ReportRunOutcome,
     RunCache,
+    RunOperationResult,
+    RunOperationVerdict,
     RunRecord,
     RunState,
-    TickCallResult,
     TickOperation,
-    TickVerdict,
 )
 
 
 @dataclass(slots=True)
-class ClaimVoteTally:
-    """Count the instances' votes on one claim of a tick."""
+class JobClaimVoteTally:
+    """Count the Redis servers' votes on one claim of a scheduled run."""
 
     nonce: str
     quorum: JointQuorum
     _granted: dict[str, str] = field(default_factory=dict)
     _already_stored: dict[str, str] = field(default_factory=dict)
 
-    def on_reply(self, instance: str, process: str, result: TickCallResult) -> None:
-        """Record an instance's reply, replacing its previous vote."""
+    def on_reply(self, instance: str, process: str, result: RunOperationResult) -> None:
+        """Record a Redis server's reply, replacing its previous vote."""
         server = run_id_of(process)
         self._granted.pop(instance, None)
         self._already_stored.pop(instance, None)
-        if result.verdict is TickVerdict.GRANTED:
+        if result.verdict is RunOperationVerdict.GRANTED:
             self._granted[instance] = server
         elif self._is_stored(result):
             self._already_stored[instance] = server
 
-    def _is_stored(self, result: TickCallResult) -> bool:
-        """Return whether the instance already stores this claim as running, rather than interrupted."""
-        return result.verdict in (TickVerdict.YOURS, TickVerdict.SEEN) and any(
+    def _is_stored(self, result: RunOperationResult) -> bool:
+        """Return whether the Redis server already stores this claim as running, rather than interrupted."""
+        return result.verdict in (RunOperationVerdict.YOURS, RunOperationVerdict.SEEN) and any(
             run.nonce == self.nonce and run.state is RunState.RUNNING for run in result.runs
         )
 
     def needs_grant(self, instance: str) -> bool:
-        """Return whether this instance has not yet granted the claim."""
+        """Return whether this Redis server has not yet granted the claim."""
         return instance not in self._granted and instance not in self._already_stored
 
     @property
     def is_written(self) -> bool:
-        """Whether any instance is known to store the claim."""
+        """Whether any Redis server is known to store the claim."""
         return bool(self._granted or self._already_stored)
 
     def is_won(self, *, leads: bool) -> bool:
@@ -79,8 +79,8 @@ class ClaimVoteTally:
         )
 
 
-class ClaimDecision(StrEnum):
-    """The decision on whether one call of `once` runs its job."""
+class JobClaimDecision(StrEnum):
+    """The decision on whether one call of `leader once` runs its job."""
 
     YOURS = "yours"
     """Start the job."""
@@ -95,8 +95,8 @@ class ClaimDecision(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class ClaimRequest:
-    """A request by `once` to claim one scheduled run; `tick_ms` is the caller's Unix time."""
+class JobClaimRequest:
+    """A request by `leader once` to claim one scheduled run; `tick_ms` is the caller's Unix time."""
 
     job: str
     nonce: str
@@ -118,23 +118,23 @@ class ClaimRequest:
         return self.job, self.election
 
     def run(self, state: RunState, term: int = 0, age_ms: int = 0) -> RunRecord:
-        """Build the run record that instances store for this request."""
+        """Build the run record that Redis servers store for this request."""
         return RunRecord(self.job, self.nonce, state, self.node, self.election, term, self.tick_ms, age_ms)
 
 
 @dataclass(frozen=True, slots=True)
-class InstanceTickRequest:
-    """An operation on a job's runs, addressed to one instance."""
+class PerServerRunOperation:
+    """An operation on a job's runs, addressed to one Redis server."""
 
     instance: str
     operation: TickOperation
 
 
 @dataclass(frozen=True, slots=True)
-class ClaimContext:
+class JobClaimClusterState:
     """The current leadership and liveness information needed to decide a claim.
 
-    `holder` is None unless this node leads. `responsive` lists the instances not known to be down, and
+    `holder` is None unless this node leads. `responsive` lists the Redis servers not known to be down, and
     `alive` the nodes seen within a lease. `recently_seen` lists nodes where a job may still run while a
     crashed agent is restarted.
     """
@@ -145,18 +145,18 @@ class ClaimContext:
     recently_seen: frozenset[str]
 
 
-class TickClaimer:
-    """Decide whether one call of `once` runs its job, claiming the tick if this node leads.
+class ScheduledRunClaimer:
+    """Decide whether one call of `leader once` runs its job, claiming the scheduled run if this node leads.
 
     The driver calls `step` after each event and at `wake_at`, sends the returned requests, and answers each
     with `on_reply` or `on_timeout`. It updates the agent's shared `RunCache` first.
     """
 
     def __init__(
-        self, request: ClaimRequest, quorum: JointQuorum, lease_ms: int, now: Instant, cache: RunCache
+        self, request: JobClaimRequest, quorum: JointQuorum, lease_ms: int, now: Instant, cache: RunCache
     ) -> None:
         self.request = request
-        self.decision: ClaimDecision | None = None
+        self.decision: JobClaimDecision | None = None
         self.term = 0
         """The term of the latest claim, possibly by an earlier process, or 0."""
         self.conflicting_run: RunRecord | None = None
@@ -167,7 +167,7 @@ class TickClaimer:
         self._instances = quorum.instances
         self._heartbeat_ns = lease_ms * NS_PER_MS // 3
         self._cache = cache
-        self._tally = ClaimVoteTally(request.nonce, quorum)
+        self._tally = JobClaimVoteTally(request.nonce, quorum)
         self._holder: LeaseHolder | None = None
         self._due = dict.fromkeys(self._instances, now)
         self._pending: dict[str, tuple[TickOperation, Instant]] = {}
@@ -193,12 +193,12 @@ class TickClaimer:
     @property
     def is_in_flight(self) -> bool:
         """Whether a claim is in flight, or written but undecided; a hand-over waits for it."""
-        is_claiming = any(isinstance(operation, ClaimTick) for operation, _ in self._pending.values())
+        is_claiming = any(isinstance(operation, ClaimScheduledRun) for operation, _ in self._pending.values())
         return self.decision is None and (is_claiming or self._tally.is_written)
 
     # Inputs.
 
-    def on_reply(self, instance: str, process: str, result: TickCallResult, now: Instant) -> None:
+    def on_reply(self, instance: str, process: str, result: RunOperationResult, now: Instant) -> None:
         """Process a reply whose runs are already in the cache."""
         operation, self._replied[instance] = self._pending.pop(instance, (None, now))
         for run in result.runs:
@@ -211,7 +211,7 @@ class TickClaimer:
         self._tally.on_reply(instance, process, result)
         is_refused = self._holder is not None and self._tally.needs_grant(instance)
         self._due[instance] = now + (self._heartbeat_ns // 10 if is_refused else self._heartbeat_ns)
-        if isinstance(operation, ClaimTick) and result.verdict is TickVerdict.STARTED:
+        if isinstance(operation, ClaimScheduledRun) and result.verdict is RunOperationVerdict.STARTED:
             shown = {run.nonce for run in result.runs if run.state.is_start}
             if shown <= self._cleared_nonces() and not shown <= {*operation.cleared}:
                 self._due[instance] = now  # its starts are cleared now, so retry
@@ -220,12 +220,12 @@ class TickClaimer:
             self._due = dict.fromkeys(self._instances, now)  # enough was seen to claim
 
     def on_timeout(self, instance: str, now: Instant) -> None:
-        """Record a timeout; the instance may still have executed the request (rule R8)."""
+        """Record a timeout; the Redis server may still have executed the request (rule R8 in DESIGN.md)."""
         self._pending.pop(instance, None)
         self._due[instance] = max(now, self._due[instance])
 
     def on_published(self, run: RunRecord, now: Instant) -> None:
-        """Query the instances immediately if a newly published run may belong to the same tick."""
+        """Query the Redis servers immediately if a newly published run may belong to the same tick."""
         if run.nonce == self.request.nonce:
             self.term = max(self.term, run.term)
             return
@@ -234,27 +234,30 @@ class TickClaimer:
             self._due = {instance: min(due, now) for instance, due in self._due.items()}
 
     def _age_ms(self, now: Instant) -> int:
-        """Return the time since `once` was called."""
+        """Return the time since `leader once` was called."""
         return (now - self.called_at) // NS_PER_MS
 
     # Other starts.
 
     def _starts(self) -> tuple[CachedRun, ...]:
-        """Return the cached starts of this job by other calls."""
+        """Return this job's cached runs that other calls of `leader once` may have started."""
         runs = self._cache.runs_of(*self.request.job_key)
         return tuple(k for k in runs if k.run.state.is_start and k.run.nonce != self.request.nonce)
 
     def _is_same_tick(self, known: CachedRun) -> bool:
-        """Return whether a run was called within the gap of this call and is not being rerun."""
+        """Return whether a cached run is the same scheduled run as this call, and may not be rerun.
+
+        Two calls are the same scheduled run if they are less than the request's `gap_ms` apart.
+        """
         by_callers = self.called_at - (self.request.tick_ms - known.run.tick_ms) * NS_PER_MS
         since = min(by_callers, known.first_seen_at)
         is_near = abs(since - self.called_at) < self.request.gap_ms * NS_PER_MS
         return is_near and known.run.nonce not in self._rerunnable
 
     def _conflicting_start(self) -> RunRecord | None:
-        """Return a start of the same tick, once a majority of instances has been read.
+        """Return another caller's run for the same scheduled time, once a Redis majority has replied.
 
-        A start that was only published counts after a later read, which may reveal its outcome.
+        A run known only from Pub/Sub counts after a later read, which may reveal its outcome.
         """
         for known in self._starts():
             if self._is_same_tick(known) and self.has_read_majority(
@@ -264,13 +267,13 @@ class TickClaimer:
         return None
 
     def _cleared_nonces(self) -> set[str]:
-        """Return the nonces of all starts that do not conflict with this claim."""
+        """Return the nonces of the job's started runs that do not prevent this run from starting."""
         cleared = {known.run.nonce for known in self._starts() if not self._is_same_tick(known)}
         return cleared | self._evicted
 
     # Decisions.
 
-    def step(self, context: ClaimContext, now: Instant) -> list[InstanceTickRequest]:
+    def step(self, context: JobClaimClusterState, now: Instant) -> list[PerServerRunOperation]:
         """Reach a decision if possible; otherwise return the requests to send now."""
         if self.decision is None and context.holder != self._holder:
             self._restart_claim(context.holder, now)
@@ -283,11 +286,11 @@ class TickClaimer:
             if self._is_due(instance, now)
         ]
 
-    def reject(self, decision: ClaimDecision, conflicting_run: RunRecord | None = None) -> None:
+    def reject(self, decision: JobClaimDecision, conflicting_run: RunRecord | None = None) -> None:
         """Decide against starting the job, for a reason that only the driver knows."""
         self.decision, self.conflicting_run = decision, conflicting_run
 
-    def report(self, now: Instant) -> ReportRun | None:
+    def report(self, now: Instant) -> ReportRunOutcome | None:
         """Return the report to store for a call that did not start its job, if one is needed.
 
         A partly written claim that did not win is reported as interrupted, unless the conflicting run
@@ -295,20 +298,23 @@ class TickClaimer:
         """
         seen = self._cache.find(self.request.run(RunState.RUNNING))
         is_written = self._tally.is_written or (seen is not None and seen.run.state.is_start)
-        is_lost = self.decision is ClaimDecision.MISSED or is_written
-        if self.decision in (None, ClaimDecision.YOURS) or not is_lost:
+        is_lost = self.decision is JobClaimDecision.MISSED or is_written
+        if self.decision in (None, JobClaimDecision.YOURS) or not is_lost:
             return None
         state = RunState.MISSED
         if is_written:
             state = RunState.TAKEN if self._is_run_by_another() else RunState.INTERRUPTED
         elif self.request.by_hand:
             return None
-        return ReportRun(self.request.run(state, self.term, self._age_ms(now)), self.request.gap_ms)
+        return ReportRunOutcome(self.request.run(state, self.term, self._age_ms(now)), self.request.gap_ms)
 
     def _is_run_by_another(self) -> bool:
-        """Return whether another call's claim won; two that block each other are both interrupted."""
+        """Return whether another caller won the claim for this scheduled run.
+
+        If two claims block each other, neither wins and both are reported as interrupted.
+        """
         start = self._conflicting_start()
-        if self.decision is not ClaimDecision.TAKEN or start is None:
+        if self.decision is not JobClaimDecision.TAKEN or start is None:
             return False
         is_won = self._quorum.spare_votes(self._claimed_at.get(start.nonce, ())) >= 0
         return start.state.is_end or (is_won and start.state is not RunState.TAKEN)
@@ -316,12 +322,12 @@ class TickClaimer:
     def _restart_claim(self, holder: LeaseHolder | None, now: Instant) -> None:
         """Restart the claim after a leadership change, discarding earlier grants."""
         self._holder = holder
-        self._tally = ClaimVoteTally(self.request.nonce, self._quorum)
+        self._tally = JobClaimVoteTally(self.request.nonce, self._quorum)
         self._tried.clear()
         for instance in self._instances:
             self._due[instance] = now
 
-    def _decide(self, context: ClaimContext, now: Instant) -> ClaimDecision | None:
+    def _decide(self, context: JobClaimClusterState, now: Instant) -> JobClaimDecision | None:
         """Return the decision if one is possible now, and set `conflicting_run`."""
         if self.request.reruns_interrupted:
             self._mark_rerunnable(context)
@@ -330,21 +336,21 @@ class TickClaimer:
         is_pending = untried or bool(self._pending.keys() & context.responsive)
         self.conflicting_run = start or self._overlapping_run(context)
         if start is not None and not self._may_be_rerun(start):
-            return ClaimDecision.TAKEN
+            return JobClaimDecision.TAKEN
         if start is None and self._tally.is_won(leads=context.holder is not None):
-            return None if is_pending else ClaimDecision.YOURS
+            return None if is_pending else JobClaimDecision.YOURS
         if start is None and self.conflicting_run:
-            return ClaimDecision.OVERLAPS
+            return JobClaimDecision.OVERLAPS
         if now < self.deadline or is_pending:
             return None
         self.conflicting_run = start or next((k.run for k in self._starts() if self._is_same_tick(k)), None)
-        return ClaimDecision.TAKEN if self.conflicting_run else ClaimDecision.MISSED
+        return JobClaimDecision.TAKEN if self.conflicting_run else JobClaimDecision.MISSED
 
     def _may_be_rerun(self, start: RunRecord) -> bool:
-        """Return whether reruns are enabled and this start is, or may become, interrupted."""
+        """Return whether the caller reruns interrupted runs, and this run is running or interrupted."""
         return self.request.reruns_interrupted and start.state in (RunState.RUNNING, RunState.INTERRUPTED)
 
-    def _mark_rerunnable(self, context: ClaimContext) -> None:
+    def _mark_rerunnable(self, context: JobClaimClusterState) -> None:
         start = self._conflicting_start()
         if start is None:
             return
@@ -352,11 +358,11 @@ class TickClaimer:
         if start.state is RunState.INTERRUPTED or is_dead:
             self._rerunnable.add(start.nonce)
 
-    def _overlapping_run(self, context: ClaimContext) -> RunRecord | None:
+    def _overlapping_run(self, context: JobClaimClusterState) -> RunRecord | None:
         """Return an unfinished run on a possibly live node, if overlap is not allowed.
 
-        An instance must have shown the run. If all lost it, its result may be lost too, and a live node would
-        rewrite it.
+        A Redis server must have shown the run. If all lost it, its result may be lost too, and a live node
+        would rewrite it.
         """
         if self.request.overlaps or not self.has_read_majority():
             return None
@@ -374,20 +380,23 @@ class TickClaimer:
     def _may_request(self, instance: str) -> bool:
         return instance not in self._pending and (self._holder is None or self._tally.needs_grant(instance))
 
-    def _build_request(self, instance: str, context: ClaimContext, now: Instant) -> InstanceTickRequest:
-        """Build a claim if this node leads, else a read; without overlap, always read first.
+    def _build_request(
+        self, instance: str, context: JobClaimClusterState, now: Instant
+    ) -> PerServerRunOperation:
+        """Build a request that claims the run if this node leads, or else reads the job's runs.
 
-        The next attempt is delayed, so an immediate failure does not cause a busy loop.
+        If runs may not overlap, the leader also reads first. The next attempt is delayed, so that an
+        immediate failure does not cause a busy loop.
         """
         operation: TickOperation = ReadRuns()
         if context.holder is not None and (self.request.overlaps or self.has_read_majority()):
             self.term = context.holder.term
             run = self.request.run(RunState.RUNNING, self.term, self._age_ms(now))
-            operation = ClaimTick(
+            operation = ClaimScheduledRun(
                 context.holder, run, self.request.gap_ms, tuple(sorted(self._cleared_nonces()))
             )
-        if context.holder is None or isinstance(operation, ClaimTick):
+        if context.holder is None or isinstance(operation, ClaimScheduledRun):
             self._tried.add(instance)
         self._pending[instance] = operation, now
         self._due[instance] = now + self._heartbeat_ns // 10
-        return InstanceTickRequest(instance, operation)
+        return PerServerRunOperation(instance, operation)

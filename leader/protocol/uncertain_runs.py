@@ -10,7 +10,7 @@ from dataclasses import dataclass, fields, replace
 from typing import Any, Self
 
 from leader.protocol.handover import is_leader_lines
-from leader.protocol.inventory import NodeInventory
+from leader.protocol.inventory import NodeCrontabInventory
 
 MAX_CALL_DELAY_MS = 2_500
 """How far into the minute cron may call a guard. Debian's cron wakes between one and two seconds into it."""
@@ -38,7 +38,7 @@ class LeaderlessPeriod:
 
 
 @dataclass(frozen=True, slots=True)
-class UncertainRun:
+class PossiblyMissedRun:
     """A crontab line and the first time at which it was due in a leaderless period."""
 
     job: str
@@ -47,8 +47,8 @@ class UncertainRun:
 
 
 @dataclass(frozen=True, slots=True)
-class UncertainRunReport:
-    """The lines that were due in one leaderless period, for display. Times are in ISO 8601."""
+class PossiblyMissedRunsReport:
+    """The crontab lines that were due in one leaderless period, for display. Times are in ISO 8601."""
 
     election: str
     since: str
@@ -83,7 +83,7 @@ class LeaderlessPeriodTracker:
         self._was_disconnected = True
 
     def on_leading(self, term: int, at_ms: int, *, was_down: bool = False) -> LeaderlessPeriod | None:
-        """Note that this node leads, and return the period that this ends, if any.
+        """Record that this node leads, and return the leaderless period that just ended, if any.
 
         `was_down` means that it resumed its term after a crash, during which `is-leader` had no answer.
         """
@@ -94,7 +94,7 @@ class LeaderlessPeriodTracker:
         return LeaderlessPeriod(last.until_ms, at_ms, last.node, self._node, term)
 
     def on_other_leader(self, term: int, node: str, renewed_ms: int) -> LeaderlessPeriod | None:
-        """Note the holder that a majority names, and return the period that this ends, if any."""
+        """Record that another node leads, and return the leaderless period that just ended, if any."""
         last, is_observed = self.last, not (self._is_restored or self._was_disconnected)
         if last is not None and term <= last.term:
             self.on_renewal(term, renewed_ms)
@@ -105,7 +105,7 @@ class LeaderlessPeriodTracker:
         return LeaderlessPeriod(min(last.until_ms, renewed_ms), renewed_ms, last.node, node, term)
 
     def on_renewal(self, term: int, at_ms: int) -> None:
-        """Note that a record of another node's term changed.
+        """Record that another node appears to have renewed its lease at `at_ms`.
 
         After a silence only a second change proves a leader: the first may be a dead leader's record that
         was read for the first time, or a request that a hung server executed late.
@@ -123,8 +123,8 @@ class LeaderlessPeriodTracker:
     def on_end(self, term: int, at_ms: int) -> None:
         """Note that a term was released or lost.
 
-        A leader stops renewing when it stops answering yes, and releases only after its jobs and hooks
-        (rule R4). So it led until its next renewal was overdue, at most.
+        A leader stops renewing when it stops answering yes, and releases only after its jobs and hooks (rule
+        R4 in DESIGN.md). So it led until its next renewal was overdue, at most.
         """
         last = self.last
         if last is None or last.term != term or last.has_ended:
@@ -136,7 +136,7 @@ class LeaderlessPeriodTracker:
         self.last = replace(last, until_ms=at_ms, has_ended=True)
 
     def on_released_at_start(self, term: int, node: str, at_ms: int) -> None:
-        """Note a release from before this agent started. Its time is unknown, so assume the latest."""
+        """Record a lease found already released at startup, assuming it lasted as late as `at_ms`."""
         self.on_end(term, at_ms)
         if self.last is not None and term > self.last.term and node != self._node:
             self._advance(LastKnownLeader(term, node, at_ms, has_ended=True))
@@ -147,12 +147,12 @@ class LeaderlessPeriodTracker:
 
 
 def find_uncertain_runs(
-    node: NodeInventory, election: str, since_ms: int, until_ms: int
-) -> list[UncertainRun]:
-    """Return the `is-leader` lines that cron may have called in a period, earliest first."""
+    node: NodeCrontabInventory, election: str, since_ms: int, until_ms: int
+) -> list[PossiblyMissedRun]:
+    """Return the `is-leader` crontab lines that cron may have called in a period, earliest first."""
     runs = []
     for line in is_leader_lines(node, election):
         due_ms = next(node.surely_due_times(line, since_ms - MAX_CALL_DELAY_MS, until_ms), None)
         if due_ms is not None:
-            runs.append(UncertainRun(line.job, line.location, due_ms))
+            runs.append(PossiblyMissedRun(line.job, line.location, due_ms))
     return sorted(runs, key=lambda run: run.due_ms)

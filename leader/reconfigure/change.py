@@ -21,14 +21,14 @@ from leader.clock import MILLISECOND_NS, now_ns
 from leader.durations import format_duration
 from leader.errors import LeaderError, Refused
 from leader.instances.fanout import REQUEST_TIMEOUT_NS, request_all
-from leader.instances.instance import RedisInstance
+from leader.instances.instance import RedisServerClient
 from leader.protocol.gap import DEFAULT_GAP_MS
 from leader.reconfigure import preflight
-from leader.reconfigure.cluster_state import STILL_RUNNING_LEASES, ClusterState, read_cluster_state
+from leader.reconfigure.cluster_state import STILL_RUNNING_LEASES, NodeAndRedisSnapshot, read_cluster_state
 from leader.reconfigure.job_copy import copy_jobs
-from leader.reconfigure.machine import ClusterMachine
-from leader.reconfigure.plan import ChangePlan, ConfigFile
-from leader.reconfigure.preflight import InspectedMachine
+from leader.reconfigure.machine import ReconfigurableMachine
+from leader.reconfigure.plan import ParsedConfigFile, QuorumChangePlan
+from leader.reconfigure.preflight import PreflightCheckedMachine
 
 POLL_INTERVAL_S = 0.5
 START_TIMEOUT_MS = 30_000
@@ -37,8 +37,8 @@ STEP_TIMEOUT_LEASES = 8
 """A leader waits up to four leases for a successor, and the hand-over and an election take one each."""
 
 
-class ProgressReporter(Protocol):
-    """The output of a change."""
+class QuorumChangeReporter(Protocol):
+    """The interface for showing the progress of a quorum change to the user."""
 
     def announce(self, message: str) -> None:
         """Report a stage or a result."""
@@ -47,11 +47,14 @@ class ProgressReporter(Protocol):
         """Report the current reason for waiting."""
 
 
-class QuorumChange:
-    """One attempt at a plan. The first of the machines is the local one."""
+class QuorumChangeExecutor:
+    """Executor of a planned change of Redis servers or lease duration. The first machine is the local one."""
 
     def __init__(
-        self, plan: ChangePlan, machines: Sequence[ClusterMachine], progress: ProgressReporter
+        self,
+        plan: QuorumChangePlan,
+        machines: Sequence[ReconfigurableMachine],
+        progress: QuorumChangeReporter,
     ) -> None:
         self._plan = plan
         self._machines = machines
@@ -60,7 +63,7 @@ class QuorumChange:
         self._watched_lease_ms = plan.joint.config.configuration().watched_lease_ms
 
     def run(self, forget: Sequence[str]) -> None:
-        """Bring the cluster to the plan's last step, without waiting for the dead nodes in `forget`.
+        """Move the cluster to the planned configuration, without waiting for the dead nodes in `forget`.
 
         Raises:
             LeaderError: the change is not complete; the cluster keeps working at its current step.
@@ -85,7 +88,7 @@ class QuorumChange:
         self._finish(plan.new, machines)
 
     def abort(self, forget: Sequence[str]) -> None:
-        """Return the cluster to the step before the change.
+        """Restore the cluster's previous configuration, without waiting for the dead nodes in `forget`.
 
         Raises:
             LeaderError: it is too late, or some node has not returned yet.
@@ -106,18 +109,20 @@ class QuorumChange:
 
     # Checks.
 
-    def _inspect(self, machines: Iterable[ClusterMachine], file: ConfigFile) -> list[InspectedMachine]:
+    def _inspect(
+        self, machines: Iterable[ReconfigurableMachine], file: ParsedConfigFile
+    ) -> list[PreflightCheckedMachine]:
         self._progress.show_wait("checking the machines and the Redis servers")
         return [preflight.inspect_machine(machine, file) for machine in machines]
 
-    def _has_begun(self, file: ConfigFile, state: ClusterState) -> bool:
-        """Return whether a node runs this file's generation, and none is more than one step behind it."""
+    def _has_begun(self, file: ParsedConfigFile, state: NodeAndRedisSnapshot) -> bool:
+        """Return whether a node runs the configuration version in `file`, and none is over one behind."""
         generations = state.generations.values()
         return file.generation in generations and min(generations) >= file.generation - 1
 
     def _exclude_dead_nodes(
-        self, state: ClusterState, forget: Sequence[str], machines: Sequence[InspectedMachine]
-    ) -> ClusterState:
+        self, state: NodeAndRedisSnapshot, forget: Sequence[str], machines: Sequence[PreflightCheckedMachine]
+    ) -> NodeAndRedisSnapshot:
         """Remove the nodes in `forget` from the registry, and refuse to go on if any other node is dead."""
         config = state.config
         has_switched = max(state.generations.values(), default=0) > self._plan.old.generation
@@ -135,7 +140,7 @@ class QuorumChange:
             alive = read_cluster_state(config).recently_seen(lease_ms).intersection(forget)
             return [f"node {node} was just seen, and --forget is for dead nodes" for node in sorted(alive)]
 
-        async def remove(instance: RedisInstance) -> None:
+        async def remove(instance: RedisServerClient) -> None:
             for node in forget:
                 await instance.forget(node, REQUEST_TIMEOUT_NS)
 
@@ -143,7 +148,7 @@ class QuorumChange:
         asyncio.run(request_all(config, remove))
         return read_cluster_state(config)
 
-    def _announce_plan(self, machines: Sequence[InspectedMachine]) -> None:
+    def _announce_plan(self, machines: Sequence[PreflightCheckedMachine]) -> None:
         nodes = dict.fromkeys(m.node if m.configuration else f"{m.node} (will be started)" for m in machines)
         if self._plan.has_joint_step:
             self._progress.announce(f"From: {_describe(self._plan.old)}")
@@ -155,7 +160,9 @@ class QuorumChange:
 
     # Stages.
 
-    def _run_joint_step(self, machines: Sequence[InspectedMachine], state: ClusterState) -> None:
+    def _run_joint_step(
+        self, machines: Sequence[PreflightCheckedMachine], state: NodeAndRedisSnapshot
+    ) -> None:
         old, joint = self._plan.old, self._plan.joint
         if not self._has_begun(joint, state):
             self._wait(lambda: self._blockers(old))
@@ -174,14 +181,20 @@ class QuorumChange:
             self._progress.announce("Copying the latest job runs to the new server list")
             copy_jobs(old.config, self._plan.new.config)
 
-    def _blockers(self, file: ConfigFile) -> list[str]:
-        """Return why the step after this file's must wait; nothing, once a node has begun it."""
+    def _blockers(self, file: ParsedConfigFile) -> list[str]:
+        """Return the reasons why the cluster cannot yet advance beyond the configuration in `file`.
+
+        The list is empty once a node runs the next configuration.
+        """
         state = read_cluster_state(file.config)
         following = self._plan.joint if file is self._plan.old else self._plan.new
         return [] if self._has_begun(following, state) else state.blockers()
 
-    def _start_new_servers(self, machines: Sequence[InspectedMachine]) -> None:
-        """Start the new servers. Unless all machines reach them, restore the files that no agent has read."""
+    def _start_new_servers(self, machines: Sequence[PreflightCheckedMachine]) -> None:
+        """Start the added Redis servers and check that all machines reach them.
+
+        On failure, restore the configuration files that no agent has loaded yet.
+        """
         joint, added = self._plan.joint, [server.name for server in self._plan.added_servers]
         hosts = [machine for machine in machines if machine.report["server"] in added]
 
@@ -205,8 +218,8 @@ class QuorumChange:
                         host.machine.stop_retired_server()
             raise
 
-    def _switch(self, file: ConfigFile, machines: Sequence[InspectedMachine]) -> None:
-        """Bring the machines to this file's step, and refuse to go on until all other nodes run it too."""
+    def _switch(self, file: ParsedConfigFile, machines: Sequence[PreflightCheckedMachine]) -> None:
+        """Apply the quorum settings in `file` to the machines, and require all other nodes to run them."""
         # New agents start first, so that a leader that was alone has a successor to wait for.
         for machine in sorted(machines, key=lambda machine: machine.configuration is not None):
             self._progress.show_wait(f"updating {machine.node}")
@@ -233,7 +246,7 @@ class QuorumChange:
                 + " ".join(f"--ssh USER@{node}" for node in others)
             )
 
-    def _finish(self, file: ConfigFile, machines: Sequence[InspectedMachine]) -> None:
+    def _finish(self, file: ParsedConfigFile, machines: Sequence[PreflightCheckedMachine]) -> None:
         self._switch(file, machines)
         self._wait(lambda: read_cluster_state(file.config).blockers())
         for machine in machines:
@@ -246,7 +259,7 @@ class QuorumChange:
             )
 
     def _wait(self, blockers: Callable[[], list[str]], timeout_ms: int = 0) -> None:
-        """Poll until `blockers` returns nothing. The default timeout is enough for one step."""
+        """Poll until `blockers` returns no reason to wait. The default timeout covers one rollout step."""
         timeout_ms = (
             timeout_ms or START_TIMEOUT_MS + DEFAULT_GAP_MS + STEP_TIMEOUT_LEASES * self._watched_lease_ms
         )
@@ -263,7 +276,7 @@ class QuorumChange:
             sleep(POLL_INTERVAL_S)
 
 
-def _describe(file: ConfigFile) -> str:
+def _describe(file: ParsedConfigFile) -> str:
     quorum = file.config.quorum
     servers = ", ".join(server.name.removesuffix("/0") for server in quorum.instances)
     return f"{servers}; lease {format_duration(quorum.lease_ms)}"

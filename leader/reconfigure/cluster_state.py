@@ -13,8 +13,8 @@ from leader.clock import MILLISECOND_NS, now_ns, wall_ms
 from leader.config.model import Config
 from leader.durations import format_duration
 from leader.instances.fanout import REQUEST_TIMEOUT_NS, request_all
-from leader.instances.instance import RedisInstance
-from leader.instances.node_entry import NodeEntry
+from leader.instances.instance import RedisServerClient
+from leader.instances.node_entry import NodeRegistryEntry
 from leader.instances.problems import RedisProblem
 from leader.protocol.calls import HeartbeatReply, QuorumConfiguration
 from leader.protocol.gap import DEFAULT_GAP_MS
@@ -25,7 +25,7 @@ STILL_RUNNING_LEASES = 3
 
 
 @dataclass(frozen=True, slots=True)
-class ClusterState:
+class NodeAndRedisSnapshot:
     """The node registry, and the reply or error of each Redis server that `config` lists."""
 
     config: Config
@@ -40,7 +40,7 @@ class ClusterState:
 
     @property
     def generations(self) -> dict[str, int]:
-        """The generation of each registered node, dead or alive."""
+        """The configuration version (generation) of each registered node, dead or alive."""
         return {node: entry.generation for node, (_, entry) in sorted(self.registry.nodes().items())}
 
     def recently_seen(self, lease_ms: int) -> frozenset[str]:
@@ -50,7 +50,7 @@ class ClusterState:
         )
 
     def blockers(self) -> list[str]:
-        """Return the reasons why the step after that of `config` must wait."""
+        """Return the reasons why the next step of a quorum change must wait."""
         quorum = self.config.quorum
         stored = {name: reply.configuration for name, reply in self.replies.items()}
         nodes = {node: entry for node, (_, entry) in self.registry.nodes().items()}
@@ -62,23 +62,23 @@ class ClusterState:
         ]
 
 
-def read_cluster_state(config: Config) -> ClusterState:
+def read_cluster_state(config: Config) -> NodeAndRedisSnapshot:
     """Query all Redis servers, changing nothing."""
     registry, requested_at_ns = NodeRegistry(), now_ns()
 
-    async def query(instance: RedisInstance) -> HeartbeatReply:
+    async def query(instance: RedisServerClient) -> HeartbeatReply:
         reply = await instance.call([], registration="", timeout_ns=REQUEST_TIMEOUT_NS)
         registry.update(instance.name, await instance.read_registry(timeout_ns=REQUEST_TIMEOUT_NS), now_ns())
         return reply
 
-    return ClusterState(config, registry, asyncio.run(request_all(config, query)), requested_at_ns)
+    return NodeAndRedisSnapshot(config, registry, asyncio.run(request_all(config, query)), requested_at_ns)
 
 
 def change_blockers(
     own: QuorumConfiguration,
     voters: JointQuorum,
     stored: Mapping[str, QuorumConfiguration | None],
-    nodes: Mapping[str, NodeEntry],
+    nodes: Mapping[str, NodeRegistryEntry],
     wall_ms: int,
 ) -> list[str]:
     """Return the reasons why the next step of a quorum change must wait.
@@ -108,9 +108,9 @@ def _remedy(theirs: int, ours: int) -> str:
 
 
 def _old_claim_blockers(
-    own: QuorumConfiguration, voters: JointQuorum, nodes: Mapping[str, NodeEntry], wall_ms: int
+    own: QuorumConfiguration, voters: JointQuorum, nodes: Mapping[str, NodeRegistryEntry], wall_ms: int
 ) -> list[str]:
-    """Return a reason to wait if a claimed tick or a lease may be stored only on the old servers.
+    """Return a reason to wait if a job claim or a lease may be stored only on the old Redis servers.
 
     They were written there until the last node switched, and a killed leader's jobs run until its deadline.
     """

@@ -11,14 +11,14 @@ from leader.clock import MILLISECOND_NS, now_ns
 from leader.config.model import Config
 from leader.errors import Refused
 from leader.instances.fanout import REQUEST_TIMEOUT_NS, request_all
-from leader.instances.instance import RedisInstance
+from leader.instances.instance import RedisServerClient
 from leader.instances.problems import RedisProblem
 from leader.protocol.gap import DEFAULT_GAP_MS
-from leader.protocol.runs import ReadRuns, ReportRun, RunCache, TickCall
+from leader.protocol.runs import JobRunsRedisRequest, ReadRuns, ReportRunOutcome, RunCache
 
 
 def copy_jobs(old: Config, new: Config) -> None:
-    """Merge the runs on a majority of the old list into a majority of the new one.
+    """Copy the job run history from a majority of the old Redis servers to a majority of the new ones.
 
     Unfinished runs younger than the default gap are left alone: they were written to both lists, and their
     claims may be undecided.
@@ -29,11 +29,11 @@ def copy_jobs(old: Config, new: Config) -> None:
     cache = RunCache()
     cutoff = now_ns() - DEFAULT_GAP_MS * MILLISECOND_NS
 
-    async def read(instance: RedisInstance) -> None:
-        reply = await instance.call_jobs([TickCall("", ReadRuns())], timeout_ns=REQUEST_TIMEOUT_NS)
+    async def read(instance: RedisServerClient) -> None:
+        reply = await instance.call_jobs([JobRunsRedisRequest("", ReadRuns())], timeout_ns=REQUEST_TIMEOUT_NS)
         cache.on_reply(instance.name, reply.results[0].runs, now_ns())
 
-    async def write(instance: RedisInstance) -> None:
+    async def write(instance: RedisServerClient) -> None:
         for job in cache.jobs():  # one script call per job, so that none delays the heartbeats
             runs = [
                 replace(known.run, age_ms=(now_ns() - known.since) // MILLISECOND_NS)
@@ -41,7 +41,7 @@ def copy_jobs(old: Config, new: Config) -> None:
                 if known.since < cutoff or known.run.state.is_end
             ]
             runs.sort(key=lambda run: not run.state.is_start)  # a stored start suppresses a miss of its tick
-            calls = [TickCall(run.job, ReportRun(run, DEFAULT_GAP_MS)) for run in runs]
+            calls = [JobRunsRedisRequest(run.job, ReportRunOutcome(run, DEFAULT_GAP_MS)) for run in runs]
             await instance.call_jobs(calls, timeout_ns=REQUEST_TIMEOUT_NS)
 
     _require_majority(old, asyncio.run(request_all(old, read)))

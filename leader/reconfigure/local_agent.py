@@ -11,14 +11,14 @@ from leader.config.model import Config
 from leader.errors import AgentUnreachable, Refused
 from leader.paths import client_socket
 from leader.protocol.calls import QuorumConfiguration
-from leader.protocol.reload_policy import RunningQuorum
+from leader.protocol.reload_policy import ActiveQuorumConfig
 from leader.server.peers import read_peer_credentials
 
 TIMEOUT_S = 15
 """Covers a reload, during which requests wait for the new process."""
 
 
-def fetch_running_quorum() -> RunningQuorum | None:
+def fetch_running_quorum() -> ActiveQuorumConfig | None:
     """Return the agent's quorum configuration, or None if no agent runs.
 
     Raises:
@@ -31,7 +31,7 @@ def fetch_running_quorum() -> RunningQuorum | None:
         if status != OK:
             raise AgentUnreachable(f"the agent at {path} runs an older version: reload it first")
         configuration = QuorumConfiguration(**content["configuration"])
-        return RunningQuorum(
+        return ActiveQuorumConfig(
             content["cluster"], content["source"], configuration, content["usable"], content["generations"]
         )
     except (FileNotFoundError, ConnectionRefusedError):
@@ -40,7 +40,7 @@ def fetch_running_quorum() -> RunningQuorum | None:
         raise unreachable_error(path, error) from error
 
 
-def is_agents_file(running: RunningQuorum, config: Config) -> bool:
+def is_agents_file(running: ActiveQuorumConfig, config: Config) -> bool:
     """Return whether a reload would read the file that `config` came from."""
     return Path(running.source).resolve() == Path(config.source).resolve()
 

@@ -17,7 +17,7 @@ from leader.errors import Refused
 from leader.instances.problems import RedisProblem
 from leader.paths import may_exist
 from leader.reconfigure.local_agent import fetch_running_quorum, is_agents_file, reload_agent
-from leader.reconfigure.plan import ConfigFile
+from leader.reconfigure.plan import ParsedConfigFile
 from leader.setup import files
 from leader.setup.cluster import CONFIG_PATH
 from leader.setup.quorum_edit import QuorumStep
@@ -26,8 +26,8 @@ from leader.setup.servers import query_servers
 from leader.setup.services import REDIS, has_systemd_units, is_active, start_agent, start_server, systemctl
 
 
-class MachineReport(TypedDict):
-    """A machine's state, and its view of a step's Redis servers.
+class MachinePreflightReport(TypedDict):
+    """A machine's state before a quorum change, and its problems in reaching the proposed Redis servers.
 
     `configuration` has the fields of the agent's `QuorumConfiguration`, and is None if no agent runs.
     `server` names the listed server at this machine's address, if any. `problems` is by server name.
@@ -40,26 +40,32 @@ class MachineReport(TypedDict):
     problems: dict[str, str]
 
 
-class ClusterMachine(Protocol):
-    """The operations on a local or remote machine. Each may raise a `LeaderError`."""
+class ReconfigurableMachine(Protocol):
+    """The interface for changing a local or remote machine's quorum. Methods may raise `LeaderError`."""
 
     def is_configured(self) -> bool:
         """Return whether the machine has a configuration file."""
 
-    def inspect(self, step: QuorumStep, join_files: files.SetupFiles | None) -> MachineReport:
-        """Validate a step and probe its servers, changing nothing. A new machine needs `join_files`."""
+    def inspect(self, step: QuorumStep, join_files: files.SetupFiles | None) -> MachinePreflightReport:
+        """Validate the quorum settings in `step` and probe their Redis servers, changing nothing.
+
+        A machine without a configuration needs `join_files`, the cluster's configuration and secrets.
+        """
 
     def install(self, step: QuorumStep) -> None:
-        """Write a step into the file, and start the local Redis server if the step lists it."""
+        """Save the quorum settings in `step`, and start the machine's Redis server if they list it."""
 
     def activate(self) -> None:
-        """Make the agent run the file's step. A leader first waits for a successor, after this returns."""
+        """Start or reload the agent so that it uses the saved quorum settings.
+
+        A leader first waits for a successor, so it may switch after this method returns.
+        """
 
     def stop_retired_server(self) -> bool:
-        """Stop the local Redis server if a step has unlisted it; return whether it was running."""
+        """Stop the machine's Redis server if the quorum no longer lists it; return whether it was stopped."""
 
 
-def read_config_file(path: str) -> ConfigFile:
+def read_config_file(path: str) -> ParsedConfigFile:
     """Load a configuration file for editing.
 
     Raises:
@@ -72,11 +78,11 @@ def read_config_file(path: str) -> ConfigFile:
     config = load(path)
     if not os.access(Path(path).resolve().parent, os.W_OK):
         raise Refused(f"{path} cannot be replaced: run this as root, as in `sudo leader quorum`")
-    return ConfigFile(Path(path).read_text(encoding="utf-8-sig"), config)
+    return ParsedConfigFile(Path(path).read_text(encoding="utf-8-sig"), config)
 
 
-class LocalMachine:
-    """The `ClusterMachine` that this process runs on."""
+class LocalReconfigurableMachine:
+    """The machine that this process runs on, as the target of a quorum change."""
 
     def __init__(self, path: str) -> None:
         self._path = path
@@ -88,8 +94,11 @@ class LocalMachine:
         """Return whether the machine has a configuration file."""
         return may_exist(self._path)
 
-    def inspect(self, step: QuorumStep, join_files: files.SetupFiles | None) -> MachineReport:
-        """Validate a step and probe its servers, changing nothing. A new machine needs `join_files`."""
+    def inspect(self, step: QuorumStep, join_files: files.SetupFiles | None) -> MachinePreflightReport:
+        """Validate the quorum settings in `step` and probe their Redis servers, changing nothing.
+
+        A machine without a configuration needs `join_files`, the cluster's configuration and secrets.
+        """
         if join_files and not self.is_configured():
             files.check_conflicts(join_files)
             self._join_files = join_files
@@ -100,7 +109,7 @@ class LocalMachine:
         return _report(current.with_step(step).config)
 
     def install(self, step: QuorumStep) -> None:
-        """Write a step into the file, and start the local Redis server if the step lists it."""
+        """Save the quorum settings in `step`, and start the machine's Redis server if they list it."""
         if not self.is_configured():
             files.write(self._join_files)
             files.grant_service_access()
@@ -122,7 +131,10 @@ class LocalMachine:
             start_server(new.config, server)
 
     def activate(self) -> None:
-        """Make the agent run the file's step. A leader first waits for a successor, after this returns."""
+        """Start or reload the agent so that it uses the saved quorum settings.
+
+        A leader first waits for a successor, so it may switch after this method returns.
+        """
         running = fetch_running_quorum()
         if running is None:
             if self._path != CONFIG_PATH or not has_systemd_units():
@@ -132,7 +144,7 @@ class LocalMachine:
             reload_agent()
 
     def stop_retired_server(self) -> bool:
-        """Stop the local Redis server if a step has unlisted it; return whether it was running."""
+        """Stop the machine's Redis server if the quorum no longer lists it; return whether it was stopped."""
         config = load(self._path)
         if not (runs_servers(config) and has_systemd_units()) or find_local_server(config):
             return False
@@ -142,12 +154,12 @@ class LocalMachine:
         return is_retired
 
 
-def _report(config: Config) -> MachineReport:
+def _report(config: Config) -> MachinePreflightReport:
     running = fetch_running_quorum()
     if running and not is_agents_file(running, config):
         raise Refused(f"the agent reads {running.source}: run this command on its machine with that --config")
     replies = query_servers(config)
-    return MachineReport(
+    return MachinePreflightReport(
         cluster=config.cluster,
         node=config.node.name,
         configuration=asdict(running.configuration) if running else None,

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from leader.config.address import RedisAddress, hide_password, parse_address
 from leader.config.jobs_tables import merge_jobs_tables
 from leader.config.load import from_document
-from leader.config.model import Config, InstanceConfig
+from leader.config.model import Config, RedisServerConfig
 from leader.config.quorum import LEASE
 from leader.durations import format_duration
 from leader.errors import Refused, UsageError
@@ -20,62 +20,72 @@ from leader.setup.redis_server import runs_servers
 
 
 @dataclass(frozen=True, slots=True)
-class ConfigFile:
-    """The text of a valid configuration file, and its meaning."""
+class ParsedConfigFile:
+    """The text of a valid configuration file, and the `Config` parsed from it."""
 
     text: str
     config: Config
 
     @property
     def step(self) -> QuorumStep:
-        """The values that all nodes share."""
+        """The [quorum] settings that all nodes share and that a reconfiguration changes."""
         return read_step(self.text)
 
     @property
     def generation(self) -> int:
-        """The step's generation."""
+        """The version number of the file's quorum settings."""
         return self.config.quorum.generation
 
-    def with_step(self, step: QuorumStep, source: str = "") -> "ConfigFile":
-        """Return this file with another step; `source` replaces its path in error messages.
+    def with_step(self, step: QuorumStep, source: str = "") -> "ParsedConfigFile":
+        """Return a copy with the quorum settings in `step`; `source` replaces its path in error messages.
 
         Raises:
             ConfigurationError: the result is invalid.
         """
         text = write_step(self.text, step)
-        return ConfigFile(
+        return ParsedConfigFile(
             text,
             from_document(tomllib.loads(merge_jobs_tables(text)), source or self.config.source, os.environ),
         )
 
 
 @dataclass(frozen=True, slots=True)
-class ChangePlan:
-    """The local file before, during and after a change. All three are equal if it has the last step."""
+class QuorumChangePlan:
+    """The local configuration file before, during and after a quorum change.
 
-    old: ConfigFile
-    joint: ConfigFile
-    new: ConfigFile
+    All three are equal if the file already has the final settings.
+    """
+
+    old: ParsedConfigFile
+    joint: ParsedConfigFile
+    new: ParsedConfigFile
 
     @property
     def has_joint_step(self) -> bool:
-        """Whether anything is left besides bringing other nodes to the local file's step."""
+        """Whether the plan has a transitional step in which both the old and the new settings apply.
+
+        Without one, the other nodes only need to catch up with the local configuration file.
+        """
         return self.joint.config.quorum.previous is not None
 
     @property
     def configurations(self) -> tuple[QuorumConfiguration, ...]:
-        """The configurations of all steps."""
+        """The quorum configurations before, during and after the change."""
         return tuple(file.config.configuration() for file in (self.old, self.joint, self.new))
 
     @property
-    def added_servers(self) -> list[InstanceConfig]:
-        """The servers that only the new list has."""
+    def added_servers(self) -> list[RedisServerConfig]:
+        """The Redis servers that the change adds to the quorum."""
         old = {server.canonical for server in self.old.config.quorum.instances}
         return [server for server in self.new.config.quorum.instances if server.canonical not in old]
 
 
-def make_plan(current: ConfigFile, addresses: Sequence[str] = (), lease: str | None = None) -> ChangePlan:
-    """Plan a change to these servers and this lease, or resume the one under way. Omitted values stay.
+def make_plan(
+    current: ParsedConfigFile, addresses: Sequence[str] = (), lease: str | None = None
+) -> QuorumChangePlan:
+    """Plan a change of the Redis servers or the lease duration, or resume the change in progress.
+
+    If `addresses` or `lease` is omitted, its current value is kept.
 
     Raises:
         UsageError: an address or the lease is invalid.
@@ -93,19 +103,21 @@ def make_plan(current: ConfigFile, addresses: Sequence[str] = (), lease: str | N
                 "undo it with `leader quorum --abort`"
             )
         old = current.with_step(step | previous | {"generation": generation - 1})
-        return ChangePlan(old, current, current.with_step(step | {"generation": generation + 1}))
+        return QuorumChangePlan(old, current, current.with_step(step | {"generation": generation + 1}))
     if not changed:
-        return ChangePlan(current, current, current)
+        return QuorumChangePlan(current, current, current)
     old_values = {"lease": format_duration(quorum.lease_ms)} | step
     joint = {"generation": generation + 1, "previous": {key: old_values[key] for key in changed}}
-    return ChangePlan(
+    return QuorumChangePlan(
         current,
         current.with_step(step | changed | joint),
         current.with_step(step | changed | {"generation": generation + 2}),
     )
 
 
-def _changed_values(current: ConfigFile, addresses: Sequence[str], lease: str | None) -> dict[str, object]:
+def _changed_values(
+    current: ParsedConfigFile, addresses: Sequence[str], lease: str | None
+) -> dict[str, object]:
     """Return the requested TOML values whose meaning differs from the file's."""
     changed: dict[str, object] = {}
     if addresses:
@@ -121,8 +133,8 @@ def _changed_values(current: ConfigFile, addresses: Sequence[str], lease: str | 
     return changed
 
 
-def _server_list(current: ConfigFile, addresses: Sequence[str]) -> list[str] | dict[str, str]:
-    """Build the value of `instances`. A server that stays keeps its URL, name and place."""
+def _server_list(current: ParsedConfigFile, addresses: Sequence[str]) -> list[str] | dict[str, str]:
+    """Build the `quorum.instances` setting. A retained Redis server keeps its URL, name and position."""
     listed, servers = current.step["instances"], current.config.quorum.instances
     urls = listed.values() if isinstance(listed, Mapping) else listed
     known = {server.canonical: (server.name, url) for server, url in zip(servers, urls, strict=True)}

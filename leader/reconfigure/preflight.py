@@ -5,9 +5,9 @@ from dataclasses import dataclass
 
 from leader.errors import Refused
 from leader.protocol.calls import QuorumConfiguration, run_id_of
-from leader.reconfigure.cluster_state import ClusterState
-from leader.reconfigure.machine import ClusterMachine, MachineReport
-from leader.reconfigure.plan import ChangePlan, ConfigFile
+from leader.reconfigure.cluster_state import NodeAndRedisSnapshot
+from leader.reconfigure.machine import MachinePreflightReport, ReconfigurableMachine
+from leader.reconfigure.plan import ParsedConfigFile, QuorumChangePlan
 from leader.setup import files
 from leader.setup.cluster import shared_files
 from leader.setup.quorum_edit import write_step
@@ -15,11 +15,11 @@ from leader.setup.redis_server import runs_servers
 
 
 @dataclass(frozen=True, slots=True)
-class InspectedMachine:
-    """A machine and its state before the change."""
+class PreflightCheckedMachine:
+    """A machine and the report of its preflight check for a quorum change."""
 
-    machine: ClusterMachine
-    report: MachineReport
+    machine: ReconfigurableMachine
+    report: MachinePreflightReport
 
     @property
     def node(self) -> str:
@@ -34,27 +34,27 @@ class InspectedMachine:
 
     @property
     def generation(self) -> int:
-        """The agent's generation, or 0 if no agent ran."""
+        """The version number of the agent's quorum configuration, or 0 if no agent was running."""
         return self.configuration.generation if self.configuration else 0
 
 
-def join_files(file: ConfigFile) -> files.SetupFiles:
-    """Return the files with which a new machine joins at this file's step."""
+def join_files(file: ParsedConfigFile) -> files.SetupFiles:
+    """Return the configuration and secrets for a new machine, with the quorum settings of `file`."""
     shared = shared_files()
     return {**shared, files.CONFIGURATION: write_step(shared[files.CONFIGURATION], file.step)}
 
 
-def inspect_machine(machine: ClusterMachine, file: ConfigFile) -> InspectedMachine:
-    """Check that a machine can run this file's step. Only a new machine is sent the secrets."""
+def inspect_machine(machine: ReconfigurableMachine, file: ParsedConfigFile) -> PreflightCheckedMachine:
+    """Check that a machine can use the quorum settings in `file`. Only a new machine is sent the secrets."""
     report = machine.inspect(file.step, None if machine.is_configured() else join_files(file))
     if report["cluster"] != file.config.cluster:
         raise Refused(
             f"{report['node']} belongs to cluster {report['cluster']}, not {file.config.cluster}: check --ssh"
         )
-    return InspectedMachine(machine, report)
+    return PreflightCheckedMachine(machine, report)
 
 
-def check_majority(file: ConfigFile, machines: Sequence[InspectedMachine]) -> None:
+def check_majority(file: ParsedConfigFile, machines: Sequence[PreflightCheckedMachine]) -> None:
     """Check that every machine reaches a majority of this file's servers."""
     voters = file.config.quorum.voters()
     for machine in machines:
@@ -64,7 +64,7 @@ def check_majority(file: ConfigFile, machines: Sequence[InspectedMachine]) -> No
             raise Refused(f"a change needs a majority of the servers, which {machine.node} lacks: {cause}")
 
 
-def check_local_file(plan: ChangePlan, local: InspectedMachine) -> None:
+def check_local_file(plan: QuorumChangePlan, local: PreflightCheckedMachine) -> None:
     """Check that the plan does not start from a manual edit that the local agent would not reload."""
     running = local.configuration
     if running and running not in plan.configurations and not plan.configurations[0].follows(running):
@@ -75,9 +75,9 @@ def check_local_file(plan: ChangePlan, local: InspectedMachine) -> None:
 
 
 def check_no_other_change(
-    plan: ChangePlan, machines: Sequence[InspectedMachine], state: ClusterState
+    plan: QuorumChangePlan, machines: Sequence[PreflightCheckedMachine], state: NodeAndRedisSnapshot
 ) -> None:
-    """Check that no node or server has a step of a different change."""
+    """Check that no node or Redis server has a configuration from a different quorum change."""
     configurations = {f"node {machine.node}": machine.configuration for machine in machines}
     configurations |= {f"Redis server {name}": reply.configuration for name, reply in state.replies.items()}
     added = {f"Redis server {server.name}" for server in plan.added_servers}
@@ -98,7 +98,9 @@ def check_no_other_change(
             )
 
 
-def check_new_servers(plan: ChangePlan, machines: Sequence[InspectedMachine], state: ClusterState) -> None:
+def check_new_servers(
+    plan: QuorumChangePlan, machines: Sequence[PreflightCheckedMachine], state: NodeAndRedisSnapshot
+) -> None:
     """Check that each new server is a distinct one that answers, or that one of the machines can start it."""
     startable = {machine.report["server"] for machine in machines}
     processes = {name: run_id_of(reply.process) for name, reply in state.replies.items()}

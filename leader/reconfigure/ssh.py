@@ -15,7 +15,7 @@ from contextlib import contextmanager, suppress
 from typing import IO, Any, cast
 
 from leader.errors import LeaderError, Refused, UsageError
-from leader.reconfigure.machine import ClusterMachine, MachineReport
+from leader.reconfigure.machine import MachinePreflightReport, ReconfigurableMachine
 from leader.setup.files import SetupFiles
 from leader.setup.quorum_edit import QuorumStep
 
@@ -27,7 +27,7 @@ OPERATIONS = ("is_configured", "inspect", "install", "activate", "stop_retired_s
 SSH_FAILED = 255
 
 
-def serve_requests(machine: ClusterMachine) -> None:
+def serve_requests(machine: ReconfigurableMachine) -> None:
     """Execute the requests on standard input until it closes.
 
     Raises:
@@ -48,8 +48,8 @@ def serve_requests(machine: ClusterMachine) -> None:
         sys.stdout.flush()
 
 
-class SshMachine:
-    """A `ClusterMachine` at the other end of an ssh connection."""
+class SshReconfigurableMachine:
+    """A remote machine whose quorum settings are changed over an ssh connection."""
 
     def __init__(self, destination: str, process: subprocess.Popen[bytes], errors: IO[bytes]) -> None:
         self._destination = destination
@@ -60,20 +60,20 @@ class SshMachine:
         """Return whether the machine has a configuration file."""
         return bool(self._request("is_configured"))
 
-    def inspect(self, step: QuorumStep, join_files: SetupFiles | None) -> MachineReport:
-        """Validate a step and probe its servers, changing nothing."""
-        return cast("MachineReport", self._request("inspect", step, join_files))
+    def inspect(self, step: QuorumStep, join_files: SetupFiles | None) -> MachinePreflightReport:
+        """Validate the quorum settings in `step` and probe their Redis servers, changing nothing."""
+        return cast("MachinePreflightReport", self._request("inspect", step, join_files))
 
     def install(self, step: QuorumStep) -> None:
-        """Write a step into the file, and start the machine's Redis server if the step lists it."""
+        """Save the quorum settings in `step`, and start the machine's Redis server if they list it."""
         self._request("install", step)
 
     def activate(self) -> None:
-        """Make the agent run the file's step."""
+        """Start or reload the remote agent so that it uses the saved quorum settings."""
         self._request("activate")
 
     def stop_retired_server(self) -> bool:
-        """Stop the machine's Redis server if a step has unlisted it; return whether it was running."""
+        """Stop the machine's Redis server if the quorum no longer lists it; return whether it was stopped."""
         return bool(self._request("stop_retired_server"))
 
     def _request(self, operation: str, *arguments: object) -> object:
@@ -106,8 +106,8 @@ class SshMachine:
 
 
 @contextmanager
-def connect(destination: str) -> Iterator[SshMachine]:
-    """Log in to a machine. Return only after that, so that the prompts of several logins do not mix.
+def connect(destination: str) -> Iterator[SshReconfigurableMachine]:
+    """Connect to a machine over ssh, waiting for the login so that prompts of several logins do not mix.
 
     Raises:
         Refused: the login failed, or leader cannot run there.
@@ -125,7 +125,7 @@ def connect(destination: str) -> Iterator[SshMachine]:
             raise Refused("ssh is not installed: install the OpenSSH client, or leave out --ssh") from None
         with process:
             try:
-                machine = SshMachine(destination, process, errors)
+                machine = SshReconfigurableMachine(destination, process, errors)
                 machine.is_configured()
                 yield machine
             finally:

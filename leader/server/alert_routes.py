@@ -2,13 +2,16 @@
 
 from leader.errors import Refused
 from leader.server.http import HttpRequest, HttpResponse, deferred, error_response, json_response
-from leader.server.source import ApiSource
+from leader.server.source import ApiBackendInterface
 
 TEST_PATH = "/v1/test-alert"
 
 
-def problems(source: ApiSource, query: str) -> HttpResponse:
-    """Respond with the problems. `?refresh` first fetches the runs that Pub/Sub may not have delivered."""
+def problems(source: ApiBackendInterface, query: str) -> HttpResponse:
+    """Respond with the cluster problems that this node detects.
+
+    `?refresh` first reads the job runs from Redis, in case Pub/Sub did not deliver them.
+    """
 
     async def produce() -> HttpResponse:
         await source.refresh_jobs()
@@ -17,7 +20,7 @@ def problems(source: ApiSource, query: str) -> HttpResponse:
     return deferred(produce) if query == "refresh" else json_response(200, source.problems())
 
 
-def route_test_alert(source: ApiSource, request: HttpRequest, path: str) -> HttpResponse | None:
+def route_test_alert(source: ApiBackendInterface, request: HttpRequest, path: str) -> HttpResponse | None:
     """Authorize a test notification and defer its delivery; return None for other paths."""
     if path != TEST_PATH:
         return None

@@ -16,7 +16,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Self
 
-from leader.errors import AlreadyRunning, ConfigurationError, Refused
+from leader.errors import AgentAlreadyRunningError, ConfigurationError, Refused
 from leader.paths import MAX_SOCKET_PATH_BYTES
 from leader.server.peers import group_id
 from leader.threads import start_with_signals_blocked
@@ -48,7 +48,7 @@ def bind_socket(path: str | os.PathLike[str], mode: int = SOCKET_MODE, group: st
 
     Raises:
         ConfigurationError: the path is too long for a socket.
-        AlreadyRunning: another process listens on the socket.
+        AgentAlreadyRunningError: another process listens on the socket.
         Refused: the path is not a socket, or the operating system reported an error.
     """
     target = Path(path)
@@ -105,7 +105,9 @@ def check_path_free(target: Path) -> None:
             f"{target} exists and is not a socket: move it away, or name another socket with --socket"
         )
     if is_listening(target):
-        raise AlreadyRunning(f"another agent listens at {target}: stop it, or give this one another --socket")
+        raise AgentAlreadyRunningError(
+            f"another agent listens at {target}: stop it, or give this one another --socket"
+        )
 
 
 def is_listening(target: Path) -> bool:
@@ -221,7 +223,7 @@ class TcpListener:
 
     @classmethod
     def inherited(cls, text: str) -> Self:
-        """Restore the listener that the previous process passed on."""
+        """Restore a listener after an exec from `text`, the result of `export_for_exec`."""
         if not text:
             return cls()
         descriptor, _, address = text.partition(" ")

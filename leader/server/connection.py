@@ -15,16 +15,16 @@ import h11
 
 from leader.server import probes
 from leader.server.http import HttpRequest, HttpResponse, encode_response, error_response, start_of_stream
-from leader.server.limits import ClientId, FairScheduler, ServerLimits
+from leader.server.limits import ClientId, FairRequestScheduler, HttpServerLimits
 from leader.server.peers import PeerCredentials, read_peer_credentials
 from leader.server.source import EventListener, Unsubscribe
 
 
-class ConnectionOwner(Protocol):
+class HttpListenerInterface(Protocol):
     """The listener interface that a connection uses."""
 
-    limits: ServerLimits
-    turns: FairScheduler
+    limits: HttpServerLimits
+    turns: FairRequestScheduler
     buffer: bytearray
     """Temporary receive buffer shared by all connections."""
 
@@ -61,7 +61,7 @@ class ConnectionOwner(Protocol):
 class HttpConnection(asyncio.BufferedProtocol):
     """The server side of one HTTP connection; `client_id` identifies the user or address behind it."""
 
-    def __init__(self, host: ConnectionOwner, client_id: ClientId = None) -> None:
+    def __init__(self, host: HttpListenerInterface, client_id: ClientId = None) -> None:
         self.client_id = client_id
         self._owner = host
         self._limits = host.limits
@@ -82,7 +82,7 @@ class HttpConnection(asyncio.BufferedProtocol):
 
     @cached_property
     def _http(self) -> h11.Connection:
-        """The h11 state machine, created lazily because probes do not need it."""
+        """The h11 HTTP parser, created lazily because simple leadership checks bypass it."""
         return h11.Connection(h11.SERVER, max_incomplete_event_size=self._limits.header_bytes)
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -192,7 +192,7 @@ class HttpConnection(asyncio.BufferedProtocol):
         self._transport.abort()
 
     def _respond_to_probe(self, data: bytes) -> bool:
-        """Respond to a probe without h11; return False for other requests and for deferred responses."""
+        """Answer a simple leadership check without the h11 parser; return False if that is not possible."""
         probe = None if self._is_paused else probes.parse_probe(data)
         if probe is None:
             return False

@@ -15,15 +15,17 @@ from leader.server.http import (
 )
 from leader.server.peers import PeerCredentials
 from leader.server.request_body import MAX_DURATION_MS, BadRequestError, JsonRequestBody, validate_name
-from leader.server.source import ApiSource, StepDownRequest
+from leader.server.source import ApiBackendInterface, StepDownRequest
 
 MAX_REASON_LENGTH = 200
 MAX_PAUSE_MS = 10 * 366 * 24 * 3600 * 1000
-ControlHandler = Callable[[ApiSource, JsonRequestBody, PeerCredentials], HttpResponse]
+ControlHandler = Callable[[ApiBackendInterface, JsonRequestBody, PeerCredentials], HttpResponse]
 """Validates an operator's request, raising `BadRequestError`, and defers its execution."""
 
 
-def route_control_request(source: ApiSource, request: HttpRequest, parts: list[str]) -> HttpResponse | None:
+def route_control_request(
+    source: ApiBackendInterface, request: HttpRequest, parts: list[str]
+) -> HttpResponse | None:
     """Authorize and validate a control request, and defer its execution; return None for other paths."""
     handler = _find_handler(parts)
     if handler is None:
@@ -56,7 +58,7 @@ def _find_handler(parts: list[str]) -> ControlHandler | None:
 
 
 def _defer_action(action: Callable[[], Awaitable[object]]) -> HttpResponse:
-    """Run a validated action once it has a waiting slot; respond with its result, or 409 if it is refused."""
+    """Build a deferred response that runs `action` and sends its result, or status 409 if it is refused."""
 
     async def execute() -> HttpResponse:
         try:
@@ -67,7 +69,9 @@ def _defer_action(action: Callable[[], Awaitable[object]]) -> HttpResponse:
     return deferred(execute)
 
 
-def step_down(election: str, source: ApiSource, body: JsonRequestBody, peer: PeerCredentials) -> HttpResponse:
+def step_down(
+    election: str, source: ApiBackendInterface, body: JsonRequestBody, peer: PeerCredentials
+) -> HttpResponse:
     """Hand over the leadership, and respond once this node has stopped leading."""
     request = StepDownRequest(
         election,
@@ -90,7 +94,7 @@ def step_down(election: str, source: ApiSource, body: JsonRequestBody, peer: Pee
     return _defer_action(action)
 
 
-def pause(source: ApiSource, body: JsonRequestBody, peer: PeerCredentials) -> HttpResponse:
+def pause(source: ApiBackendInterface, body: JsonRequestBody, peer: PeerCredentials) -> HttpResponse:
     """Keep this node from leading."""
     reason = body.text("reason", MAX_REASON_LENGTH)
     for_ms = body.number("for_ms", 0, MAX_PAUSE_MS) if body.has("for_ms") else None
@@ -106,7 +110,7 @@ def pause(source: ApiSource, body: JsonRequestBody, peer: PeerCredentials) -> Ht
     return _defer_action(action)
 
 
-def resume(source: ApiSource, _body: JsonRequestBody, peer: PeerCredentials) -> HttpResponse:
+def resume(source: ApiBackendInterface, _body: JsonRequestBody, peer: PeerCredentials) -> HttpResponse:
     """Let this node lead again."""
 
     async def action() -> object:
@@ -115,7 +119,9 @@ def resume(source: ApiSource, _body: JsonRequestBody, peer: PeerCredentials) -> 
     return _defer_action(action)
 
 
-def forget(node: str, source: ApiSource, _body: JsonRequestBody, peer: PeerCredentials) -> HttpResponse:
+def forget(
+    node: str, source: ApiBackendInterface, _body: JsonRequestBody, peer: PeerCredentials
+) -> HttpResponse:
     """Drop a node from the registry."""
     name = validate_name(node, "node")
 

@@ -2,12 +2,17 @@
 
 from collections.abc import Mapping
 
-from leader.protocol.inventory import Inventory, NodeInventory
+from leader.protocol.inventory import CrontabInventory, NodeCrontabInventory
 from leader.protocol.schedule import TimeZone
 
 
-def inventory_document(own_node: str, nodes: Mapping[str, NodeInventory], now_ms: int) -> dict[str, object]:
-    """Build the response. Nodes refer to their inventories by digest."""
+def inventory_document(
+    own_node: str, nodes: Mapping[str, NodeCrontabInventory], now_ms: int
+) -> dict[str, object]:
+    """Build the JSON document that lists each node's leader-managed crontab lines (its inventory).
+
+    Nodes refer to their inventories by digest, so identical ones appear only once.
+    """
     inventories = {node.status.digest: node.inventory for node in nodes.values() if node.inventory}
     zones = list(dict.fromkeys(inventory.zone for inventory in inventories.values()))
     return {
@@ -28,7 +33,7 @@ def inventory_document(own_node: str, nodes: Mapping[str, NodeInventory], now_ms
     }
 
 
-def _describe(inventory: Inventory, zones: list[TimeZone], now_ms: int) -> dict[str, object]:
+def _describe(inventory: CrontabInventory, zones: list[TimeZone], now_ms: int) -> dict[str, object]:
     distinct = {(line.schedule, line.zone): line for line in inventory.lines}
     next_runs = {timing: line.next_run_ms(now_ms) for timing, line in distinct.items()}
     return {

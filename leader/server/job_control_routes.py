@@ -12,19 +12,19 @@ from leader.protocol.job_status import MAX_REASON_CHARS, JobStatus
 from leader.sanitize import MAX_NAME_LENGTH
 from leader.server.control_routes import MAX_PAUSE_MS
 from leader.server.http import HttpRequest, HttpResponse, deferred, error_response, json_response
-from leader.server.job_operations import JobOperations
+from leader.server.job_operations import JobControlInterface
 from leader.server.peers import PeerCredentials
 from leader.server.request_body import BadRequestError, JsonRequestBody
-from leader.server.source import ApiSource
+from leader.server.source import ApiBackendInterface
 
 MAX_MATCHES = 5
 JobAction = Callable[
-    [JobOperations, Sequence[JobStatus], JsonRequestBody, PeerCredentials], Awaitable[object]
+    [JobControlInterface, Sequence[JobStatus], JsonRequestBody, PeerCredentials], Awaitable[object]
 ]
 
 
-def job_status(source: ApiSource, job: str = "") -> HttpResponse:
-    """Respond with the status of all jobs, or of the jobs with one name and their runs."""
+def job_status(source: ApiBackendInterface, job: str = "") -> HttpResponse:
+    """Respond with the status of all jobs or, if `job` is given, the status and runs of that job."""
 
     async def produce() -> HttpResponse:
         operations = source.job_operations()
@@ -36,7 +36,7 @@ def job_status(source: ApiSource, job: str = "") -> HttpResponse:
 
 
 def route_job_control_request(
-    source: ApiSource, request: HttpRequest, parts: list[str]
+    source: ApiBackendInterface, request: HttpRequest, parts: list[str]
 ) -> HttpResponse | None:
     """Authorize an operator's request about a job and defer its execution; return None for other paths."""
     match parts:
@@ -66,7 +66,7 @@ def route_job_control_request(
 
 
 async def _execute(
-    operations: JobOperations, action: JobAction, name: str, data: bytes, peer: PeerCredentials
+    operations: JobControlInterface, action: JobAction, name: str, data: bytes, peer: PeerCredentials
 ) -> HttpResponse:
     """Apply an action to the job with this name, in the requested election or in all."""
     body = JsonRequestBody(data)
@@ -82,7 +82,7 @@ async def _execute(
     return json_response(404, {"error": message, "matches": []})
 
 
-def _no_such_job(operations: JobOperations, name: str) -> HttpResponse:
+def _no_such_job(operations: JobControlInterface, name: str) -> HttpResponse:
     """Build a 404 response with the closest names; those that contain the given one come first."""
     from difflib import get_close_matches  # noqa: PLC0415 - rarely needed, and an agent stays small
 
@@ -95,7 +95,7 @@ def _no_such_job(operations: JobOperations, name: str) -> HttpResponse:
 
 
 async def _disable(
-    operations: JobOperations, jobs: Sequence[JobStatus], body: JsonRequestBody, peer: PeerCredentials
+    operations: JobControlInterface, jobs: Sequence[JobStatus], body: JsonRequestBody, peer: PeerCredentials
 ) -> object:
     for_ms = body.number("for_ms", 0, MAX_PAUSE_MS) if body.has("for_ms") else None
     if for_ms == 0:
@@ -107,14 +107,14 @@ async def _disable(
 
 
 async def _enable(
-    operations: JobOperations, jobs: Sequence[JobStatus], _body: JsonRequestBody, peer: PeerCredentials
+    operations: JobControlInterface, jobs: Sequence[JobStatus], _body: JsonRequestBody, peer: PeerCredentials
 ) -> object:
     warning = await operations.enable(jobs, peer)
     return _change_result(operations, jobs, warning, changed=any(job.disabled for job in jobs))
 
 
 async def _clear(
-    operations: JobOperations, jobs: Sequence[JobStatus], _body: JsonRequestBody, peer: PeerCredentials
+    operations: JobControlInterface, jobs: Sequence[JobStatus], _body: JsonRequestBody, peer: PeerCredentials
 ) -> object:
     warning = await operations.clear(jobs, peer)
     changed = any(job.failure or (job.running and job.skips_in_a_row) for job in jobs)
@@ -122,13 +122,13 @@ async def _clear(
 
 
 async def _logs(
-    operations: JobOperations, jobs: Sequence[JobStatus], _body: JsonRequestBody, peer: PeerCredentials
+    operations: JobControlInterface, jobs: Sequence[JobStatus], _body: JsonRequestBody, peer: PeerCredentials
 ) -> object:
     return operations.output(jobs, peer)
 
 
 def _change_result(
-    operations: JobOperations, jobs: Sequence[JobStatus], warning: str, *, changed: bool
+    operations: JobControlInterface, jobs: Sequence[JobStatus], warning: str, *, changed: bool
 ) -> object:
     elections = {job.election for job in jobs}
     current = [

@@ -5,11 +5,11 @@ from typing import Protocol
 
 from leader.protocol.job_status import JobOutputView, JobStatus, JobStatusReport
 from leader.protocol.runs import RunRecord
-from leader.protocol.tick_claim import ClaimRequest
+from leader.protocol.tick_claim import JobClaimRequest
 from leader.server.peers import PeerCredentials
 
 
-class JobOperations(Protocol):
+class JobControlInterface(Protocol):
     """Job status and operator actions. A rejected request raises `Refused` and changes nothing.
 
     Callers of changes are already authorized. A change returns a warning if it was not fully stored.
@@ -19,7 +19,7 @@ class JobOperations(Protocol):
         """Wait briefly until an agent that has just started knows the cluster's jobs."""
 
     def report(self, only: str = "") -> JobStatusReport:
-        """Return all jobs, or the jobs with one name and their runs."""
+        """Return the status of all jobs or, if `only` is given, the status and runs of that job."""
 
     async def disable(
         self, jobs: Sequence[JobStatus], reason: str, for_ms: int | None, peer: PeerCredentials
@@ -32,7 +32,7 @@ class JobOperations(Protocol):
     async def clear(self, jobs: Sequence[JobStatus], peer: PeerCredentials) -> str:
         """Dismiss the jobs' failures so far."""
 
-    async def start_manual_run(self, request: ClaimRequest) -> RunRecord:
+    async def start_manual_run(self, request: JobClaimRequest) -> RunRecord:
         """Record a manual run and return it, or return the run that it would overlap."""
 
     def store_output(self, run: RunRecord, data: bytes, peer: PeerCredentials, *, truncated: bool) -> None:

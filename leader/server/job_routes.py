@@ -23,7 +23,7 @@ from leader.protocol.gap import (
 )
 from leader.protocol.runs import RunRecord, RunState
 from leader.protocol.snapshot import JobView
-from leader.protocol.tick_claim import ClaimDecision, ClaimRequest
+from leader.protocol.tick_claim import JobClaimDecision, JobClaimRequest
 from leader.server.http import (
     HttpRequest,
     HttpResponse,
@@ -36,15 +36,17 @@ from leader.server.http import (
 )
 from leader.server.peers import PeerCredentials
 from leader.server.request_body import BadRequestError, JsonRequestBody, validate_name
-from leader.server.source import ApiSource
+from leader.server.source import ApiBackendInterface
 
 END_STATES = (RunState.DONE, RunState.FAILED, RunState.STOPPED)
 RECORD_TIMEOUT_S = 2.0
 """How long the response to a result report waits for a majority to store it."""
 
 
-def route_job_request(source: ApiSource, request: HttpRequest, parts: list[str]) -> HttpResponse | None:
-    """Handle a claim, start, run or end request; return None for any other path."""
+def route_job_request(
+    source: ApiBackendInterface, request: HttpRequest, parts: list[str]
+) -> HttpResponse | None:
+    """Route a request to claim, start, track or end a job run; return None for any other path."""
     match parts:
         case ["", "v1", "jobs", job, action] if action in HANDLERS:
             if request.method != "POST":
@@ -67,8 +69,10 @@ def job_error_response(status: int, message: str) -> HttpResponse:
 # Claims.
 
 
-def claim(source: ApiSource, job: str, body: JsonRequestBody, _peer: PeerCredentials | None) -> HttpResponse:
-    """Validate a claim request and defer the response until the claim is decided.
+def claim(
+    source: ApiBackendInterface, job: str, body: JsonRequestBody, _peer: PeerCredentials | None
+) -> HttpResponse:
+    """Validate a request to claim a scheduled run, and respond once the claim is decided.
 
     Raises:
         BadRequestError: the body is invalid.
@@ -79,8 +83,10 @@ def claim(source: ApiSource, job: str, body: JsonRequestBody, _peer: PeerCredent
     return deferred(partial(_await_decision, source, request))
 
 
-def start(source: ApiSource, job: str, body: JsonRequestBody, _peer: PeerCredentials | None) -> HttpResponse:
-    """Validate a request for a manual run, and respond as to a claim.
+def start(
+    source: ApiBackendInterface, job: str, body: JsonRequestBody, _peer: PeerCredentials | None
+) -> HttpResponse:
+    """Validate a request to run a job manually, and respond with whether the run may start.
 
     Raises:
         BadRequestError: the body is invalid.
@@ -91,7 +97,7 @@ def start(source: ApiSource, job: str, body: JsonRequestBody, _peer: PeerCredent
     return deferred(partial(_start_manual_run, source, request))
 
 
-async def _start_manual_run(source: ApiSource, request: ClaimRequest) -> HttpResponse:
+async def _start_manual_run(source: ApiBackendInterface, request: JobClaimRequest) -> HttpResponse:
     await source.wait_until_known(request.election)
     try:
         running = await source.job_operations().start_manual_run(request)
@@ -99,10 +105,12 @@ async def _start_manual_run(source: ApiSource, request: ClaimRequest) -> HttpRes
         return job_error_response(409, str(error))
     if running.nonce == request.nonce:
         return _granted_response(source, request, running.term)
-    return _conflict_response(request, ClaimDecision.OVERLAPS, running)
+    return _conflict_response(request, JobClaimDecision.OVERLAPS, running)
 
 
-def _parse_claim(source: ApiSource, job: str, body: JsonRequestBody, nonce_prefix: str = "") -> ClaimRequest:
+def _parse_claim(
+    source: ApiBackendInterface, job: str, body: JsonRequestBody, nonce_prefix: str = ""
+) -> JobClaimRequest:
     nonce = body.name("nonce", nonce_prefix + token_hex(16))
     if nonce.startswith(MANUAL_NONCE_PREFIX) != bool(nonce_prefix):
         raise BadRequestError(
@@ -115,7 +123,7 @@ def _parse_claim(source: ApiSource, job: str, body: JsonRequestBody, nonce_prefi
         raise BadRequestError(
             f"wait_ms {wait_ms} is more than {max_ms}: a late caller could start the run again"
         )
-    return ClaimRequest(
+    return JobClaimRequest(
         job=validate_name(job, "job"),
         nonce=nonce,
         node=source.about().node,
@@ -135,18 +143,18 @@ def _rounded(wait_ms: int) -> int:
     return round(wait_ms, -2) if wait_ms >= clock.SECOND_MS else wait_ms
 
 
-async def _await_decision(source: ApiSource, request: ClaimRequest) -> HttpResponse:
+async def _await_decision(source: ApiBackendInterface, request: JobClaimRequest) -> HttpResponse:
     tick = await source.claim(request)
     if tick is None or tick.decision is None:
         return _claim_response(
             request, "undecided", error="the agent stops or restarts before this run is decided: try again"
         )
     decision = str(tick.decision)
-    if tick.decision is ClaimDecision.YOURS:
+    if tick.decision is JobClaimDecision.YOURS:
         return _granted_response(source, request, tick.term)
-    if tick.decision is ClaimDecision.DISABLED:  # older clients would treat a new decision as an error
-        return _with_flag(_claim_response(request, ClaimDecision.TAKEN), "Leader-Disabled")
-    if tick.decision is ClaimDecision.MISSED:
+    if tick.decision is JobClaimDecision.DISABLED:  # older clients would treat a new decision as an error
+        return _with_flag(_claim_response(request, JobClaimDecision.TAKEN), "Leader-Disabled")
+    if tick.decision is JobClaimDecision.MISSED:
         waited, reason = format_duration(_rounded(request.wait_ms)), source.unclaimed_reason(request.election)
         hint = "" if request.wait_ms else "; give it time with --wait, or with a --gap of more than 15s"
         return _claim_response(
@@ -155,10 +163,10 @@ async def _await_decision(source: ApiSource, request: ClaimRequest) -> HttpRespo
     return _conflict_response(request, decision, tick.conflicting_run)
 
 
-def _granted_response(source: ApiSource, request: ClaimRequest, term: int) -> HttpResponse:
+def _granted_response(source: ApiBackendInterface, request: JobClaimRequest, term: int) -> HttpResponse:
     about, called = source.about(), clock.utc_iso(request.tick_ms)
     response = _claim_response(
-        request, ClaimDecision.YOURS, cluster=about.cluster, node=about.node, term=term, tick=called
+        request, JobClaimDecision.YOURS, cluster=about.cluster, node=about.node, term=term, tick=called
     )
     return _with_flag(response, "Leader-Keep-Output") if source.keeps_output() else response
 
@@ -167,7 +175,7 @@ def _with_flag(response: HttpResponse, header: str) -> HttpResponse:
     return replace(response, headers=(*response.headers, (header, "true")))
 
 
-def _conflict_response(request: ClaimRequest, decision: str, other: RunRecord | None) -> HttpResponse:
+def _conflict_response(request: JobClaimRequest, decision: str, other: RunRecord | None) -> HttpResponse:
     if other is None:
         return _claim_response(request, decision)
     return _claim_response(
@@ -180,7 +188,7 @@ def _conflict_response(request: ClaimRequest, decision: str, other: RunRecord | 
     )
 
 
-def _claim_response(request: ClaimRequest, claim: str, **details: str | int) -> HttpResponse:
+def _claim_response(request: JobClaimRequest, claim: str, **details: str | int) -> HttpResponse:
     """Build a claim response, with the decision and its details in both the body and the headers."""
     content = {
         "claim": claim,
@@ -198,7 +206,7 @@ def _claim_response(request: ClaimRequest, claim: str, **details: str | int) -> 
 # Runs.
 
 
-def _parse_run(source: ApiSource, job: str, body: JsonRequestBody, state: RunState) -> RunRecord:
+def _parse_run(source: ApiBackendInterface, job: str, body: JsonRequestBody, state: RunState) -> RunRecord:
     if not body.has("nonce"):
         raise BadRequestError("the nonce of the claim is missing: send it to identify the run")
     return RunRecord(
@@ -215,7 +223,9 @@ def _parse_run(source: ApiSource, job: str, body: JsonRequestBody, state: RunSta
     )
 
 
-def run(source: ApiSource, job: str, body: JsonRequestBody, _peer: PeerCredentials | None) -> HttpResponse:
+def run(
+    source: ApiBackendInterface, job: str, body: JsonRequestBody, _peer: PeerCredentials | None
+) -> HttpResponse:
     """Open the stream that marks a run as active for as long as its client stays connected.
 
     Raises:
@@ -229,8 +239,10 @@ def run(source: ApiSource, job: str, body: JsonRequestBody, _peer: PeerCredentia
     )
 
 
-def end(source: ApiSource, job: str, body: JsonRequestBody, peer: PeerCredentials | None) -> HttpResponse:
-    """Record a run's result, and respond with whether a majority of the instances has stored it.
+def end(
+    source: ApiBackendInterface, job: str, body: JsonRequestBody, peer: PeerCredentials | None
+) -> HttpResponse:
+    """Record a run's result, and respond with whether a majority of the Redis servers has stored it.
 
     Raises:
         BadRequestError: the body is invalid.
@@ -270,8 +282,8 @@ HANDLERS = {"claim": claim, "start": start, "run": run, "end": end}
 # The ledger.
 
 
-def jobs(source: ApiSource) -> HttpResponse:
-    """Respond with all jobs and their recent ticks, freshly read from the instances."""
+def jobs(source: ApiBackendInterface) -> HttpResponse:
+    """Respond with all jobs and their recent runs, freshly read from the Redis servers."""
 
     async def later() -> HttpResponse:
         return json_response(200, {"jobs": await source.jobs()})
@@ -279,8 +291,8 @@ def jobs(source: ApiSource) -> HttpResponse:
     return replace(deferred(later), is_shareable=True)
 
 
-def one_job(source: ApiSource, job: str) -> HttpResponse:
-    """Respond with one job and its recent ticks."""
+def one_job(source: ApiBackendInterface, job: str) -> HttpResponse:
+    """Respond with one job and its recent runs."""
 
     async def later() -> HttpResponse:
         found: tuple[JobView, ...] = await source.jobs(job)

@@ -20,7 +20,7 @@ IPV6_HOST_BITS = 64
 
 
 @dataclass(frozen=True, slots=True)
-class ServerLimits:
+class HttpServerLimits:
     """Resource limits per listening socket and per connection.
 
     `evictable_ms` is the idle time after which a connection may be evicted from a full server. `waiting`
@@ -52,7 +52,7 @@ class ServerLimits:
     discard_bytes: int = 1_048_576
 
 
-TCP_LIMITS = ServerLimits(connections=256, streams=16, waiting=16)
+TCP_LIMITS = HttpServerLimits(connections=256, streams=16, waiting=16)
 """Lower limits for TCP, so that unauthenticated clients cannot starve the agent or exhaust its memory."""
 
 
@@ -67,7 +67,7 @@ def identify_client(client: socket.socket, address: object) -> ClientId:
             return peer_uid(client)
 
 
-class ClientSlots(Generic[Member]):
+class ConnectionSlotsByClient(Generic[Member]):
     """Occupied slots with their start times, grouped by client and ordered oldest first."""
 
     def __init__(self) -> None:
@@ -82,7 +82,7 @@ class ClientSlots(Generic[Member]):
         return len(self._by_client.get(client_id, ()))
 
     def put(self, client_id: ClientId, member: Member, since: float) -> None:
-        """Give `member` a slot as its client's newest, replacing any slot that it had."""
+        """Record the connection `member` as its client's newest, replacing any earlier entry for it."""
         self.discard(client_id, member)
         self._by_client.setdefault(client_id, {})[member] = since
         self._size += 1
@@ -105,7 +105,7 @@ class ClientSlots(Generic[Member]):
         return [next(iter(members.items())) for members in self._by_client.values()]
 
 
-class FairScheduler:
+class FairRequestScheduler:
     """Limit request processing per event loop iteration, so that the agent's own work is not delayed.
 
     Work that exceeds the time budget runs in later iterations, round-robin by client.
@@ -117,7 +117,7 @@ class FairScheduler:
         self._waiting: dict[ClientId, deque[Callable[[], None]]] = {}
 
     def has_budget(self) -> bool:
-        """Return whether this iteration's budget has time left."""
+        """Return whether time is left for processing requests in this event loop iteration."""
         now = clock.now_ns()
         if self._until_ns is None:
             self._until_ns = now + self._turn_ns
@@ -125,7 +125,7 @@ class FairScheduler:
         return now < self._until_ns
 
     def enqueue(self, client_id: ClientId, work: Callable[[], None]) -> None:
-        """Queue a client's work for a later iteration."""
+        """Queue a client's callback for a later event loop iteration."""
         self._waiting.setdefault(client_id, deque()).append(work)
         self.has_budget()
 

@@ -13,13 +13,19 @@ from collections.abc import Callable
 from leader.server import probes
 from leader.server.connection import HttpConnection
 from leader.server.http import HttpRequest, HttpResponse
-from leader.server.limits import ClientId, ClientSlots, FairScheduler, ServerLimits, identify_client
+from leader.server.limits import (
+    ClientId,
+    ConnectionSlotsByClient,
+    FairRequestScheduler,
+    HttpServerLimits,
+    identify_client,
+)
 from leader.server.peers import PeerCredentials
 from leader.server.source import EventListener, Unsubscribe
-from leader.server.streams import EventStreams
+from leader.server.streams import EventStreamSubscriptions
 
 
-class PendingSocket:
+class SocketAwaitingRequest:
     """An accepted socket that has not sent any data yet."""
 
     def __init__(self, client: socket.socket, client_id: ClientId, host: "HttpListener") -> None:
@@ -66,7 +72,7 @@ FLUSH_TIMEOUT_S = 1.0
 """Time for clients to read their responses at shutdown."""
 
 
-AcceptedConnection = HttpConnection | PendingSocket
+AcceptedConnection = HttpConnection | SocketAwaitingRequest
 PrivilegeCheck = Callable[[PeerCredentials | None], bool]
 """Tests whether a peer is privileged. Other peers get only a share of the waiting and stream slots."""
 
@@ -78,26 +84,26 @@ class HttpListener:
         self,
         listening: socket.socket,
         respond: Callable[[HttpRequest], HttpResponse],
-        limits: ServerLimits,
+        limits: HttpServerLimits,
         trusted: PrivilegeCheck,
     ) -> None:
         self.limits = limits
         self.respond = respond
-        self.turns = FairScheduler(limits.turn_ms)
+        self.turns = FairRequestScheduler(limits.turn_ms)
         self.buffer = bytearray(limits.read_bytes)
-        self._streams = EventStreams(limits)
+        self._streams = EventStreamSubscriptions(limits)
         self._trusted = trusted
         self._listening = listening
         self._loop = asyncio.get_running_loop()
         self._connections: set[AcceptedConnection] = set()
-        self._idle: ClientSlots[AcceptedConnection] = ClientSlots()
-        self._waiting: ClientSlots[HttpConnection] = ClientSlots()
-        self._unprivileged: dict[str, ClientSlots[HttpConnection]] = {
-            "waiting": ClientSlots(),
-            "streams": ClientSlots(),
+        self._idle: ConnectionSlotsByClient[AcceptedConnection] = ConnectionSlotsByClient()
+        self._waiting: ConnectionSlotsByClient[HttpConnection] = ConnectionSlotsByClient()
+        self._unprivileged: dict[str, ConnectionSlotsByClient[HttpConnection]] = {
+            "waiting": ConnectionSlotsByClient(),
+            "streams": ConnectionSlotsByClient(),
         }
         """The waiting and stream slots that unprivileged clients occupy."""
-        self._unread: ClientSlots[HttpConnection] = ClientSlots()
+        self._unread: ConnectionSlotsByClient[HttpConnection] = ConnectionSlotsByClient()
         self._unread_bytes: dict[HttpConnection, int] = {}
         self._arriving: set[asyncio.Task[None]] = set()
         self._timer: asyncio.TimerHandle | None = None
@@ -141,7 +147,7 @@ class HttpListener:
             self._abort(connection)
 
     def _draining(self) -> list[AcceptedConnection]:
-        """Return all connections except streams whose readers are up to date."""
+        """Return the connections to close at shutdown: all except event streams with no unsent data."""
         return [
             connection
             for connection in self._connections
@@ -187,7 +193,10 @@ class HttpListener:
         return not self._streams.are_full and self._admits(connection, "streams", self.limits.streams)
 
     def _admits(self, connection: HttpConnection, pool: str, limit: int) -> bool:
-        """Charge an unprivileged client's own and collective quota; return False if either is used up."""
+        """Reserve a slot in `pool`; return False if the quota for unprivileged clients is used up.
+
+        Both the per-client and the collective quota are fractions of `limit`. Trusted clients are exempt.
+        """
         if self._trusted(connection.peer):
             return True
         slots = self._unprivileged[pool]
@@ -276,12 +285,15 @@ class HttpListener:
         self._loop.call_later(after_s, self._accept_again)
 
     def _evict_idle(self) -> bool:
-        """Evict the longest idle connection of the client with the most; return False if it is too recent."""
+        """Close the oldest idle connection of the client with the most idle ones; return whether it closed.
+
+        A connection is kept if it became idle only recently or its first request has just arrived.
+        """
         found = self._idle.eviction_candidate()
         if found is None or found[1] + self.limits.evictable_ms / 1000 > self._loop.time():
             return False
         connection = found[0]
-        if isinstance(connection, PendingSocket) and connection.has_data():
+        if isinstance(connection, SocketAwaitingRequest) and connection.has_data():
             return False
         self._abort(connection)
         return True
@@ -291,11 +303,11 @@ class HttpListener:
         connection.abort()
 
     def _receive(self, client: socket.socket, client_id: ClientId) -> None:
-        """Respond to a probe directly, attach any other request to the event loop, or wait for data."""
+        """Handle a new socket: answer a leadership check directly, start HTTP handling, or wait for data."""
         try:
             payload = client.recv(probes.MAX_PROBE_BYTES, socket.MSG_PEEK | socket.MSG_DONTWAIT)
         except BlockingIOError:
-            pending = PendingSocket(client, client_id, self)
+            pending = SocketAwaitingRequest(client, client_id, self)
             self._connections.add(pending)
             self._start_idle_timeout(pending)
         except OSError:
@@ -306,13 +318,13 @@ class HttpListener:
             else:
                 self._start_connection(client, client_id)
 
-    def promote(self, pending: PendingSocket) -> None:
+    def promote(self, pending: SocketAwaitingRequest) -> None:
         """Turn a pending socket into an HTTP connection now that it is readable."""
         self._forget(pending)
         self._start_connection(pending.client, pending.client_id)
 
     def _respond_to_probe(self, client: socket.socket, payload: bytes) -> bool:
-        """Respond to a one-shot probe directly on the socket; return whether that was possible.
+        """Answer a one-shot leadership check directly on the socket; return whether that was possible.
 
         This takes half the time of an asyncio connection. The data was only peeked at, so other requests
         remain readable.

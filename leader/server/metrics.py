@@ -20,15 +20,15 @@ from leader.clock import SECOND_MS
 from leader.protocol.events import LeadershipEndCause
 from leader.protocol.job_status import JobStatus
 from leader.protocol.problems import EVENT_KINDS, FAILURE_KINDS, Problem, ProblemKind
-from leader.protocol.snapshot import AgentView, ElectionView, InstanceView
+from leader.protocol.snapshot import ClusterStatusView, ElectionView, RedisServerView
 from leader.server.http import HttpResponse
-from leader.server.source import INCIDENTS, AgentCounters, ApiSource
+from leader.server.source import INCIDENTS, AgentCounters, ApiBackendInterface
 
 INSTANCE, JOB = "redis_instance", "leader_job"
 """Label names; Prometheus reserves `instance` and `job`."""
 
 
-def render(source: ApiSource) -> HttpResponse:
+def render(source: ApiBackendInterface) -> HttpResponse:
     """Build the response to a Prometheus scrape."""
     registry = CollectorRegistry()
     registry.register(ProcessCollector(registry=None))
@@ -39,7 +39,7 @@ def render(source: ApiSource) -> HttpResponse:
 class AgentMetricsCollector(Collector):
     """Prometheus collector for one scrape of the agent."""
 
-    def __init__(self, source: ApiSource) -> None:
+    def __init__(self, source: ApiBackendInterface) -> None:
         self._source = source
 
     def describe(self) -> list[Metric]:
@@ -65,7 +65,7 @@ class AgentMetricsCollector(Collector):
         )
 
 
-def _agent(view: AgentView, *, ready: bool) -> Iterator[Metric]:
+def _agent(view: ClusterStatusView, *, ready: bool) -> Iterator[Metric]:
     about = {"version": view.version, "cluster": view.cluster, "node": view.node}
     info = GaugeMetricFamily(
         "leader_build_info", "Version, cluster and node of the agent.", labels=list(about)
@@ -88,7 +88,7 @@ def _agent(view: AgentView, *, ready: bool) -> Iterator[Metric]:
     )
 
 
-def _elections(view: AgentView) -> Iterator[Metric]:
+def _elections(view: ClusterStatusView) -> Iterator[Metric]:
     yield _by_election("leader_is_leader", "1 if this node leads.", view, lambda e: e.remaining_ms > 0)
     yield _by_election(
         "leader_election_has_leader", "1 if a majority names a leader.", view, lambda e: bool(e.leader)
@@ -108,7 +108,7 @@ def _elections(view: AgentView) -> Iterator[Metric]:
     )
 
 
-def _transitions(view: AgentView, counters: AgentCounters) -> Iterator[Metric]:
+def _transitions(view: ClusterStatusView, counters: AgentCounters) -> Iterator[Metric]:
     elections = [election.election for election in view.elections]
     none = dict.fromkeys(elections, 0)
     yield _counter(
@@ -139,7 +139,7 @@ def _transitions(view: AgentView, counters: AgentCounters) -> Iterator[Metric]:
     yield lost
 
 
-def _instances(instances: tuple[InstanceView, ...], counters: AgentCounters) -> Iterator[Metric]:
+def _instances(instances: tuple[RedisServerView, ...], counters: AgentCounters) -> Iterator[Metric]:
     up = GaugeMetricFamily(
         "leader_instance_up", "1 if the instance votes: it answered within a lease.", labels=[INSTANCE]
     )
@@ -200,7 +200,7 @@ def _job_status(jobs: Sequence[JobStatus]) -> Iterator[Metric]:
     yield from (success, duration, next_run, disabled, skipped)
 
 
-def _jobs(view: AgentView, counters: AgentCounters, problems: Sequence[Problem]) -> Iterator[Metric]:
+def _jobs(view: ClusterStatusView, counters: AgentCounters, problems: Sequence[Problem]) -> Iterator[Metric]:
     runs = CounterMetricFamily(
         "leader_job_runs_total",
         "Runs of `leader once` on any node that were reported to this node, by result.",
@@ -226,7 +226,9 @@ def _counter(name: str, about: str, label: str, values: Mapping[str, int]) -> Me
     return metric
 
 
-def _by_election(name: str, about: str, view: AgentView, value: Callable[[ElectionView], float]) -> Metric:
+def _by_election(
+    name: str, about: str, view: ClusterStatusView, value: Callable[[ElectionView], float]
+) -> Metric:
     metric = GaugeMetricFamily(name, about, labels=["election"])
     for election in view.elections:
         metric.add_metric([election.election], value(election))

@@ -30,7 +30,7 @@ _REQUEST = re.compile(
 
 
 @dataclass(frozen=True, slots=True)
-class ProbeRequest:
+class LeadershipProbeRequest:
     """A simple leadership probe; `closes` is true if the connection ends after the response."""
 
     method: str
@@ -38,8 +38,8 @@ class ProbeRequest:
     closes: bool
 
 
-def parse_probe(data: bytes) -> ProbeRequest | None:
-    """Parse data that is exactly one complete probe; return None for anything else."""
+def parse_probe(data: bytes) -> LeadershipProbeRequest | None:
+    """Parse data that is exactly one simple HTTP leadership check; return None for anything else."""
     if len(data) >= MAX_PROBE_BYTES:
         return None
     found = _REQUEST.fullmatch(data)
@@ -49,11 +49,11 @@ def parse_probe(data: bytes) -> ProbeRequest | None:
     if minor == b"1" and host is None:
         return None
     closes = minor == b"0" or (connection is not None and connection.lower().endswith(b"close\r\n"))
-    return ProbeRequest(method.decode(), target.decode(), closes)
+    return LeadershipProbeRequest(method.decode(), target.decode(), closes)
 
 
-def encode_probe_response(probe: ProbeRequest, response: HttpResponse) -> bytes:
-    """Encode the response to a probe."""
+def encode_probe_response(probe: LeadershipProbeRequest, response: HttpResponse) -> bytes:
+    """Encode the HTTP response to a simple leadership check."""
     reason = HTTPStatus(response.status).phrase
     lines = [f"HTTP/1.1 {response.status} {reason}", *(f"{n}: {v}" for n, v in headers_of(response))]
     if probe.closes:

@@ -21,13 +21,13 @@ from leader.server.http import (
 )
 from leader.server.inventory_route import inventory_document
 from leader.server.job_control_routes import job_status, route_job_control_request
-from leader.server.source import ApiSource
+from leader.server.source import ApiBackendInterface
 
 MAX_REFRESH_S = 3600
 LEADERSHIP_FIELDS = tuple(field.name for field in fields(LeadershipStatus))
 
 
-def respond(source: ApiSource, request: HttpRequest) -> HttpResponse:
+def respond(source: ApiBackendInterface, request: HttpRequest) -> HttpResponse:
     """Route a request and return its response."""
     parts = split_path(request.target)
     path = "/".join(parts)
@@ -51,7 +51,7 @@ def respond(source: ApiSource, request: HttpRequest) -> HttpResponse:
     return response
 
 
-def route_read_request(source: ApiSource, parts: list[str], query: str) -> HttpResponse | None:  # noqa: C901, PLR0911, PLR0912 - one for each route
+def route_read_request(source: ApiBackendInterface, parts: list[str], query: str) -> HttpResponse | None:  # noqa: C901, PLR0911, PLR0912 - one for each route
     """Return the response of a read-only route, or None if the path is unknown."""
     match parts:
         case ["", ""]:
@@ -101,7 +101,7 @@ def route_read_request(source: ApiSource, parts: list[str], query: str) -> HttpR
             return None
 
 
-def leader(source: ApiSource, election: str) -> HttpResponse:
+def leader(source: ApiBackendInterface, election: str) -> HttpResponse:
     """Respond with 200 if this node leads and 503 if not, waiting until that is decided."""
     if election not in source.elections():
         return no_such_election(source.elections(), election)
@@ -114,8 +114,8 @@ def leader(source: ApiSource, election: str) -> HttpResponse:
     return json_response(200 if leadership.leader else 503, content, leadership_headers(leadership))
 
 
-async def _leader_once_known(source: ApiSource, election: str) -> HttpResponse:
-    """Wait for a restarted agent to decide, since a 503 would be wrong if it resumes its lease."""
+async def _leader_once_known(source: ApiBackendInterface, election: str) -> HttpResponse:
+    """Respond once a restarted agent knows whether it still leads; an earlier 503 could be wrong."""
     await source.wait_until_known(election)
     return leader(source, election)
 
@@ -131,14 +131,14 @@ def leadership_headers(leadership: LeadershipStatus) -> tuple[tuple[str, str], .
     )
 
 
-def metrics(source: ApiSource) -> HttpResponse:
+def metrics(source: ApiBackendInterface) -> HttpResponse:
     """Respond to a Prometheus scrape, importing the library (1.8 MB of memory) on first use."""
     from leader.server.metrics import render  # noqa: PLC0415 - an agent that nobody scrapes stays small
 
     return render(source)
 
 
-def page(source: ApiSource, query: str) -> HttpResponse:
+def page(source: ApiBackendInterface, query: str) -> HttpResponse:
     """Respond with the HTML status page; `/?every=10` makes it refresh every 10 seconds."""
     from leader.tui.page import POLICY, write_page  # noqa: PLC0415 - as above
 
@@ -154,8 +154,8 @@ def page(source: ApiSource, query: str) -> HttpResponse:
     return HttpResponse(200, text.encode(), tuple(headers), content_type="text/html; charset=utf-8")
 
 
-def guard(source: ApiSource, election: str, *, for_claimed_run: bool) -> HttpResponse:
-    """Open a guard stream, which signals when to stop work and delays a hand-over until it closes."""
+def guard(source: ApiBackendInterface, election: str, *, for_claimed_run: bool) -> HttpResponse:
+    """Open a stream that notifies a job when to stop, and delays a leadership hand-over until it closes."""
     if election not in source.elections():
         return no_such_election(source.elections(), election)
     if source.control().is_draining(election) and not for_claimed_run:
@@ -164,7 +164,7 @@ def guard(source: ApiSource, election: str, *, for_claimed_run: bool) -> HttpRes
     return HttpResponse(200, json_line(about), subscribe=partial(source.guard, election))
 
 
-def one_election(source: ApiSource, election: str) -> HttpResponse:
+def one_election(source: ApiBackendInterface, election: str) -> HttpResponse:
     """Respond with the details of one election."""
     for view in source.view().elections:
         if view.election == election:
@@ -172,7 +172,7 @@ def one_election(source: ApiSource, election: str) -> HttpResponse:
     return no_such_election(source.elections(), election)
 
 
-def work(source: ApiSource, election: str) -> HttpResponse:
+def work(source: ApiBackendInterface, election: str) -> HttpResponse:
     """Respond with the work running on this node under an election."""
     if election not in source.elections():
         return no_such_election(source.elections(), election)
@@ -181,6 +181,6 @@ def work(source: ApiSource, election: str) -> HttpResponse:
     return json_response(200, {"election": election, "running": str(running) if running else "", **due})
 
 
-def snapshot(source: ApiSource) -> dict[str, object]:
+def snapshot(source: ApiBackendInterface) -> dict[str, object]:
     """Return the first event of a stream: the agent's full state."""
     return {"event": "snapshot", "status": source.view()}

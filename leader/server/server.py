@@ -1,6 +1,7 @@
 """The agent's API server: HTTP/1.1 with event streams, on a Unix socket and optionally on TCP.
 
-This module connects `routes` and `listener` to an `ApiSource`, and restricts the routes available on TCP.
+This module connects `routes` and `listener` to an `ApiBackendInterface`, and restricts the routes available
+on TCP.
 """
 
 import asyncio
@@ -10,13 +11,13 @@ from functools import partial
 from typing import Generic, TypeVar
 
 from leader.server.http import READ_METHODS, HttpRequest, HttpResponse, deferred, error_response, split_path
-from leader.server.limits import TCP_LIMITS, ServerLimits
+from leader.server.limits import TCP_LIMITS, HttpServerLimits
 from leader.server.listener import HttpListener, PrivilegeCheck
 from leader.server.routes import respond
-from leader.server.source import ApiSource
+from leader.server.source import ApiBackendInterface
 
 Result = TypeVar("Result")
-DEFAULT_LIMITS = ServerLimits()
+DEFAULT_LIMITS = HttpServerLimits()
 
 
 class RequestCoalescer(Generic[Result]):
@@ -41,7 +42,7 @@ class RequestCoalescer(Generic[Result]):
 class ApiServer:
     """Serve the agent's API on any number of listening sockets, which the caller must close."""
 
-    def __init__(self, source: ApiSource, limits: ServerLimits = DEFAULT_LIMITS) -> None:
+    def __init__(self, source: ApiBackendInterface, limits: HttpServerLimits = DEFAULT_LIMITS) -> None:
         self._source = source
         self._limits = limits
         self._listeners: list[HttpListener] = []
@@ -57,7 +58,7 @@ class ApiServer:
             listening, self._respond, self._limits, lambda peer: not self._source.control_denial_reason(peer)
         )
 
-    def serve_remotely(self, listening: socket.socket, limits: ServerLimits = TCP_LIMITS) -> None:
+    def serve_remotely(self, listening: socket.socket, limits: HttpServerLimits = TCP_LIMITS) -> None:
         """Serve the read-only API on a listening TCP socket.
 
         It has separate limits, so that remote clients cannot use up the Unix socket's slots.
@@ -68,7 +69,7 @@ class ApiServer:
         self,
         listening: socket.socket,
         respond: Callable[[HttpRequest], HttpResponse],
-        limits: ServerLimits,
+        limits: HttpServerLimits,
         trusted: PrivilegeCheck,
     ) -> None:
         listener = HttpListener(listening, respond, limits, trusted)

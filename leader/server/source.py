@@ -1,6 +1,7 @@
 """The interfaces and values through which the API server accesses the agent.
 
-The agent implements `ApiSource` and `OperatorControl`. A rejected operator request raises `Refused`.
+The agent implements `ApiBackendInterface` and `NodeControlInterface`. A rejected operator request raises
+`Refused`.
 """
 
 import asyncio
@@ -8,14 +9,20 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from leader.protocol.inventory import NodeInventory
+from leader.protocol.inventory import NodeCrontabInventory
 from leader.protocol.problems import ProblemReport
-from leader.protocol.reload_policy import RunningQuorum
+from leader.protocol.reload_policy import ActiveQuorumConfig
 from leader.protocol.runs import RunRecord
-from leader.protocol.snapshot import AgentView, HistoryView, JobView, LeadershipStatus, PauseView
-from leader.protocol.tick_claim import ClaimRequest, TickClaimer
-from leader.protocol.uncertain_runs import UncertainRunReport
-from leader.server.job_operations import JobOperations
+from leader.protocol.snapshot import (
+    ClusterStatusView,
+    JobView,
+    LeadershipHistoryView,
+    LeadershipStatus,
+    NodePauseView,
+)
+from leader.protocol.tick_claim import JobClaimRequest, ScheduledRunClaimer
+from leader.protocol.uncertain_runs import PossiblyMissedRunsReport
+from leader.server.job_operations import JobControlInterface
 from leader.server.peers import PeerCredentials
 
 ChangeEvent = Mapping[str, object]
@@ -52,7 +59,7 @@ class LatencyHistogram:
 
 @dataclass(frozen=True, slots=True)
 class AgentCounters:
-    """Counters that have only increased since the agent started. Current state is in `AgentView`."""
+    """Counters that have only increased since the agent started. Current state is in `ClusterStatusView`."""
 
     gained: Mapping[str, int] = field(default_factory=dict)
     """Leaderships that this node has won, by election."""
@@ -103,16 +110,16 @@ class HandoverResult:
 
 
 @dataclass(frozen=True, slots=True)
-class PauseResult:
+class NodePauseResult:
     """The result of a pause request; `warning` is set if no node is left to lead."""
 
-    pause: PauseView
+    pause: NodePauseView
     warning: str
 
 
 @dataclass(frozen=True, slots=True)
-class RunningWork:
-    """The work on this node that a drain of one election waits for.
+class RunningJobsSummary:
+    """The jobs running on this node under one election, which a step-down with drain waits for.
 
     `guarded` counts `leader run` commands and library blocks; `jobs` names the running `once` jobs.
     """
@@ -137,7 +144,7 @@ class RunningWork:
         return " and ".join([*parts, *(f"job {job}" for job in self.jobs)]) or "nothing"
 
 
-class OperatorControl(Protocol):
+class NodeControlInterface(Protocol):
     """Operator actions on the agent. Callers are already authorized; `peer` is for the log."""
 
     async def step_down(self, request: StepDownRequest, peer: PeerCredentials) -> HandoverResult:
@@ -147,7 +154,7 @@ class OperatorControl(Protocol):
             Refused: the hand-over was rejected, and nothing has changed.
         """
 
-    async def pause(self, reason: str, for_ms: int | None, peer: PeerCredentials) -> PauseResult:
+    async def pause(self, reason: str, for_ms: int | None, peer: PeerCredentials) -> NodePauseResult:
         """Keep this node from leading until it is resumed or `for_ms` has passed.
 
         Raises:
@@ -171,14 +178,14 @@ class OperatorControl(Protocol):
     def log_denied(self, action: str, reason: str, peer: PeerCredentials | None) -> None:
         """Log an unauthorized request."""
 
-    def work(self, election: str) -> RunningWork:
-        """Return the work that a drain of this election would wait for."""
+    def work(self, election: str) -> RunningJobsSummary:
+        """Return the local jobs that must finish before a graceful hand-over of this election."""
 
     def is_draining(self, election: str) -> bool:
-        """Return whether a drain is in progress, so that `leader run` may start nothing."""
+        """Return whether a hand-over is waiting for jobs to finish, so `leader run` may start no new ones."""
 
 
-class ApiSource(Protocol):
+class ApiBackendInterface(Protocol):
     """The API server's interface to the agent. Results are computed per call; only async methods may wait."""
 
     def about(self) -> AgentIdentity:
@@ -188,19 +195,22 @@ class ApiSource(Protocol):
         """Return the names of the configured elections."""
 
     def is_known(self, election: str) -> bool:
-        """Return whether the leadership is decided; False while a restarted agent resumes (rule R5)."""
+        """Return whether the agent knows if this node leads the election.
+
+        It does not while it tries to resume its lease after a restart (rule R5 in DESIGN.md).
+        """
 
     async def wait_until_known(self, election: str) -> None:
         """Wait until it is decided whether this node leads."""
 
     def leadership(self, election: str) -> LeadershipStatus:
-        """Return whether this node leads the election, and how long its lease remains valid (rule R6)."""
+        """Return whether this node leads, and how long its lease remains valid (rule R6 in DESIGN.md)."""
 
-    def view(self) -> AgentView:
+    def view(self) -> ClusterStatusView:
         """Return this node's full view of the cluster."""
 
-    def inventories(self) -> Mapping[str, NodeInventory]:
-        """Return the inventory of this node and of every registered node."""
+    def inventories(self) -> Mapping[str, NodeCrontabInventory]:
+        """Return the leader-managed crontab lines of this node and of every registered node."""
 
     def problems(self) -> ProblemReport:
         """Return the problems that this node sees."""
@@ -211,10 +221,10 @@ class ApiSource(Protocol):
     async def send_test_alert(self) -> list[str]:
         """Send a test notification and return each receiver's error; raise Refused without receivers."""
 
-    def uncertain_runs(self) -> tuple[UncertainRunReport, ...]:
-        """Return the `is-leader` lines that were due while no node led, newest first."""
+    def uncertain_runs(self) -> tuple[PossiblyMissedRunsReport, ...]:
+        """Return the runs of `is-leader` crontab lines that were due while no node led, newest first."""
 
-    def history(self) -> HistoryView:
+    def history(self) -> LeadershipHistoryView:
         """Return past leaderships and incidents."""
 
     def counters(self) -> AgentCounters:
@@ -223,7 +233,7 @@ class ApiSource(Protocol):
     def unready_reasons(self) -> list[str]:
         """Return the reasons why the agent is not ready; the list is empty if it is ready."""
 
-    def running_quorum(self) -> RunningQuorum:
+    def running_quorum(self) -> ActiveQuorumConfig:
         """Return the quorum configuration that a reload is checked against."""
 
     def alive(self) -> bool:
@@ -233,31 +243,32 @@ class ApiSource(Protocol):
         """Call `listener` on the event loop for each change; return a function that unsubscribes."""
 
     def guard(self, election: str, listener: EventListener) -> Unsubscribe:
-        """Register a guard whose `listener` is called when work must stop; return a function that removes it.
+        """Register a running job and call `listener` when it must stop; return a function to unregister it.
 
-        A planned hand-over waits until all guards are removed, at most until the deadline (rule R4).
+        A planned hand-over waits for all registered jobs, at most until the lease expires (rule R4 in
+        DESIGN.md).
         """
 
     def control_denial_reason(self, peer: PeerCredentials | None) -> str:
         """Explain why a peer may not make changes and how to fix that; return "" if it may."""
 
     def claim_denial_reason(self, peer: PeerCredentials | None) -> str:
-        """Explain why a peer may not claim ticks, which more users may do; return "" if it may."""
+        """Explain why a client process may not claim scheduled runs; return "" if it may."""
 
-    def control(self) -> OperatorControl:
+    def control(self) -> NodeControlInterface:
         """Return the interface for operator actions."""
 
-    def job_operations(self) -> JobOperations:
+    def job_operations(self) -> JobControlInterface:
         """Return the interface for the status and control of jobs."""
 
     def keeps_output(self) -> bool:
         """Return whether clients should send the output of failed runs."""
 
-    async def claim(self, request: ClaimRequest) -> TickClaimer | None:
-        """Wait until a claim is decided and return it, or None if the agent stops first."""
+    async def claim(self, request: JobClaimRequest) -> ScheduledRunClaimer | None:
+        """Try to claim a scheduled run and return the decision, or None if the agent stops first."""
 
     def unclaimed_reason(self, election: str) -> str:
-        """Explain why no node claimed a tick of this election."""
+        """Explain why no node claimed a scheduled run under this election."""
 
     def run_connected(self, run: RunRecord) -> Unsubscribe:
         """Mark a run's client as connected; return a function that marks it as disconnected."""
@@ -266,4 +277,4 @@ class ApiSource(Protocol):
         """Record a run's result; return an event that is set once a majority has stored it."""
 
     async def jobs(self, only: str = "") -> tuple[JobView, ...]:
-        """Read all jobs, or only the named one, from the instances."""
+        """Read all jobs, or just the one named `only`, from the Redis servers."""

@@ -5,7 +5,7 @@ from functools import partial
 
 from leader.server.connection import HttpConnection
 from leader.server.http import json_line
-from leader.server.limits import ServerLimits
+from leader.server.limits import HttpServerLimits
 from leader.server.source import ChangeEvent, EventListener, Unsubscribe
 
 TOO_SLOW = json_line(
@@ -14,10 +14,10 @@ TOO_SLOW = json_line(
 STOPPED = json_line({"event": "ended", "reason": "the agent stops or restarts; connect again"})
 
 
-class EventStreams:
+class EventStreamSubscriptions:
     """The subscriptions of streaming connections. Readers that fall too far behind are dropped."""
 
-    def __init__(self, limits: ServerLimits) -> None:
+    def __init__(self, limits: HttpServerLimits) -> None:
         self._limits = limits
         self._subscriptions: dict[HttpConnection, Unsubscribe] = {}
 

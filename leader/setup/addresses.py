@@ -29,7 +29,7 @@ def _is_loopback(address: str) -> bool:
 
 
 def _is_assigned(address: str) -> bool:
-    """Ask the kernel for a route from the address to itself. No packet is sent.
+    """Return whether this machine has the IP address, using a route lookup that sends no packet.
 
     `bind` alone accepts any address under `ip_nonlocal_bind`, and listing the interfaces needs netlink, which
     the server's systemd unit forbids.

@@ -8,7 +8,7 @@ import tomlkit
 from leader.config.address import parse_address
 from leader.config.jobs_tables import merge_jobs_tables
 from leader.config.load import from_document, load
-from leader.config.model import Config, InstanceConfig
+from leader.config.model import Config, RedisServerConfig
 from leader.errors import ConfigurationError, Refused, UsageError
 from leader.protocol.calls import HeartbeatReply
 from leader.setup import files, services
@@ -85,7 +85,7 @@ def create_cluster(
 
 
 def _check_alone(own: Config, new_count: int, *, had_leader: bool) -> None:
-    """Refuse to start over if another node may have joined, which would leave two clusters.
+    """Refuse to recreate the cluster if another node may have joined, which would leave two clusters.
 
     Unreachable servers prove nothing. A cluster that has had a leader qualifies only if its single server
     answers and is replaced by a single one; growing it this way would stop its jobs.
@@ -100,7 +100,7 @@ def _check_alone(own: Config, new_count: int, *, had_leader: bool) -> None:
 
 
 def _replace_servers(own: Config, urls: list[str]) -> None:
-    """Start over with another server list. New secrets invalidate the tokens that have the old one."""
+    """Recreate the cluster with the Redis servers at `urls`. New secrets invalidate earlier join tokens."""
     text = files.read_existing()[files.CONFIGURATION]
     text = write_step(text, {**read_step(text), "instances": urls})
     new_files = {**files.new_secrets(), files.CONFIGURATION: text}
@@ -143,7 +143,7 @@ def server_url(address: str) -> str:
 
 
 def external_server_files(
-    listed: Sequence[InstanceConfig], read_password: Callable[[], str]
+    listed: Sequence[RedisServerConfig], read_password: Callable[[], str]
 ) -> files.SetupFiles:
     """Build the configuration files for externally managed Redis servers."""
     users = {instance.username for instance in listed}

@@ -127,7 +127,7 @@ def replace_file(path: Path, text: str) -> None:
 
 
 def _replace(path: Path, text: str) -> None:
-    """Set the permissions before the rename, because a running agent may read the file at any time."""
+    """Replace a file atomically, setting permissions first because an agent may read it at any time."""
     new = path.with_suffix(".new")
     new.unlink(missing_ok=True)
     new.touch(0o600)

@@ -12,7 +12,9 @@ from leader.setup.servers import check_cluster, check_local_server, check_step
 
 
 def join_cluster(token: files.SetupFiles, *, observer: bool = False, rotate: bool = False) -> None:
-    """Write the token's files, or update those of a member. `rotate` lets it replace a member's secrets.
+    """Install the configuration files from a join token, or update them if this node has already joined.
+
+    An `observer` node never leads. `rotate` lets the token replace this node's secrets.
 
     Raises:
         Refused: the token is outdated or from another cluster; nothing was changed.
@@ -45,7 +47,10 @@ def _supersedes(offered: Config, own: Config) -> bool:
 
 
 def _check_same_cluster(own: Config, offered: Config, token: files.SetupFiles, *, rotate: bool) -> None:
-    """Identify a cluster by its certificate or a common server, since setup gives all the same name."""
+    """Check that a join token belongs to this node's cluster.
+
+    The certificate or a shared Redis server identifies it, since setup gives all clusters the same name.
+    """
     existing = files.read_existing()
     secrets = set(token) - {files.CONFIGURATION}
     equal = {name for name in secrets if token[name].rstrip("\n") == existing.get(name, "").rstrip("\n")}

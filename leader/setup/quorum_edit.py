@@ -19,13 +19,13 @@ QuorumStep = Mapping[str, Any]
 
 
 def read_step(text: str) -> QuorumStep:
-    """Extract the step from a valid configuration file."""
+    """Return the [quorum] settings that a reconfiguration changes, from valid configuration text."""
     quorum = tomllib.loads(merge_jobs_tables(text)).get("quorum", {})
     return {key: quorum[key] for key in STEP_KEYS if key in quorum}
 
 
 def write_step(text: str, step: QuorumStep) -> str:
-    """Return a valid configuration file with its step replaced."""
+    """Return the configuration text with its reconfigurable [quorum] settings replaced by `step`."""
     for key in STEP_KEYS:
         if read_step(text).get(key) != step.get(key):
             text = _replace_key(text, key, step.get(key))
@@ -65,7 +65,7 @@ def _update_array(array: list[str], values: list[str]) -> None:
 
 
 def _inline(value: object) -> object:
-    """Write tables inline: a section would own the comments after it, and be removed with them."""
+    """Convert mappings to inline TOML tables, since removing a section also removes the comments after it."""
     if not isinstance(value, Mapping):
         return value
     table = tomlkit.inline_table()

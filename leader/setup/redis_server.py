@@ -8,8 +8,8 @@ from hashlib import sha256
 from threading import Timer
 from typing import NoReturn
 
-from leader.config.model import Config, InstanceConfig
-from leader.errors import ConfigurationError, InstanceError
+from leader.config.model import Config, RedisServerConfig
+from leader.errors import ConfigurationError, RedisServerUnusableError
 from leader.instances.embedded import OwnedProcessGroup
 from leader.instances.error_replies import MINIMAL_ACL
 from leader.instances.executable import find_system_server, server_name
@@ -44,11 +44,11 @@ def find_program() -> tuple[str, str]:
     Debian's tools packages ship the same binary as `redis-check-rdb`; its name selects its behaviour.
 
     Raises:
-        InstanceError: neither Redis nor Valkey is installed.
+        RedisServerUnusableError: neither Redis nor Valkey is installed.
     """
     if program := find_system_server():
         return str(program), server_name(program)
-    raise InstanceError(
+    raise RedisServerUnusableError(
         "no Redis (6.2 or later) or Valkey server was found on this machine: apt install redis-tools, or "
         "dnf install valkey"
     )
@@ -66,7 +66,7 @@ def check_server_starts(config: Config) -> None:
     """Start the server briefly on a spare loopback port, to detect faults such as a build without TLS.
 
     Raises:
-        InstanceError: the server is missing or does not start; the message quotes its log.
+        RedisServerUnusableError: the server is missing or does not start; the message quotes its log.
     """
     program, name = find_program()
     with socket.create_server(("127.0.0.1", 0)) as spare:
@@ -85,7 +85,9 @@ def check_server_starts(config: Config) -> None:
                 process_group=group.id,
             )
         except OSError as error:
-            raise InstanceError(f"the Redis server {program} does not start: {error.strerror}") from None
+            raise RedisServerUnusableError(
+                f"the Redis server {program} does not start: {error.strerror}"
+            ) from None
         log = ""
         timeout = Timer(TRIAL_TIMEOUT_S, group.close)
         with server:
@@ -99,7 +101,9 @@ def check_server_starts(config: Config) -> None:
                 timeout.cancel()
                 server.kill()
     advice = " (install one that was built with TLS)" if "tls-port" in log or "TLS support" in log else ""
-    raise InstanceError(f"the Redis server {program} does not start{advice}: {log_tail(log) or 'no output'}")
+    raise RedisServerUnusableError(
+        f"the Redis server {program} does not start{advice}: {log_tail(log) or 'no output'}"
+    )
 
 
 def log_tail(log: str) -> str:
@@ -143,7 +147,7 @@ def runs_servers(config: Config) -> bool:
     return bool(config.quorum.tls.pinned_file)
 
 
-def find_local_server(config: Config) -> tuple[InstanceConfig, str] | None:
+def find_local_server(config: Config) -> tuple[RedisServerConfig, str] | None:
     """Return this machine's entry in the server list, if any, and the value for Redis's `bind`.
 
     If only the name matches, the address under which others reach this machine is unknown, so the server

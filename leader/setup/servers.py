@@ -11,8 +11,8 @@ from leader.instances import node_entry
 from leader.instances.error_replies import RedisProblemKind
 from leader.instances.fanout import REQUEST_TIMEOUT_NS, request_all
 from leader.instances.problems import RedisProblem
-from leader.protocol.calls import HeartbeatReply, NodeRegistration
-from leader.protocol.reload_policy import RunningQuorum, reload_refusal
+from leader.protocol.calls import HeartbeatReply, RawNodeRegistryEntry
+from leader.protocol.reload_policy import ActiveQuorumConfig, reload_refusal
 from leader.setup.redis_server import ALL_INTERFACES, check_server_starts, find_local_server
 
 UNREACHABLE_ERRORS = {
@@ -40,7 +40,7 @@ def query_servers(config: Config) -> dict[str, HeartbeatReply | RedisProblem]:
     )
 
 
-def other_nodes(config: Config) -> list[NodeRegistration]:
+def other_nodes(config: Config) -> list[RawNodeRegistryEntry]:
     """Return the latest registration of each other node that a reachable Redis server knows."""
     results = asyncio.run(
         request_all(config, lambda instance: instance.read_registry(timeout_ns=REQUEST_TIMEOUT_NS))
@@ -54,7 +54,7 @@ def check_local_server(config: Config) -> None:
     """Check that this machine's Redis server, if it has one, is running or can be started.
 
     Raises:
-        InstanceError: the server is missing or does not start.
+        RedisServerUnusableError: the server is missing or does not start.
         Refused: another program uses the port.
     """
     own = find_local_server(config)
@@ -143,7 +143,7 @@ def check_step(own: Config, offered: Config) -> None:
             if node.age_ms < LIVE_LEASES * current.watched_lease_ms
             and (entry := node_entry.decode(node.node, node.text))
         }
-        running = RunningQuorum(own.cluster, own.source, current, usable=True, generations=generations)
+        running = ActiveQuorumConfig(own.cluster, own.source, current, usable=True, generations=generations)
         if refusal := reload_refusal(running, own.cluster, new):
             raise Refused(refusal)
     elif not any(

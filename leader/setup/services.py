@@ -73,7 +73,7 @@ def start_server(config: Config, name: str) -> None:
 
 
 def _server_problem(config: Config, name: str) -> RedisProblem | None:
-    """Query one server alone, so that unreachable ones add no timeout."""
+    """Return the named Redis server's error, or None. Other servers are skipped to avoid their timeouts."""
     listed = tuple(instance for instance in config.quorum.all_instances if instance.name == name)
     result = query_servers(replace(config, quorum=replace(config.quorum, instances=listed, previous=None)))[
         name

@@ -11,19 +11,19 @@ from typing import Any, TypeVar, cast
 
 from leader.protocol.problems import Problem, ProblemReport
 from leader.protocol.snapshot import (
-    AgentView,
+    ClusterStatusView,
     ElectionRole,
     ElectionView,
-    HistoryView,
-    IncidentView,
-    InstanceView,
+    HostResourceUsage,
     JobView,
-    LeadershipView,
+    LeadershipHistoryView,
+    LeadershipPeriodView,
+    NodePauseView,
     NodeView,
-    PauseView,
+    RedisServerView,
     RunView,
-    VitalsView,
-    VoteView,
+    ServerLeaseView,
+    StallOrClockJumpView,
 )
 
 Value = TypeVar("Value")
@@ -39,31 +39,34 @@ def _optional(model: type) -> FieldDecoder:
 
 
 FIELD_DECODERS: dict[type, dict[str, FieldDecoder]] = {
-    AgentView: {
+    ClusterStatusView: {
         "elections": _tuple_of(ElectionView),
-        "instances": _tuple_of(InstanceView),
+        "instances": _tuple_of(RedisServerView),
         "nodes": _tuple_of(NodeView),
         "jobs": _tuple_of(JobView),
-        "pause": _optional(PauseView),
+        "pause": _optional(NodePauseView),
         "other_clusters": tuple,
     },
-    ElectionView: {"role": ElectionRole, "votes": _tuple_of(VoteView)},
-    HistoryView: {"leaderships": _tuple_of(LeadershipView), "incidents": _tuple_of(IncidentView)},
-    InstanceView: {"last_round_trips_ms": tuple},
+    ElectionView: {"role": ElectionRole, "votes": _tuple_of(ServerLeaseView)},
+    LeadershipHistoryView: {
+        "leaderships": _tuple_of(LeadershipPeriodView),
+        "incidents": _tuple_of(StallOrClockJumpView),
+    },
+    RedisServerView: {"last_round_trips_ms": tuple},
     JobView: {"runs": _tuple_of(RunView)},
     ProblemReport: {"problems": _tuple_of(Problem)},
-    NodeView: {"vitals": _optional(VitalsView)},
+    NodeView: {"vitals": _optional(HostResourceUsage)},
 }
 """Converters for the fields whose JSON value cannot be used directly."""
 
 
-def read_agent(document: Mapping[str, Any]) -> AgentView:
+def read_agent(document: Mapping[str, Any]) -> ClusterStatusView:
     """Decode the response of `/v1/status`.
 
     Raises:
         ValueError: A field is missing or invalid.
     """
-    return _decode_response(AgentView, document, "the status")
+    return _decode_response(ClusterStatusView, document, "the status")
 
 
 def read_job(document: Mapping[str, Any]) -> JobView:
@@ -76,9 +79,9 @@ def read_problems(document: Mapping[str, Any]) -> ProblemReport:
     return _decode_response(ProblemReport, document, "the problems")
 
 
-def read_history(document: Mapping[str, Any]) -> HistoryView:
+def read_history(document: Mapping[str, Any]) -> LeadershipHistoryView:
     """Decode the response of `/v1/history`; raise ValueError if it is invalid."""
-    return _decode_response(HistoryView, document, "the history")
+    return _decode_response(LeadershipHistoryView, document, "the history")
 
 
 def _decode_response(model: type[Value], document: Mapping[str, Any], description: str) -> Value:

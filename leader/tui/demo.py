@@ -40,7 +40,7 @@ class DemoNodeRow:
 
 
 @dataclass(frozen=True, slots=True)
-class DemoServerState:
+class DemoRedisServerState:
     """A Redis server in the live display: its injected fault and its lease record as an agent sees it."""
 
     name: str
@@ -49,13 +49,13 @@ class DemoServerState:
 
 
 @dataclass(frozen=True, slots=True)
-class DemoFrame:
-    """One frame of the live display; `recent` lists the nodes that ran each recent tick."""
+class DemoDisplayFrame:
+    """One frame of the demo's live display; `recent` lists the nodes that ran each recent scheduled run."""
 
     headline: str
     lease_ms: int
     nodes: Sequence[DemoNodeRow]
-    instances: Sequence[DemoServerState]
+    instances: Sequence[DemoRedisServerState]
     recent: Sequence[Sequence[str]]
     summary: str
     chapter: str
@@ -80,7 +80,7 @@ def result_table(lines: Iterable[DemoResultRow]) -> TableData:
     return table
 
 
-def render_frame(view: DemoFrame) -> Group:
+def render_frame(view: DemoDisplayFrame) -> Group:
     """Render one frame of the live display."""
     return Group(
         cell(view.headline, "bold"),
@@ -98,7 +98,7 @@ def render_frame(view: DemoFrame) -> Group:
     )
 
 
-def _node_table(view: DemoFrame) -> RichTable:
+def _node_table(view: DemoDisplayFrame) -> RichTable:
     table = borderless_table("NODE", "ROLE", "TERM", "LEASE LEFT", "", "JOBS RUN")
     for number, node in enumerate(view.nodes):
         leads = node.remaining_ms > 0
@@ -125,7 +125,7 @@ def _bar(remaining_ms: int, lease_ms: int) -> Text:
     return Text("#" * full + " " * (BAR_WIDTH - full), style="green")
 
 
-def _instance_table(view: DemoFrame) -> RichTable:
+def _instance_table(view: DemoDisplayFrame) -> RichTable:
     """Build a table with one column per Redis server."""
     table = borderless_table("REDIS SERVER", *(instance.name for instance in view.instances))
     states = (cell(instance.state, "green" if instance.state == "up" else BAD) for instance in view.instances)
@@ -134,8 +134,8 @@ def _instance_table(view: DemoFrame) -> RichTable:
     return table
 
 
-def _tick_strip(view: DemoFrame) -> Text:
-    """Draw one character per tick: the number of the node that ran it, `.` for none, `!` for several."""
+def _tick_strip(view: DemoDisplayFrame) -> Text:
+    """Draw one character per scheduled run: the executing node's number, `.` for none, `!` for several."""
     numbers = {node.name: number for number, node in enumerate(view.nodes)}
     strip = Text("         ")
     for ran_on in view.recent:

@@ -3,17 +3,24 @@
 from collections.abc import Iterable
 
 from leader.protocol.cron_readiness import mentions_cron_fault
-from leader.protocol.snapshot import AgentView, ElectionRole, ElectionView, LeadershipView, NodeView, VoteView
+from leader.protocol.snapshot import (
+    ClusterStatusView,
+    ElectionRole,
+    ElectionView,
+    LeadershipPeriodView,
+    NodeView,
+    ServerLeaseView,
+)
 from leader.protocol.successors import rank_key
 from leader.tui.formatting import cell, format_age, short_duration
-from leader.tui.status import NodeState, node_state, section, summary_lines
+from leader.tui.status import NodeEligibilityState, node_state, section, summary_lines
 from leader.tui.table import OutputPart, StyledText, TableColumn, TableData
 
 MAX_TRANSITIONS = 5
 
 
 def election_report(
-    view: AgentView, election: ElectionView, leaderships: Iterable[LeadershipView] = ()
+    view: ClusterStatusView, election: ElectionView, leaderships: Iterable[LeadershipPeriodView] = ()
 ) -> list[OutputPart]:
     """Build the report on one election: leader, this node's role, votes, candidates and history."""
     return [
@@ -27,7 +34,7 @@ def election_report(
     ]
 
 
-def vote_table(view: AgentView, election: ElectionView) -> TableData:
+def vote_table(view: ClusterStatusView, election: ElectionView) -> TableData:
     """Build a table with each Redis server's lease record and vote in this election."""
     problems = {instance.name: instance.problem for instance in view.instances}
     table = TableData(
@@ -52,7 +59,7 @@ def vote_table(view: AgentView, election: ElectionView) -> TableData:
     return table
 
 
-def candidate_table(view: AgentView, election: ElectionView) -> TableData:
+def candidate_table(view: ClusterStatusView, election: ElectionView) -> TableData:
     """Build a table of the nodes in order of succession, with the reason for each that cannot lead."""
     name = election.election
     candidates = [node for node in view.nodes if name in node.priority]
@@ -82,7 +89,7 @@ def candidate_table(view: AgentView, election: ElectionView) -> TableData:
     return table
 
 
-def transition_table(election: str, leaderships: Iterable[LeadershipView]) -> TableData:
+def transition_table(election: str, leaderships: Iterable[LeadershipPeriodView]) -> TableData:
     """Build a table of the election's recent leaderships and why each ended, newest first."""
     table = TableData(
         TableColumn("LEADER", min_width=8),
@@ -130,7 +137,7 @@ def _describe_role(node: str, election: ElectionView) -> str:
     return f"this node, {node}, does not lead it; it has been {role} for {since}{reason}"
 
 
-def _describe_takeover(view: AgentView, election: ElectionView) -> list[str]:
+def _describe_takeover(view: ClusterStatusView, election: ElectionView) -> list[str]:
     """Describe when this node's lease expires or when it could take over; nothing if it is ineligible."""
     if election.role is ElectionRole.HOLDER:
         return [f"its lease lasts {short_duration(election.remaining_ms)} more unless it is renewed"]
@@ -148,7 +155,7 @@ def _describe_takeover(view: AgentView, election: ElectionView) -> list[str]:
 # Single values.
 
 
-def _vote(vote: VoteView, this_node: str) -> str:
+def _vote(vote: ServerLeaseView, this_node: str) -> str:
     if vote.granted:
         return f"for {this_node}"
     return f"for {vote.holder}" if vote.state == "held" else ""
@@ -158,19 +165,19 @@ def _has_cron_fault(node: NodeView, election: str) -> bool:
     return mentions_cron_fault(node.reason, node.name, election)
 
 
-def _ineligibility_reason(view: AgentView, election: ElectionView, node: NodeView) -> str:
+def _ineligibility_reason(view: ClusterStatusView, election: ElectionView, node: NodeView) -> str:
     """Return why a node cannot lead regardless of the other nodes, or "" if it can."""
     if node.priority[election.election] == 0:
         return "it only observes: its priority is 0"
     suffix = f": {node.reason}" if node.reason else ""
     match node_state(node, view.lease_ms):
-        case NodeState.PAUSED:
+        case NodeEligibilityState.PAUSED:
             return f"paused{suffix}"
-        case NodeState.UNFIT:
+        case NodeEligibilityState.UNFIT:
             return f"unfit{suffix}"
-        case NodeState.CUT_OFF:
+        case NodeEligibilityState.CUT_OFF:
             return "it cannot reach a majority of the Redis servers"
-        case NodeState.SILENT:
+        case NodeEligibilityState.SILENT:
             return f"not seen for {short_duration(node.seen_ms_ago)}, longer than a lease"
-        case NodeState.READY:
+        case NodeEligibilityState.READY:
             return ""

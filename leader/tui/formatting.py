@@ -66,7 +66,7 @@ def leader_cell(election: ElectionView) -> StyledText:
 
 
 def role_cell(role: str) -> StyledText:
-    """Return a cell with the role in its colour. Piped tables keep the API's name for the leader."""
+    """Return a coloured table cell for a node's role; piped output keeps the API's `holder` for `leader`."""
     if role == "holder":
         return StyledText("leader", ROLE_STYLES[role], piped_text=role)
     return cell(role, ROLE_STYLES.get(role, ""))

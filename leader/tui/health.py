@@ -9,24 +9,24 @@ Source: Monitoring Plugins Development Guidelines, "Plugin Output" and "Performa
 from collections.abc import Iterable
 
 from leader.protocol.problems import ProblemReport
-from leader.protocol.snapshot import AgentView
+from leader.protocol.snapshot import ClusterStatusView
 from leader.sanitize import printable
 from leader.tui.verdict import NagiosState, verdict
 
 
-def evaluate_health(view: AgentView, report: ProblemReport) -> tuple[NagiosState, str]:
+def evaluate_health(view: ClusterStatusView, report: ProblemReport) -> tuple[NagiosState, str]:
     """Return the overall severity and the line to print for the monitoring system."""
     severity, sentences = verdict(view, report)
     return severity, format_plugin_output(severity, "; ".join(sentences), _performance_data(view))
 
 
 def format_plugin_output(severity: NagiosState, summary: str, performance: Iterable[str] = ()) -> str:
-    """Format a plugin output line, replacing any `|` in the message, as it would start performance data."""
+    """Format a Nagios plugin line, replacing any `|` in `summary`, as it would start performance data."""
     text = f"LEADER {severity.name} - {printable(summary).replace('|', '/')}"
     return " ".join([text, "|", *performance]) if performance else text
 
 
-def _performance_data(agent: AgentView) -> list[str]:
+def _performance_data(agent: ClusterStatusView) -> list[str]:
     total = len(agent.instances)
     voting = sum(instance.votes for instance in agent.instances)
     trips = [instance.round_trip_ms for instance in agent.instances if instance.round_trip_ms is not None]

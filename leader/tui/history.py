@@ -2,8 +2,8 @@
 
 from collections.abc import Iterable, Sequence
 
-from leader.protocol.snapshot import HistoryView, IncidentView, LeadershipView
-from leader.protocol.uncertain_runs import UncertainRunReport
+from leader.protocol.snapshot import LeadershipHistoryView, LeadershipPeriodView, StallOrClockJumpView
+from leader.protocol.uncertain_runs import PossiblyMissedRunsReport
 from leader.tui.formatting import cell, format_age, short_duration
 from leader.tui.table import EMPTY_VALUE, OutputPart, StyledText, TableColumn, TableData
 
@@ -17,7 +17,9 @@ CAUSE_STYLES = {
 }
 
 
-def history_report(history: HistoryView, uncertain: Sequence[UncertainRunReport] = ()) -> list[OutputPart]:
+def history_report(
+    history: LeadershipHistoryView, uncertain: Sequence[PossiblyMissedRunsReport] = ()
+) -> list[OutputPart]:
     """Build the table of leaderships, followed by any incidents and runs that may have been lost."""
     parts: list[OutputPart] = [leadership_table(history.leaderships)]
     if history.incidents:
@@ -27,7 +29,7 @@ def history_report(history: HistoryView, uncertain: Sequence[UncertainRunReport]
     return parts
 
 
-def leadership_table(leaderships: Iterable[LeadershipView]) -> TableData:
+def leadership_table(leaderships: Iterable[LeadershipPeriodView]) -> TableData:
     """Build a table with one row per leadership."""
     table = TableData(
         TableColumn("ELECTION", min_width=8),
@@ -54,7 +56,7 @@ def leadership_table(leaderships: Iterable[LeadershipView]) -> TableData:
     return table
 
 
-def incident_table(incidents: Iterable[IncidentView]) -> TableData:
+def incident_table(incidents: Iterable[StallOrClockJumpView]) -> TableData:
     """Build a table with one row per incident on this node."""
     table = TableData(
         TableColumn("INCIDENT"),

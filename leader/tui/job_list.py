@@ -33,7 +33,10 @@ class JobSummary(NamedTuple):
 
     @property
     def last_run(self) -> JobRunStatus | None:
-        """The newest run that was not skipped. Of a cleared miss or interruption only the call is known."""
+        """The newest run that was not skipped, if any.
+
+        A missed or interrupted run whose alert was cleared has only a state and the time of cron's call.
+        """
         job = self.status
         for state in job.recent:
             if state not in ("skipped", "disabled"):
@@ -48,14 +51,14 @@ class JobSummary(NamedTuple):
 
     @property
     def displayed_run(self) -> JobRunStatus | None:
-        """The run that causes the problem, so that a later run cannot hide it, or else the last run."""
+        """The run to show: the failure behind the job's current problem, even if older, else the latest."""
         if self.problem and self.problem.kind in FAILURE_KINDS and self.status.failure:
             return self.status.failure
         return self.last_run
 
     @property
     def is_untracked(self) -> bool:
-        """Whether only `is-leader` guards the job, which reports no runs."""
+        """Whether the job has no run history because it uses only `is-leader`, which records none."""
         job = self.status
         return not job.recent and {line.guard for line in job.lines} == {"is-leader"}
 
@@ -91,18 +94,18 @@ class JobSummary(NamedTuple):
 
     @property
     def schedule(self) -> str:
-        """The distinct schedules of the job's lines."""
+        """The distinct schedules of the job's crontab lines, separated by semicolons."""
         return "; ".join({line.schedule: None for line in self.status.lines})
 
     @property
     def location(self) -> str:
-        """The file and number of the job's first line."""
+        """The position of the job's first crontab line as FILE:LINE, or "" if it has none."""
         lines = self.status.lines
         return f"{lines[0].file}:{lines[0].number}" if lines else ""
 
     @property
     def short_location(self) -> str:
-        """The location without cron's usual parent directories."""
+        """The FILE:LINE of the job's first crontab line, without a prefix such as /etc/."""
         return (
             self.location.removeprefix("/etc/")
             .removeprefix("/var/spool/")
@@ -135,7 +138,7 @@ def summarize_jobs(report: JobStatusReport, problems: Iterable[Problem] = ()) ->
 
 
 def report_from_views(node: str, views: Iterable[JobView], now_ms: int) -> JobStatusReport:
-    """Convert the jobs of an agent that is too old to have `/v1/job-status`."""
+    """Build a job status report from the job list of an agent that is too old for `/v1/job-status`."""
     from leader.protocol.cluster_state import parse_utc  # noqa: PLC0415 - slow to import
 
     jobs = []

@@ -6,14 +6,14 @@ Scripts read the piped tables by position, so new columns are only appended, and
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from leader.clock import utc_iso
-from leader.protocol.job_status import JobLineStatus, JobRunStatus, JobStatusReport
+from leader.protocol.job_status import JobCrontabLineView, JobRunStatus, JobStatusReport
 from leader.protocol.problems import Problem, ProblemKind, list_names
 from leader.tui.formatting import cell, short_duration
 from leader.tui.job_list import STATE_STYLES, JobSummary
 from leader.tui.table import EMPTY_VALUE, OutputPart, StyledText, TableColumn, TableData
 from leader.tui.verdict import describe_problem
 
-CrontabCommands = Mapping[JobLineStatus, str]
+CrontabCommands = Mapping[JobCrontabLineView, str]
 """The commands of the lines that the user may read on this machine."""
 BLANK, EMPTY = StyledText(""), StyledText(EMPTY_VALUE)
 UNTRACKED_NOTE = "the results of is-leader lines are unknown: leader-once records them"
@@ -84,7 +84,7 @@ def piped_job_table(jobs: Iterable[JobSummary]) -> TableData:
 
 
 def job_notes(jobs: Sequence[JobSummary]) -> Iterator[StyledText]:
-    """Explain the entries of the job table that a column cannot."""
+    """Yield the job table's footnotes on problems, disabled jobs and jobs without run history."""
     for job in jobs:
         if job.problem and job.problem.kind not in ("failed", "stopped", "interrupted"):
             yield cell(job.problem.message, "red")

@@ -11,7 +11,7 @@ from hashlib import sha256
 from leader.clock import utc_iso
 from leader.protocol.job_status import JobStatusReport
 from leader.protocol.problems import ProblemReport
-from leader.protocol.snapshot import AgentView, HistoryView
+from leader.protocol.snapshot import ClusterStatusView, LeadershipHistoryView
 from leader.tui.formatting import cell, short_duration
 from leader.tui.history import incident_table, leadership_table
 from leader.tui.job_list import (
@@ -57,7 +57,9 @@ POLICY = (
 )
 
 
-def write_page(view: AgentView, history: HistoryView, jobs: JobStatusReport, problems: ProblemReport) -> str:
+def write_page(
+    view: ClusterStatusView, history: LeadershipHistoryView, jobs: JobStatusReport, problems: ProblemReport
+) -> str:
     """Render the complete HTML page."""
     state, sentences = verdict(view, problems)
     shown = history.filtered("", MAX_HISTORY_ROWS)

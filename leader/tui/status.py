@@ -8,12 +8,12 @@ from enum import StrEnum
 
 from leader.durations import format_duration
 from leader.protocol.snapshot import (
-    AgentView,
+    ClusterStatusView,
     ElectionRole,
     ElectionView,
+    HostResourceUsage,
+    NodePauseView,
     NodeView,
-    PauseView,
-    VitalsView,
     describe_clock_skew,
 )
 from leader.tui.formatting import (
@@ -27,7 +27,7 @@ from leader.tui.formatting import (
 from leader.tui.table import OutputPart, StyledText, TableColumn, TableData
 
 
-def status_report(view: AgentView) -> list[OutputPart]:
+def status_report(view: ClusterStatusView) -> list[OutputPart]:
     """Build the report on elections, Redis servers and nodes as one node sees them."""
     return [
         headline(view),
@@ -38,7 +38,7 @@ def status_report(view: AgentView) -> list[OutputPart]:
     ]
 
 
-def summary_lines(view: AgentView) -> list[OutputPart]:
+def summary_lines(view: ClusterStatusView) -> list[OutputPart]:
     """Return the quorum summary and any warnings on pause, health check, alerts, clocks and cluster name."""
     lines: list[OutputPart] = [verdict_line(view)]
     if view.pause:
@@ -68,7 +68,7 @@ def section(table: TableData) -> Iterable[OutputPart]:
     return (StyledText(""), table) if table.rows else ()
 
 
-def headline(view: AgentView) -> StyledText:
+def headline(view: ClusterStatusView) -> StyledText:
     """Return the line with cluster, node, lease, quorum generation, pending changes and version."""
     changes = f" ({view.changes})" if view.changes else ""
     return cell(
@@ -77,14 +77,14 @@ def headline(view: AgentView) -> StyledText:
     )
 
 
-def verdict_line(view: AgentView) -> StyledText:
+def verdict_line(view: ClusterStatusView) -> StyledText:
     """Summarize whether there is a majority, how many servers may fail, and which elections lack a leader."""
     if leaderless := list(describe_leaderless(view.elections)):
         return cell("; ".join([view.verdict, *leaderless]), "bold red")
     return cell(view.verdict, "bold red" if view.tolerates < 0 else "green" if view.tolerates else "yellow")
 
 
-def describe_pause(node: str, pause: PauseView) -> str:
+def describe_pause(node: str, pause: NodePauseView) -> str:
     """Describe who paused this node, for how long, and why."""
     left = "until `leader resume`"
     if pause.remaining_ms is not None:
@@ -93,7 +93,7 @@ def describe_pause(node: str, pause: PauseView) -> str:
     return f"this node, {node}, was paused by {pause.by} at {pause.since} {left}{reason}"
 
 
-def election_table(view: AgentView) -> TableData:
+def election_table(view: ClusterStatusView) -> TableData:
     """Build a table with one row per election."""
     table = TableData(
         TableColumn("ELECTION", min_width=10),
@@ -122,7 +122,7 @@ def remark(election: ElectionView) -> str:
     return "" if election.reason == f"{election.leader} leads" else election.reason
 
 
-def instance_table(view: AgentView) -> TableData:
+def instance_table(view: ClusterStatusView) -> TableData:
     """Build a table with each Redis server's voting state, latency and current problem."""
     table = TableData(
         TableColumn("REDIS SERVER", min_width=8, piped_title="INSTANCE"),
@@ -153,7 +153,7 @@ def _round_trip(milliseconds: float | None) -> str:
 # Nodes.
 
 
-class NodeState(StrEnum):
+class NodeEligibilityState(StrEnum):
     """The reason why a node cannot lead, most significant first, or READY if it can."""
 
     PAUSED = "paused"
@@ -163,7 +163,7 @@ class NodeState(StrEnum):
     READY = "ready"
 
 
-def node_table(view: AgentView) -> TableData:
+def node_table(view: ClusterStatusView) -> TableData:
     """Build a table of the registered nodes with their role or, given several elections, those they lead."""
     several = len(view.elections) > 1
     only = view.elections[0].election if view.elections else ""
@@ -193,21 +193,21 @@ def node_table(view: AgentView) -> TableData:
     return table
 
 
-def node_state(node: NodeView, lease_ms: int) -> NodeState:
+def node_state(node: NodeView, lease_ms: int) -> NodeEligibilityState:
     """Return the most significant reason why a node cannot lead, or READY."""
     if node.paused:
-        return NodeState.PAUSED
+        return NodeEligibilityState.PAUSED
     if not node.fit:
-        return NodeState.UNFIT
+        return NodeEligibilityState.UNFIT
     if not node.sees_majority:
-        return NodeState.CUT_OFF
-    return NodeState.SILENT if node.seen_ms_ago >= lease_ms else NodeState.READY
+        return NodeEligibilityState.CUT_OFF
+    return NodeEligibilityState.SILENT if node.seen_ms_ago >= lease_ms else NodeEligibilityState.READY
 
 
 def state_cell(node: NodeView, lease_ms: int) -> StyledText:
     """Return a cell with the node's state, highlighted unless it is ready."""
     state = node_state(node, lease_ms)
-    return cell(state, "" if state is NodeState.READY else "yellow")
+    return cell(state, "" if state is NodeEligibilityState.READY else "yellow")
 
 
 def _led_elections_cell(roles: Mapping[str, str]) -> StyledText:
@@ -227,7 +227,7 @@ def _priority_range(priority: Mapping[str, int]) -> str:
     return str(highest) if lowest == highest else f"{lowest}-{highest}"
 
 
-def _vitals(vitals: VitalsView | None) -> tuple[StyledText, StyledText, StyledText]:
+def _vitals(vitals: HostResourceUsage | None) -> tuple[StyledText, StyledText, StyledText]:
     """Return cells for load per CPU, memory in use and free space on the fullest disk."""
     if vitals is None:
         return cell(""), cell(""), cell("")

@@ -20,7 +20,7 @@ MAX_LAYOUT_ROWS = 40
 """Longer tables bypass the layout of `rich.table`, which is too slow for hundreds of rows."""
 
 
-class TerminalPage:
+class TerminalReportRenderer:
     """A rich renderable that stacks tables and paragraphs and fits them to the available width."""
 
     def __init__(self, parts: Iterable[OutputPart]) -> None:
@@ -46,7 +46,7 @@ def print_page(parts: Iterable[OutputPart], width: int, *, colour: bool) -> None
     """Draw on standard output; without `colour`, write no escape sequences at all."""
     # Without a height, rich ignores the width on dumb terminals.
     console = Console(width=width, height=1, color_system="standard" if colour else None)
-    console.print(TerminalPage(parts), crop=False)
+    console.print(TerminalReportRenderer(parts), crop=False)
 
 
 def to_text(cell: StyledText) -> Text:
@@ -91,7 +91,10 @@ def _total(widths: Collection[int]) -> int:
 
 
 def _table(console: Console, table: TableData, width: int) -> Iterator[list[Segment]]:
-    """Draw a table, with the notes that do not fit below their rows. A note of all rows appears once."""
+    """Yield a table's lines, moving last-column notes below their rows if they do not fit in `width`.
+
+    A moved note that is identical for all rows appears only once.
+    """
     widths = fit_columns(table, width)
     header, *lines = _grid(console, table, widths)
     notes = [row[-1] for row in table.rows]

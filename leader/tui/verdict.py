@@ -3,7 +3,7 @@
 from enum import IntEnum
 
 from leader.protocol.problems import CRITICAL, MAX_LISTED_NAMES, Problem, ProblemKind, ProblemReport
-from leader.protocol.snapshot import AgentView
+from leader.protocol.snapshot import ClusterStatusView
 from leader.sanitize import printable
 from leader.tui.formatting import format_age
 
@@ -17,8 +17,8 @@ class NagiosState(IntEnum):
     UNKNOWN = 3
 
 
-def verdict(view: AgentView, report: ProblemReport) -> tuple[NagiosState, list[str]]:
-    """Return the worst severity, and sentences: a few problems of each kind, or else the leaders."""
+def verdict(view: ClusterStatusView, report: ProblemReport) -> tuple[NagiosState, list[str]]:
+    """Return the cluster's worst severity and messages on its problems or, if healthy, on its leaders."""
     if not report.problems:
         return NagiosState.OK, _healthy_summary(view)
     by_kind: dict[str, list[Problem]] = {}
@@ -45,7 +45,7 @@ def describe_problem(problem: Problem, now_ms: int) -> str:
     return printable(f"{'job ' if problem.job else ''}{problem.message}{age}{location}")
 
 
-def _healthy_summary(view: AgentView) -> list[str]:
+def _healthy_summary(view: ClusterStatusView) -> list[str]:
     led = [
         f"{e.election}: {'this node' if e.leader == view.node else e.leader} leads" for e in view.elections
     ]

@@ -23,8 +23,8 @@ from leader.clock import now_ns
 from leader.config.load import from_document
 from leader.config.model import Config
 from leader.instances.factory import make_instances
-from leader.instances.instance import RedisInstance
-from leader.protocol.calls import HeartbeatReply, LeaseCall, TakeLease
+from leader.instances.instance import RedisServerClient
+from leader.protocol.calls import HeartbeatReply, LeaseRequest, TakeLease
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,14 +44,14 @@ class Crowded:
         return json.dumps(asdict(self))
 
 
-class Told(RedisInstance):
+class Told(RedisServerClient):
     """An instance that tells of each claim that is sent to it."""
 
     node = ""
 
     async def call(
         self,
-        calls: Sequence[LeaseCall],
+        calls: Sequence[LeaseRequest],
         *,
         registration: str,
         timeout_ns: int,

@@ -17,7 +17,7 @@ from pathlib import Path
 
 from leader.clock import now_ns
 from leader.errors import AgentUnreachable
-from leader.instances.embedded import EmbeddedQuorum
+from leader.instances.embedded import LocalRedisServers
 from tests.benchmarks.goals import exit_code, judge
 from tests.benchmarks.nodes import Cluster, Node
 from tests.support.polling import until
@@ -37,7 +37,7 @@ def sure_until_ns(node: Node) -> int:
     return asked_ns + answer.remaining_ms * NS_PER_MS if answer.leader else 0
 
 
-def measure(cluster: Cluster, quorum: EmbeddedQuorum, directory: Path) -> float:
+def measure(cluster: Cluster, quorum: LocalRedisServers, directory: Path) -> float:
     """By how many milliseconds the whole job was gone before the deadline."""
     node = cluster.wait_for_leader()
     job = StubbornJob(directory, f"job{now_ns()}")
@@ -70,7 +70,7 @@ def main() -> int:
     times = parser.parse_args().times
     with (
         tempfile.TemporaryDirectory(prefix="lb-") as folder,
-        EmbeddedQuorum(Path(folder) / "q", INSTANCES, "tcp") as quorum,
+        LocalRedisServers(Path(folder) / "q", INSTANCES, "tcp") as quorum,
     ):
         cluster = Cluster(Path(folder), quorum.urls, "2s")
         try:

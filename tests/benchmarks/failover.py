@@ -23,7 +23,7 @@ from functools import partial
 from pathlib import Path
 from statistics import median
 
-from leader.instances.embedded import EmbeddedQuorum
+from leader.instances.embedded import LocalRedisServers
 from tests.benchmarks import etcd
 from tests.benchmarks.own import own_cluster, replaced
 from tests.benchmarks.peers import Peers
@@ -75,7 +75,7 @@ def peers() -> Iterator[tuple[str, str]]:
     """The endpoints of three etcd nodes, empty where etcd is absent, and the URL of a server for locks."""
     with (
         tempfile.TemporaryDirectory(prefix="lb-") as directory,
-        EmbeddedQuorum(Path(directory) / "q", 1, "tcp") as server,
+        LocalRedisServers(Path(directory) / "q", 1, "tcp") as server,
     ):
         if not etcd.is_here():
             yield "", server.urls[0]

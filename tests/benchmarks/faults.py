@@ -17,7 +17,7 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from leader.clock import now_ns
-from leader.instances.embedded import EmbeddedQuorum
+from leader.instances.embedded import LocalRedisServers
 from tests.benchmarks.goals import exit_code, judge
 from tests.benchmarks.nodes import Cluster
 from tests.benchmarks.own import settle
@@ -71,7 +71,7 @@ def lateness_ms(urls: list[str], fault: Callable[[], object]) -> list[float]:
     ]
 
 
-def observe(cluster: Cluster, quorum: EmbeddedQuorum, what: str, fault: Callable[[], object]) -> None:
+def observe(cluster: Cluster, quorum: LocalRedisServers, what: str, fault: Callable[[], object]) -> None:
     """Print what one fault at the first instance does."""
     before = cluster.wait_for_leader().client.leadership()
     late = lateness_ms(quorum.urls[1:], fault)
@@ -89,7 +89,7 @@ def main() -> int:
     """Measure and print; 3 if a goal was missed."""
     with (
         tempfile.TemporaryDirectory(prefix="lb-") as directory,
-        EmbeddedQuorum(Path(directory) / "q", 3, "tcp") as quorum,
+        LocalRedisServers(Path(directory) / "q", 3, "tcp") as quorum,
     ):
         cluster = Cluster(Path(directory), quorum.urls, f"{LEASE_S:g}s")
         try:

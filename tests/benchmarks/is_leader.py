@@ -20,7 +20,7 @@ from pathlib import Path
 from statistics import median
 
 from leader.clock import now_ns
-from leader.instances.embedded import EmbeddedQuorum
+from leader.instances.embedded import LocalRedisServers
 from tests.benchmarks import etcd
 from tests.benchmarks.own import own_cluster
 from tests.benchmarks.rows import OWN, Figure, exit_code, spread, tell
@@ -88,7 +88,11 @@ def start_peers(stack: ExitStack, directory: Path) -> dict[str, Command]:
         run([*client, "put", "leader", "n0"])
         peers["`etcdctl get`"] = Command([*client, "get", "leader"])
     if shutil.which("redis-cli"):
-        client = ["redis-cli", "-u", stack.enter_context(EmbeddedQuorum(directory / "q", 1, "tcp")).urls[0]]
+        client = [
+            "redis-cli",
+            "-u",
+            stack.enter_context(LocalRedisServers(directory / "q", 1, "tcp")).urls[0],
+        ]
         run([*client, "set", "leader", "n0"])
         peers["`redis-cli get`"] = Command([*client, "get", "leader"])
     return peers

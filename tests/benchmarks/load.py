@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from leader.clock import now_ns
-from leader.instances.embedded import EmbeddedQuorum
+from leader.instances.embedded import LocalRedisServers
 from leader.tui.decode import read_history
 from tests.benchmarks.burdens import burdened, lose_packets, losing, slowed
 from tests.benchmarks.nodes import Cluster
@@ -101,7 +101,7 @@ def cluster_of(lease_s: float, *, slow: bool) -> Iterator[Cluster]:
     """Three agents on three instances, of which one leads."""
     with ExitStack() as stack:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="lb-")))
-        urls = stack.enter_context(EmbeddedQuorum(directory / "q", INSTANCES, "tcp")).urls
+        urls = stack.enter_context(LocalRedisServers(directory / "q", INSTANCES, "tcp")).urls
         if slow:
             urls = stack.enter_context(slowed(urls))
         cluster = Cluster(directory, urls, f"{lease_s:g}s")

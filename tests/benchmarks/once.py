@@ -22,7 +22,7 @@ from collections import Counter
 from pathlib import Path
 
 from leader.clock import now_ns
-from leader.instances.embedded import EmbeddedQuorum
+from leader.instances.embedded import LocalRedisServers
 from tests.benchmarks.goals import exit_code, judge
 from tests.benchmarks.nodes import Cluster, Node
 
@@ -205,7 +205,7 @@ def main() -> int:
     options = parser.parse_args()
     with (
         tempfile.TemporaryDirectory(prefix="lb-") as directory,
-        EmbeddedQuorum(Path(directory) / "q", INSTANCES, "tcp") as quorum,
+        LocalRedisServers(Path(directory) / "q", INSTANCES, "tcp") as quorum,
     ):
         cluster = Cluster(Path(directory), quorum.urls, LEASE)
         try:

@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from leader.clock import now_ns
-from leader.instances.embedded import EmbeddedQuorum
+from leader.instances.embedded import LocalRedisServers
 from tests.benchmarks.nodes import Cluster, Node
 from tests.benchmarks.precedence import precedence
 
@@ -24,7 +24,7 @@ def own_cluster(lease_s: float, candidates: int, instances: int) -> Iterator[Clu
     """So many agents on so many servers, of which one leads."""
     with (
         tempfile.TemporaryDirectory(prefix="lb-") as directory,
-        EmbeddedQuorum(Path(directory) / "q", instances, "tcp") as quorum,
+        LocalRedisServers(Path(directory) / "q", instances, "tcp") as quorum,
     ):
         cluster = Cluster(Path(directory), quorum.urls, f"{lease_s:g}s")
         try:

@@ -17,7 +17,7 @@ from pathlib import Path
 
 import psutil
 
-from leader.instances.embedded import EmbeddedQuorum
+from leader.instances.embedded import LocalRedisServers
 from tests.benchmarks.goals import exit_code, judge_least
 from tests.support.agents import Cluster, Node, Settings
 from tests.support.ports import free_port
@@ -46,7 +46,7 @@ def main() -> int:
     ports = {name: free_port() for name in "ab"}
     with (
         tempfile.TemporaryDirectory(prefix="lb-") as directory,
-        EmbeddedQuorum(Path(directory) / "q", 3, "tcp") as quorum,
+        LocalRedisServers(Path(directory) / "q", 3, "tcp") as quorum,
     ):
         cluster = Cluster(Path(directory), Settings(quorum.urls, "10s"), "")
         for name, port in ports.items():

@@ -23,7 +23,7 @@ from dataclasses import dataclass
 from itertools import product
 from pathlib import Path
 
-from leader.instances.embedded import EmbeddedQuorum
+from leader.instances.embedded import LocalRedisServers
 from tests.benchmarks.crowds import Crowd, Ending, crowd_of
 from tests.benchmarks.meter import Served, Used, serving, using
 from tests.benchmarks.rows import OWN, Figure, exit_code, tell
@@ -84,7 +84,7 @@ def measure(size: Size) -> float | None:
     """One size: what an instance used in steady state, in percent of a core; None if there was none."""
     with (
         tempfile.TemporaryDirectory(prefix="lb-") as directory,
-        EmbeddedQuorum(Path(directory) / "q", size.instances, "tcp") as quorum,
+        LocalRedisServers(Path(directory) / "q", size.instances, "tcp") as quorum,
         crowd_of(size.nodes, size.elections, quorum.urls, f"{size.lease_s}s", size.lease_s) as crowd,
     ):
         if not crowd.settled(size.elections, STARTS_WITHIN * size.lease_s):
@@ -104,7 +104,7 @@ def end(size: Size, crowd: Crowd, how: str) -> Ending | None:
     return ending
 
 
-def meter(size: Size, crowd: Crowd, quorum: EmbeddedQuorum) -> float:
+def meter(size: Size, crowd: Crowd, quorum: LocalRedisServers) -> float:
     """The steady state: what all this asks of an instance, and what that costs it, which is returned."""
     with ExitStack() as stack:
         instances = [stack.enter_context(using(quorum.pid(index))) for index in range(size.instances)]
@@ -188,7 +188,7 @@ def tell_endings(size: Size, how: str, endings: Sequence[Ending | None]) -> None
     )
 
 
-def tell_failure(size: Size, crowd: Crowd, quorum: EmbeddedQuorum) -> None:
+def tell_failure(size: Size, crowd: Crowd, quorum: LocalRedisServers) -> None:
     """The row of a size that the quorum, or this machine, could not carry."""
     with ExitStack() as stack:
         instances = [stack.enter_context(using(quorum.pid(index))) for index in range(size.instances)]

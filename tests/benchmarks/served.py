@@ -25,10 +25,10 @@ from pathlib import Path
 from redis import Redis
 
 from leader import clock
-from leader.instances.embedded import EmbeddedQuorum
-from leader.instances.instance import RedisInstance
-from leader.instances.registry import RegistrationCache
-from leader.protocol.calls import LeaseCall, ObserveLease, QuorumConfiguration
+from leader.instances.embedded import LocalRedisServers
+from leader.instances.instance import RedisServerClient
+from leader.instances.registry import NodeRegistryPayloadCache
+from leader.protocol.calls import LeaseRequest, ObserveLease, QuorumConfiguration
 from tests.benchmarks.meter import cpu_ns, serving, using
 from tests.benchmarks.nodes import Cluster
 from tests.benchmarks.rows import OWN, Figure, exit_code, tell
@@ -54,7 +54,7 @@ def main() -> int:
     os.sched_setaffinity(0, others or {first})
     with (
         tempfile.TemporaryDirectory(prefix="lb-") as directory,
-        EmbeddedQuorum(Path(directory) / "q", 1, "tcp", options=("--maxclients", "10000")) as quorum,
+        LocalRedisServers(Path(directory) / "q", 1, "tcp", options=("--maxclients", "10000")) as quorum,
     ):
         os.sched_setaffinity(quorum.pid(0), {first})
         cluster = Cluster(Path(directory), quorum.urls, f"{LEASE_S}s")
@@ -105,22 +105,24 @@ def played(url: str, count: int) -> Iterator[Crowd]:
         thread.join()
 
 
-def followers(url: str, count: int) -> tuple[str, list[RedisInstance]]:
+def followers(url: str, count: int) -> tuple[str, list[RedisServerClient]]:
     """What each registers, as the leader does, and its way to the server."""
     with Redis.from_url(url, decode_responses=True) as server:
         generation, fingerprint = server.hmget("leader:bench:configuration", "generation", "fingerprint")
         registration = str(server.hget("leader:bench:about", "n0"))
     configuration = QuorumConfiguration(int(generation), fingerprint, LEASE_S * 1000)
-    texts = RegistrationCache()  # each has read what the others registered, long ago
+    texts = NodeRegistryPayloadCache()  # each has read what the others registered, long ago
     instances = []
     for number in range(count):
-        instance = RedisInstance("s1", url, cluster="bench", node=f"p{number}", configuration=configuration)
+        instance = RedisServerClient(
+            "s1", url, cluster="bench", node=f"p{number}", configuration=configuration
+        )
         instance.registration_cache = texts
         instances.append(instance)
     return registration, instances
 
 
-async def follow(instance: RedisInstance, registration: str, crowd: Crowd) -> None:
+async def follow(instance: RedisServerClient, registration: str, crowd: Crowd) -> None:
     """One node's part: it listens, and at each beat it asks who leads, and registers."""
 
     def hear(_notice: object) -> None:
@@ -140,15 +142,15 @@ async def follow(instance: RedisInstance, registration: str, crowd: Crowd) -> No
         await instance.close()
 
 
-async def beat(instance: RedisInstance, registration: str, number: int) -> int:
+async def beat(instance: RedisServerClient, registration: str, number: int) -> int:
     """What an agent asks at each beat; how many nodes it sees, if it is this server's turn to show them."""
     reads = number % SERVERS == 0
-    ask = LeaseCall("default", f"played-{number}", 0, ObserveLease())
+    ask = LeaseRequest("default", f"played-{number}", 0, ObserveLease())
     await instance.call([ask], registration=registration, timeout_ns=TIMEOUT_NS, prefetch_registry=reads)
     return len(await instance.read_registry(timeout_ns=TIMEOUT_NS)) if reads else 0
 
 
-def measure(nodes: int, seconds: float, quorum: EmbeddedQuorum, crowd: Crowd) -> None:
+def measure(nodes: int, seconds: float, quorum: LocalRedisServers, crowd: Crowd) -> None:
     """What the server used meanwhile."""
     calls, notices = crowd.calls, crowd.notices
     with using(quorum.pid(0)) as used, serving(quorum.urls[0]) as served:
@@ -168,7 +170,7 @@ def measure(nodes: int, seconds: float, quorum: EmbeddedQuorum, crowd: Crowd) ->
     )
 
 
-def measure_awake(nodes: int, quorum: EmbeddedQuorum) -> None:
+def measure_awake(nodes: int, quorum: LocalRedisServers) -> None:
     """What a beat costs the server that has no time to sleep, with as many nodes registered there."""
     registration, (instance,) = followers(quorum.urls[0], 1)
 

@@ -28,11 +28,11 @@ from pathlib import Path
 
 from leader.agent.membership import NodeRegistry
 from leader.clock import now_ns
-from leader.instances.node_entry import NodeEntry, encode
-from leader.protocol.calls import NodeRegistration
+from leader.instances.node_entry import NodeRegistryEntry, encode
+from leader.protocol.calls import RawNodeRegistryEntry
 from leader.protocol.job_status import JobStatusReport
 from leader.protocol.problems import ProblemReport
-from leader.protocol.snapshot import AgentView, HistoryView
+from leader.protocol.snapshot import ClusterStatusView, LeadershipHistoryView
 from leader.server.binding import bind_socket
 from leader.server.http import json_line
 from leader.server.server import ApiServer
@@ -143,15 +143,15 @@ def drain(descriptor: int) -> None:
 class Large(HandmadeSource):
     """Knows one view."""
 
-    wait_until_known: AgentView | None = None
+    wait_until_known: ClusterStatusView | None = None
 
-    def view(self) -> AgentView:
+    def view(self) -> ClusterStatusView:
         """It."""
         assert self.wait_until_known is not None
         return self.wait_until_known
 
 
-async def serve(path: Path, view: AgentView) -> None:
+async def serve(path: Path, view: ClusterStatusView) -> None:
     """Answer until ended; a line on standard output says that it has begun."""
     server = ApiServer(Large(wait_until_known=view))
     server.serve(bind_socket(path))
@@ -188,7 +188,7 @@ def hold(times: int) -> None:
     elections, nodes, _ = SIZES[-1]
     view = large(elections, nodes)
     registry = heard_of(view)
-    no_history = HistoryView((), ())
+    no_history = LeadershipHistoryView((), ())
     for kind, write in (
         ("JSON", json_line),
         (
@@ -205,15 +205,15 @@ def hold(times: int) -> None:
         print(f"{what}: {took}; {judge(what, took.wall, LOOP_GOAL_MS, 'ms')}")
 
 
-def heard_of(view: AgentView) -> NodeRegistry:
+def heard_of(view: ClusterStatusView) -> NodeRegistry:
     """The registry of an agent to which every instance showed all nodes."""
     registry = NodeRegistry()
     shown = [
-        NodeRegistration(
+        RawNodeRegistryEntry(
             node.name,
             node.seen_ms_ago,
             encode(
-                NodeEntry(
+                NodeRegistryEntry(
                     node.name,
                     node.version,
                     1,

@@ -13,7 +13,7 @@ from random import Random
 from shutil import which
 from typing import TypeVar
 
-from leader.errors import InstanceError
+from leader.errors import RedisServerUnusableError
 from tests.chaos import faults_agents, faults_links, faults_memory, faults_servers
 from tests.chaos.changes import Operator
 from tests.chaos.clocks import COMPILER
@@ -207,7 +207,13 @@ class Nemesis:
         """Whatever cannot be done is a trouble of the lab."""
         try:
             yield
-        except (OSError, AssertionError, Refused, InstanceError, subprocess.TimeoutExpired) as error:
+        except (
+            OSError,
+            AssertionError,
+            Refused,
+            RedisServerUnusableError,
+            subprocess.TimeoutExpired,
+        ) as error:
             self.troubles.append(f"{what}: {type(error).__name__}: {error}")
             self._lab.timeline.tell(f"trouble: {self.troubles[-1]}")
 

@@ -8,7 +8,7 @@ import contextlib
 from collections.abc import Iterator
 from pathlib import Path
 
-from leader.instances.embedded import EmbeddedQuorum
+from leader.instances.embedded import LocalRedisServers
 from tests.chaos.clocks import WallClock
 from tests.chaos.disk import fill, mount, unmount
 from tests.chaos.redis import Connection
@@ -54,13 +54,13 @@ class Server:
 
     # Processes: the one that serves, and copies of it.
 
-    def _make(self) -> tuple[EmbeddedQuorum, int]:
+    def _make(self) -> tuple[LocalRedisServers, int]:
         """A server that is not started yet, and the port where its copies reach it."""
         self._started += 1
         port = free_port()
         options = ("--port", str(port), "--bind", "127.0.0.1", "--repl-diskless-sync-delay", "0")
         home = self._directory / str(self._started)
-        return EmbeddedQuorum(home, 1, save=True, options=options, program=self.program.path), port
+        return LocalRedisServers(home, 1, save=True, options=options, program=self.program.path), port
 
     def _settle_in(self) -> None:
         """Let the place lead to the process that serves now."""
@@ -146,7 +146,7 @@ class Server:
 class Copy:
     """A server that has data of another; once it is promoted, it serves in the other's place."""
 
-    def __init__(self, process: EmbeddedQuorum, port: int) -> None:
+    def __init__(self, process: LocalRedisServers, port: int) -> None:
         self.process = process
         self.port = port
         self.is_promoted = False

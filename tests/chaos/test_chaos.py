@@ -8,7 +8,7 @@ from collections.abc import Callable
 
 import pytest
 
-from leader.instances.embedded import EmbeddedQuorum
+from leader.instances.embedded import LocalRedisServers
 from tests.chaos.faults_memory import evict
 from tests.chaos.kinds import KINDS, Harm
 from tests.chaos.nemesis import Deck, kinds_for, planned
@@ -59,7 +59,7 @@ def test_a_bent_protocol_is_found() -> None:
 
 def test_a_server_that_is_made_to_evict_refuses_none_of_the_writes() -> None:
     """Also when it had a replica before: were one write refused, the fault would end unhealed."""
-    with short_directory() as directory, EmbeddedQuorum(directory, 1) as quorum:
+    with short_directory() as directory, LocalRedisServers(directory, 1) as quorum:
         path = quorum.urls[0].removeprefix("unix://")
         with Connection(path) as server:
             with Connection(path) as replica:

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 import pytest
 
 from leader.clock import now_ns
-from leader.instances.embedded import EmbeddedQuorum
+from leader.instances.embedded import LocalRedisServers
 from tests.chaos.history import lines_of
 from tests.chaos.peer_lock import KEY
 from tests.chaos.trial import REDLOCK
@@ -28,14 +28,14 @@ class PeerNode(Node):
 
 
 @pytest.fixture
-def quorum() -> Iterator[EmbeddedQuorum]:
+def quorum() -> Iterator[LocalRedisServers]:
     """Three servers."""
     with quorum_of() as servers:
         yield servers
 
 
 @pytest.fixture
-def peers(quorum: EmbeddedQuorum) -> Iterator[Cluster]:
+def peers(quorum: LocalRedisServers) -> Iterator[Cluster]:
     """Three Redlock agents on them."""
     with short_directory() as directory:
         cluster = Cluster(directory, Settings(quorum.urls, f"{LEASE_S}s"), names="")
@@ -92,7 +92,7 @@ def test_a_node_that_is_ended_releases_its_lock(peers: Cluster) -> None:
     until(lambda: ends_in_order(peers), "a node gives up what it held")
 
 
-def test_a_lock_that_is_lost_is_noticed(peers: Cluster, quorum: EmbeddedQuorum) -> None:
+def test_a_lock_that_is_lost_is_noticed(peers: Cluster, quorum: LocalRedisServers) -> None:
     """Where somebody else has the keys, all nodes say no."""
     first = peers.wait_for_leader()
     number = until(lambda: number_of(first), "it leads for now")

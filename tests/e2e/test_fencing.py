@@ -17,7 +17,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from leader.instances.embedded import EmbeddedQuorum
+from leader.instances.embedded import LocalRedisServers
 from tests.support.agents import PROJECT, Ended, Node, Settings, quorum_of, short_directory, term_of
 from tests.support.fences import environment
 from tests.support.lone import lone
@@ -87,7 +87,7 @@ class Servers:
         return make
 
     def _redis(self) -> Make:
-        server: EmbeddedQuorum = self._stack.enter_context(quorum_of(1, transport="tcp"))
+        server: LocalRedisServers = self._stack.enter_context(quorum_of(1, transport="tcp"))
 
         def make(name: str) -> Target:
             def value() -> str:

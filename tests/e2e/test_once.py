@@ -18,7 +18,7 @@ from typing import Any
 
 import pytest
 
-from leader.instances.embedded import EmbeddedQuorum
+from leader.instances.embedded import LocalRedisServers
 from tests.e2e.terminal import on_terminal
 from tests.support.agents import (
     PROJECT,
@@ -39,14 +39,14 @@ HEAVY |= {"dataclasses", "typing", "pathlib", "json", "inspect", "re", "socket",
 
 
 @pytest.fixture(scope="module")
-def quorum() -> Iterator[EmbeddedQuorum]:
+def quorum() -> Iterator[LocalRedisServers]:
     """Three servers."""
     with quorum_of(3) as servers:
         yield servers
 
 
 @pytest.fixture(scope="module")
-def shared(quorum: EmbeddedQuorum) -> Iterator[Cluster]:
+def shared(quorum: LocalRedisServers) -> Iterator[Cluster]:
     """Three agents on them."""
     settings = Settings(quorum.urls, more='[api]\ngroup = "games"\n[jobs]\nusers = ["daemon"]')
     with short_directory() as directory, Cluster(directory, settings, quorum=quorum) as cluster:
@@ -54,7 +54,7 @@ def shared(quorum: EmbeddedQuorum) -> Iterator[Cluster]:
 
 
 @pytest.fixture
-def cluster(shared: Cluster, quorum: EmbeddedQuorum) -> Cluster:
+def cluster(shared: Cluster, quorum: LocalRedisServers) -> Cluster:
     """The three agents, sound again whatever the test before did to them."""
     quorum.start()
     shared.settle()
@@ -190,7 +190,7 @@ def test_a_waiter_leaves_when_the_tick_is_claimed_elsewhere(cluster: Cluster, jo
 
 
 def test_a_tick_that_nobody_could_claim_is_missed_and_told(
-    cluster: Cluster, quorum: EmbeddedQuorum, job: str
+    cluster: Cluster, quorum: LocalRedisServers, job: str
 ) -> None:
     """Without a majority: 75 and one line; once it is back, the ledger says what was missed."""
     leader = cluster.wait_for_leader()
@@ -207,7 +207,7 @@ def test_a_tick_that_nobody_could_claim_is_missed_and_told(
 
 @pytest.mark.parametrize("index", range(3))
 def test_claims_and_results_outlive_an_instance_that_loses_all_it_kept(
-    cluster: Cluster, quorum: EmbeddedQuorum, job: str, index: int
+    cluster: Cluster, quorum: LocalRedisServers, job: str, index: int
 ) -> None:
     """Whichever it is: a late call is refused by the others, which still know how the run ended."""
     leader = cluster.wait_for_leader()
@@ -219,7 +219,7 @@ def test_claims_and_results_outlive_an_instance_that_loses_all_it_kept(
 
 
 def test_a_run_that_one_instance_alone_still_knows_is_shown_and_not_started_again(
-    cluster: Cluster, quorum: EmbeddedQuorum, job: str
+    cluster: Cluster, quorum: LocalRedisServers, job: str
 ) -> None:
     """Also by agents that knew nothing of it: what any one instance remembers, counts."""
     assert end(start(cluster.wait_for_leader(), job, "sh", "-c", "exit 3"))[0] == 3

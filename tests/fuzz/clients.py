@@ -14,7 +14,7 @@ import h11
 
 from leader.server.connection import HttpConnection
 from leader.server.http import HttpRequest, HttpResponse
-from leader.server.limits import FairScheduler, ServerLimits
+from leader.server.limits import FairRequestScheduler, HttpServerLimits
 from leader.server.peers import PeerCredentials
 from leader.server.routes import respond
 from leader.server.source import EventListener, Unsubscribe
@@ -178,8 +178,8 @@ class Host:
 
     source: HandmadeSource
     respond_to: Callable[[HandmadeSource, HttpRequest], HttpResponse] = respond
-    limits: ServerLimits = field(default_factory=ServerLimits)
-    turns: FairScheduler = field(default_factory=lambda: FairScheduler(1000))
+    limits: HttpServerLimits = field(default_factory=HttpServerLimits)
+    turns: FairRequestScheduler = field(default_factory=lambda: FairRequestScheduler(1000))
     buffer: bytearray = field(default_factory=lambda: bytearray(16_384))
     leaves: list[Unsubscribe] = field(default_factory=list)
 

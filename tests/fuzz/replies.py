@@ -7,12 +7,12 @@ from typing import Any
 from leader.instances import jobs_wire, wire
 from leader.instances.registry import DAY_MS, read_index
 from leader.instances.wire import require_strings
-from leader.protocol.calls import MAX_TERM, HeartbeatReply, LeaseCall, ObserveLease
-from leader.protocol.runs import ReadRuns, TickCall
+from leader.protocol.calls import MAX_TERM, HeartbeatReply, LeaseRequest, ObserveLease
+from leader.protocol.runs import JobRunsRedisRequest, ReadRuns
 from leader.sanitize import is_valid_name
 
-CALLS = [LeaseCall("default", "x1", 6, ObserveLease())]
-TICKS = [TickCall("report", ReadRuns())]
+CALLS = [LeaseRequest("default", "x1", 6, ObserveLease())]
+TICKS = [JobRunsRedisRequest("report", ReadRuns())]
 
 TEXTS = [
     "", "0", "1", "9007199254740991", "9007199254740992", "-1", "+1", " 1", "1_0", "\uff11", "9" * 5000,
@@ -146,7 +146,7 @@ def check_beat(reply: object) -> bool:
         outcome = wire.decode(reply, CALLS)
     except ValueError:
         return False
-    if isinstance(outcome, wire.ExecutedHeartbeat):
+    if isinstance(outcome, wire.AcceptedHeartbeatReply):
         _check_reply(outcome.reply)
     return True
 

@@ -4,19 +4,19 @@ from collections.abc import Iterator
 
 import pytest
 
-from leader.instances.embedded import EmbeddedQuorum
+from leader.instances.embedded import LocalRedisServers
 from tests.support.agents import Cluster, Settings, quorum_of, short_directory
 
 
 @pytest.fixture(scope="module")
-def quorum() -> Iterator[EmbeddedQuorum]:
+def quorum() -> Iterator[LocalRedisServers]:
     """Three servers on Unix sockets, which save when they are told to."""
     with quorum_of(3, save=True) as servers:
         yield servers
 
 
 @pytest.fixture(scope="module")
-def shared_cluster(quorum: EmbeddedQuorum) -> Iterator[Cluster]:
+def shared_cluster(quorum: LocalRedisServers) -> Iterator[Cluster]:
     """Three agents on that quorum."""
     with (
         short_directory() as directory,
@@ -26,7 +26,7 @@ def shared_cluster(quorum: EmbeddedQuorum) -> Iterator[Cluster]:
 
 
 @pytest.fixture
-def cluster(shared_cluster: Cluster, quorum: EmbeddedQuorum) -> Cluster:
+def cluster(shared_cluster: Cluster, quorum: LocalRedisServers) -> Cluster:
     """The file's cluster, sound again whatever the test before did to it."""
     quorum.start()
     shared_cluster.settle()
@@ -34,14 +34,14 @@ def cluster(shared_cluster: Cluster, quorum: EmbeddedQuorum) -> Cluster:
 
 
 @pytest.fixture(scope="module")
-def shared_tcp() -> Iterator[EmbeddedQuorum]:
+def shared_tcp() -> Iterator[LocalRedisServers]:
     """Three servers on loopback ports."""
     with quorum_of(3, transport="tcp") as servers:
         yield servers
 
 
 @pytest.fixture(scope="module")
-def shared_pair(shared_tcp: EmbeddedQuorum) -> Iterator[Cluster]:
+def shared_pair(shared_tcp: LocalRedisServers) -> Iterator[Cluster]:
     """Two agents on those servers."""
     settings = Settings(shared_tcp.urls)
     with short_directory() as directory, Cluster(directory, settings, "ab", shared_tcp) as cluster:

@@ -11,17 +11,17 @@ from typing import Any
 
 import redis
 
-from leader.instances.embedded import EmbeddedQuorum, SocketKind
+from leader.instances.embedded import LocalRedisServers, SocketKind
 from leader.instances.endpoint import RedisCredentials
-from leader.instances.instance import RedisInstance
+from leader.instances.instance import RedisServerClient
 from leader.protocol.calls import (
     HeartbeatReply,
-    LeaseCall,
-    LeaseCallResult,
     LeaseHolder,
     LeaseOperation,
-    NodeRegistration,
+    LeaseOperationResult,
+    LeaseRequest,
     QuorumConfiguration,
+    RawNodeRegistryEntry,
 )
 from tests.support.polling import until
 from tests.support.ports import keep_ports
@@ -66,10 +66,10 @@ def servers(
     *,
     save: bool = False,
     options: Sequence[str] = (),
-) -> Iterator[EmbeddedQuorum]:
+) -> Iterator[LocalRedisServers]:
     """Some running servers of one of `PROGRAMS`."""
     with short_directory() as directory:
-        quorum = EmbeddedQuorum(
+        quorum = LocalRedisServers(
             directory, count, transport, save=save, options=options, program=server_program(program)
         )
         keep_ports(quorum.urls)
@@ -81,28 +81,28 @@ def servers(
 class Hand:
     """An agent's hand on one instance: draws nonces, and asks for one thing at a time."""
 
-    instance: RedisInstance
+    instance: RedisServerClient
     known_term: int = 0
     nonces: "itertools.count[int]" = field(default_factory=lambda: itertools.count(1))
 
-    def call(self, operation: LeaseOperation, election: str = "default") -> LeaseCall:
+    def call(self, operation: LeaseOperation, election: str = "default") -> LeaseRequest:
         """A call with a nonce of its own."""
-        return LeaseCall(election, f"{self.instance.name}-{next(self.nonces)}", self.known_term, operation)
+        return LeaseRequest(election, f"{self.instance.name}-{next(self.nonces)}", self.known_term, operation)
 
     async def send(
         self,
-        *calls: LeaseCall,
+        *calls: LeaseRequest,
         registration: str = "",
         timeout_ns: int = TIMEOUT_NS,
     ) -> HeartbeatReply:
         """The instance's reply to these calls."""
         return await self.instance.call(calls, registration=registration, timeout_ns=timeout_ns)
 
-    async def registry(self) -> tuple[NodeRegistration, ...]:
+    async def registry(self) -> tuple[RawNodeRegistryEntry, ...]:
         """The nodes that it shows."""
         return await self.instance.read_registry(timeout_ns=TIMEOUT_NS)
 
-    async def ask(self, operation: LeaseOperation, election: str = "default") -> LeaseCallResult:
+    async def ask(self, operation: LeaseOperation, election: str = "default") -> LeaseOperationResult:
         """The answer to one operation."""
         return (await self.send(self.call(operation, election))).results[0]
 
@@ -117,7 +117,7 @@ async def hand_on(
     credentials: RedisCredentials | None = None,
 ) -> AsyncIterator[Hand]:
     """A hand, closed at the end."""
-    instance = RedisInstance(
+    instance = RedisServerClient(
         name, url, cluster="test", node=node, configuration=configuration, credentials=credentials
     )
     try:
@@ -126,20 +126,20 @@ async def hand_on(
         await instance.close()
 
 
-def admin(server: EmbeddedQuorum, *command: str, index: int = 0) -> Any:
+def admin(server: LocalRedisServers, *command: str, index: int = 0) -> Any:
     """Another program's command on a server."""
     with redis.Redis.from_url(server.urls[index], decode_responses=True) as client:
         return client.execute_command(*command)
 
 
-def replication_id(server: EmbeddedQuorum, index: int = 0) -> str:
+def replication_id(server: LocalRedisServers, index: int = 0) -> str:
     """Its `master_replid`, which is no number even if all its signs are digits."""
     with redis.Redis.from_url(server.urls[index]) as client:
         client.set_response_callback("INFO", bytes.decode)
         return str(client.execute_command("INFO", "replication")).partition("master_replid:")[2][:40]
 
 
-def back_up(server: EmbeddedQuorum, index: int = 0) -> None:
+def back_up(server: LocalRedisServers, index: int = 0) -> None:
     """Ask for a copy of all it has, as `redis-cli --rdb` does: by being its replica for a moment.
 
     It leaves before the server has begun to save, whose own snapshot would be another one then.

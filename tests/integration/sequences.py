@@ -10,13 +10,13 @@ from random import Random
 
 from leader.protocol.calls import (
     MAX_TERM,
-    LeaseCall,
     LeaseHolder,
     LeaseOperation,
     LeaseRecord,
+    LeaseRecordVersion,
+    LeaseRequest,
     ObserveLease,
     QuorumConfiguration,
-    RecordVersion,
     ReleaseLease,
     RenewLease,
     ResumeLease,
@@ -77,12 +77,12 @@ class Sequence:
         wants_registry = self._random.random() < 0.5
         return Beat(caller, Request(configuration, node, calls, registration, wants_registry))
 
-    def _call(self, node: str) -> LeaseCall:
+    def _call(self, node: str) -> LeaseRequest:
         election = self._random.choice(ELECTIONS)
         record = self._model.records.get(election)
         self._nonces += 1
         known = self._random.choice((0, 0, self._term(record)))
-        return LeaseCall(election, f"{self._nonces:x}", known, self._operation(node, record))
+        return LeaseRequest(election, f"{self._nonces:x}", known, self._operation(node, record))
 
     def _operation(self, node: str, record: LeaseRecord | None) -> LeaseOperation:
         lease_ms = self._random.choice((10_000, 10_000, 2_000))
@@ -103,17 +103,17 @@ class Sequence:
             case _:
                 return ReleaseLease(holder, self._random.choice((None, "n2")))
 
-    def _version(self, record: LeaseRecord | None) -> RecordVersion:
+    def _version(self, record: LeaseRecord | None) -> LeaseRecordVersion:
         if record is None:
-            return RecordVersion(1, "none")
+            return LeaseRecordVersion(1, "none")
         right = record.version
         return self._random.choice(
             (
                 right,
                 right,
                 right,
-                RecordVersion(right.sequence, "other"),
-                RecordVersion(right.sequence + 1, right.nonce),
+                LeaseRecordVersion(right.sequence, "other"),
+                LeaseRecordVersion(right.sequence + 1, right.nonce),
             )
         )
 

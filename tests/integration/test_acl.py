@@ -16,15 +16,22 @@ from leader.cli.main import main
 from leader.errors import Refused
 from leader.instances import pubsub
 from leader.instances.connection import RedisConnection
-from leader.instances.embedded import EmbeddedQuorum
+from leader.instances.embedded import LocalRedisServers
 from leader.instances.endpoint import RedisCredentials, RedisEndpoint
 from leader.instances.error_replies import MINIMAL_ACL
-from leader.instances.probe import MissingPermissions, find_missing_permissions
-from leader.instances.problems import IneligibleServerError, NoReplyError
+from leader.instances.probe import MissingAclPermissions, find_missing_permissions
+from leader.instances.problems import RedisNoReplyError, RedisRefusalError
 from leader.instances.resolver import CachingDnsResolver
 from leader.instances.wire import RedisClientIdentity
 from leader.protocol.calls import ObserveLease, TakeLease
-from leader.protocol.runs import MAX_JOBS, ClaimTick, ReadRuns, RunRecord, RunState, TickCall
+from leader.protocol.runs import (
+    MAX_JOBS,
+    ClaimScheduledRun,
+    JobRunsRedisRequest,
+    ReadRuns,
+    RunRecord,
+    RunState,
+)
 from tests.integration.instances_on_servers import (
     CONFIGURATION,
     PROGRAMS,
@@ -49,18 +56,18 @@ PASSWORD = "pw"
 AGENT = RedisCredentials("agent", PASSWORD)
 
 
-def allow(quorum: EmbeddedQuorum, *rules: str) -> None:
+def allow(quorum: LocalRedisServers, *rules: str) -> None:
     """Let the agent's user have these rights and no others, and the server's notes be empty."""
     admin(quorum, "ACL", "SETUSER", "agent", "reset", "on", f">{PASSWORD}", *rules)
     admin(quorum, "ACL", "LOG", "RESET")
 
 
-def denied(quorum: EmbeddedQuorum) -> list[str]:
+def denied(quorum: LocalRedisServers) -> list[str]:
     """What the server has denied since: commands, keys and channels."""
     return [str(entry["object"]) for entry in admin(quorum, "ACL", "LOG")]
 
 
-def second_database(quorum: EmbeddedQuorum) -> str:
+def second_database(quorum: LocalRedisServers) -> str:
     """The server's URL, with a database that has to be selected."""
     return f"{quorum.urls[0]}?db=1"
 
@@ -124,7 +131,7 @@ def test_records_and_inventories_need_no_further_right() -> None:
 
 
 @contextlib.contextmanager
-def one_of_each() -> Iterator[list[EmbeddedQuorum]]:
+def one_of_each() -> Iterator[list[LocalRedisServers]]:
     """A server of each kind, all at once."""
     with contextlib.ExitStack() as stack:
         yield [stack.enter_context(servers(program)) for program in servers_here()]
@@ -195,7 +202,7 @@ async def test_what_is_not_the_clusters_is_out_of_reach(program: str) -> None:
         assert admin(quorum, "HGETALL", "leader:other:nodes") == {"a": "1"}
 
 
-async def do_everything(quorum: EmbeddedQuorum) -> None:
+async def do_everything(quorum: LocalRedisServers) -> None:
     """All that agents and commands do at an instance, each whether or not the one before was allowed."""
     prepare(quorum)
     async with hand_on(second_database(quorum), credentials=AGENT) as hand:
@@ -204,7 +211,10 @@ async def do_everything(quorum: EmbeddedQuorum) -> None:
         await tried(hand.registry())
         await tried(take(hand))
         run = RunRecord("report", "nonce", RunState.RUNNING, "n1", "default", 5, 0)
-        for call in (TickCall("report", ClaimTick(holder(5), run, 45_000)), TickCall("", ReadRuns())):
+        for call in (
+            JobRunsRedisRequest("report", ClaimScheduledRun(holder(5), run, 45_000)),
+            JobRunsRedisRequest("", ReadRuns()),
+        ):
             await tried(hand.instance.call_jobs([call], timeout_ns=TIMEOUT_NS))
         await tried(hand.instance.forget("nobody", TIMEOUT_NS))
         await eventually(lambda: bool(denied(quorum)) or has_been_probed(quorum))
@@ -214,7 +224,7 @@ async def do_everything(quorum: EmbeddedQuorum) -> None:
         await tried(hand.instance.purge(["default"], TIMEOUT_NS))
 
 
-def prepare(quorum: EmbeddedQuorum) -> None:
+def prepare(quorum: LocalRedisServers) -> None:
     """So many jobs that the next one has to look for room, no script, and no connection that was probed."""
     runs = json.dumps([["old", "done", "n1", "default", "5", "0", "0", "0", "0"]])
     with redis.Redis.from_url(second_database(quorum)) as client:
@@ -223,7 +233,7 @@ def prepare(quorum: EmbeddedQuorum) -> None:
         client.config_resetstat()
 
 
-def has_been_probed(quorum: EmbeddedQuorum) -> bool:
+def has_been_probed(quorum: LocalRedisServers) -> bool:
     """Whether a connection that listens was found quiet, and asked."""
     return "cmdstat_ping" in admin(quorum, "INFO", "commandstats")
 
@@ -236,11 +246,11 @@ async def take(hand: Hand) -> None:
 
 async def tried(doing: Awaitable[Any]) -> None:
     """Wait for it, whether or not it is allowed."""
-    with contextlib.suppress(IneligibleServerError, NoReplyError):
+    with contextlib.suppress(RedisRefusalError, RedisNoReplyError):
         await doing
 
 
-async def missing(quorum: EmbeddedQuorum) -> MissingPermissions:
+async def missing(quorum: LocalRedisServers) -> MissingAclPermissions:
     """What the agent's user lacks there, as the doctor finds out."""
     link = RedisConnection(RedisEndpoint.from_url(quorum.urls[0], AGENT), CachingDnsResolver("", 0), 1.0)
     await link.open()

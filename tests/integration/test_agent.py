@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from leader.clock import now_ns
-from leader.instances.embedded import EmbeddedQuorum
+from leader.instances.embedded import LocalRedisServers
 from leader.protocol import successors
 from tests.support.agents import BEAT_S, LEASE_S, SURE_S, Cluster, Node, term_of
 from tests.support.notices import Ear
@@ -66,7 +66,7 @@ def test_after_kill_9_another_leads_within_a_lease_and_a_beat(cluster: Cluster) 
 
 
 def test_sigterm_hands_over_at_once_to_the_successor_that_is_named(
-    cluster: Cluster, quorum: EmbeddedQuorum
+    cluster: Cluster, quorum: LocalRedisServers
 ) -> None:
     """The release names the best-ranked of the others, and that one leads because of it.
 
@@ -154,7 +154,7 @@ def test_is_leader_against_a_stopped_agent_is_3_within_its_timeout(cluster: Clus
 
 
 def test_an_agent_that_stops_without_a_majority_ends_all_the_same(
-    cluster: Cluster, quorum: EmbeddedQuorum
+    cluster: Cluster, quorum: LocalRedisServers
 ) -> None:
     """Hung Redis servers respond no release: the agent says so, ends, and the lease runs out by itself."""
     leader = cluster.settle()
@@ -169,7 +169,7 @@ def test_an_agent_that_stops_without_a_majority_ends_all_the_same(
     cluster.wait_for_leader(other_than=leader)
 
 
-def test_a_second_signal_ends_the_agent_at_once(cluster: Cluster, quorum: EmbeddedQuorum) -> None:
+def test_a_second_signal_ends_the_agent_at_once(cluster: Cluster, quorum: LocalRedisServers) -> None:
     """While the first one still waits for hung instances, a second one does not."""
     leader = cluster.settle()
     for index in range(3):
@@ -186,7 +186,7 @@ def test_a_second_signal_ends_the_agent_at_once(cluster: Cluster, quorum: Embedd
 
 
 def test_nobody_leads_without_a_majority_and_somebody_when_it_is_back(
-    cluster: Cluster, quorum: EmbeddedQuorum
+    cluster: Cluster, quorum: LocalRedisServers
 ) -> None:
     """Two of three instances gone: no yes later than the lease; back with nothing: a leader again.
 

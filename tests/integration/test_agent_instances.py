@@ -5,7 +5,7 @@ from collections.abc import Callable
 
 import pytest
 
-from leader.instances.embedded import EmbeddedQuorum
+from leader.instances.embedded import LocalRedisServers
 from tests.integration.instances_on_servers import admin, back_up, replication_id
 from tests.support.agents import BEAT_S, LEASE_S, Cluster, Node, record_of, term_of
 from tests.support.notices import Ear
@@ -16,7 +16,7 @@ pytestmark = pytest.mark.xdist_group("agent-instances")
 BEATS = 4
 BEAT_NS = int(BEAT_S * NS_PER_S)
 
-Harm = Callable[[EmbeddedQuorum, int], None]
+Harm = Callable[[LocalRedisServers, int], None]
 HARMS: dict[str, Harm] = {
     "killed": lambda quorum, index: quorum.kill(index),
     "hung": lambda quorum, index: quorum.hang(index),
@@ -26,12 +26,12 @@ HARMS: dict[str, Harm] = {
 }
 
 
-def _restart(quorum: EmbeddedQuorum, index: int, *, keep_data: bool) -> None:
+def _restart(quorum: LocalRedisServers, index: int, *, keep_data: bool) -> None:
     quorum.save_now(index)
     quorum.restart(index, keep_data=keep_data)
 
 
-def heal(quorum: EmbeddedQuorum, index: int) -> None:
+def heal(quorum: LocalRedisServers, index: int) -> None:
     """Let the server run and answer again, whatever was done to it."""
     quorum.start()
     quorum.resume(index)
@@ -48,7 +48,9 @@ def phase_ns(moments: list[int]) -> int:
 
 
 @pytest.mark.parametrize("harm", HARMS.values(), ids=HARMS.keys())
-def test_one_instance_of_three_does_not_matter(cluster: Cluster, quorum: EmbeddedQuorum, harm: Harm) -> None:
+def test_one_instance_of_three_does_not_matter(
+    cluster: Cluster, quorum: LocalRedisServers, harm: Harm
+) -> None:
     """The same leader with the same term goes on, and renews at the others at the same moments.
 
     Source: redlock-py (3.4 s, and both keys leaked), redsync#140, redlock-rb#129: one dead or hung server
@@ -73,7 +75,7 @@ def test_one_instance_of_three_does_not_matter(cluster: Cluster, quorum: Embedde
 
 
 def test_a_backup_of_all_instances_at_once_ends_no_leadership(
-    cluster: Cluster, quorum: EmbeddedQuorum
+    cluster: Cluster, quorum: LocalRedisServers
 ) -> None:
     """A replica that comes for it gives each another replication id; so does its backlog's end, later."""
     leader = cluster.settle()
@@ -94,7 +96,7 @@ def test_a_backup_of_all_instances_at_once_ends_no_leadership(
 @pytest.mark.parametrize("keep_data", [True, False], ids=["with its data", "without data"])
 def test_a_restarted_instance_is_voted_in_again(
     cluster: Cluster,
-    quorum: EmbeddedQuorum,
+    quorum: LocalRedisServers,
     keep_data: bool,  # noqa: FBT001 - a parameter of the test
 ) -> None:
     """It counts again one lease after its restart, so the next failure does not end the leadership.
@@ -120,7 +122,9 @@ def test_a_restarted_instance_is_voted_in_again(
         heal(quorum, 1)
 
 
-def test_scripts_that_an_instance_forgot_are_loaded_again(cluster: Cluster, quorum: EmbeddedQuorum) -> None:
+def test_scripts_that_an_instance_forgot_are_loaded_again(
+    cluster: Cluster, quorum: LocalRedisServers
+) -> None:
     """SCRIPT FLUSH at every instance, as after a restart of all: nobody notices.
 
     Only the leader runs meanwhile, so that no other node loads them for it.
@@ -139,7 +143,7 @@ def test_scripts_that_an_instance_forgot_are_loaded_again(cluster: Cluster, quor
     assert leader.log().splitlines()[lines:] == []
 
 
-def test_a_dead_instance_does_not_fill_the_log(cluster: Cluster, quorum: EmbeddedQuorum) -> None:
+def test_a_dead_instance_does_not_fill_the_log(cluster: Cluster, quorum: LocalRedisServers) -> None:
     """One line when it is lost, with the remedy, one when it is back; none for each beat in between."""
     leader = cluster.settle()
     name = quorum.urls[2].removeprefix("unix://")
@@ -162,7 +166,7 @@ def test_a_dead_instance_does_not_fill_the_log(cluster: Cluster, quorum: Embedde
 
 
 def test_the_problem_of_an_instance_is_shown_with_the_remedy(
-    cluster: Cluster, quorum: EmbeddedQuorum
+    cluster: Cluster, quorum: LocalRedisServers
 ) -> None:
     """Status says which instance is missing and what to do, and how many more may fail."""
     leader = cluster.settle()

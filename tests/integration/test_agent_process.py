@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from leader.instances.embedded import EmbeddedQuorum
+from leader.instances.embedded import LocalRedisServers
 from tests.support.agents import Cluster, Ended, Node, Settings, quorum_of, term_of
 from tests.support.crowd import Crowd
 from tests.support.lone import lone
@@ -121,7 +121,9 @@ def test_each_answer_has_an_exit_code_of_its_own(cluster: Cluster) -> None:
 # Several elections, observers.
 
 
-def test_elections_are_held_at_once_and_each_has_one_leader(cluster: Cluster, quorum: EmbeddedQuorum) -> None:
+def test_elections_are_held_at_once_and_each_has_one_leader(
+    cluster: Cluster, quorum: LocalRedisServers
+) -> None:
     """Elections share the agents and the instances, and nothing else; priorities spread them."""
     names = ["red", "green", "blue"]
     settings = replace(cluster.settings, elections=dict.fromkeys(names, 100))
@@ -260,7 +262,7 @@ def test_a_stop_that_takes_long_asks_for_more_time(cluster: Cluster) -> None:
             manager.close()
 
 
-def test_the_watchdog_is_fed_without_a_majority_too(cluster: Cluster, quorum: EmbeddedQuorum) -> None:
+def test_the_watchdog_is_fed_without_a_majority_too(cluster: Cluster, quorum: LocalRedisServers) -> None:
     """An outage of Redis is no reason to restart the agent: its loops turn, and it says so."""
     with cluster.added("n", replace(cluster.settings, elections={"managed": 100})) as node:
         manager = Manager(node.directory / "notify")

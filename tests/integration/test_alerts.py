@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from leader.api.claims import RunConnection, report_end
+from leader.api.claims import JobRunLivenessConnection, report_end
 from leader.api.transport import send_request
 from leader.clock import MINUTE_NS, now_ns
 from tests.e2e.released import install_release
@@ -128,7 +128,7 @@ def test_stopped_interrupted_and_stuck_runs(cluster: Cluster, pager: Receiver) -
         run_job(leader, job)
     expect(pager, "slow has recovered", "abandoned has recovered")
     _, run = claim(leader, "sync", overlap="skip")
-    with closing(RunConnection(run)) as connection:
+    with closing(JobRunLivenessConnection(run)) as connection:
         connection.maintain()
         assert [run_job(leader, "sync", overlap="skip") for _ in range(3)] == ["overlaps"] * 3
         expect(pager, "sync is stuck")

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from leader.instances.embedded import EmbeddedQuorum
+from leader.instances.embedded import LocalRedisServers
 from tests.support.agents import LEASE_S, Ended, Node, Settings, term_of
 from tests.support.lone import lone, only_sentence
 from tests.support.polling import always, until
@@ -47,7 +47,7 @@ def spoil(node: Node, how: str) -> Path:
 
 
 def test_a_full_disk_keeps_a_node_from_claiming_and_not_from_running(
-    shared_tcp: EmbeddedQuorum, monkeypatch: pytest.MonkeyPatch
+    shared_tcp: LocalRedisServers, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A term that is not on disk is not claimed (R9): one line says so; with room again, the node leads."""
     settings = Settings(shared_tcp.urls, elections={"full": 100})
@@ -67,7 +67,7 @@ def test_a_full_disk_keeps_a_node_from_claiming_and_not_from_running(
 
 
 def test_a_disk_that_fills_up_does_not_end_a_leadership(
-    shared_tcp: EmbeddedQuorum, monkeypatch: pytest.MonkeyPatch
+    shared_tcp: LocalRedisServers, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """What is held goes on being renewed; only new claims need the disk."""
     with lone(Settings(shared_tcp.urls, elections={"filling": 100})) as node:
@@ -81,7 +81,7 @@ def test_a_disk_that_fills_up_does_not_end_a_leadership(
 
 
 def test_a_hung_disk_keeps_a_node_from_claiming_and_from_nothing_else(
-    shared_tcp: EmbeddedQuorum, monkeypatch: pytest.MonkeyPatch
+    shared_tcp: LocalRedisServers, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A write that never ends holds up neither the answers, nor a reload, nor the end of the agent."""
     with lone(Settings(shared_tcp.urls, elections={"hung": 100})) as node:
@@ -96,7 +96,7 @@ def test_a_hung_disk_keeps_a_node_from_claiming_and_from_nothing_else(
         assert node.stop() == 0
 
 
-def test_a_damaged_file_of_terms_is_78_and_stays_as_it_is(shared_tcp: EmbeddedQuorum) -> None:
+def test_a_damaged_file_of_terms_is_78_and_stays_as_it_is(shared_tcp: LocalRedisServers) -> None:
     """The highest terms are not guessed: the sentence says what to do, and nothing is overwritten."""
     with lone(Settings(shared_tcp.urls)) as node:
         for text in ("{", "[]", '{"test": {"default": "many"}}', '{"test": 3}', '{"test": {"default": -1}}'):
@@ -109,7 +109,7 @@ def test_a_damaged_file_of_terms_is_78_and_stays_as_it_is(shared_tcp: EmbeddedQu
 
 
 @pytest.mark.needs("root", "unshare", "mount")
-def test_a_read_only_state_directory_is_one_sentence(shared_tcp: EmbeddedQuorum) -> None:
+def test_a_read_only_state_directory_is_one_sentence(shared_tcp: LocalRedisServers) -> None:
     """The agent cannot lock it, so it does not start, and says so."""
     with lone(Settings(shared_tcp.urls)) as node:
         node.state.mkdir()
@@ -130,7 +130,7 @@ def test_a_read_only_state_directory_is_one_sentence(shared_tcp: EmbeddedQuorum)
 
 
 @pytest.mark.needs("root", "unshare", "mount")
-def test_a_full_file_system_of_the_state_directory_is_told(shared_tcp: EmbeddedQuorum) -> None:
+def test_a_full_file_system_of_the_state_directory_is_told(shared_tcp: LocalRedisServers) -> None:
     """As above, with a real file system that is full: the agent runs, answers, and does not claim."""
     with lone(Settings(shared_tcp.urls, elections={"tiny": 100})) as node:
         node.state.mkdir()
@@ -152,7 +152,7 @@ def test_a_full_file_system_of_the_state_directory_is_told(shared_tcp: EmbeddedQ
         assert node.stop() == 0
 
 
-def test_a_runtime_directory_that_fills_up_ends_nothing(shared_tcp: EmbeddedQuorum) -> None:
+def test_a_runtime_directory_that_fills_up_ends_nothing(shared_tcp: LocalRedisServers) -> None:
     """The file of holders cannot be written: no resume after a restart, and the leadership goes on."""
     with lone(Settings(shared_tcp.urls, elections={"runtime": 100})) as node:
         (node.directory / "holders.new").mkdir()

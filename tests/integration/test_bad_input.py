@@ -10,7 +10,7 @@ from dataclasses import replace
 
 import pytest
 
-from leader.instances.embedded import EmbeddedQuorum
+from leader.instances.embedded import LocalRedisServers
 from tests.faults.wall import wall
 from tests.support.agents import CLUSTER, LEASE_S, Cluster, Node, Settings, record_of, term_of
 from tests.support.lone import lone, only_sentence
@@ -68,7 +68,7 @@ def test_a_configuration_that_breaks_a_rule_is_78_with_one_sentence(settings: Se
         assert (checked.code, only_sentence(checked)) == (BAD_CONFIGURATION, only_sentence(ended))
 
 
-def test_a_server_behind_two_names_is_78_at_the_start(shared_tcp: EmbeddedQuorum) -> None:
+def test_a_server_behind_two_names_is_78_at_the_start(shared_tcp: LocalRedisServers) -> None:
     """It has one vote, whatever it is called: the agent knows it by its process, and says both names."""
     with wall(shared_tcp.urls[:1]) as built:
         urls = [shared_tcp.urls[0], shared_tcp.urls[1], built.urls[0]]
@@ -86,7 +86,7 @@ def test_a_server_behind_two_names_is_78_at_the_start(shared_tcp: EmbeddedQuorum
 
 @pytest.mark.parametrize("difference", ["lease", "list"])
 def test_a_node_with_another_configuration_is_refused_by_name_and_disturbs_nobody(
-    pair: Cluster, shared_tcp: EmbeddedQuorum, difference: str
+    pair: Cluster, shared_tcp: LocalRedisServers, difference: str
 ) -> None:
     """Another lease, or another list: the node does not claim, and says whose configuration is in force.
 

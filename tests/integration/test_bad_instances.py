@@ -5,7 +5,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from leader.instances.embedded import EmbeddedQuorum
+from leader.instances.embedded import LocalRedisServers
 from tests.support.agents import Node, Settings, quorum_of
 from tests.support.lone import lone
 from tests.support.polling import until
@@ -30,7 +30,7 @@ def problem_of(node: Node, index: int) -> str:
 
 
 @contextmanager
-def with_third(quorum: EmbeddedQuorum, url: str, more: str = "") -> Iterator[Node]:
+def with_third(quorum: LocalRedisServers, url: str, more: str = "") -> Iterator[Node]:
     """A node whose third instance is another one."""
     with lone(Settings([*quorum.urls[:2], url], more=more)) as node:
         node.start()
@@ -38,14 +38,14 @@ def with_third(quorum: EmbeddedQuorum, url: str, more: str = "") -> Iterator[Nod
 
 
 @pytest.fixture(scope="module")
-def twins() -> Iterator[EmbeddedQuorum]:
+def twins() -> Iterator[LocalRedisServers]:
     """Three more servers, whose data no other test uses."""
     with quorum_of(3, transport="tcp") as servers:
         yield servers
 
 
 @pytest.fixture
-def two_good(twins: EmbeddedQuorum) -> EmbeddedQuorum:
+def two_good(twins: LocalRedisServers) -> LocalRedisServers:
     """Two servers that are as new, and a third one to be spoilt."""
     for index in range(3):
         twins.flush(index)
@@ -53,13 +53,13 @@ def two_good(twins: EmbeddedQuorum) -> EmbeddedQuorum:
 
 
 @contextmanager
-def spoilt(*options: str) -> Iterator[EmbeddedQuorum]:
+def spoilt(*options: str) -> Iterator[LocalRedisServers]:
     """One server with these options."""
     with quorum_of(1, transport="tcp", options=options) as server:
         yield server
 
 
-def test_a_replica_does_not_vote(two_good: EmbeddedQuorum) -> None:
+def test_a_replica_does_not_vote(two_good: LocalRedisServers) -> None:
     """A writable one would answer OK to every write."""
     with spoilt("--replica-read-only", "no") as server:
         host, port = two_good.urls[2].removeprefix("redis://").removesuffix("/0").split(":")
@@ -70,7 +70,7 @@ def test_a_replica_does_not_vote(two_good: EmbeddedQuorum) -> None:
     assert "REPLICAOF NO ONE" in problem
 
 
-def test_a_cluster_node_does_not_vote(two_good: EmbeddedQuorum) -> None:
+def test_a_cluster_node_does_not_vote(two_good: LocalRedisServers) -> None:
     """It forgets writes at a fail-over."""
     bus = free_port()  # by default it is 10,000 above the server's own port, which may be too high
     with spoilt("--cluster-enabled", "yes", "--cluster-port", str(bus)) as server:
@@ -82,7 +82,7 @@ def test_a_cluster_node_does_not_vote(two_good: EmbeddedQuorum) -> None:
     assert "list an independent server instead" in problem
 
 
-def test_an_instance_that_evicts_leases_does_not_vote(two_good: EmbeddedQuorum) -> None:
+def test_an_instance_that_evicts_leases_does_not_vote(two_good: LocalRedisServers) -> None:
     """With a limit and allkeys-*, nothing survives; the sentence names policy and cure, and that works."""
     options = ("--maxmemory", "100mb", "--maxmemory-policy", "allkeys-lru")
     with spoilt(*options) as server, with_third(two_good, server.urls[0]) as node:
@@ -93,7 +93,7 @@ def test_an_instance_that_evicts_leases_does_not_vote(two_good: EmbeddedQuorum) 
         until(lambda: not any(node.problems().values()), "it votes again")
 
 
-def test_a_wrong_password_is_told_without_the_password(two_good: EmbeddedQuorum) -> None:
+def test_a_wrong_password_is_told_without_the_password(two_good: LocalRedisServers) -> None:
     """The instance refuses it; neither the log nor status shows it."""
     with spoilt("--requirepass", "right") as server:
         url = server.urls[0].replace("redis://", "redis://:hunter2@")
@@ -105,13 +105,13 @@ def test_a_wrong_password_is_told_without_the_password(two_good: EmbeddedQuorum)
     assert "correct username and password_file" in problem
 
 
-def test_a_missing_password_is_told(two_good: EmbeddedQuorum) -> None:
+def test_a_missing_password_is_told(two_good: LocalRedisServers) -> None:
     """The instance wants one, and the configuration has none."""
     with spoilt("--requirepass", "right") as server, with_third(two_good, server.urls[0]) as node:
         assert "requires a password; set password_file" in problem_of(node, 2)
 
 
-def test_a_missing_right_is_told_with_the_line_that_grants_it(two_good: EmbeddedQuorum) -> None:
+def test_a_missing_right_is_told_with_the_line_that_grants_it(two_good: LocalRedisServers) -> None:
     """An ACL user that may do all but one command: the sentence says which, and what to type."""
     with spoilt() as server:
         rights = ["resetkeys", "~leader:*", "resetchannels", "&leader:*", "+@all", "-hset"]
@@ -125,7 +125,7 @@ def test_a_missing_right_is_told_with_the_line_that_grants_it(two_good: Embedded
             until(lambda: not any(node.problems().values()), "it votes")
 
 
-def test_a_key_that_another_program_uses_is_told_by_name(two_good: EmbeddedQuorum) -> None:
+def test_a_key_that_another_program_uses_is_told_by_name(two_good: LocalRedisServers) -> None:
     """The instance does not vote, and nothing foreign is overwritten."""
     two_good.execute(2, "SET", "leader:test:election:default", "mine")
     with with_third(two_good, two_good.urls[2]) as node:

@@ -8,7 +8,7 @@ from datetime import datetime, timedelta
 
 import pytest
 
-from leader.instances.embedded import EmbeddedQuorum
+from leader.instances.embedded import LocalRedisServers
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.polling import until
 from tests.support.watch import Watch
@@ -28,14 +28,14 @@ def end(settings: Settings) -> Settings:
 
 
 @pytest.fixture(scope="module")
-def servers() -> Iterator[EmbeddedQuorum]:
+def servers() -> Iterator[LocalRedisServers]:
     """Seven servers; a quorum is some of them."""
     with quorum_of(7, transport="tcp") as servers:
         yield servers
 
 
 @pytest.fixture
-def first(servers: EmbeddedQuorum) -> Settings:
+def first(servers: LocalRedisServers) -> Settings:
     """The list before any change."""
     servers.start()
     for index in range(7):
@@ -74,7 +74,7 @@ def told(cluster: Cluster) -> str:
 
 
 def test_three_instances_become_five_and_a_dead_one_is_replaced(
-    cluster: Cluster, servers: EmbeddedQuorum, first: Settings, figures: Callable[[str], None]
+    cluster: Cluster, servers: LocalRedisServers, first: Settings, figures: Callable[[str], None]
 ) -> None:
     """Never two leaders, and somebody leads again within a lease after each node."""
     five = begin(first, servers.urls[:5])
@@ -101,7 +101,7 @@ def told_at(node: Node, words: str) -> datetime:
 @pytest.mark.parametrize("apart_leases", [0, 1.3])
 def test_the_leader_leads_on_until_another_node_can(
     cluster: Cluster,
-    servers: EmbeddedQuorum,
+    servers: LocalRedisServers,
     first: Settings,
     figures: Callable[[str], None],
     apart_leases: float,
@@ -125,7 +125,7 @@ def test_the_leader_leads_on_until_another_node_can(
 
 
 def test_all_move_to_new_hosts_with_another_lease(
-    cluster: Cluster, servers: EmbeddedQuorum, first: Settings
+    cluster: Cluster, servers: LocalRedisServers, first: Settings
 ) -> None:
     """Both lists vote meanwhile; the shorter lease is counted on; then the old hosts may go."""
     moved = begin(first, servers.urls[3:6], "2s")

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from leader import __version__
-from leader.instances.embedded import EmbeddedQuorum
+from leader.instances.embedded import LocalRedisServers
 from tests.support.agents import Cluster
 from tests.support.lone import only_sentence
 
@@ -45,7 +45,7 @@ def test_wait_keeps_trying_while_there_is_no_agent_and_says_that_there_was_none(
 
 
 def test_quorum_shows_what_each_instance_keeps_and_who_is_registered(
-    pair: Cluster, shared_tcp: EmbeddedQuorum
+    pair: Cluster, shared_tcp: LocalRedisServers
 ) -> None:
     """Asked directly, so that it works where no agent runs."""
     leader = pair.settle()
@@ -92,7 +92,7 @@ def test_a_purge_is_refused_while_agents_run(pair: Cluster) -> None:
 
 
 def test_another_lease_takes_effect_by_stop_purge_change_and_start(
-    pair: Cluster, shared_tcp: EmbeddedQuorum
+    pair: Cluster, shared_tcp: LocalRedisServers
 ) -> None:
     """The manual's way for who can be without a leader meanwhile, word by word."""
     leader = pair.settle()

@@ -12,15 +12,15 @@ from typing import NamedTuple
 
 import pytest
 
-from leader.instances.embedded import EmbeddedQuorum
-from leader.instances.problems import NoReplyError
+from leader.instances.embedded import LocalRedisServers
+from leader.instances.problems import RedisNoReplyError
 from leader.protocol.calls import (
     HeartbeatReply,
-    LeaseCallResult,
+    LeaseOperationResult,
     LeaseRecord,
     LeaseVerdict,
-    NodeRegistration,
-    PublishedRecord,
+    PublishedLeaseRecord,
+    RawNodeRegistryEntry,
 )
 from tests.integration.instances_on_servers import (
     PROGRAMS,
@@ -41,7 +41,7 @@ STEPS = 400
 
 
 @pytest.fixture(scope="module", params=PROGRAMS)
-def server(request: pytest.FixtureRequest) -> Iterator[EmbeddedQuorum]:
+def server(request: pytest.FixtureRequest) -> Iterator[LocalRedisServers]:
     """One server of each kind that can be restarted with its data."""
     with servers(request.param, save=True) as quorum:
         yield quorum
@@ -51,14 +51,14 @@ class Told(NamedTuple):
     """What was answered, and the registry if that was read."""
 
     reply: HeartbeatReply
-    registry: list[NodeRegistration] | None
+    registry: list[RawNodeRegistryEntry] | None
 
 
 @dataclass
 class Twins:
     """A model and a real instance to which the same happens."""
 
-    server: EmbeddedQuorum
+    server: LocalRedisServers
     hands: list[Hand]
     model: ModelInstance = field(default_factory=lambda: ModelInstance("model"))
     verdicts: Counter[LeaseVerdict] = field(default_factory=Counter)
@@ -95,7 +95,7 @@ class Twins:
     async def _reconnect(self) -> None:
         """Let the callers notice that their connections are gone, where nothing hangs on it."""
         for hand in self.hands:
-            with contextlib.suppress(NoReplyError):
+            with contextlib.suppress(RedisNoReplyError):
                 await hand.send()
 
     async def beat(self, beat: Beat) -> tuple[Told, Told]:
@@ -115,7 +115,7 @@ class Twins:
     def _in_models_words(self, reply: HeartbeatReply, request: Request) -> HeartbeatReply:
         assert len(reply.results) == len(request.calls)
         answers = tuple(
-            LeaseCallResult(answer.verdict, self.renamed(answer.record)) for answer in reply.results
+            LeaseOperationResult(answer.verdict, self.renamed(answer.record)) for answer in reply.results
         )
         return replace(reply, process=self._processes[reply.process], results=answers, wall_ms=0)
 
@@ -124,7 +124,7 @@ class Twins:
         return replace(record, process=self._processes[record.process])
 
 
-def timeless(registry: Iterable[NodeRegistration] | None) -> list[NodeRegistration] | None:
+def timeless(registry: Iterable[RawNodeRegistryEntry] | None) -> list[RawNodeRegistryEntry] | None:
     """The registry without what clocks say, in order; None if it was not read."""
     if registry is None:
         return None
@@ -132,7 +132,7 @@ def timeless(registry: Iterable[NodeRegistration] | None) -> list[NodeRegistrati
 
 
 @pytest.fixture
-async def twins(server: EmbeddedQuorum) -> AsyncIterator[Twins]:
+async def twins(server: LocalRedisServers) -> AsyncIterator[Twins]:
     """Both, empty, with a hand for each caller."""
     async with contextlib.AsyncExitStack() as stack:
         hands = [
@@ -163,19 +163,19 @@ async def test_model_and_server_give_the_same_answers(twins: Twins, figures: Cal
 
 async def test_model_and_server_publish_the_same_notices(twins: Twins) -> None:
     """Every granted call is published, with the record as it then stands, and nothing else is."""
-    heard: list[PublishedRecord] = []
+    heard: list[PublishedLeaseRecord] = []
     listening = asyncio.create_task(twins.hands[0].instance.listen(heard.append))
     try:
         await twins.suffer(Mishap.RESTART_EMPTY)
         sequence = Sequence(99, twins.model)
-        expected: list[PublishedRecord] = []
+        expected: list[PublishedLeaseRecord] = []
         await eventually(lambda: admin(twins.server, "PUBSUB", "CHANNELS") != [])
         for _ in range(STEPS):
             action = sequence.next()
             if isinstance(action, Mishap):
                 continue
             published = [
-                PublishedRecord(call.election, answer.record)
+                PublishedLeaseRecord(call.election, answer.record)
                 for call, answer in zip(
                     action.request.calls, (await twins.beat(action))[0].reply.results, strict=True
                 )
@@ -186,4 +186,6 @@ async def test_model_and_server_publish_the_same_notices(twins: Twins) -> None:
     finally:
         listening.cancel()
     assert len(expected) > STEPS // 4
-    assert [PublishedRecord(notice.election, twins.renamed(notice.record)) for notice in heard] == expected
+    assert [
+        PublishedLeaseRecord(notice.election, twins.renamed(notice.record)) for notice in heard
+    ] == expected

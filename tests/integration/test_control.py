@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from leader.instances.embedded import EmbeddedQuorum
+from leader.instances.embedded import LocalRedisServers
 from tests.support.agents import (
     LEASE_S,
     PROJECT,
@@ -41,7 +41,7 @@ print(send_request(sys.argv[2], sys.argv[3], now_ns() + 10 * 10**9, b"{}")[1].de
 
 
 @contextmanager
-def nodes(quorum: EmbeddedQuorum, names: str = "abc") -> Iterator[Cluster]:
+def nodes(quorum: LocalRedisServers, names: str = "abc") -> Iterator[Cluster]:
     """A cluster of its own, settled."""
     with short_directory() as directory, Cluster(directory, Settings(quorum.urls), names, quorum) as cluster:
         cluster.settle()
@@ -61,7 +61,7 @@ def able(leader: Node, *others: Node) -> None:
     until(seen, "the others are able to lead")
 
 
-def test_a_step_down_names_who_leads_next(quorum: EmbeddedQuorum) -> None:
+def test_a_step_down_names_who_leads_next(quorum: LocalRedisServers) -> None:
     """The one that was asked for, or the best; the old leader rests, and both are told and logged."""
     with nodes(quorum) as cluster:
         leader = cluster.wait_for_leader()
@@ -81,7 +81,7 @@ def test_a_step_down_names_who_leads_next(quorum: EmbeddedQuorum) -> None:
         assert cluster.wait_for_leader(other_than=heir).name == best
 
 
-def test_a_step_down_is_refused_in_one_sentence_and_changes_nothing(quorum: EmbeddedQuorum) -> None:
+def test_a_step_down_is_refused_in_one_sentence_and_changes_nothing(quorum: LocalRedisServers) -> None:
     """Where this node does not lead, nobody is like that, or nobody else is able; `--force` does it then."""
     with nodes(quorum, "ab") as cluster:
         leader = cluster.wait_for_leader()
@@ -119,7 +119,7 @@ def test_a_step_down_is_refused_in_one_sentence_and_changes_nothing(quorum: Embe
         until(lambda: leader.leads() and term_of(leader) > term, "after its rest it leads again")
 
 
-def test_a_drain_waits_for_the_jobs_that_run_and_starts_no_leader_run(quorum: EmbeddedQuorum) -> None:
+def test_a_drain_waits_for_the_jobs_that_run_and_starts_no_leader_run(quorum: LocalRedisServers) -> None:
     """Of `run` and of `once`; meanwhile the node leads on, and when both have ended it hands over."""
     with nodes(quorum, "ab") as cluster:
         leader = cluster.wait_for_leader()
@@ -139,7 +139,7 @@ def test_a_drain_waits_for_the_jobs_that_run_and_starts_no_leader_run(quorum: Em
         assert cluster.wait_for_leader(other_than=leader) is other
 
 
-def test_runs_that_come_due_during_a_drain_start(quorum: EmbeddedQuorum) -> None:
+def test_runs_that_come_due_during_a_drain_start(quorum: LocalRedisServers) -> None:
     """A plain one outlives the drain, even of the same job. One that a hand-over would stop is awaited."""
     with nodes(quorum, "ab") as cluster:
         leader = cluster.wait_for_leader()
@@ -165,7 +165,7 @@ def test_runs_that_come_due_during_a_drain_start(quorum: EmbeddedQuorum) -> None
         assert plain.wait(30) == 0
 
 
-def test_a_drain_waits_for_a_job_that_an_agent_before_this_one_started(quorum: EmbeddedQuorum) -> None:
+def test_a_drain_waits_for_a_job_that_an_agent_before_this_one_started(quorum: LocalRedisServers) -> None:
     """It runs on while the agent is away, and has perhaps not met the new one yet."""
     with nodes(quorum, "ab") as cluster:
         leader = cluster.wait_for_leader()
@@ -186,7 +186,7 @@ def test_a_drain_waits_for_a_job_that_an_agent_before_this_one_started(quorum: E
         assert job.wait(30) == 0
 
 
-def test_a_drain_does_not_wait_for_the_job_that_asks_for_it(quorum: EmbeddedQuorum) -> None:
+def test_a_drain_does_not_wait_for_the_job_that_asks_for_it(quorum: LocalRedisServers) -> None:
     """Be it of `run` or of `once`; it waits for the others, and then hands over."""
     with nodes(quorum, "ab") as cluster:
         for job in (("run",), ("once", "leaves")):
@@ -207,7 +207,7 @@ def test_a_drain_does_not_wait_for_the_job_that_asks_for_it(quorum: EmbeddedQuor
             asking.wait(30)
 
 
-def test_a_drain_that_is_given_up_changes_nothing(quorum: EmbeddedQuorum) -> None:
+def test_a_drain_that_is_given_up_changes_nothing(quorum: LocalRedisServers) -> None:
     """By its time-out, or because the operator goes away: jobs begin as before."""
     with nodes(quorum, "ab") as cluster:
         leader = cluster.wait_for_leader()
@@ -232,7 +232,7 @@ def test_a_drain_that_is_given_up_changes_nothing(quorum: EmbeddedQuorum) -> Non
         job.wait(30)
 
 
-def test_a_pause_lasts_over_a_crash_and_is_shown_with_its_reason(quorum: EmbeddedQuorum) -> None:
+def test_a_pause_lasts_over_a_crash_and_is_shown_with_its_reason(quorum: LocalRedisServers) -> None:
     """The node hands over, contends for nothing, and contends again when it is resumed."""
     with nodes(quorum, "ab") as cluster:
         leader = cluster.wait_for_leader()
@@ -256,7 +256,9 @@ def test_a_pause_lasts_over_a_crash_and_is_shown_with_its_reason(quorum: Embedde
         leader.tells(f"uid={os.getuid()}")
 
 
-def test_a_pause_for_a_time_ends_by_itself_and_warns_if_nobody_else_is_there(quorum: EmbeddedQuorum) -> None:
+def test_a_pause_for_a_time_ends_by_itself_and_warns_if_nobody_else_is_there(
+    quorum: LocalRedisServers,
+) -> None:
     """A later pause replaces an earlier one."""
     with nodes(quorum, "a") as cluster:
         node = cluster.nodes["a"]
@@ -274,7 +276,7 @@ def test_a_pause_for_a_time_ends_by_itself_and_warns_if_nobody_else_is_there(quo
         assert node.run("pause", "--for", "soon").code == 2
 
 
-def test_who_may_not_change_anything_is_refused_and_told_what_to_do(quorum: EmbeddedQuorum) -> None:
+def test_who_may_not_change_anything_is_refused_and_told_what_to_do(quorum: LocalRedisServers) -> None:
     """Another user may look; the refusal is in the log, with that user's uid."""
     with nodes(quorum, "a") as cluster:
         node = cluster.nodes["a"]
@@ -302,7 +304,7 @@ def path_of(command: list[str]) -> str:
     }[command[0]]
 
 
-def test_only_a_node_that_is_gone_is_forgotten(quorum: EmbeddedQuorum) -> None:
+def test_only_a_node_that_is_gone_is_forgotten(quorum: LocalRedisServers) -> None:
     """One that lives would come back at once; one that never was is a mistake."""
     with nodes(quorum, "ab") as cluster:
         gone, left = cluster.nodes["a"], cluster.nodes["b"]
@@ -349,7 +351,7 @@ def test_a_node_is_forgotten_while_a_server_is_down() -> None:
         until(lambda: not is_forgotten(), "it can join again")
 
 
-def test_a_pause_reason_keeps_typographic_spaces_and_joiners(quorum: EmbeddedQuorum) -> None:
+def test_a_pause_reason_keeps_typographic_spaces_and_joiners(quorum: LocalRedisServers) -> None:
     """Other nodes show it unchanged too."""
     reason = "disque\u00a0: 交換\u3000中 \u0645\u06cc\u200c\u0634\u0648\u062f"
     with nodes(quorum, "ab") as cluster:
@@ -359,7 +361,7 @@ def test_a_pause_reason_keeps_typographic_spaces_and_joiners(quorum: EmbeddedQuo
         assert reason in paused.run("status").output
 
 
-def test_two_step_downs_at_once_hand_over_once(quorum: EmbeddedQuorum) -> None:
+def test_two_step_downs_at_once_hand_over_once(quorum: LocalRedisServers) -> None:
     """One is carried out, the other hears that this node does not lead, or of the same hand-over."""
     with nodes(quorum, "ab") as cluster:
         leader = cluster.wait_for_leader()
@@ -371,7 +373,7 @@ def test_two_step_downs_at_once_hand_over_once(quorum: EmbeddedQuorum) -> None:
         assert leader.log().count("no longer leads") == 1
 
 
-def test_a_stop_during_a_drain_ends_the_agent(quorum: EmbeddedQuorum) -> None:
+def test_a_stop_during_a_drain_ends_the_agent(quorum: LocalRedisServers) -> None:
     """SIGTERM hands over as always, and the jobs with it."""
     with nodes(quorum, "ab") as cluster:
         leader = cluster.wait_for_leader()
@@ -389,7 +391,7 @@ def test_a_stop_during_a_drain_ends_the_agent(quorum: EmbeddedQuorum) -> None:
 
 @pytest.mark.parametrize(("number", "why"), [("SIGHUP", "is reloading"), ("SIGTERM", "is stopping")])
 def test_whoever_waits_for_a_drain_is_told_that_the_agent_goes(
-    quorum: EmbeddedQuorum, number: str, why: str
+    quorum: LocalRedisServers, number: str, why: str
 ) -> None:
     """In a sentence, and with 1; the drain and its end are in the log, with who asked for it."""
     with nodes(quorum, "a") as cluster:

@@ -13,9 +13,9 @@ import pytest
 from leader import __version__
 from leader.cli.doctor import check_configuration
 from leader.clock import wall_ms
-from leader.instances.embedded import EmbeddedQuorum
+from leader.instances.embedded import LocalRedisServers
 from leader.instances.error_replies import MINIMAL_ACL
-from leader.instances.node_entry import NodeEntry, encode
+from leader.instances.node_entry import NodeRegistryEntry, encode
 from leader.instances.wire import registration_digest
 from tests.e2e.terminal import on_terminal
 from tests.support.agents import BEAT_S, CLUSTER, Cluster, Node, Settings, quorum_of, short_directory
@@ -144,7 +144,7 @@ def test_an_instance_that_lets_nobody_in_is_told_by_what_it_says(rules: tuple[st
         assert said in found["instance-wrong-password"][0]["what"]
 
 
-def mend(quorum: EmbeddedQuorum, found: Findings) -> None:
+def mend(quorum: LocalRedisServers, found: Findings) -> None:
     """Do what the remedies say, each checked to say it."""
     (rights,) = found["instance-rights"]
     command = rights["remedy"].partition("there: ")[2].partition(" (")[0]
@@ -172,7 +172,7 @@ def test_what_other_nodes_registered_is_compared() -> None:
     """Another list, another server under one address, another version, no majority, a name used twice."""
     with quorum_of(transport="tcp") as quorum, lone_node(Settings(quorum.urls, "1s")) as node:
         known = "{}:{}/0".format(*quorum.urls[0].removeprefix("redis://").removesuffix("/0").split(":"))
-        sound = NodeEntry(
+        sound = NodeRegistryEntry(
             "x", __version__, 1, 0, "1", contends=True, sees_majority=True, priorities={"default": 1}
         )
         register(quorum, "stranger", replace(sound, priorities={"other": 1}, processes={"h:1/0": "p"}))
@@ -233,7 +233,7 @@ def test_nothing_is_said_of_other_clusters_where_the_user_may_not_ask() -> None:
             assert examined(stray) == {}
 
 
-def register(quorum: EmbeddedQuorum, node: str, entry: NodeEntry, ago_ms: int = -AHEAD_MS) -> None:
+def register(quorum: LocalRedisServers, node: str, entry: NodeRegistryEntry, ago_ms: int = -AHEAD_MS) -> None:
     """Let one server keep this entry, as if that node had written it; without a word, while it is first read.
 
     One from the future, which a clock that was set back leaves behind, counts from when it is read.
@@ -268,7 +268,7 @@ def test_two_agents_of_one_name_and_a_file_that_the_agent_does_not_go_by_are_tol
             assert "(generation 1, lease 2s)" in found["instance-other-configuration"][0]["remedy"]
 
 
-def put_out_of_step(quorum: EmbeddedQuorum, clone: Node) -> None:
+def put_out_of_step(quorum: LocalRedisServers, clone: Node) -> None:
     """Let a clone register while its twin is between two beats, some time after the last one."""
     began_ms = wall_ms()
 

@@ -20,7 +20,7 @@ from leader.cron.dialects import (
     parse_schedule,
     uses_lsb_names,
 )
-from leader.cron.parser import CronHost
+from leader.cron.parser import CronHostEnvironment
 from leader.doctor.crontab import check_file, check_text
 from tests.support.agents import Cluster, Settings, quorum_of, short_directory
 from tests.support.cron import minutes_of_busybox, refused_by_debian
@@ -113,7 +113,7 @@ def test_the_doctor_calls_lost_what_debians_cron_ignores_and_nothing_else() -> N
     assert len(refused) > len(files) // 4
 
 
-def is_lost(name: str, text: str, host: CronHost) -> bool:
+def is_lost(name: str, text: str, host: CronHostEnvironment) -> bool:
     """Whether the doctor says that cron ignores this file."""
     found = check_text(name, text, (), host)
     return any("ignores the whole file" in finding.why for finding in found)

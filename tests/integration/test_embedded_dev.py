@@ -12,9 +12,9 @@ import psutil
 import pytest
 
 from leader import clock
-from leader.errors import InstanceError
+from leader.errors import RedisServerUnusableError
 from leader.instances import dev
-from leader.instances.dev import DevQuorumHandle, join_dev_quorum, locked
+from leader.instances.dev import DevRedisServersHandle, join_dev_quorum, locked
 from tests.integration.instances_on_servers import short_directory
 from tests.support.processes import running
 
@@ -114,7 +114,7 @@ def test_it_can_be_joined_again_while_it_ends(directory: Path) -> None:
 
 def test_agents_that_start_at_once_share_one(directory: Path) -> None:
     """The lock lets one of them start it."""
-    joined: list[DevQuorumHandle] = []
+    joined: list[DevRedisServersHandle] = []
     threads = [threading.Thread(target=lambda: joined.append(join_dev_quorum(directory))) for _ in range(8)]
     for thread in threads:
         thread.start()
@@ -163,14 +163,14 @@ def test_a_terminated_supervisor_takes_its_servers_along(directory: Path) -> Non
 def test_what_keeps_it_from_starting_is_said(directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The supervisor's last words reach the agent."""
     monkeypatch.setattr(dev, "find_server", lambda: Path("/bin/false"))
-    with pytest.raises(InstanceError, match="did not start: "):
+    with pytest.raises(RedisServerUnusableError, match="did not start: "):
         join_dev_quorum(directory)
 
 
 def test_an_unusable_directory_is_told(tmp_path: Path) -> None:
     """A file stands where it should be."""
     (tmp_path / "dev").write_text("")
-    with pytest.raises(InstanceError, match="cannot be used"):
+    with pytest.raises(RedisServerUnusableError, match="cannot be used"):
         join_dev_quorum(tmp_path / "dev")
 
 

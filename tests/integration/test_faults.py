@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator
 import pytest
 
 from leader.clock import now_ns
-from leader.instances.embedded import EmbeddedQuorum
+from leader.instances.embedded import LocalRedisServers
 from tests.faults.proxy import Fault
 from tests.faults.wall import Wall, wall
 from tests.support.agents import (
@@ -55,7 +55,7 @@ PASSING: dict[str, Harm] = {
 
 
 @pytest.fixture(scope="module")
-def built(quorum: EmbeddedQuorum) -> Iterator[Wall]:
+def built(quorum: LocalRedisServers) -> Iterator[Wall]:
     """A proxy before each server; on Unix sockets, so that it knows which agent it serves."""
     with short_directory() as directory, wall(quorum.urls, directory) as proxies:
         yield proxies

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from leader.instances.embedded import EmbeddedQuorum
+from leader.instances.embedded import LocalRedisServers
 from tests.support.agents import Cluster, Node, Settings, short_directory
 from tests.support.polling import until
 from tests.support.processes import running
@@ -19,7 +19,7 @@ FAST = 'interval = "100ms"\ntimeout = "5s"\nrise = 2\nfall = 2'
 
 
 @contextmanager
-def checked(quorum: EmbeddedQuorum, fitness: str, names: str = "ab") -> Iterator[Cluster]:
+def checked(quorum: LocalRedisServers, fitness: str, names: str = "ab") -> Iterator[Cluster]:
     """Nodes with this under [fitness], started one after the other; nobody need lead."""
     with short_directory() as directory:
         cluster = Cluster(directory, Settings(quorum.urls, more=f"[fitness]\n{FAST}\n{fitness}"), names)
@@ -37,7 +37,7 @@ def says(word: str, node: Node) -> bool:
 
 
 def test_a_leader_that_turns_unfit_hands_over_and_may_lead_again_when_it_is_fit(
-    quorum: EmbeddedQuorum, tmp_path: Path
+    quorum: LocalRedisServers, tmp_path: Path
 ) -> None:
     """The command's last words are shown to all; each change is logged once, however often it is checked."""
     command = ["/bin/sh", "-c", f'echo "$LEADER_NODE is ill" >&2; ! test -e {tmp_path}/$LEADER_NODE']
@@ -64,7 +64,7 @@ def test_a_leader_that_turns_unfit_hands_over_and_may_lead_again_when_it_is_fit(
         cluster.wait_for_leader(other_than=other)
 
 
-def test_a_leader_keeps_what_it_leads_over_a_reload(quorum: EmbeddedQuorum) -> None:
+def test_a_leader_keeps_what_it_leads_over_a_reload(quorum: LocalRedisServers) -> None:
     """The first check after a restart has not ended yet: that is no reason to hand over."""
     with checked(quorum, 'command = ["/bin/sleep", "2"]\n', names="a") as cluster:
         leader = cluster.wait_for_leader()
@@ -89,7 +89,7 @@ def test_a_leader_keeps_what_it_leads_over_a_reload(quorum: EmbeddedQuorum) -> N
     ],
 )
 def test_a_node_whose_first_check_fails_never_leads_and_says_why(
-    quorum: EmbeddedQuorum, fitness: str, reason: str
+    quorum: LocalRedisServers, fitness: str, reason: str
 ) -> None:
     """A broken machine must not take the lead at its boot."""
     with short_directory() as directory:
@@ -105,7 +105,9 @@ def test_a_node_whose_first_check_fails_never_leads_and_says_why(
             cluster.__exit__()
 
 
-def test_when_all_nodes_are_unfit_nobody_leads_and_status_says_why_for_each(quorum: EmbeddedQuorum) -> None:
+def test_when_all_nodes_are_unfit_nobody_leads_and_status_says_why_for_each(
+    quorum: LocalRedisServers,
+) -> None:
     """An operator sees at once that it is not the quorum, and on which node to mend what."""
     command = ["/bin/sh", "-c", 'echo "the array of $LEADER_NODE is gone"; exit 3']
     with checked(quorum, f"command = {json.dumps(command)}") as cluster:
@@ -128,7 +130,7 @@ def test_when_all_nodes_are_unfit_nobody_leads_and_status_says_why_for_each(quor
             assert row.endswith(f"  the health check /bin/sh exited with 3: the array of {name} is gone")
 
 
-def test_a_process_that_is_required_is_found_by_its_name(quorum: EmbeddedQuorum, tmp_path: Path) -> None:
+def test_a_process_that_is_required_is_found_by_its_name(quorum: LocalRedisServers, tmp_path: Path) -> None:
     """While it runs the node leads; when it has ended, it does not."""
     program = tmp_path / "leader-payload"
     program.symlink_to("/bin/sleep")
@@ -143,7 +145,7 @@ def test_a_process_that_is_required_is_found_by_its_name(quorum: EmbeddedQuorum,
 
 @pytest.mark.parametrize("end", [Node.stop, Node.kill])
 def test_the_check_ends_with_its_agent(
-    quorum: EmbeddedQuorum, tmp_path: Path, end: Callable[[Node], object]
+    quorum: LocalRedisServers, tmp_path: Path, end: Callable[[Node], object]
 ) -> None:
     """A stop does not wait for a check that takes long, and leaves nothing of it; nor does `kill -9`."""
     note = tmp_path / "pid"

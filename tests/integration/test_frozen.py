@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from leader.clock import now_ns
-from leader.instances.embedded import EmbeddedQuorum
+from leader.instances.embedded import LocalRedisServers
 from tests.support.agents import LEASE_S, Cluster, Node, Settings, quorum_of, short_directory, term_of
 from tests.support.polling import NS_PER_S, PATIENCE_S, always, until
 from tests.support.unix import UnixConnection
@@ -51,7 +51,7 @@ class WallClock:
 
 
 @contextmanager
-def alone(quorum: EmbeddedQuorum, lease_s: int = 2) -> Iterator[tuple[Node, WallClock]]:
+def alone(quorum: LocalRedisServers, lease_s: int = 2) -> Iterator[tuple[Node, WallClock]]:
     """The only node of a cluster, which leads, and its wall clock."""
     with short_directory() as directory:
         cluster = Cluster(directory, Settings(quorum.urls, f"{lease_s}s"), "a", quorum)
@@ -82,7 +82,7 @@ def leads_anew(node: Node, term: int, cause: str) -> str:
 
 @pytest.mark.parametrize(("seconds", "words"), [(30, "30.0 s ahead"), (-30, "30.0 s back")])
 def test_a_wall_clock_that_jumps_unseats_the_leader_which_wins_again(
-    quorum: EmbeddedQuorum, seconds: int, words: str
+    quorum: LocalRedisServers, seconds: int, words: str
 ) -> None:
     """Either way, as after a freeze that stopped its clocks; history, log and metrics have the cause."""
     with alone(quorum) as (node, clock):
@@ -99,7 +99,7 @@ def test_a_wall_clock_that_jumps_unseats_the_leader_which_wins_again(
 
 
 def test_a_clock_that_is_set_three_times_in_a_row_costs_as_many_terms_and_no_more(
-    quorum: EmbeddedQuorum,
+    quorum: LocalRedisServers,
 ) -> None:
     """As chrony may do after a boot; then the leadership stands."""
     with alone(quorum) as (node, clock):

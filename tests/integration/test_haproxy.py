@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from leader.clock import now_ns
-from leader.instances.embedded import EmbeddedQuorum
+from leader.instances.embedded import LocalRedisServers
 from tests.support.agents import PROJECT, Cluster, Node, Settings, short_directory
 from tests.support.polling import NS_PER_S, until
 from tests.support.ports import fetch, free_port
@@ -76,13 +76,13 @@ def sends_to(port: int, name: str) -> bool:
 
 
 @pytest.fixture(scope="module")
-def quorum() -> Iterator[EmbeddedQuorum]:
+def quorum() -> Iterator[LocalRedisServers]:
     """Three servers of these tests' own."""
-    with short_directory() as directory, EmbeddedQuorum(directory, 3, "unix") as servers:
+    with short_directory() as directory, LocalRedisServers(directory, 3, "unix") as servers:
         yield servers
 
 
-def test_traffic_follows_the_leader(quorum: EmbeddedQuorum, figures: Callable[[str], None]) -> None:
+def test_traffic_follows_the_leader(quorum: LocalRedisServers, figures: Callable[[str], None]) -> None:
     """After a hand-over and after kill -9, requests reach the new leader within a second of its election.
 
     Three balancers stand side by side, one for each method of the check.

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from leader.instances.embedded import EmbeddedQuorum
+from leader.instances.embedded import LocalRedisServers
 from tests.faults.proxy import Fault
 from tests.faults.wall import wall
 from tests.support.agents import LEASE_S, Cluster, Node, Settings, quorum_of, short_directory, term_of
@@ -21,7 +21,7 @@ pytestmark = pytest.mark.xdist_group("history")
 
 
 @contextmanager
-def nodes(quorum: EmbeddedQuorum, names: str = "ab") -> Iterator[Cluster]:
+def nodes(quorum: LocalRedisServers, names: str = "ab") -> Iterator[Cluster]:
     """A cluster of its own, settled."""
     with short_directory() as directory, Cluster(directory, Settings(quorum.urls), names, quorum) as cluster:
         cluster.settle()
@@ -52,7 +52,7 @@ def agree(cluster: Cluster, term: int, cause: str) -> None:
     )
 
 
-def test_a_stop_and_a_crash_are_told_apart_and_survive_a_restart(quorum: EmbeddedQuorum) -> None:
+def test_a_stop_and_a_crash_are_told_apart_and_survive_a_restart(quorum: LocalRedisServers) -> None:
     """Released with the agent's stop, expired after `kill -9`; the gap is how long nobody led."""
     with nodes(quorum) as cluster:
         first = cluster.wait_for_leader()
@@ -100,7 +100,7 @@ def test_a_stop_and_a_crash_are_told_apart_and_survive_a_restart(quorum: Embedde
         first.tells(f"{second} leads")
 
 
-def test_a_frozen_leader_says_for_how_long_and_all_learn_it(quorum: EmbeddedQuorum) -> None:
+def test_a_frozen_leader_says_for_how_long_and_all_learn_it(quorum: LocalRedisServers) -> None:
     """The others see it expire; what it says of itself when it goes on is better known."""
     with nodes(quorum) as cluster:
         leader = cluster.wait_for_leader()
@@ -121,7 +121,7 @@ def test_a_frozen_leader_says_for_how_long_and_all_learn_it(quorum: EmbeddedQuor
 def test_a_leader_whose_quorum_is_gone_says_so(tmp_path: Path) -> None:
     """Nobody else can lead meanwhile; the same node leads again with another term."""
     with (
-        EmbeddedQuorum(tmp_path / "q", 3) as quorum,
+        LocalRedisServers(tmp_path / "q", 3) as quorum,
         nodes(quorum, "a") as cluster,
     ):
         node = cluster.nodes["a"]
@@ -163,7 +163,7 @@ def test_a_node_that_is_cut_off_or_down_for_a_while_ends_nobodys_leadership() ->
         assert leaderships(other, term)[1]["gap_ms"] > LEASE_S * 500
 
 
-def test_a_damaged_file_ends_neither_the_agent_nor_its_answers(quorum: EmbeddedQuorum) -> None:
+def test_a_damaged_file_ends_neither_the_agent_nor_its_answers(quorum: LocalRedisServers) -> None:
     """A line that says nonsense is passed over, and the node leads and tells its history."""
     with nodes(quorum, "a") as cluster:
         node = cluster.nodes["a"]
@@ -179,7 +179,7 @@ def test_a_damaged_file_ends_neither_the_agent_nor_its_answers(quorum: EmbeddedQ
         assert cause_of(node, 1) == "unknown"
 
 
-def test_a_resumed_leadership_is_one(quorum: EmbeddedQuorum) -> None:
+def test_a_resumed_leadership_is_one(quorum: LocalRedisServers) -> None:
     """A reload neither ends it nor begins another."""
     with nodes(quorum, "a") as cluster:
         node = cluster.nodes["a"]
@@ -189,7 +189,7 @@ def test_a_resumed_leadership_is_one(quorum: EmbeddedQuorum) -> None:
         assert [one["cause"] for one in leaderships(node, term)] == [""]
 
 
-def test_mistakes_of_a_user_get_one_sentence(quorum: EmbeddedQuorum) -> None:
+def test_mistakes_of_a_user_get_one_sentence(quorum: LocalRedisServers) -> None:
     """An election that there is not, a limit below nothing."""
     with nodes(quorum, "a") as cluster:
         node = cluster.nodes["a"]

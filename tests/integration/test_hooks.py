@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from leader.clock import now_ns
-from leader.instances.embedded import EmbeddedQuorum
+from leader.instances.embedded import LocalRedisServers
 from tests.support.agents import (
     LEASE_S,
     SURE_S,
@@ -53,7 +53,7 @@ class Diary:
 
 @contextmanager
 def hooked(
-    quorum: EmbeddedQuorum, gained: list[str], lost: list[str], timeout: str = "5s", names: str = "ab"
+    quorum: LocalRedisServers, gained: list[str], lost: list[str], timeout: str = "5s", names: str = "ab"
 ) -> Iterator[Cluster]:
     """Nodes with these hooks, the first of which leads before the others start."""
     more = f'on_gained = {json.dumps(gained)}\non_lost = {json.dumps(lost)}\nhook_timeout = "{timeout}"'
@@ -80,7 +80,9 @@ def other_leads(cluster: Cluster, leader: Node) -> Node:
     return cluster.wait_for_leader(ELECTION, other_than=leader)
 
 
-def test_a_hand_over_runs_on_lost_here_before_on_gained_there(quorum: EmbeddedQuorum, diary: Diary) -> None:
+def test_a_hand_over_runs_on_lost_here_before_on_gained_there(
+    quorum: LocalRedisServers, diary: Diary
+) -> None:
     """The release waits for `on_lost`, and the agent for its end; each hook knows term and reason."""
     with hooked(quorum, [diary.hook()], [diary.hook("sleep 0.3; ")]) as cluster:
         until(lambda: diary.events() == ["gained a"], "on_gained has run")
@@ -94,7 +96,7 @@ def test_a_hand_over_runs_on_lost_here_before_on_gained_there(quorum: EmbeddedQu
     assert diary.lines()[1][3] == "this node's agent is stopping"
 
 
-def test_hooks_of_one_election_run_one_after_the_other(quorum: EmbeddedQuorum, diary: Diary) -> None:
+def test_hooks_of_one_election_run_one_after_the_other(quorum: LocalRedisServers, diary: Diary) -> None:
     """All of a list, in its order; `on_lost` begins when a slow `on_gained` has ended."""
     gained = ["echo one >>{0}", "sleep 0.5; echo two >>{0}", "echo three >>{0}"]
     with hooked(
@@ -105,7 +107,7 @@ def test_hooks_of_one_election_run_one_after_the_other(quorum: EmbeddedQuorum, d
 
 
 def test_a_hook_that_hangs_is_ended_in_time_and_delays_no_renewal(
-    quorum: EmbeddedQuorum, diary: Diary
+    quorum: LocalRedisServers, diary: Diary
 ) -> None:
     """What ignores SIGTERM too; the leadership goes on meanwhile, and the log says which hook it was."""
     hang = f"trap '' TERM; echo $$ >>{diary.file}; while :; do sleep 0.1; done"
@@ -118,7 +120,7 @@ def test_a_hook_that_hangs_is_ended_in_time_and_delays_no_renewal(
         assert node.leads(ELECTION)
 
 
-def test_a_hanging_on_lost_delays_a_hand_over_by_its_time_at_most(quorum: EmbeddedQuorum) -> None:
+def test_a_hanging_on_lost_delays_a_hand_over_by_its_time_at_most(quorum: LocalRedisServers) -> None:
     """Then it is ended, and the lease is released."""
     with hooked(quorum, [], ["sleep 1000"], timeout="500ms") as cluster:
         first = cluster.nodes["a"]
@@ -130,7 +132,9 @@ def test_a_hanging_on_lost_delays_a_hand_over_by_its_time_at_most(quorum: Embedd
     assert 0.4 < took_s < SURE_S
 
 
-def test_a_leadership_that_goes_on_after_a_restart_runs_no_hook(quorum: EmbeddedQuorum, diary: Diary) -> None:
+def test_a_leadership_that_goes_on_after_a_restart_runs_no_hook(
+    quorum: LocalRedisServers, diary: Diary
+) -> None:
     """A reload, and an agent that was killed and resumes: nothing was gained or lost."""
     with hooked(quorum, [diary.hook()], [diary.hook()], names="a") as cluster:
         node = cluster.nodes["a"]
@@ -145,7 +149,7 @@ def test_a_leadership_that_goes_on_after_a_restart_runs_no_hook(quorum: Embedded
         assert diary.events() == ["gained a"]
 
 
-def test_a_leadership_that_a_restart_cannot_resume_was_lost(quorum: EmbeddedQuorum, diary: Diary) -> None:
+def test_a_leadership_that_a_restart_cannot_resume_was_lost(quorum: LocalRedisServers, diary: Diary) -> None:
     """What `on_gained` set up has to be taken down, although the process that led is gone."""
     with hooked(quorum, [diary.hook()], [diary.hook()]) as cluster:
         until(lambda: diary.events() == ["gained a"], "on_gained has run")
@@ -158,7 +162,7 @@ def test_a_leadership_that_a_restart_cannot_resume_was_lost(quorum: EmbeddedQuor
         assert diary.lines()[2][3] == "it could not be resumed after a restart"
 
 
-def test_a_hook_that_fails_is_logged_and_harms_nothing(quorum: EmbeddedQuorum) -> None:
+def test_a_hook_that_fails_is_logged_and_harms_nothing(quorum: LocalRedisServers) -> None:
     """One line with what it ended with."""
     with hooked(quorum, ["exit 7", "no-such-command-at-all"], [], names="a") as cluster:
         node = cluster.nodes["a"]
@@ -167,7 +171,7 @@ def test_a_hook_that_fails_is_logged_and_harms_nothing(quorum: EmbeddedQuorum) -
         assert node.leads(ELECTION)
 
 
-def test_a_hook_gets_letters_that_the_agents_locale_lacks(quorum: EmbeddedQuorum, diary: Diary) -> None:
+def test_a_hook_gets_letters_that_the_agents_locale_lacks(quorum: LocalRedisServers, diary: Diary) -> None:
     """In its own text and in the reason: as UTF-8, and the agent goes on."""
     more = f"on_lost = [{json.dumps(diary.hook('echo Tschüß; '))}]"
     with lone(Settings(quorum.urls, elections={"letters": 100}, more=more)) as node:
@@ -180,7 +184,7 @@ def test_a_hook_gets_letters_that_the_agents_locale_lacks(quorum: EmbeddedQuorum
         assert node.stop() == 0
 
 
-def test_a_reload_during_a_hand_over_does_not_take_it_back(quorum: EmbeddedQuorum, diary: Diary) -> None:
+def test_a_reload_during_a_hand_over_does_not_take_it_back(quorum: LocalRedisServers, diary: Diary) -> None:
     """`on_lost` has begun, so the next leadership is a new one, whose `on_gained` runs."""
     reload = f'kill -HUP "$(cat {diary.file}.pid)"; '
     with hooked(quorum, [diary.hook()], [diary.hook(reload)], names="a") as cluster:
@@ -194,7 +198,7 @@ def test_a_reload_during_a_hand_over_does_not_take_it_back(quorum: EmbeddedQuoru
     assert int(diary.lines()[2][2]) > int(diary.lines()[0][2])
 
 
-def test_a_reload_that_waits_for_a_hook_holds_up_no_tick(quorum: EmbeddedQuorum, tmp_path: Path) -> None:
+def test_a_reload_that_waits_for_a_hook_holds_up_no_tick(quorum: LocalRedisServers, tmp_path: Path) -> None:
     """The node leads meanwhile, so nobody else could start it."""
     begun, goes_on = tmp_path / "begun", tmp_path / "goes-on"
     gained = f"touch {begun}; while [ ! -e {goes_on} ]; do sleep 0.05; done"
@@ -211,7 +215,7 @@ def test_a_reload_that_waits_for_a_hook_holds_up_no_tick(quorum: EmbeddedQuorum,
 
 
 def test_a_second_signal_ends_an_agent_whose_reload_waits_for_a_hook(
-    quorum: EmbeddedQuorum, tmp_path: Path
+    quorum: LocalRedisServers, tmp_path: Path
 ) -> None:
     """At once, as at any other time."""
     begun = tmp_path / "begun"
@@ -228,7 +232,7 @@ def test_a_second_signal_ends_an_agent_whose_reload_waits_for_a_hook(
         assert node.wait() in {128 + signal.SIGTERM, 128 + signal.SIGINT}
 
 
-def test_a_restart_during_a_hand_over_does_not_take_it_back(quorum: EmbeddedQuorum, diary: Diary) -> None:
+def test_a_restart_during_a_hand_over_does_not_take_it_back(quorum: LocalRedisServers, diary: Diary) -> None:
     """`on_lost` has begun when the agent is killed: what it took down is set up again by `on_gained`."""
     kill = f'kill -KILL "$(cat {diary.file}.pid)"; '
     with hooked(quorum, [diary.hook()], [diary.hook(kill)], names="a") as cluster:
@@ -245,7 +249,7 @@ def test_a_restart_during_a_hand_over_does_not_take_it_back(quorum: EmbeddedQuor
 
 
 def test_an_election_that_is_taken_out_of_the_file_is_handed_over(
-    quorum: EmbeddedQuorum, diary: Diary
+    quorum: LocalRedisServers, diary: Diary
 ) -> None:
     """By a reload: `on_lost` runs, deaf to no signal, and then every instance may give the lease away."""
     tell_mask = f"grep SigBlk /proc/self/status >{diary.file}.mask; "

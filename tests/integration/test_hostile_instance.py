@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from leader import clock
-from leader.instances.embedded import EmbeddedQuorum
+from leader.instances.embedded import LocalRedisServers
 from tests.faults.hostile import DEEDS, Answer, Hostile, hostile_server, lies, silence, speaks_as
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory, term_of
 from tests.support.polling import always, until
@@ -21,7 +21,7 @@ TEN_YEARS_MS = 10 * 366 * 24 * 3600 * 1000
 
 
 @pytest.fixture(scope="module")
-def honest() -> Iterator[EmbeddedQuorum]:
+def honest() -> Iterator[LocalRedisServers]:
     """Two good servers."""
     with quorum_of(2) as servers:
         yield servers
@@ -35,7 +35,7 @@ def hostile() -> Iterator[Hostile]:
 
 
 @pytest.fixture(scope="module")
-def pair(honest: EmbeddedQuorum, hostile: Hostile) -> Iterator[Cluster]:
+def pair(honest: LocalRedisServers, hostile: Hostile) -> Iterator[Cluster]:
     """Two nodes on the three."""
     with short_directory() as directory:
         settings = Settings([*honest.urls, hostile.url], lease=LEASE)

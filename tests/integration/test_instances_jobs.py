@@ -6,21 +6,21 @@ from dataclasses import replace
 
 import pytest
 
-from leader.instances.embedded import EmbeddedQuorum
-from leader.instances.instance import RedisInstance
+from leader.instances.embedded import LocalRedisServers
+from leader.instances.instance import RedisServerClient
 from leader.protocol.calls import LeaseHolder, ObserveLease, ReleaseLease, TakeLease
 from leader.protocol.runs import (
     MAX_JOBS,
     MAX_STORED_RUNS,
-    ClaimTick,
+    ClaimScheduledRun,
+    JobRunsRedisRequest,
     ReadRuns,
-    ReportRun,
+    ReportRunOutcome,
+    RunOperationResult,
+    RunOperationVerdict,
     RunRecord,
     RunState,
-    TickCall,
-    TickCallResult,
     TickOperation,
-    TickVerdict,
 )
 from tests.integration.instances_on_servers import (
     CONFIGURATION,
@@ -41,14 +41,14 @@ GAP_MS = 60_000
 
 
 @pytest.fixture(scope="module", params=PROGRAMS)
-def server(request: pytest.FixtureRequest) -> Iterator[EmbeddedQuorum]:
+def server(request: pytest.FixtureRequest) -> Iterator[LocalRedisServers]:
     """One server of each kind."""
     with servers(request.param) as quorum:
         yield quorum
 
 
 @pytest.fixture
-async def hand(server: EmbeddedQuorum) -> AsyncIterator[Hand]:
+async def hand(server: LocalRedisServers) -> AsyncIterator[Hand]:
     """An agent's hand on an emptied server, whose record names `HOLDER`."""
     server.flush(0)
     async with hand_on(server.urls[0]) as found:
@@ -67,14 +67,16 @@ def run(nonce: str, state: RunState = RunState.RUNNING, *, job: str = "report", 
     return RunRecord(job, nonce, state, "n1", "default", 4610, 1_790_000_000_000, **more)
 
 
-def claim(nonce: str, *judged: str, who: LeaseHolder = HOLDER) -> ClaimTick:
+def claim(nonce: str, *judged: str, who: LeaseHolder = HOLDER) -> ClaimScheduledRun:
     """A claim in few words, which names these starts."""
-    return ClaimTick(who, run(nonce), GAP_MS, judged)
+    return ClaimScheduledRun(who, run(nonce), GAP_MS, judged)
 
 
-async def ask(instance: RedisInstance, operation: TickOperation, job: str = "report") -> TickCallResult:
+async def ask(
+    instance: RedisServerClient, operation: TickOperation, job: str = "report"
+) -> RunOperationResult:
     """The answer to one operation."""
-    reply = await instance.call_jobs([TickCall(job, operation)], timeout_ns=TIMEOUT_NS)
+    reply = await instance.call_jobs([JobRunsRedisRequest(job, operation)], timeout_ns=TIMEOUT_NS)
     return reply.results[0]
 
 
@@ -87,22 +89,22 @@ async def test_the_holder_claims_a_tick_and_nobody_claims_beside_a_start_that_it
     max_error_ms = hand.instance.round_trip_ns // 1_000_000 + 2
     old = claim("a")
     old = replace(old, run=replace(old.run, age_ms=10 * GAP_MS))
-    assert (await ask(hand.instance, old)).verdict is TickVerdict.GRANTED
-    assert (await ask(hand.instance, old)).verdict is TickVerdict.YOURS
+    assert (await ask(hand.instance, old)).verdict is RunOperationVerdict.GRANTED
+    assert (await ask(hand.instance, old)).verdict is RunOperationVerdict.YOURS
     refused = await ask(hand.instance, claim("b"))
-    assert refused.verdict is TickVerdict.STARTED
+    assert refused.verdict is RunOperationVerdict.STARTED
     assert [seen.nonce for seen in refused.runs] == ["a"]
     assert 10 * GAP_MS - max_error_ms <= refused.runs[0].age_ms < 11 * GAP_MS
-    assert (await ask(hand.instance, claim("b", "a"))).verdict is TickVerdict.GRANTED
-    assert (await ask(hand.instance, claim("c", "a"))).verdict is TickVerdict.STARTED
+    assert (await ask(hand.instance, claim("b", "a"))).verdict is RunOperationVerdict.GRANTED
+    assert (await ask(hand.instance, claim("c", "a"))).verdict is RunOperationVerdict.STARTED
 
 
 async def test_a_job_of_that_name_in_another_election_is_another_job(hand: Hand) -> None:
     """Its starts need no judgement, and push out no others."""
     for number in range(MAX_STORED_RUNS + 2):
         theirs = replace(run(f"r{number}", RunState.DONE), election="reports")
-        await ask(hand.instance, ReportRun(theirs))
-    assert (await ask(hand.instance, claim("a"))).verdict is TickVerdict.GRANTED
+        await ask(hand.instance, ReportRunOutcome(theirs))
+    assert (await ask(hand.instance, claim("a"))).verdict is RunOperationVerdict.GRANTED
     seen = (await ask(hand.instance, ReadRuns())).runs
     assert sorted(found.election for found in seen) == ["default", *["reports"] * MAX_STORED_RUNS]
 
@@ -110,31 +112,31 @@ async def test_a_job_of_that_name_in_another_election_is_another_job(hand: Hand)
 async def test_only_whom_the_record_names_may_claim(hand: Hand) -> None:
     """Another holder, another term, and nobody at all once it is released."""
     for who in (holder(4610, "n2"), holder(4609), holder(4610, "n1", "i2")):
-        assert (await ask(hand.instance, claim("a", who=who))).verdict is TickVerdict.NOT_HOLDER
+        assert (await ask(hand.instance, claim("a", who=who))).verdict is RunOperationVerdict.NOT_HOLDER
     await hand.ask(ReleaseLease(HOLDER))
-    assert (await ask(hand.instance, claim("a"))).verdict is TickVerdict.NOT_HOLDER
+    assert (await ask(hand.instance, claim("a"))).verdict is RunOperationVerdict.NOT_HOLDER
     assert (await ask(hand.instance, ReadRuns())).runs == ()
 
 
 async def test_the_holder_may_claim_at_a_server_that_was_just_backed_up(
-    hand: Hand, server: EmbeddedQuorum
+    hand: Hand, server: LocalRedisServers
 ) -> None:
     """Its record is of the process that had another replication id, and stands."""
     before = replication_id(server)
     back_up(server)
     assert replication_id(server) != before
-    assert (await ask(hand.instance, claim("a"))).verdict is TickVerdict.GRANTED
+    assert (await ask(hand.instance, claim("a"))).verdict is RunOperationVerdict.GRANTED
 
 
 async def test_a_record_of_a_process_before_does_not_let_anybody_claim(
-    hand: Hand, server: EmbeddedQuorum
+    hand: Hand, server: LocalRedisServers
 ) -> None:
     """After a restart with its data the record is as good as none."""
     admin(server, "HSET", "leader:test:election:default", "process", "before:1")
-    assert (await ask(hand.instance, claim("a"))).verdict is TickVerdict.NOT_HOLDER
+    assert (await ask(hand.instance, claim("a"))).verdict is RunOperationVerdict.NOT_HOLDER
 
 
-async def test_a_clock_that_was_not_seen_for_a_lease_is_not_known(server: EmbeddedQuorum) -> None:
+async def test_a_clock_that_was_not_seen_for_a_lease_is_not_known(server: LocalRedisServers) -> None:
     """Ages of runs would be wrong by as much as the two hosts' clocks have drifted apart meanwhile."""
     server.flush(0)
     async with hand_on(server.urls[0], configuration=replace(CONFIGURATION, lease_ms=2000)) as hand:
@@ -149,21 +151,21 @@ async def test_a_clock_that_was_not_seen_for_a_lease_is_not_known(server: Embedd
 async def test_later_news_of_a_run_replace_earlier_ones_and_not_the_other_way_round(hand: Hand) -> None:
     """An end that was told stays, whatever is supposed afterwards."""
     await ask(hand.instance, claim("a"))
-    await ask(hand.instance, ReportRun(run("a", RunState.INTERRUPTED)))
-    await ask(hand.instance, ReportRun(run("a", RunState.FAILED, duration_ms=1200, code=3)))
+    await ask(hand.instance, ReportRunOutcome(run("a", RunState.INTERRUPTED)))
+    await ask(hand.instance, ReportRunOutcome(run("a", RunState.FAILED, duration_ms=1200, code=3)))
     for late in (RunState.RUNNING, RunState.INTERRUPTED):
-        await ask(hand.instance, ReportRun(run("a", late)))
+        await ask(hand.instance, ReportRunOutcome(run("a", late)))
     (seen,) = (await ask(hand.instance, ReadRuns())).runs
     assert (seen.state, seen.duration_ms, seen.code) == (RunState.FAILED, 1200, 3)
 
 
 async def test_a_missed_tick_is_written_only_where_nothing_was_started(hand: Hand) -> None:
     """A claim that comes after all removes it."""
-    await ask(hand.instance, ReportRun(run("m", RunState.MISSED), GAP_MS))
-    await ask(hand.instance, ReportRun(run("m2", RunState.MISSED), GAP_MS))
+    await ask(hand.instance, ReportRunOutcome(run("m", RunState.MISSED), GAP_MS))
+    await ask(hand.instance, ReportRunOutcome(run("m2", RunState.MISSED), GAP_MS))
     assert [seen.nonce for seen in (await ask(hand.instance, ReadRuns())).runs] == ["m"]
-    assert (await ask(hand.instance, claim("a"))).verdict is TickVerdict.GRANTED
-    await ask(hand.instance, ReportRun(run("m3", RunState.MISSED), GAP_MS))
+    assert (await ask(hand.instance, claim("a"))).verdict is RunOperationVerdict.GRANTED
+    await ask(hand.instance, ReportRunOutcome(run("m3", RunState.MISSED), GAP_MS))
     assert [seen.nonce for seen in (await ask(hand.instance, ReadRuns())).runs] == ["a"]
 
 
@@ -172,10 +174,12 @@ async def test_the_ledger_is_bounded_by_runs_and_by_jobs(hand: Hand) -> None:
     runs: tuple[RunRecord, ...] = ()
     for number in range(MAX_STORED_RUNS + 3):
         old = run(f"n{number:02}", RunState.DONE, age_ms=(50 - number) * GAP_MS)
-        runs = (await ask(hand.instance, ReportRun(old))).runs
+        runs = (await ask(hand.instance, ReportRunOutcome(old))).runs
     assert [seen.nonce for seen in runs] == [f"n{n:02}" for n in reversed(range(3, MAX_STORED_RUNS + 3))]
     calls = [
-        TickCall(f"j{n}", ReportRun(run("x", RunState.DONE, job=f"j{n}", age_ms=n * (-1) ** n)))
+        JobRunsRedisRequest(
+            f"j{n}", ReportRunOutcome(run("x", RunState.DONE, job=f"j{n}", age_ms=n * (-1) ** n))
+        )
         for n in range(MAX_JOBS + 5)
     ]
     for first in range(0, len(calls), 100):
@@ -189,13 +193,13 @@ async def test_a_look_at_all_jobs_shows_what_looks_at_each_do(hand: Hand) -> Non
     """Every field comes back as it was written."""
     one = run("a", RunState.FAILED, duration_ms=7, code=255)
     other = replace(run("b", RunState.MISSED, job="mail"), election="reports", node="n2")
-    await ask(hand.instance, ReportRun(one))
-    await ask(hand.instance, ReportRun(other), "mail")
+    await ask(hand.instance, ReportRunOutcome(one))
+    await ask(hand.instance, ReportRunOutcome(other), "mail")
     seen = {found.job: replace(found, age_ms=0) for found in (await ask(hand.instance, ReadRuns(), "")).runs}
     assert seen == {"report": one, "mail": other}
 
 
-async def test_whoever_listens_hears_of_a_claim(hand: Hand, server: EmbeddedQuorum) -> None:
+async def test_whoever_listens_hears_of_a_claim(hand: Hand, server: LocalRedisServers) -> None:
     """So a node that waits leaves at once."""
     heard: list[RunRecord] = []
     async with hand_on(server.urls[0], name="listening") as other:

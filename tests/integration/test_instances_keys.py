@@ -5,9 +5,9 @@ from collections.abc import AsyncIterator, Iterator
 import pytest
 
 from leader import clock
-from leader.instances.embedded import EmbeddedQuorum
-from leader.instances.problems import IneligibleServerError
-from leader.protocol.calls import LeaseState, LeaseVerdict, NodeRegistration, ObserveLease, TakeLease
+from leader.instances.embedded import LocalRedisServers
+from leader.instances.problems import RedisRefusalError
+from leader.protocol.calls import LeaseState, LeaseVerdict, ObserveLease, RawNodeRegistryEntry, TakeLease
 from tests.integration.instances_on_servers import (
     CONFIGURATION,
     PROGRAMS,
@@ -24,14 +24,14 @@ LEASE_MS = CONFIGURATION.lease_ms
 
 
 @pytest.fixture(params=PROGRAMS)
-def server(request: pytest.FixtureRequest) -> Iterator[EmbeddedQuorum]:
+def server(request: pytest.FixtureRequest) -> Iterator[LocalRedisServers]:
     """One server of each kind that can be restarted with its data."""
     with servers(request.param, save=True) as quorum:
         yield quorum
 
 
 @pytest.fixture
-async def hand(server: EmbeddedQuorum) -> AsyncIterator[Hand]:
+async def hand(server: LocalRedisServers) -> AsyncIterator[Hand]:
     """An agent's hand on it."""
     async with hand_on(server.urls[0]) as one:
         yield one
@@ -44,7 +44,9 @@ async def take(hand: Hand, term: int, *, sitting: bool = False, released: bool =
     return (await hand.ask(operation)).verdict
 
 
-async def test_the_registry_shows_who_registered_and_how_long_ago(hand: Hand, server: EmbeddedQuorum) -> None:
+async def test_the_registry_shows_who_registered_and_how_long_ago(
+    hand: Hand, server: LocalRedisServers
+) -> None:
     """Empty leaves the entry, another text takes its place, and `-` leaves nothing but that it has left."""
     async with hand_on(server.urls[0], node="n2") as other:
         await other.send(registration="second: {}")
@@ -64,7 +66,7 @@ async def said(hand: Hand) -> dict[str, str]:
     return {entry.node: entry.text for entry in await hand.registry()}
 
 
-async def test_a_text_that_is_known_is_not_read_again(hand: Hand, server: EmbeddedQuorum) -> None:
+async def test_a_text_that_is_known_is_not_read_again(hand: Hand, server: LocalRedisServers) -> None:
     """Not by another instance of the same agent either: a beat costs no more if nodes say much."""
     await hand.send(registration="a" * 9000)
     assert await said(hand) == {"n1": "a" * 9000}
@@ -75,7 +77,7 @@ async def test_a_text_that_is_known_is_not_read_again(hand: Hand, server: Embedd
     assert "cmdstat_hmget" not in str(admin(server, "INFO", "commandstats"))
 
 
-async def test_many_texts_are_read_in_parts(hand: Hand, server: EmbeddedQuorum) -> None:
+async def test_many_texts_are_read_in_parts(hand: Hand, server: LocalRedisServers) -> None:
     """None of them is too long for one reply, and none is left out."""
     for number in range(250):
         async with hand_on(server.urls[0], node=f"x{number}") as other:
@@ -84,7 +86,7 @@ async def test_many_texts_are_read_in_parts(hand: Hand, server: EmbeddedQuorum) 
 
 
 async def test_a_node_that_is_forgotten_is_dropped_at_the_instance(
-    hand: Hand, server: EmbeddedQuorum
+    hand: Hand, server: LocalRedisServers
 ) -> None:
     """Only a mark remains that it has left, which overrides the entries on other servers."""
     await hand.send(registration="here")
@@ -96,7 +98,7 @@ async def test_a_node_that_is_forgotten_is_dropped_at_the_instance(
     assert admin(server, "KEYS", "*:about") == []
 
 
-async def test_a_vanished_node_ages_out_of_the_registry(hand: Hand, server: EmbeddedQuorum) -> None:
+async def test_a_vanished_node_ages_out_of_the_registry(hand: Hand, server: LocalRedisServers) -> None:
     """After a day; one that seems to come from the future, for a clock was set back, ages from now on."""
     now = (await hand.send()).wall_ms
     assert abs(now - clock.wall_ms()) < 60_000
@@ -105,7 +107,7 @@ async def test_a_vanished_node_ages_out_of_the_registry(hand: Hand, server: Embe
         admin(server, "HSET", "leader:test:about", node, "x")
     registry = await hand.registry()
     assert [entry.node for entry in registry] == ["future", "recent"]
-    assert registry[0] == NodeRegistration("future", 0, "x")
+    assert registry[0] == RawNodeRegistryEntry("future", 0, "x")
     assert 1000 <= registry[1].age_ms < 60_000
     assert admin(server, "HKEYS", "leader:test:about") == ["recent", "future"]
     written = str(admin(server, "HGET", "leader:test:nodes", "future"))
@@ -114,12 +116,12 @@ async def test_a_vanished_node_ages_out_of_the_registry(hand: Hand, server: Embe
 
 @pytest.mark.parametrize("key", ["election:default", "configuration", "nodes"])
 async def test_a_foreign_key_is_named_and_nothing_is_written(
-    hand: Hand, server: EmbeddedQuorum, key: str
+    hand: Hand, server: LocalRedisServers, key: str
 ) -> None:
     """Something that is no hash where a record belongs."""
     admin(server, "SET", f"leader:test:{key}", "mine")
     with pytest.raises(
-        IneligibleServerError, match=f"has another program's data under the key leader:test:{key}; .*DEL"
+        RedisRefusalError, match=f"has another program's data under the key leader:test:{key}; .*DEL"
     ):
         await hand.send(hand.call(ObserveLease()), registration="me")
     assert admin(server, "KEYS", "*") == [f"leader:test:{key}"]
@@ -134,17 +136,17 @@ async def test_a_foreign_key_is_named_and_nothing_is_written(
     ],
 )
 async def test_an_unreadable_record_is_named(
-    hand: Hand, server: EmbeddedQuorum, field: str, value: str, words: str
+    hand: Hand, server: LocalRedisServers, field: str, value: str, words: str
 ) -> None:
     """Also one that a later version wrote."""
     await hand.ask(ObserveLease())
     admin(server, "HSET", "leader:test:election:default", field, value)
-    with pytest.raises(IneligibleServerError, match=words) as refused:
+    with pytest.raises(RedisRefusalError, match=words) as refused:
         await hand.ask(ObserveLease())
     assert "leader:test:election:default" in str(refused.value)
 
 
-async def test_no_key_ever_expires(hand: Hand, server: EmbeddedQuorum) -> None:
+async def test_no_key_ever_expires(hand: Hand, server: LocalRedisServers) -> None:
     """So no clock of a server decides about a lease."""
     await take(hand, 7)
     await hand.send(registration="me")
@@ -165,7 +167,7 @@ async def test_an_instance_shows_its_server_and_its_round_trip(hand: Hand) -> No
 
 
 async def test_a_purge_leaves_nothing_of_the_cluster_and_touches_nothing_else(
-    hand: Hand, server: EmbeddedQuorum
+    hand: Hand, server: LocalRedisServers
 ) -> None:
     """It is then an instance that lost its data."""
     admin(server, "SET", "leader:other:election:default", "theirs")

@@ -11,17 +11,17 @@ import pytest
 
 from leader import clock
 from leader.instances import pubsub
-from leader.instances.embedded import EmbeddedQuorum
+from leader.instances.embedded import LocalRedisServers
 from leader.instances.endpoint import RedisCredentials
 from leader.instances.error_replies import RedisProblemKind
-from leader.instances.problems import IneligibleServerError, NoReplyError, RedisProblem
+from leader.instances.problems import RedisNoReplyError, RedisProblem, RedisRefusalError
 from leader.protocol.calls import (
     MAX_TERM,
     HandoverAnnouncement,
     LeaseState,
     LeaseVerdict,
     ObserveLease,
-    PublishedRecord,
+    PublishedLeaseRecord,
     RenewLease,
     TakeLease,
 )
@@ -43,14 +43,14 @@ PATIENCE_MS = TIMEOUT_MS + 300
 
 
 @pytest.fixture(params=PROGRAMS)
-def server(request: pytest.FixtureRequest) -> Iterator[EmbeddedQuorum]:
+def server(request: pytest.FixtureRequest) -> Iterator[LocalRedisServers]:
     """One server of each kind."""
     with servers(request.param) as quorum:
         yield quorum
 
 
 @pytest.fixture
-async def hand(server: EmbeddedQuorum) -> AsyncIterator[Hand]:
+async def hand(server: LocalRedisServers) -> AsyncIterator[Hand]:
     """An agent's hand on it."""
     async with hand_on(server.urls[0]) as one:
         yield one
@@ -59,7 +59,7 @@ async def hand(server: EmbeddedQuorum) -> AsyncIterator[Hand]:
 async def no_answer(hand: Hand) -> RedisProblem:
     """The problem of a call that gets no answer, and that ends in time."""
     began = clock.now_ns()
-    with pytest.raises(NoReplyError) as unanswered:
+    with pytest.raises(RedisNoReplyError) as unanswered:
         await hand.send(hand.call(ObserveLease()), timeout_ns=TIMEOUT_MS * NS_PER_MS)
     assert clock.now_ns() - began < PATIENCE_MS * NS_PER_MS
     assert hand.instance.problem is unanswered.value.problem
@@ -67,20 +67,20 @@ async def no_answer(hand: Hand) -> RedisProblem:
 
 
 async def test_a_script_that_a_restart_forgot_is_loaded_within_the_call(
-    hand: Hand, server: EmbeddedQuorum
+    hand: Hand, server: LocalRedisServers
 ) -> None:
     """NOSCRIPT is recovered from within the same deadline (resque-scheduler#298)."""
     await hand.send()
     admin(server, "SCRIPT", "FLUSH")
     assert (await hand.ask(ObserveLease())).verdict is LeaseVerdict.OBSERVED
     server.restart(0, keep_data=False)
-    with contextlib.suppress(NoReplyError):  # the old connection's end, if that was not noticed before
+    with contextlib.suppress(RedisNoReplyError):  # the old connection's end, if that was not noticed before
         await hand.send()
     assert (await hand.ask(ObserveLease())).verdict is LeaseVerdict.OBSERVED
 
 
 async def test_a_connection_that_the_server_closes_while_it_is_idle_is_made_anew_within_the_call(
-    hand: Hand, server: EmbeddedQuorum
+    hand: Hand, server: LocalRedisServers
 ) -> None:
     """As by its setting `timeout`, or by CLIENT KILL: nothing was under way, so nothing is unknown."""
     await hand.send()
@@ -91,7 +91,7 @@ async def test_a_connection_that_the_server_closes_while_it_is_idle_is_made_anew
 
 
 async def test_a_hung_server_costs_one_timeout_before_and_after_connecting(
-    hand: Hand, server: EmbeddedQuorum
+    hand: Hand, server: LocalRedisServers
 ) -> None:
     """SIGSTOP: it accepts, and answers nothing."""
     server.hang(0)
@@ -106,13 +106,13 @@ async def test_a_hung_server_costs_one_timeout_before_and_after_connecting(
 
 
 async def test_a_request_that_timed_out_may_be_carried_out_later_and_its_answer_is_not_read(
-    hand: Hand, server: EmbeddedQuorum
+    hand: Hand, server: LocalRedisServers
 ) -> None:
     """So silence is unknown (rule R8), and the next answer belongs to the next question."""
     seen = (await hand.ask(ObserveLease())).record
     server.hang(0)
     late = hand.call(TakeLease(seen.version, holder(5), CONFIGURATION.lease_ms))
-    with pytest.raises(NoReplyError):
+    with pytest.raises(RedisNoReplyError):
         await hand.send(late, timeout_ns=TIMEOUT_MS * NS_PER_MS)
     server.resume(0)
     answer = await hand.ask(ObserveLease())
@@ -121,7 +121,7 @@ async def test_a_request_that_timed_out_may_be_carried_out_later_and_its_answer_
     assert (await hand.ask(ObserveLease())).record.state is LeaseState.HELD
 
 
-async def test_a_cancelled_call_leaves_nothing_behind(hand: Hand, server: EmbeddedQuorum) -> None:
+async def test_a_cancelled_call_leaves_nothing_behind(hand: Hand, server: LocalRedisServers) -> None:
     """Its answer is not read as the next one's."""
     await hand.send()
     server.hang(0)
@@ -212,7 +212,7 @@ async def test_a_server_in_protected_mode_is_told_by_what_it_says_before_it_hang
     async with listener:
         for _ in range(20):
             async with hand_on(url, credentials=RedisCredentials(password=password)) as hand:
-                with pytest.raises(IneligibleServerError) as refused:
+                with pytest.raises(RedisRefusalError) as refused:
                     await hand.send()
                 assert refused.value.problem.kind is RedisProblemKind.PROTECTED
 
@@ -235,9 +235,9 @@ async def test_a_name_with_a_dead_address_reaches_the_live_one(monkeypatch: pyte
             assert (await hand.ask(ObserveLease())).verdict is LeaseVerdict.OBSERVED
 
 
-async def test_a_notice_brings_the_whole_record(hand: Hand, server: EmbeddedQuorum) -> None:
+async def test_a_notice_brings_the_whole_record(hand: Hand, server: LocalRedisServers) -> None:
     """As it is after the write, its term exact; observations and refusals publish nothing."""
-    heard: list[PublishedRecord] = []
+    heard: list[PublishedLeaseRecord] = []
     async with listening(hand, server, heard):
         seen = await hand.ask(ObserveLease())
         granted = await hand.ask(TakeLease(seen.record.version, holder(MAX_TERM), CONFIGURATION.lease_ms))
@@ -245,14 +245,16 @@ async def test_a_notice_brings_the_whole_record(hand: Hand, server: EmbeddedQuor
         renewed = await hand.ask(RenewLease(holder(MAX_TERM), CONFIGURATION.lease_ms))
         await eventually(lambda: len(heard) >= 2)
         assert heard == [
-            PublishedRecord("default", granted.record),
-            PublishedRecord("default", renewed.record),
+            PublishedLeaseRecord("default", granted.record),
+            PublishedLeaseRecord("default", renewed.record),
         ]
 
 
-async def test_what_is_published_during_a_rest_is_heard_after_it(hand: Hand, server: EmbeddedQuorum) -> None:
+async def test_what_is_published_during_a_rest_is_heard_after_it(
+    hand: Hand, server: LocalRedisServers
+) -> None:
     """Nothing is lost, and nothing is heard before; a rest within a rest makes it no longer."""
-    heard: list[PublishedRecord] = []
+    heard: list[PublishedLeaseRecord] = []
     async with listening(hand, server, heard):
         seen = await hand.ask(ObserveLease())
         until = clock.now_ns() + 300 * NS_PER_MS
@@ -261,7 +263,7 @@ async def test_what_is_published_during_a_rest_is_heard_after_it(hand: Hand, ser
         hand.instance.pause_notices(60)
         await eventually(lambda: bool(heard))
         assert clock.now_ns() >= until
-        assert heard == [PublishedRecord("default", granted.record)]
+        assert heard == [PublishedLeaseRecord("default", granted.record)]
 
 
 async def test_an_instance_that_is_not_heard_yet_rests_all_the_same(hand: Hand) -> None:
@@ -270,7 +272,7 @@ async def test_an_instance_that_is_not_heard_yet_rests_all_the_same(hand: Hand) 
     assert (await hand.ask(ObserveLease())).verdict is LeaseVerdict.OBSERVED
 
 
-async def test_an_announcement_reaches_whoever_listens(hand: Hand, server: EmbeddedQuorum) -> None:
+async def test_an_announcement_reaches_whoever_listens(hand: Hand, server: LocalRedisServers) -> None:
     """As it was made."""
     heard: list[HandoverAnnouncement] = []
     announcement = HandoverAnnouncement("n1", {"default": "n2"})
@@ -286,9 +288,9 @@ async def test_an_announcement_reaches_whoever_listens(hand: Hand, server: Embed
     assert heard == [announcement]
 
 
-async def test_what_is_no_notice_is_counted_and_ignored(hand: Hand, server: EmbeddedQuorum) -> None:
+async def test_what_is_no_notice_is_counted_and_ignored(hand: Hand, server: LocalRedisServers) -> None:
     """Anybody may publish on a channel."""
-    heard: list[PublishedRecord] = []
+    heard: list[PublishedLeaseRecord] = []
     async with listening(hand, server, heard):
         for payload in ("", "[", "{}", json.dumps(["default"]), json.dumps([1] * 10), "[" * 100_000):
             admin(server, "PUBLISH", "leader:test:0", payload)
@@ -296,13 +298,13 @@ async def test_what_is_no_notice_is_counted_and_ignored(hand: Hand, server: Embe
         assert heard == []
 
 
-async def test_listening_survives_a_restart(hand: Hand, server: EmbeddedQuorum) -> None:
+async def test_listening_survives_a_restart(hand: Hand, server: LocalRedisServers) -> None:
     """It subscribes again, and hears again."""
-    heard: list[PublishedRecord] = []
+    heard: list[PublishedLeaseRecord] = []
     async with listening(hand, server, heard):
         server.restart(0, keep_data=False)
         await eventually(lambda: is_heard(server))
-        with contextlib.suppress(NoReplyError):
+        with contextlib.suppress(RedisNoReplyError):
             await hand.send()
         seen = await hand.ask(ObserveLease())
         await hand.ask(TakeLease(seen.record.version, holder(3), CONFIGURATION.lease_ms))
@@ -310,7 +312,7 @@ async def test_listening_survives_a_restart(hand: Hand, server: EmbeddedQuorum) 
 
 
 async def test_a_quiet_connection_is_probed_and_kept(
-    hand: Hand, server: EmbeddedQuorum, monkeypatch: pytest.MonkeyPatch
+    hand: Hand, server: LocalRedisServers, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Where nobody publishes for hours, the same connection goes on listening."""
     monkeypatch.setattr(pubsub, "_KEEPALIVE_S", 0.05)
@@ -321,7 +323,7 @@ async def test_a_quiet_connection_is_probed_and_kept(
 
 
 async def test_a_connection_whose_other_end_is_silent_is_given_up(
-    server: EmbeddedQuorum, monkeypatch: pytest.MonkeyPatch
+    server: LocalRedisServers, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A half-open connection never says that it is dead: a probe finds it out, and another is opened."""
     monkeypatch.setattr(pubsub, "_KEEPALIVE_S", 0.05)
@@ -335,24 +337,26 @@ async def test_a_connection_whose_other_end_is_silent_is_given_up(
         await eventually(lambda: bool(subscribers(server) - before))
 
 
-def subscribers(server: EmbeddedQuorum) -> set[bytes]:
+def subscribers(server: LocalRedisServers) -> set[bytes]:
     """The connections that listen, by their numbers at the server."""
     return set(re.findall(rb"\bid=(\d+)", server.execute(0, "CLIENT", "LIST", "TYPE", "pubsub")))
 
 
-def pings(server: EmbeddedQuorum) -> int:
+def pings(server: LocalRedisServers) -> int:
     """How often the server was pinged."""
     calls = re.search(rb"cmdstat_ping:calls=(\d+)", server.execute(0, "INFO", "commandstats"))
     return int(calls[1]) if calls else 0
 
 
-def is_heard(server: EmbeddedQuorum) -> bool:
+def is_heard(server: LocalRedisServers) -> bool:
     """Whether somebody is subscribed to the channel."""
     return b"leader:test:0" in server.execute(0, "PUBSUB", "CHANNELS")
 
 
 @contextlib.asynccontextmanager
-async def listening(hand: Hand, server: EmbeddedQuorum, heard: list[PublishedRecord]) -> AsyncIterator[None]:
+async def listening(
+    hand: Hand, server: LocalRedisServers, heard: list[PublishedLeaseRecord]
+) -> AsyncIterator[None]:
     """Notices arrive in the list meanwhile."""
     task = asyncio.create_task(hand.instance.listen(heard.append))
     try:

@@ -11,9 +11,16 @@ import redis
 
 from leader.instances.endpoint import RedisCredentials
 from leader.instances.error_replies import MINIMAL_ACL, RedisProblemKind
-from leader.instances.problems import IneligibleServerError, NoReplyError, RedisProblem
+from leader.instances.problems import RedisNoReplyError, RedisProblem, RedisRefusalError
 from leader.protocol.calls import LeaseVerdict, ObserveLease, TakeLease
-from leader.protocol.runs import ClaimTick, ReadRuns, ReportRun, RunRecord, RunState, TickCall
+from leader.protocol.runs import (
+    ClaimScheduledRun,
+    JobRunsRedisRequest,
+    ReadRuns,
+    ReportRunOutcome,
+    RunRecord,
+    RunState,
+)
 from tests.integration.instances_on_servers import (
     CONFIGURATION,
     PROGRAMS,
@@ -36,7 +43,7 @@ AGENT = RedisCredentials("agent", PASSWORD)
 
 async def refusal(hand: Hand) -> RedisProblem:
     """The problem of an instance that answers that it cannot vote."""
-    with pytest.raises(IneligibleServerError) as refused:
+    with pytest.raises(RedisRefusalError) as refused:
         await hand.send(hand.call(ObserveLease()), registration="me")
     problem = hand.instance.problem
     assert problem is not None
@@ -181,9 +188,11 @@ async def test_the_minimal_acl_is_enough_for_all_that_an_agent_does(program: str
             seen = await hand.ask(ObserveLease())
             await hand.ask(TakeLease(seen.record.version, holder(5), CONFIGURATION.lease_ms))
             run = RunRecord("report", "nonce", RunState.RUNNING, "n1", "default", 5, 0)
-            for operation in (ClaimTick(holder(5), run, 45_000), ReportRun(run), ReadRuns()):
-                await hand.instance.call_jobs([TickCall("report", operation)], timeout_ns=TIMEOUT_NS)
-            await hand.instance.call_jobs([TickCall("", ReadRuns())], timeout_ns=TIMEOUT_NS)
+            for operation in (ClaimScheduledRun(holder(5), run, 45_000), ReportRunOutcome(run), ReadRuns()):
+                await hand.instance.call_jobs(
+                    [JobRunsRedisRequest("report", operation)], timeout_ns=TIMEOUT_NS
+                )
+            await hand.instance.call_jobs([JobRunsRedisRequest("", ReadRuns())], timeout_ns=TIMEOUT_NS)
             assert not await hand.instance.forget("nobody", TIMEOUT_NS)
             assert [entry.node for entry in await hand.registry()] == ["n1"]
             await hand.send(registration="-")
@@ -211,7 +220,7 @@ async def test_whoever_may_not_read_the_registry_votes_all_the_same(program: str
     with servers(program) as quorum:
         admin(quorum, "ACL", "SETUSER", "agent", "on", f">{PASSWORD}", *rights)
         async with hand_on(quorum.urls[0], credentials=AGENT) as hand:
-            with pytest.raises(IneligibleServerError, match="does not let user agent run HGETALL") as refused:
+            with pytest.raises(RedisRefusalError, match="does not let user agent run HGETALL") as refused:
                 await hand.registry()
             await hand.send(registration="me")
             assert hand.instance.problem is None
@@ -268,9 +277,9 @@ async def test_a_server_that_starts_is_no_stranger_afterwards(program: str) -> N
         async with hand_on(quorum.urls[0]) as hand:
             await hand.send()
             quorum.kill(0)
-            with pytest.raises(NoReplyError):
+            with pytest.raises(RedisNoReplyError):
                 await hand.send()
-            with pytest.raises(NoReplyError, match="nothing is listening on the socket"):
+            with pytest.raises(RedisNoReplyError, match="nothing is listening on the socket"):
                 await hand.send()
             quorum.restart(0, keep_data=False)
             assert (await hand.ask(ObserveLease())).verdict is LeaseVerdict.OBSERVED

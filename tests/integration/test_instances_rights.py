@@ -5,8 +5,8 @@ import pytest
 from leader.instances.connection import RedisConnection
 from leader.instances.endpoint import RedisCredentials, RedisEndpoint
 from leader.instances.error_replies import MINIMAL_ACL, RedisProblemKind
-from leader.instances.probe import MissingPermissions, RedisProbe, find_missing_permissions
-from leader.instances.problems import IneligibleServerError
+from leader.instances.probe import MissingAclPermissions, RedisProbe, find_missing_permissions
+from leader.instances.problems import RedisRefusalError
 from leader.instances.resolver import CachingDnsResolver
 from leader.instances.wire import RedisClientIdentity
 from leader.protocol.calls import LeaseVerdict, ObserveLease
@@ -23,7 +23,7 @@ PASSWORD = "pw"
 TAKEN = ("-hset", "-time", "-publish", "resetkeys", "resetchannels")
 
 
-async def missing(url: str) -> MissingPermissions:
+async def missing(url: str) -> MissingAclPermissions:
     """What the user `agent` lacks at that instance."""
     link = RedisConnection(
         RedisEndpoint.from_url(url, RedisCredentials("agent", PASSWORD)), CachingDnsResolver("", 0), 1.0
@@ -58,7 +58,7 @@ async def test_scripts_that_may_not_write_after_the_clock_are_told(program: str)
     """A setting that only Redis up to 6.2 has; by the agent's first beat that writes, and by the doctor."""
     with servers(program, options=("--lua-replicate-commands", "no")) as quorum:
         async with hand_on(quorum.urls[0]) as hand:
-            with pytest.raises(IneligibleServerError) as refused:
+            with pytest.raises(RedisRefusalError) as refused:
                 await hand.send(hand.call(ObserveLease()), registration="me")
             assert refused.value.problem.kind is RedisProblemKind.SCRIPT_WRITES
             examiner = RedisProbe(

@@ -9,7 +9,7 @@ import pytest
 
 from leader.instances.endpoint import RedisCredentials
 from leader.instances.error_replies import RedisProblemKind
-from leader.instances.problems import NoReplyError, RedisProblem
+from leader.instances.problems import RedisNoReplyError, RedisProblem
 from leader.protocol.calls import LeaseVerdict, ObserveLease
 from tests.integration.instances_on_servers import NS_PER_MS, hand_on, servers, short_directory
 from tests.integration.tls_servers import tls_server
@@ -43,7 +43,7 @@ async def votes(url: str, credentials: RedisCredentials) -> bool:
 async def problem_of(url: str, credentials: RedisCredentials) -> RedisProblem:
     """Why a call there is not."""
     async with hand_on(url, credentials=credentials) as hand:
-        with pytest.raises(NoReplyError) as unanswered:
+        with pytest.raises(RedisNoReplyError) as unanswered:
             await hand.send(timeout_ns=2_000 * NS_PER_MS)
         return unanswered.value.problem
 
@@ -69,7 +69,7 @@ async def test_a_certificate_is_renewed_without_a_restart(authority: Authority, 
         async with hand_on(
             f"rediss://localhost:{port}", credentials=RedisCredentials("", "", "", *files)
         ) as hand:
-            with pytest.raises(NoReplyError):
+            with pytest.raises(RedisNoReplyError):
                 await hand.send(timeout_ns=2_000 * NS_PER_MS)
             write(authority)
             assert (await hand.ask(ObserveLease())).verdict is LeaseVerdict.OBSERVED

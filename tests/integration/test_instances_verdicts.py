@@ -5,15 +5,15 @@ from collections.abc import AsyncIterator, Iterator
 
 import pytest
 
-from leader.instances.embedded import EmbeddedQuorum
-from leader.instances.problems import IneligibleServerError, NoReplyError
+from leader.instances.embedded import LocalRedisServers
+from leader.instances.problems import RedisNoReplyError, RedisRefusalError
 from leader.protocol.calls import (
     MAX_TERM,
+    LeaseRecordVersion,
     LeaseState,
     LeaseVerdict,
     ObserveLease,
     QuorumConfiguration,
-    RecordVersion,
     ReleaseLease,
     RenewLease,
     ResumeLease,
@@ -37,14 +37,14 @@ OTHER = QuorumConfiguration(2, "e" * 16, LEASE_MS)
 
 
 @pytest.fixture(params=PROGRAMS)
-def server(request: pytest.FixtureRequest) -> Iterator[EmbeddedQuorum]:
+def server(request: pytest.FixtureRequest) -> Iterator[LocalRedisServers]:
     """One server of each kind that can be restarted with its data."""
     with servers(request.param, save=True) as quorum:
         yield quorum
 
 
 @pytest.fixture
-async def hand(server: EmbeddedQuorum) -> AsyncIterator[Hand]:
+async def hand(server: LocalRedisServers) -> AsyncIterator[Hand]:
     """An agent's hand on it."""
     async with hand_on(server.urls[0]) as one:
         yield one
@@ -63,7 +63,7 @@ async def test_a_missing_record_becomes_fresh(hand: Hand) -> None:
     record = reply.results[0].record
     assert reply.results[0].verdict is LeaseVerdict.OBSERVED
     assert (record.state, record.holder, record.term, record.lease_ms) == (LeaseState.FRESH, None, 0, 0)
-    assert record.version == RecordVersion(1, "a-1")
+    assert record.version == LeaseRecordVersion(1, "a-1")
     assert record.process == reply.process
     assert (await hand.ask(ObserveLease())).record == record
 
@@ -73,14 +73,18 @@ async def test_a_record_is_taken_at_the_version_that_was_seen(hand: Hand) -> Non
     assert await take(hand, 5) is LeaseVerdict.GRANTED
     record = (await hand.ask(ObserveLease())).record
     assert (record.state, record.holder, record.term) == (LeaseState.HELD, holder(5), 5)
-    assert (record.version, record.lease_ms, record.successor) == (RecordVersion(2, "a-2"), LEASE_MS, None)
+    assert (record.version, record.lease_ms, record.successor) == (
+        LeaseRecordVersion(2, "a-2"),
+        LEASE_MS,
+        None,
+    )
 
 
 async def test_a_record_that_changed_is_not_taken(hand: Hand) -> None:
     """Another sequence number or another nonce: both count."""
     await take(hand, 5)
     record = (await hand.ask(ObserveLease())).record
-    for stale in (RecordVersion(1, "a-1"), RecordVersion(2, "other")):
+    for stale in (LeaseRecordVersion(1, "a-1"), LeaseRecordVersion(2, "other")):
         answer = await hand.ask(TakeLease(stale, holder(9), LEASE_MS))
         assert (answer.verdict, answer.record) == (LeaseVerdict.CHANGED, record)
 
@@ -136,7 +140,9 @@ async def test_the_holder_renews_resumes_and_releases(hand: Hand) -> None:
     ).verdict is LeaseVerdict.NOT_HOLDER
 
 
-async def test_another_configuration_is_refused_but_may_release(hand: Hand, server: EmbeddedQuorum) -> None:
+async def test_another_configuration_is_refused_but_may_release(
+    hand: Hand, server: LocalRedisServers
+) -> None:
     """Rule R10: what the last leader wrote there counts; it is told with the node that wrote it."""
     await take(hand, 7)
     async with hand_on(server.urls[0], name="b", node="n2", configuration=OTHER) as other:
@@ -151,7 +157,7 @@ async def test_another_configuration_is_refused_but_may_release(hand: Hand, serv
 
 
 async def test_a_sitting_leader_overwrites_another_configuration_where_the_record_is_fresh(
-    hand: Hand, server: EmbeddedQuorum
+    hand: Hand, server: LocalRedisServers
 ) -> None:
     """So an instance that forgot blocks nobody for ever."""
     await take(hand, 7)
@@ -216,7 +222,7 @@ async def test_one_beat_carries_all_elections_in_order(hand: Hand) -> None:
     assert [answer.record.version.sequence for answer in reply.results] == [2, 3, 1]
 
 
-async def test_emptied_it_forgets_and_says_fresh(hand: Hand, server: EmbeddedQuorum) -> None:
+async def test_emptied_it_forgets_and_says_fresh(hand: Hand, server: LocalRedisServers) -> None:
     """FLUSHALL takes the record with its holder, in the same process."""
     await take(hand, 7)
     before = (await hand.send()).process
@@ -226,14 +232,14 @@ async def test_emptied_it_forgets_and_says_fresh(hand: Hand, server: EmbeddedQuo
     assert (await hand.send()).process == before
 
 
-async def test_restarted_with_older_data_it_says_fresh(hand: Hand, server: EmbeddedQuorum) -> None:
+async def test_restarted_with_older_data_it_says_fresh(hand: Hand, server: LocalRedisServers) -> None:
     """What the snapshot held is not believed; its term is kept, its sequence goes on, its holder does not."""
     await take(hand, 7)
     server.save_now(0)
     await hand.ask(RenewLease(holder(7), LEASE_MS))
     before = (await hand.send()).process
     server.restart(0, keep_data=True)
-    with contextlib.suppress(NoReplyError):  # the old connection's end, if that was not noticed before
+    with contextlib.suppress(RedisNoReplyError):  # the old connection's end, if that was not noticed before
         await hand.send()
     answer = await hand.ask(RenewLease(holder(7), LEASE_MS))
     assert (answer.verdict, answer.record.state) == (LeaseVerdict.NOT_HOLDER, LeaseState.FRESH)
@@ -242,7 +248,7 @@ async def test_restarted_with_older_data_it_says_fresh(hand: Hand, server: Embed
 
 
 async def test_a_server_that_changes_its_replication_id_still_knows_its_holder(
-    hand: Hand, server: EmbeddedQuorum
+    hand: Hand, server: LocalRedisServers
 ) -> None:
     """As for a backup by replication, and later when its backlog is freed: all its data are there."""
     await take(hand, 7)
@@ -279,7 +285,7 @@ async def test_older_data_in_a_running_server_are_noticed_when_its_backlog_is_go
     assert record.state is (LeaseState.HELD if program == "redis-6.2" else LeaseState.FRESH)
 
 
-def follow(servers: EmbeddedQuorum, replica: int, master: int) -> None:
+def follow(servers: LocalRedisServers, replica: int, master: int) -> None:
     """Make one a replica of the other, and wait until it has all of its data."""
     host, port = servers.urls[master].removeprefix("redis://").split("/")[0].rsplit(":", 1)
     admin(servers, "CONFIG", "SET", "repl-diskless-sync-delay", "0", index=master)
@@ -290,13 +296,13 @@ def follow(servers: EmbeddedQuorum, replica: int, master: int) -> None:
 
 
 async def test_a_replica_that_becomes_master_again_is_another_process(
-    hand: Hand, server: EmbeddedQuorum
+    hand: Hand, server: LocalRedisServers
 ) -> None:
     """REPLICAOF an older server, then NO ONE: the same run_id, another history."""
     await take(hand, 7)
     before = (await hand.send()).process
     admin(server, "REPLICAOF", "127.0.0.1", "1")
-    with pytest.raises(IneligibleServerError, match="is a replica, so it cannot vote"):
+    with pytest.raises(RedisRefusalError, match="is a replica, so it cannot vote"):
         await hand.send(hand.call(ObserveLease()))
     admin(server, "REPLICAOF", "NO", "ONE")
     answer = await hand.ask(RenewLease(holder(7), LEASE_MS))

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from leader.api.claims import RunConnection
+from leader.api.claims import JobRunLivenessConnection
 from leader.errors import Refused
 from leader.protocol.job_history import MAX_JOB_HISTORIES
 from tests.e2e.released import install_release
@@ -84,7 +84,7 @@ def test_the_job_limit_evicts_only_unimportant_jobs_and_warns_first(cluster: Clu
     """Gap and overlap hold although the servers have evicted those runs."""
     node = cluster.nodes["a"]
     create_jobs(node)
-    with closing(RunConnection(claim(node, "long")[1])) as connection:
+    with closing(JobRunLivenessConnection(claim(node, "long")[1])) as connection:
         connection.maintain()
         for number in range(MAX_JOB_HISTORIES + 100):
             run_job(node, f"job-{number}", code=int(number > 180))

@@ -7,7 +7,14 @@ from contextlib import closing
 import pytest
 
 from leader import clock
-from leader.api.claims import ClaimAttempt, OnceCall, OnceRun, RunConnection, claim_tick, report_end
+from leader.api.claims import (
+    JobClaimRetryState,
+    JobInvocation,
+    JobRunLivenessConnection,
+    JobRunReportBuilder,
+    claim_tick,
+    report_end,
+)
 from leader.protocol.job_history import JOB_EXPIRY_MS
 from leader.protocol.schedule import DAY_MS
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
@@ -30,11 +37,11 @@ def cluster() -> Iterator[Cluster]:
 
 def fail_at(node: Node, job: str, tick_ms: int, gap_ms: int = 1000) -> str:
     """Call a failing job whose clock shows `tick_ms`, and return the decision."""
-    call = OnceCall(str(node.socket), job, "default")
+    call = JobInvocation(str(node.socket), job, "default")
     call.tick_ms = tick_ms
-    response = claim_tick(ClaimAttempt(call, {}, gap_ms, None))
+    response = claim_tick(JobClaimRetryState(call, {}, gap_ms, None))
     if response["leader-claim"] == "yours":
-        report_end(OnceRun(call, int(response["leader-term"])), "failed", 1)
+        report_end(JobRunReportBuilder(call, int(response["leader-term"])), "failed", 1)
     return response["leader-claim"]
 
 
@@ -106,13 +113,13 @@ def test_a_restored_run_blocks_the_next_only_if_it_still_runs(
 ) -> None:
     """The call arrives before the restarted agent can know."""
     node = cluster.settle()
-    with closing(RunConnection(claim(node, "job")[1])) as connection:
+    with closing(JobRunLivenessConnection(claim(node, "job")[1])) as connection:
         reboot(cluster, "job")
         if survives:
             connection.maintain()
-        call = OnceCall(str(node.socket), "job", "default")
+        call = JobInvocation(str(node.socket), "job", "default")
         call.tick_ms += DAY_MS
-        response = claim_tick(ClaimAttempt(call, {"overlap": "skip"}, 45_000, 20_000))
+        response = claim_tick(JobClaimRetryState(call, {"overlap": "skip"}, 45_000, 20_000))
         assert response["leader-claim"] == decision
 
 
@@ -121,7 +128,7 @@ def test_a_rerun_does_not_overlap_a_manual_run(cluster: Cluster) -> None:
     """An operator has already restarted the interrupted job."""
     node = cluster.settle()
     claim(node, "job")
-    with closing(RunConnection(claim(node, "job", manual=True)[1])) as connection:
+    with closing(JobRunLivenessConnection(claim(node, "job", manual=True)[1])) as connection:
         connection.maintain()
         until(lambda: "interrupted" in status_of(node, "job")["recent"], "the scheduled run is interrupted")
         with node.client(10).once("job", gap=3600, overlap="skip", rerun_interrupted=True) as tick:

@@ -6,9 +6,9 @@ from contextlib import closing
 
 import pytest
 
-from leader.api.claims import RunConnection, report_end
+from leader.api.claims import JobRunLivenessConnection, report_end
 from leader.errors import Refused
-from leader.instances.embedded import EmbeddedQuorum
+from leader.instances.embedded import LocalRedisServers
 from tests.support.agents import Cluster, Node, Settings, short_directory
 from tests.support.inventories import CrontabTree
 from tests.support.job_api import claim, operate, request, run_job, status_of
@@ -21,7 +21,7 @@ NOBODY, DAEMON = 65_534, 1
 
 
 @pytest.fixture(scope="module")
-def shared_cluster(quorum: EmbeddedQuorum) -> Iterator[Cluster]:
+def shared_cluster(quorum: LocalRedisServers) -> Iterator[Cluster]:
     """Two agents that keep output."""
     settings = Settings(quorum.urls, "4s", more='[jobs]\nkeep_output = true\nusers = ["nobody", "daemon"]')
     with short_directory() as directory, Cluster(directory, settings, "ab", quorum) as cluster:
@@ -91,7 +91,7 @@ def test_overlap_applies_to_both_kinds_of_run(leader: Node, *, manual: bool) -> 
     """Skips are counted, and the overtaken run's failure is kept."""
     job = f"long-{manual}"
     _, run = claim(leader, job, manual=manual)
-    with closing(RunConnection(run)) as connection:
+    with closing(JobRunLivenessConnection(run)) as connection:
         connection.maintain()
         assert {run_job(leader, job) for _ in range(22)} == {"yours"}  # the servers and the cache trim it
         assert run_job(leader, job, manual=True, overlap="skip") == "overlaps"

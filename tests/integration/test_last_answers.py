@@ -9,7 +9,7 @@ from leader import clock
 from leader.agent.agent import Agent, AgentDirectories
 from leader.agent.shutdown import ShutdownPlan
 from leader.config.load import from_document
-from leader.instances.embedded import EmbeddedQuorum
+from leader.instances.embedded import LocalRedisServers
 from leader.instances.factory import make_instances
 from leader.protocol.events import StepDownRequested
 from leader.server.peers import PeerCredentials
@@ -21,7 +21,7 @@ pytestmark = pytest.mark.xdist_group("last-answers")
 KEEPS = ShutdownPlan("it takes its own place", frozenset({"default"}), is_reload=True)
 
 
-def made(quorum: EmbeddedQuorum, directory: Path, lease: str) -> Agent:
+def made(quorum: LocalRedisServers, directory: Path, lease: str) -> Agent:
     """An agent that does not run yet; in its cluster nobody leads before the lease is over."""
     document = {"cluster": directory.name, "quorum": {"instances": list(quorum.urls), "lease": lease}}
     config = from_document(document, "leader.toml", node="a")
@@ -29,7 +29,7 @@ def made(quorum: EmbeddedQuorum, directory: Path, lease: str) -> Agent:
 
 
 async def test_a_hand_over_that_begins_while_clients_are_seen_off_is_brought_to_its_end(
-    quorum: EmbeddedQuorum, tmp_path: Path
+    quorum: LocalRedisServers, tmp_path: Path
 ) -> None:
     """One of them may ask for it last: every instance has answered to the release when the agent goes."""
     agent = made(quorum, tmp_path, "2s")
@@ -46,7 +46,7 @@ async def test_a_hand_over_that_begins_while_clients_are_seen_off_is_brought_to_
 
 
 async def test_while_clients_are_seen_off_the_agent_goes_on_and_claims_nothing(
-    quorum: EmbeddedQuorum, tmp_path: Path
+    quorum: LocalRedisServers, tmp_path: Path
 ) -> None:
     """They may take longer than a lease; and the next process would know nothing of a claim."""
     agent, allowed = made(quorum, tmp_path, "5s"), []
@@ -61,7 +61,7 @@ async def test_while_clients_are_seen_off_the_agent_goes_on_and_claims_nothing(
     assert allowed == [False]
 
 
-async def led_before(quorum: EmbeddedQuorum, directory: Path) -> Agent:
+async def led_before(quorum: LocalRedisServers, directory: Path) -> Agent:
     """An agent that has not begun yet to resume what the process before it held."""
     before = made(quorum, directory, "3s")
     running = asyncio.create_task(before.run())
@@ -72,7 +72,7 @@ async def led_before(quorum: EmbeddedQuorum, directory: Path) -> Agent:
 
 
 async def test_an_agent_that_is_stopped_before_it_has_resumed_hands_over(
-    quorum: EmbeddedQuorum, tmp_path: Path
+    quorum: LocalRedisServers, tmp_path: Path
 ) -> None:
     """As by a stop right after a reload: what the process before held is released, and does not run out."""
     agent, told = await led_before(quorum, tmp_path), []
@@ -83,7 +83,7 @@ async def test_an_agent_that_is_stopped_before_it_has_resumed_hands_over(
 
 
 async def test_a_step_down_that_is_asked_for_before_the_agent_has_resumed_is_carried_out(
-    quorum: EmbeddedQuorum, tmp_path: Path
+    quorum: LocalRedisServers, tmp_path: Path
 ) -> None:
     """Who asks during a reload is the first that the next process hears; it knows no other node yet."""
     agent = await led_before(quorum, tmp_path)

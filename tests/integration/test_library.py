@@ -16,7 +16,7 @@ import pytest
 from leader.api.client import Client
 from leader.clock import now_ns
 from leader.errors import AgentUnreachable, LeadershipLost, UnknownElection
-from leader.instances.embedded import EmbeddedQuorum
+from leader.instances.embedded import LocalRedisServers
 from tests.integration.workers import KINDS, Worker, seconds, working
 from tests.support.agents import (
     LEASE_S,
@@ -34,7 +34,7 @@ from tests.support.polling import NS_PER_S, always, until
 
 pytestmark = pytest.mark.xdist_group("library")
 EXAMPLES = PROJECT / "examples"
-Harm = Callable[[Node, EmbeddedQuorum], None]
+Harm = Callable[[Node, LocalRedisServers], None]
 
 
 @pytest.fixture(params=KINDS)
@@ -52,13 +52,13 @@ def steady() -> Iterator[Cluster]:
             yield cluster
 
 
-def hang_all(_node: Node, quorum: EmbeddedQuorum) -> None:
+def hang_all(_node: Node, quorum: LocalRedisServers) -> None:
     """No instance answers any more."""
     for index in range(3):
         quorum.hang(index)
 
 
-def kill(node: Node, _quorum: EmbeddedQuorum) -> None:
+def kill(node: Node, _quorum: LocalRedisServers) -> None:
     """The agent is gone for good."""
     node.kill()
 
@@ -70,7 +70,7 @@ def nobody_else_leads(cluster: Cluster, leader: Node, worker: Worker) -> bool:
 
 @pytest.mark.parametrize("harm", [hang_all, kill])
 def test_work_is_told_to_end_before_the_deadline(
-    cluster: Cluster, quorum: EmbeddedQuorum, kind: type[Worker], harm: Harm
+    cluster: Cluster, quorum: LocalRedisServers, kind: type[Worker], harm: Harm
 ) -> None:
     """With most of the grace left; and no other node leads before the deadline that it knew."""
     leader = cluster.settle()

@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from leader.clock import now_ns
-from leader.instances.embedded import EmbeddedQuorum
+from leader.instances.embedded import LocalRedisServers
 from tests.support.agents import Node, Settings, quorum_of, term_of
 from tests.support.lone import lone
 from tests.support.polling import NS_PER_S, until
@@ -60,7 +60,7 @@ while True:
 
 
 @pytest.fixture(scope="module")
-def quorum() -> Iterator[EmbeddedQuorum]:
+def quorum() -> Iterator[LocalRedisServers]:
     """Servers for one node at a time."""
     with quorum_of(3) as servers:
         yield servers
@@ -70,14 +70,14 @@ PORT = free_port()
 
 
 @pytest.fixture(scope="module")
-def leader(quorum: EmbeddedQuorum) -> Iterator[Node]:
+def leader(quorum: LocalRedisServers) -> Iterator[Node]:
     """A node that leads, and that every user may ask, also over TCP."""
     with leading(quorum, "10s", f'[api]\nlisten = "127.0.0.1:{PORT}"') as node:
         yield node
 
 
 @contextmanager
-def leading(quorum: EmbeddedQuorum, lease: str = "6s", more: str = "") -> Iterator[Node]:
+def leading(quorum: LocalRedisServers, lease: str = "6s", more: str = "") -> Iterator[Node]:
     """A node of its own cluster that leads, and that every user may ask."""
     with lone(Settings(quorum.urls, lease=lease, more=more)) as node:
         node.environment["LEADER_CLUSTER"] = f"limits-{lease}"
@@ -169,7 +169,7 @@ def test_requests_without_end_of_a_user_without_rights_delay_nobody_elses(leader
 
 
 def test_the_agent_takes_as_many_files_as_it_may_and_what_it_starts_does_not(
-    quorum: EmbeddedQuorum, monkeypatch: pytest.MonkeyPatch
+    quorum: LocalRedisServers, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The limit is raised as far as the system allows; a hook has the one that the agent was started with."""
     with lone(Settings(quorum.urls, lease="1s")) as node:
@@ -194,7 +194,7 @@ def limit(monkeypatch: pytest.MonkeyPatch, node: Node, soft: int, hard: int) -> 
 
 
 def test_where_few_files_are_allowed_the_quorum_has_its_share(
-    quorum: EmbeddedQuorum, monkeypatch: pytest.MonkeyPatch
+    quorum: LocalRedisServers, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """With 256 in all and a thousand clients: the agent reaches its instances anew, and starts hooks."""
     with leading(quorum) as node:
@@ -211,7 +211,7 @@ def test_where_few_files_are_allowed_the_quorum_has_its_share(
             check(node, term, 1)
 
 
-def test_a_descriptor_that_cannot_be_had_is_no_busy_loop(quorum: EmbeddedQuorum) -> None:
+def test_a_descriptor_that_cannot_be_had_is_no_busy_loop(quorum: LocalRedisServers) -> None:
     """While the system has none left, clients wait, and the agent does not spin; idle ones make room."""
     with leading(quorum) as node, ExitStack() as stack:
         for _ in range(50):

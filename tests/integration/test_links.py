@@ -7,13 +7,13 @@ from pathlib import Path
 
 import pytest
 
-from leader.agent.history_file import HistoryFile
+from leader.agent.history_file import LeadershipHistoryFile
 from leader.agent.pause import NodePause, PauseStore
 from leader.agent.store import TermStore, make_directory
 from leader.errors import ConfigurationError, LeaderError, Refused
 from leader.files import FileLock, check_directory_owner, open_regular_file, replace
 from leader.instances.dev import locked
-from leader.jobs.fence import FenceFile
+from leader.jobs.fence import FencingTokenFile
 from leader.server.binding import bind_socket
 from tests.support.lone import lone
 from tests.support.node import Settings
@@ -83,7 +83,7 @@ def test_a_lock_is_no_link_and_no_pipe(place: Path, precious: Path, kind: str) -
 def test_history_is_not_appended_to_what_a_link_points_at(place: Path, precious: Path) -> None:
     """The history is lost, and the agent goes on."""
     (place / "history.jsonl").symlink_to(precious)
-    history_file = HistoryFile(place)
+    history_file = LeadershipHistoryFile(place)
     history_file.add({"line": "leadership"})
     history_file.close()
     assert is_untouched(precious)
@@ -96,10 +96,10 @@ def test_a_fence_does_not_follow_a_link_of_another_user(place: Path, precious: P
     planted.symlink_to(place / "elsewhere")
     os.lchown(planted, NOBODY, NOBODY)
     with pytest.raises(Refused, match="is a symlink owned by another user"):
-        FenceFile(str(planted))
+        FencingTokenFile(str(planted))
     assert not (place / "elsewhere").exists()
     os.lchown(planted, 0, 0)
-    FenceFile(str(planted)).admit(7)
+    FencingTokenFile(str(planted)).admit(7)
     assert (place / "elsewhere").read_text() == "7\n"
     assert is_untouched(precious)
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from leader.clock import now_ns
-from leader.instances.embedded import EmbeddedQuorum
+from leader.instances.embedded import LocalRedisServers
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.mail import mail_server
 from tests.support.polling import NS_PER_S, PATIENCE_S, always, until
@@ -22,7 +22,7 @@ POST_SUMMARY = 'curl -fsS -d "$LEADER_SUMMARY" {}'
 
 
 @pytest.fixture
-def quorum() -> Iterator[EmbeddedQuorum]:
+def quorum() -> Iterator[LocalRedisServers]:
     """Servers that know the jobs of no other test."""
     with quorum_of(3) as servers:
         yield servers
@@ -37,7 +37,7 @@ def chat() -> Iterator[Receiver]:
 
 @contextmanager
 def alerting_cluster(
-    quorum: EmbeddedQuorum, commands: Sequence[str], names: str = "abc", minute_s: float = 1
+    quorum: LocalRedisServers, commands: Sequence[str], names: str = "abc", minute_s: float = 1
 ) -> Iterator[tuple[Cluster, Node]]:
     """Agents of which each has these commands, and the one that leads."""
     settings = Settings(quorum.urls, more=f"[jobs]\non_trouble = {json.dumps(list(commands))}")
@@ -54,7 +54,7 @@ def once(nodes: Sequence[Node], job: str, *command: str) -> set[int]:
 
 
 def test_one_message_in_the_whole_cluster_for_each_kind_of_receiver(
-    quorum: EmbeddedQuorum, chat: Receiver, tmp_path: Path
+    quorum: LocalRedisServers, chat: Receiver, tmp_path: Path
 ) -> None:
     """When a job fails, and when it has recovered: by HTTP, by mail, and to a command."""
     file = tmp_path / "told"
@@ -83,7 +83,7 @@ def test_one_message_in_the_whole_cluster_for_each_kind_of_receiver(
         assert nodes[0].run("health").code == 0
 
 
-def test_a_tick_that_nobody_started_is_told(quorum: EmbeddedQuorum, chat: Receiver) -> None:
+def test_a_tick_that_nobody_started_is_told(quorum: LocalRedisServers, chat: Receiver) -> None:
     """Only a follower calls the job."""
     with alerting_cluster(quorum, [POST_SUMMARY.format(chat.url)], "ab") as (cluster, leader):
         (standby,) = cluster.others(leader)
@@ -93,7 +93,7 @@ def test_a_tick_that_nobody_started_is_told(quorum: EmbeddedQuorum, chat: Receiv
 
 
 def test_a_node_that_dies_while_it_runs_a_job_is_told_by_the_next_leader(
-    quorum: EmbeddedQuorum, chat: Receiver, tmp_path: Path
+    quorum: LocalRedisServers, chat: Receiver, tmp_path: Path
 ) -> None:
     """So is what the dead one had still to tell."""
     with alerting_cluster(quorum, [POST_SUMMARY.format(chat.url)], minute_s=3) as (cluster, leader):
@@ -118,7 +118,9 @@ def fail(node: Node, job: str) -> None:
         connection.close()
 
 
-def test_many_jobs_that_fail_within_a_minute_are_one_message(quorum: EmbeddedQuorum, tmp_path: Path) -> None:
+def test_many_jobs_that_fail_within_a_minute_are_one_message(
+    quorum: LocalRedisServers, tmp_path: Path
+) -> None:
     """Each has its line, and the summary stays short."""
     told, text = tmp_path / "told", tmp_path / "text"
     command = f'echo "$LEADER_SUMMARY" >>{told}; echo "$LEADER_TEXT" >>{text}'
@@ -137,7 +139,7 @@ def test_many_jobs_that_fail_within_a_minute_are_one_message(quorum: EmbeddedQuo
 
 
 def test_a_receiver_that_hangs_or_refuses_delays_nobody_and_loses_nothing(
-    quorum: EmbeddedQuorum, chat: Receiver, tmp_path: Path
+    quorum: LocalRedisServers, chat: Receiver, tmp_path: Path
 ) -> None:
     """The node leads on, the other receiver is told, `leader health` says so; then all is told that came."""
     told, hangs = tmp_path / "told", tmp_path / "hangs"
@@ -164,7 +166,9 @@ def test_a_receiver_that_hangs_or_refuses_delays_nobody_and_loses_nothing(
         assert (now.leader, now.term) == (True, term.term)
 
 
-def test_a_hand_over_does_not_wait_for_a_receiver_that_hangs(quorum: EmbeddedQuorum, tmp_path: Path) -> None:
+def test_a_hand_over_does_not_wait_for_a_receiver_that_hangs(
+    quorum: LocalRedisServers, tmp_path: Path
+) -> None:
     """Nor does the agent's end, and the next leader tells."""
     told, begun = tmp_path / "told", tmp_path / "begun"
     hang = f'if [ "$LEADER_NODE" = {{}} ]; then touch {begun}; exec sleep 1000; fi; echo x >>{told}'
@@ -177,7 +181,7 @@ def test_a_hand_over_does_not_wait_for_a_receiver_that_hangs(quorum: EmbeddedQuo
         until(told.exists, "the next one tells")
 
 
-def test_a_reload_does_not_wait_for_a_receiver_that_hangs(quorum: EmbeddedQuorum, tmp_path: Path) -> None:
+def test_a_reload_does_not_wait_for_a_receiver_that_hangs(quorum: LocalRedisServers, tmp_path: Path) -> None:
     """Whatever signals it ignores: the node leads on with the same term, and what was not told is told."""
     told, hangs = tmp_path / "told", tmp_path / "hangs"
     hangs.touch()

@@ -2,13 +2,13 @@
 
 from pathlib import Path
 
-from leader.instances.embedded import EmbeddedQuorum
+from leader.instances.embedded import LocalRedisServers
 from tests.support.agents import Settings, quorum_of
 from tests.support.lone import lone
 from tests.support.polling import until
 
 
-def change(quorum: EmbeddedQuorum, file: Path, password: str) -> None:
+def change(quorum: LocalRedisServers, file: Path, password: str) -> None:
     """Let the servers take this one alone, from whoever connects now, and write it down."""
     file.write_text(f"{password}\n")
     for index in range(3):
@@ -18,7 +18,7 @@ def change(quorum: EmbeddedQuorum, file: Path, password: str) -> None:
         quorum.execute(index, "CLIENT", "KILL", "USER", "agent")
 
 
-def is_in(quorum: EmbeddedQuorum, index: int) -> bool:
+def is_in(quorum: LocalRedisServers, index: int) -> bool:
     """Whether somebody is connected there as the agent's user."""
     return b" user=agent " in quorum.execute(index, "CLIENT", "LIST")
 

@@ -16,7 +16,7 @@ from leader.sanitize import is_valid_name
 from leader.server.http import HttpRequest, headers_of
 from leader.server.metrics import render
 from leader.server.peers import PeerCredentials
-from leader.server.probes import ProbeRequest, encode_probe_response
+from leader.server.probes import LeadershipProbeRequest, encode_probe_response
 from leader.server.routes import respond
 from leader.server.source import AgentCounters
 from tests.support.agents import Node, Settings
@@ -119,7 +119,7 @@ def test_no_header_is_added_by_what_another_node_is_called(odd: str) -> None:
             return LeadershipStatus(election, odd, leader=False, term=4, holder=odd, remaining_ms=0)
 
     answer = encode_probe_response(
-        ProbeRequest("GET", "/leader", closes=True), respond(Odd(), HttpRequest("GET", "/leader"))
+        LeadershipProbeRequest("GET", "/leader", closes=True), respond(Odd(), HttpRequest("GET", "/leader"))
     )
     head, _, body = answer.partition(b"\r\n\r\n")
     assert len(re.findall(rb"\r\nLeader-Term: ", head)) == 1

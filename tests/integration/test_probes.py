@@ -9,7 +9,7 @@ from dataclasses import replace
 
 import pytest
 
-from leader.instances.embedded import EmbeddedQuorum
+from leader.instances.embedded import LocalRedisServers
 from tests.support.agents import Cluster, Node, Settings, short_directory, term_of
 from tests.support.lone import lone, only_sentence
 from tests.support.polling import always, until
@@ -41,7 +41,7 @@ def ports() -> dict[str, int]:
 
 
 @pytest.fixture(scope="module")
-def shared_probed(shared_tcp: EmbeddedQuorum, ports: dict[str, int]) -> Iterator[Cluster]:
+def shared_probed(shared_tcp: LocalRedisServers, ports: dict[str, int]) -> Iterator[Cluster]:
     """Two agents that listen on TCP as well."""
     settings = Settings(shared_tcp.urls, LEASE)
     with short_directory() as directory:
@@ -88,7 +88,7 @@ def test_what_is_read_is_answered_on_tcp_and_nothing_is_changed(
     assert leader.run("jobs", "report").code == 1
 
 
-def test_it_is_off_unless_it_is_asked_for_and_a_reload_moves_it(shared_tcp: EmbeddedQuorum) -> None:
+def test_it_is_off_unless_it_is_asked_for_and_a_reload_moves_it(shared_tcp: LocalRedisServers) -> None:
     """SIGHUP opens the port, moves it, closes it; where it cannot, the agent goes on as it was."""
     first, second = free_port(), free_port()
     settings = Settings(shared_tcp.urls, LEASE, elections={"moved": 100})
@@ -128,7 +128,7 @@ def test_a_reload_refuses_nobody_on_tcp(probed: Cluster, ports: dict[str, int]) 
 
 @pytest.mark.parametrize("what", ["taken", "elsewhere"])
 def test_an_address_that_cannot_be_had_is_a_configuration_error(
-    shared_tcp: EmbeddedQuorum, what: str
+    shared_tcp: LocalRedisServers, what: str
 ) -> None:
     """Another program has the port, or another machine the address: 78, and a sentence that names it."""
     with ExitStack() as stack:
@@ -144,7 +144,7 @@ def test_an_address_that_cannot_be_had_is_a_configuration_error(
 
 
 @pytest.mark.skipif(not socket.has_dualstack_ipv6(), reason="the machine has no IPv6")
-def test_it_listens_on_ipv6(shared_tcp: EmbeddedQuorum) -> None:
+def test_it_listens_on_ipv6(shared_tcp: LocalRedisServers) -> None:
     """An address in brackets is one of IPv6."""
     port = free_port("::1")
     with lone(listening(Settings(shared_tcp.urls, LEASE, elections={"six": 100}), f"[::1]:{port}")) as node:
@@ -152,7 +152,7 @@ def test_it_listens_on_ipv6(shared_tcp: EmbeddedQuorum) -> None:
         assert fetch(port, "/livez", host="::1").status == 200
 
 
-def test_alive_and_ready_are_told_apart(shared_tcp: EmbeddedQuorum) -> None:
+def test_alive_and_ready_are_told_apart(shared_tcp: LocalRedisServers) -> None:
     """Without a majority the agent's loops still turn, and it is not ready; HEAD and OPTIONS say so too."""
     port = free_port()
     nowhere = [f"redis://127.0.0.1:{free_port()}" for _ in range(2)]

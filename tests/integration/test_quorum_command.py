@@ -12,9 +12,9 @@ from leader.api.transport import send_request
 from leader.clock import SECOND_NS, now_ns, wall_ms
 from leader.config.load import from_document
 from leader.errors import Refused
-from leader.instances.embedded import EmbeddedQuorum
+from leader.instances.embedded import LocalRedisServers
 from leader.instances.fanout import request_all
-from leader.protocol.runs import ReportRun, RunRecord, RunState, TickCall
+from leader.protocol.runs import JobRunsRedisRequest, ReportRunOutcome, RunRecord, RunState
 from leader.reconfigure.job_copy import copy_jobs
 from tests.support import schemas
 from tests.support.agents import Cluster, quorum_of, short_directory
@@ -27,7 +27,7 @@ HOUR_MS = 3_600_000
 
 
 @pytest.fixture(scope="module")
-def servers() -> Iterator[EmbeddedQuorum]:
+def servers() -> Iterator[LocalRedisServers]:
     """Three servers for the cluster, a spare one, and one that is down."""
     with quorum_of(5, transport="tcp") as servers:
         servers.kill(4)
@@ -35,7 +35,7 @@ def servers() -> Iterator[EmbeddedQuorum]:
 
 
 @pytest.fixture
-def cluster(servers: EmbeddedQuorum) -> Iterator[Cluster]:
+def cluster(servers: LocalRedisServers) -> Iterator[Cluster]:
     """Two agents, one of which leads."""
     for index in range(4):
         servers.execute(index, "FLUSHALL")
@@ -107,7 +107,7 @@ def test_the_same_command_on_each_node_changes_the_lease(cluster: Cluster) -> No
 
 
 def test_a_copied_run_keeps_a_job_with_a_long_gap_from_repeating(
-    cluster: Cluster, servers: EmbeddedQuorum
+    cluster: Cluster, servers: LocalRedisServers
 ) -> None:
     """The run's node is gone, so no agent would rewrite it."""
     old, new, down = (
@@ -115,7 +115,7 @@ def test_a_copied_run_keeps_a_job_with_a_long_gap_from_repeating(
         for urls in (servers.urls[3:4], servers.urls[:3], servers.urls[4:])
     )
     record = RunRecord("daily", "nonce", RunState.DONE, "gone", "default", 1, wall_ms() - HOUR_MS, HOUR_MS)
-    calls = [TickCall("daily", ReportRun(record))]
+    calls = [JobRunsRedisRequest("daily", ReportRunOutcome(record))]
     asyncio.run(request_all(old, lambda server: server.call_jobs(calls, timeout_ns=TIMEOUT_NS)))
     for source, target in ((down, new), (old, down)):
         with pytest.raises(Refused, match="could not be copied"):
@@ -129,7 +129,7 @@ def test_a_copied_run_keeps_a_job_with_a_long_gap_from_repeating(
 @pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_external_servers_are_replaced_after_several_mistakes(
-    cluster: Cluster, servers: EmbeddedQuorum
+    cluster: Cluster, servers: LocalRedisServers
 ) -> None:
     """A server that is down, a change that is undone, a live node to forget, and a dead node."""
     a, b = cluster.nodes.values()

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from leader.clock import now_ns
-from leader.instances.embedded import EmbeddedQuorum
+from leader.instances.embedded import LocalRedisServers
 from tests.support.agents import (
     BEAT_S,
     LEASE_S,
@@ -62,16 +62,16 @@ def steady() -> Iterator[Cluster]:
             yield cluster
 
 
-Harm = Callable[[Node, EmbeddedQuorum], None]
+Harm = Callable[[Node, LocalRedisServers], None]
 
 
-def hang_all(quorum: EmbeddedQuorum) -> None:
+def hang_all(quorum: LocalRedisServers) -> None:
     """No instance answers any more."""
     for index in range(3):
         quorum.hang(index)
 
 
-def heal_all(quorum: EmbeddedQuorum) -> None:
+def heal_all(quorum: LocalRedisServers) -> None:
     """All of them go on."""
     for index in range(3):
         quorum.resume(index)
@@ -86,7 +86,7 @@ HARMS: dict[str, Harm] = {
 
 @pytest.mark.parametrize("harm", HARMS.values(), ids=HARMS.keys())
 def test_nothing_of_the_job_lives_past_the_deadline(
-    cluster: Cluster, quorum: EmbeddedQuorum, tmp_path: Path, harm: Harm
+    cluster: Cluster, quorum: LocalRedisServers, tmp_path: Path, harm: Harm
 ) -> None:
     """What ignores SIGTERM is killed, in the group and outside of it, and the code is 75."""
     leader = cluster.settle()
@@ -163,7 +163,7 @@ def test_a_job_that_ends_at_sigterm_lets_the_hand_over_go_on_at_once(
 
 
 def test_a_lost_beat_of_the_whole_quorum_does_not_stop_a_job(
-    cluster: Cluster, quorum: EmbeddedQuorum, tmp_path: Path
+    cluster: Cluster, quorum: LocalRedisServers, tmp_path: Path
 ) -> None:
     """The lease is still sure for longer than the grace, and the next beat renews it."""
     leader = cluster.settle()

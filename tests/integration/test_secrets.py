@@ -21,9 +21,9 @@ import redis
 
 from leader.cli.main import main
 from leader.clock import now_ns
-from leader.instances.embedded import EmbeddedQuorum
+from leader.instances.embedded import LocalRedisServers
 from leader.instances.endpoint import RedisCredentials
-from leader.instances.problems import IneligibleServerError
+from leader.instances.problems import RedisRefusalError
 from tests.integration.instances_on_servers import hand_on
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.polling import NS_PER_S, until
@@ -61,13 +61,13 @@ ROUTES = (
 )
 
 
-def guard(quorum: EmbeddedQuorum, index: int) -> None:
+def guard(quorum: LocalRedisServers, index: int) -> None:
     """Let a server ask for a password, and take any of ours."""
     assert quorum.execute(index, "ACL", "SETUSER", "root", "on", "nopass", "+@all") == b"+OK\r\n"
     let_in(quorum, index, *PASSWORDS)
 
 
-def let_in(quorum: EmbeddedQuorum, index: int, *passwords: str) -> None:
+def let_in(quorum: LocalRedisServers, index: int, *passwords: str) -> None:
     """Let a server take these passwords and no others, of whoever is connected, too."""
     path = quorum.urls[index].removeprefix("unix://")
     with redis.Redis(unix_socket_path=path, username="root", password="any") as client:
@@ -86,7 +86,7 @@ def with_password(urls: list[str], escaped: str) -> list[str]:
 
 
 @contextlib.contextmanager
-def nodes(quorum: EmbeddedQuorum) -> Iterator[Cluster]:
+def nodes(quorum: LocalRedisServers) -> Iterator[Cluster]:
     """Three nodes: passwords in URLs of the file, in variables, and from files; each logs in another way."""
     with short_directory() as directory:
         more = (
@@ -151,7 +151,7 @@ def sees_all(node: Node) -> bool:
     return not any(node.problems().values())
 
 
-def spoil(cluster: Cluster, quorum: EmbeddedQuorum) -> None:
+def spoil(cluster: Cluster, quorum: LocalRedisServers) -> None:
     """One server refuses all passwords, one is gone."""
     let_in(quorum, 0, "another")
     quorum.kill(1)
@@ -167,7 +167,7 @@ def break_configurations(cluster: Cluster) -> None:
         until(lambda node=node: "not reloaded" in node.log(), "the reload is refused")
 
 
-def mend(cluster: Cluster, quorum: EmbeddedQuorum) -> None:
+def mend(cluster: Cluster, quorum: LocalRedisServers) -> None:
     """Put all of it right, and reload."""
     let_in(quorum, 0, *PASSWORDS)
     quorum.restart(1, keep_data=False)
@@ -236,7 +236,7 @@ async def test_nothing_that_python_prints_of_a_connection_has_the_password() -> 
         async with hand_on(good) as hand, hand_on(url, credentials=RedisCredentials("u", IN_FILE)) as refused:
             await hand.send()
             listening = asyncio.create_task(hand.instance.listen(lambda _notice: None))
-            with pytest.raises(IneligibleServerError) as error:
+            with pytest.raises(RedisRefusalError) as error:
                 await refused.send()
             printed = traceback.format_exception(error.value)
             printed += [repr(task) for task in asyncio.all_tasks()]
@@ -249,7 +249,7 @@ async def test_nothing_that_python_prints_of_a_connection_has_the_password() -> 
             listening.cancel()
             with contextlib.suppress(asyncio.CancelledError):
                 await listening
-    assert {"RedisConnection", "RedisInstance", "RedisEndpoint", "RedisCredentials"} <= {
+    assert {"RedisConnection", "RedisServerClient", "RedisEndpoint", "RedisCredentials"} <= {
         type(each).__name__ for each in ours
     }
     assert not [text for text in printed if WORD in text or DISGUISED in text.lower()]

@@ -8,26 +8,26 @@ from pathlib import Path
 import pytest
 
 from leader.agent.record_store import SharedRecordStore
-from leader.agent.record_table import RecordTable
+from leader.agent.record_table import ReplicatedRecordTable
 from leader.clock import SECOND_NS
-from leader.instances.embedded import EmbeddedQuorum
+from leader.instances.embedded import LocalRedisServers
 from leader.instances.endpoint import RedisCredentials
 from leader.instances.error_replies import MINIMAL_ACL
-from leader.instances.instance import RedisInstance
+from leader.instances.instance import RedisServerClient
 from leader.protocol.calls import QuorumConfiguration
 from leader.protocol.quorum import JointQuorum
-from leader.protocol.records import RecordSchema
+from leader.protocol.records import ReplicatedTableSchema
 from tests.support.polling import PATIENCE_S, eventually
 
 pytestmark = pytest.mark.xdist_group("shared-records")
 NAMES = ("0", "1", "2")
 STAMPS, VALUES = "leader:test:record-stamps", "leader:test:records"
-SCHEMA = RecordSchema("notes", 3, 100_000, str, str.strip, is_pinned=lambda value: value == "pinned")
-OpenStore = Callable[[str], tuple[SharedRecordStore, RecordTable[str]]]
+SCHEMA = ReplicatedTableSchema("notes", 3, 100_000, str, str.strip, is_pinned=lambda value: value == "pinned")
+OpenStore = Callable[[str], tuple[SharedRecordStore, ReplicatedRecordTable[str]]]
 
 
 @pytest.fixture
-async def open_store(quorum: EmbeddedQuorum, tmp_path: Path) -> AsyncIterator[OpenStore]:
+async def open_store(quorum: LocalRedisServers, tmp_path: Path) -> AsyncIterator[OpenStore]:
     """Return a function that starts a store, whose file has the given name, on empty servers."""
     tasks, clients = [], []
     for index in range(3):
@@ -36,13 +36,13 @@ async def open_store(quorum: EmbeddedQuorum, tmp_path: Path) -> AsyncIterator[Op
             index, "ACL", "SETUSER", "agent", "on", ">pw", *MINIMAL_ACL.format(cluster="test").split()
         )
 
-    def start(node: str) -> tuple[SharedRecordStore, RecordTable[str]]:
+    def start(node: str) -> tuple[SharedRecordStore, ReplicatedRecordTable[str]]:
         settings = {
             "configuration": QuorumConfiguration(1, "f", 5000),
             "credentials": RedisCredentials("agent", "pw"),
         }
         instances = [
-            RedisInstance(n, quorum.urls[int(n)], cluster="test", node=node, **settings) for n in NAMES
+            RedisServerClient(n, quorum.urls[int(n)], cluster="test", node=node, **settings) for n in NAMES
         ]
         store = SharedRecordStore(
             tmp_path / node, instances, JointQuorum((NAMES,)), 5 * SECOND_NS, lambda: NAMES
@@ -71,7 +71,7 @@ async def test_a_write_reaches_other_agents(open_store: OpenStore, value: str) -
 
 
 async def test_a_stale_file_loses_even_on_empty_servers(
-    open_store: OpenStore, quorum: EmbeddedQuorum, tmp_path: Path
+    open_store: OpenStore, quorum: LocalRedisServers, tmp_path: Path
 ) -> None:
     """A torn last line is not reported as damage."""
     store, table = open_store("a")
@@ -91,7 +91,7 @@ async def test_a_stale_file_loses_even_on_empty_servers(
 
 
 async def test_the_oldest_unpinned_record_is_evicted_everywhere(
-    open_store: OpenStore, quorum: EmbeddedQuorum
+    open_store: OpenStore, quorum: LocalRedisServers
 ) -> None:
     """A sync deletes it from the servers."""
     store, table = open_store("a")
@@ -106,7 +106,7 @@ async def test_the_oldest_unpinned_record_is_evicted_everywhere(
 
 @pytest.mark.parametrize("stamp", ["9" * 27, "nonsense"])
 async def test_an_invalid_record_is_replaced_and_an_unknown_table_stays(
-    open_store: OpenStore, quorum: EmbeddedQuorum, stamp: str
+    open_store: OpenStore, quorum: LocalRedisServers, stamp: str
 ) -> None:
     """The unknown table may belong to a newer release."""
     quorum.execute(0, "HSET", STAMPS, "notes/key", stamp, "future/key", stamp)
@@ -126,7 +126,7 @@ async def test_a_corrupt_file_is_reported_and_replaced(open_store: OpenStore, tm
 
 
 async def test_a_write_without_a_majority_is_delivered_later(
-    open_store: OpenStore, quorum: EmbeddedQuorum
+    open_store: OpenStore, quorum: LocalRedisServers
 ) -> None:
     """The writer learns that it is not yet replicated."""
     store, table = open_store("a")

@@ -10,7 +10,7 @@ from dataclasses import replace
 
 import pytest
 
-from leader.instances.embedded import EmbeddedQuorum
+from leader.instances.embedded import LocalRedisServers
 from tests.support.agents import PROJECT, Cluster, Ended, Node, Settings, short_directory
 from tests.support.polling import PATIENCE_S, until
 from tests.support.ports import fetch, free_port
@@ -41,7 +41,7 @@ def asked(node: Node, *words: str, groups: str = "") -> Ended:
 
 
 @pytest.fixture(scope="module")
-def node(quorum: EmbeddedQuorum) -> Iterator[Node]:
+def node(quorum: LocalRedisServers) -> Iterator[Node]:
     """A node that leads, whose agent's group is one that nobody is in."""
     settings = Settings(quorum.urls, more=f'[api]\ngroup = "{GROUP.gr_name}"')
     with short_directory() as directory:

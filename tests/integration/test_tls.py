@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 import pytest
 
-from leader.instances.embedded import EmbeddedQuorum
+from leader.instances.embedded import LocalRedisServers
 from tests.integration.instances_on_servers import servers
 from tests.integration.tls_servers import tls_options
 from tests.support.agents import CLUSTER, Cluster, Node, Settings, short_directory
@@ -34,7 +34,7 @@ OTHERWISE = {"strict": "instance-certificate", "secured": "instance-protocol"}
 class Secured:
     """A server with its TLS port."""
 
-    quorum: EmbeddedQuorum
+    quorum: LocalRedisServers
     port: int
 
 

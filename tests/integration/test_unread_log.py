@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from leader.instances.embedded import EmbeddedQuorum
+from leader.instances.embedded import LocalRedisServers
 from tests.support.agents import Node, Settings, record_of
 from tests.support.lone import lone
 from tests.support.polling import until
@@ -37,7 +37,7 @@ def start_logging_to(pipe: Path, node: Node) -> None:
 
 
 def test_an_agent_whose_log_nobody_reads_leads_answers_and_hands_over(
-    shared_tcp: EmbeddedQuorum, full: Path
+    shared_tcp: LocalRedisServers, full: Path
 ) -> None:
     """Its standard error takes not one line, as on a terminal after Ctrl-S."""
     with lone(Settings(shared_tcp.urls, elections={"unread": 100})) as node:

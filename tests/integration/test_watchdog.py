@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from leader.clock import now_ns
-from leader.instances.embedded import EmbeddedQuorum
+from leader.instances.embedded import LocalRedisServers
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory, term_of
 from tests.support.polling import NS_PER_S, PATIENCE_S, always, until
 from tests.support.watchdogs import StandIn, stand_in
@@ -26,7 +26,7 @@ STUBBORN = 'trap "" TERM; touch {}; while :; do sleep 9; done'
 
 
 @pytest.fixture(scope="module")
-def servers() -> Iterator[EmbeddedQuorum]:
+def servers() -> Iterator[LocalRedisServers]:
     """Three of them, which keep a lease of four seconds."""
     with quorum_of(3) as quorum:
         yield quorum
@@ -42,7 +42,7 @@ class Machine:
         beside = [sys.executable, str(self.device.program), str(self.device.path)]
         node.command = lambda *words: [*beside, *words] if words[0] == "agent" else command(*words)
 
-    def guard(self, quorum: EmbeddedQuorum, mode: str = "required", device: str = "") -> None:
+    def guard(self, quorum: LocalRedisServers, mode: str = "required", device: str = "") -> None:
         """Configure the device, for the next start or reload."""
         more = f'[watchdog]\nmode = "{mode}"\ndevice = "{device or self.device.path}"'
         self.node.configure(Settings(quorum.urls, f"{LEASE_S}s", more=more))
@@ -50,7 +50,7 @@ class Machine:
 
 @contextmanager
 def machines(
-    quorum: EmbeddedQuorum, names: str = "a", mode: str = "required"
+    quorum: LocalRedisServers, names: str = "a", mode: str = "required"
 ) -> Iterator[dict[str, Machine]]:
     """Machines that are guarded; their agents do not run yet."""
     with short_directory() as directory, ExitStack() as stack:
@@ -72,7 +72,7 @@ def leading(machine: Machine) -> Machine:
     return machine
 
 
-def test_a_leader_keeps_the_device_alive_and_stops_it_when_it_hands_over(servers: EmbeddedQuorum) -> None:
+def test_a_leader_keeps_the_device_alive_and_stops_it_when_it_hands_over(servers: LocalRedisServers) -> None:
     """With three seconds for a lease of four; each gap is shorter; at the end stands the magic close."""
     with machines(servers) as made:
         machine = leading(made["a"])
@@ -92,7 +92,7 @@ def test_a_leader_keeps_the_device_alive_and_stops_it_when_it_hands_over(servers
 
 
 def test_a_machine_whose_agent_stands_still_is_reset_before_another_node_leads(
-    servers: EmbeddedQuorum,
+    servers: LocalRedisServers,
 ) -> None:
     """The moment of the reset is before the other's first yes."""
     with machines(servers, "ab") as made:
@@ -109,7 +109,7 @@ def test_a_machine_whose_agent_stands_still_is_reset_before_another_node_leads(
 
 
 @contextmanager
-def without_majority(quorum: EmbeddedQuorum) -> Iterator[None]:
+def without_majority(quorum: LocalRedisServers) -> Iterator[None]:
     """Two of three servers hang meanwhile."""
     for index in (0, 1):
         quorum.hang(index)
@@ -120,7 +120,7 @@ def without_majority(quorum: EmbeddedQuorum) -> Iterator[None]:
             quorum.resume(index)
 
 
-def test_a_machine_that_loses_the_quorum_is_not_reset(servers: EmbeddedQuorum) -> None:
+def test_a_machine_that_loses_the_quorum_is_not_reset(servers: LocalRedisServers) -> None:
     """It stops leading, and kills even a stubborn job, a margin before the device acts."""
     with machines(servers) as made, short_directory() as directory:
         machine = leading(made["a"])
@@ -138,7 +138,7 @@ def test_a_machine_that_loses_the_quorum_is_not_reset(servers: EmbeddedQuorum) -
 
 
 def test_a_reload_leaves_the_device_running_and_one_that_switches_it_off_stops_it(
-    servers: EmbeddedQuorum,
+    servers: LocalRedisServers,
 ) -> None:
     """The new process finds it open: no magic close, and no gap that is too long."""
     with machines(servers) as made:
@@ -158,7 +158,9 @@ def test_a_reload_leaves_the_device_running_and_one_that_switches_it_off_stops_i
         assert device.reset_at is None
 
 
-def test_a_device_that_cannot_be_stopped_is_kept_alive_while_the_agent_runs(servers: EmbeddedQuorum) -> None:
+def test_a_device_that_cannot_be_stopped_is_kept_alive_while_the_agent_runs(
+    servers: LocalRedisServers,
+) -> None:
     """With nowayout, also while it does not lead; at its end the log says that the machine will be reset."""
     with machines(servers) as made:
         machine = made["a"]
@@ -175,7 +177,7 @@ def test_a_device_that_cannot_be_stopped_is_kept_alive_while_the_agent_runs(serv
         assert b"V" not in device.written
 
 
-def test_a_device_that_cannot_be_stopped_outlives_a_change_of_the_quorum(servers: EmbeddedQuorum) -> None:
+def test_a_device_that_cannot_be_stopped_outlives_a_change_of_the_quorum(servers: LocalRedisServers) -> None:
     """The leadership is handed over, and the new process keeps the device alive."""
     with machines(servers) as made:
         machine = made["a"]
@@ -191,7 +193,7 @@ def test_a_device_that_cannot_be_stopped_outlives_a_change_of_the_quorum(servers
 
 
 def test_a_node_without_the_device_that_it_needs_does_not_contend_and_says_why(
-    servers: EmbeddedQuorum,
+    servers: LocalRedisServers,
 ) -> None:
     """It leads once the device is there; where it is only wished for, it leads without."""
     with machines(servers) as made:
@@ -215,7 +217,7 @@ def test_a_node_without_the_device_that_it_needs_does_not_contend_and_says_why(
 
 
 def test_a_device_that_fails_is_found_out_before_anything_is_claimed(
-    servers: EmbeddedQuorum,
+    servers: LocalRedisServers,
 ) -> None:
     """It is started first, and told that the agent is alive: /dev/full refuses."""
     with machines(servers) as made:

@@ -10,16 +10,16 @@ from random import Random
 from typing import TypeVar
 
 from leader.protocol.calls import (
-    LeaseCall,
-    LeaseCallResult,
     LeaseHolder,
     LeaseOperation,
+    LeaseOperationResult,
     LeaseRecord,
+    LeaseRecordVersion,
+    LeaseRequest,
     LeaseState,
     LeaseVerdict,
     ObserveLease,
     QuorumConfiguration,
-    RecordVersion,
     ReleaseLease,
     RenewLease,
     ResumeLease,
@@ -28,18 +28,18 @@ from leader.protocol.calls import (
 from leader.protocol.elector import Elector, ElectorSettings
 from leader.protocol.events import (
     NS_PER_MS,
-    CallUnanswered,
     ElectorEffect,
     ElectorEvent,
-    EndJobs,
-    HolderNotSaved,
-    HolderSaved,
-    JobsEnded,
-    RecordPublished,
-    ReplyReceived,
-    SaveHolder,
+    LeaderJobsEnded,
+    LeaseHolderSaved,
+    LeaseHolderSaveFailed,
+    LeaseRecordPublished,
+    LeaseReplyReceived,
+    LeaseRequestUnanswered,
+    SaveLeaseHolder,
     SaveTerm,
-    SendCall,
+    SendLeaseRequest,
+    StopLeaderJobs,
     TermNotSaved,
     TermSaved,
     TimerFired,
@@ -60,7 +60,7 @@ Kept = TypeVar("Kept", bound=ElectorEffect)
 
 def fresh(sequence: int = 1, *, process: str = "", term: int = 0) -> LeaseRecord:
     """A record that its instance wrote anew."""
-    return LeaseRecord(process, RecordVersion(sequence, f"n{sequence}"), LeaseState.FRESH, term)
+    return LeaseRecord(process, LeaseRecordVersion(sequence, f"n{sequence}"), LeaseState.FRESH, term)
 
 
 def held(
@@ -74,7 +74,7 @@ def held(
     """A record that names a holder; its stored term is the holder's, or the one given."""
     return LeaseRecord(
         process,
-        RecordVersion(sequence, f"n{sequence}"),
+        LeaseRecordVersion(sequence, f"n{sequence}"),
         LeaseState.HELD,
         max(term, holder.term),
         holder,
@@ -86,7 +86,7 @@ def released(
     sequence: int = 1, holder: LeaseHolder = OTHER, *, process: str = "", successor: str | None = None
 ) -> LeaseRecord:
     """A record whose holder has released it."""
-    version = RecordVersion(sequence, f"n{sequence}")
+    version = LeaseRecordVersion(sequence, f"n{sequence}")
     return LeaseRecord(process, version, LeaseState.RELEASED, holder.term, holder, LEASE_MS, successor)
 
 
@@ -103,7 +103,7 @@ class Asked:
     """A call that the elector sent, and when."""
 
     instance: str
-    call: LeaseCall
+    call: LeaseRequest
     sent_ms: float
 
 
@@ -167,16 +167,16 @@ class Driver:
         for effect in effects:
             self.effects.append(effect)
             match effect:
-                case SendCall():
+                case SendLeaseRequest():
                     self.asked.append(Asked(effect.instance, effect.call, self.now_ms))
                     if effect.instance in self.prompt and isinstance(effect.call.operation, RenewLease):
                         self.grant(self.asked[-1])
                 case SaveTerm():
                     self._write(self.term_disk, TermSaved(effect.term), TermNotSaved(effect.term))
-                case SaveHolder():
-                    self._write(self.holder_disk, HolderSaved(effect.holders), HolderNotSaved())
-                case EndJobs() if self.jobs_end_at_once:
-                    self.handle(JobsEnded(effect.term))
+                case SaveLeaseHolder():
+                    self._write(self.holder_disk, LeaseHolderSaved(effect.holders), LeaseHolderSaveFailed())
+                case StopLeaderJobs() if self.jobs_end_at_once:
+                    self.handle(LeaderJobsEnded(effect.term))
                 case _:
                     pass
 
@@ -197,7 +197,7 @@ class Driver:
         asked = self.newest(asked) if isinstance(asked, str) else asked
         record = replace(record, process=record.process or f"process-{asked.instance}")
         self.handle(
-            ReplyReceived(
+            LeaseReplyReceived(
                 asked.instance,
                 asked.call.nonce,
                 record.process,
@@ -205,7 +205,7 @@ class Driver:
                 self.own_wall_ms,
                 configuration,
                 "a" if configuration else "",
-                LeaseCallResult(verdict, record),
+                LeaseOperationResult(verdict, record),
             )
         )
 
@@ -229,12 +229,12 @@ class Driver:
     def miss(self, asked: Asked | str) -> None:
         """Let a call go without an answer."""
         asked = self.newest(asked) if isinstance(asked, str) else asked
-        self.handle(CallUnanswered(asked.instance, asked.call.nonce))
+        self.handle(LeaseRequestUnanswered(asked.instance, asked.call.nonce))
 
     def notice(self, instance: str, record: LeaseRecord) -> None:
         """Let an instance publish a record."""
         self.handle(
-            RecordPublished(instance, replace(record, process=record.process or f"process-{instance}"))
+            LeaseRecordPublished(instance, replace(record, process=record.process or f"process-{instance}"))
         )
 
     # What it did.

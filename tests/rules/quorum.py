@@ -1,6 +1,6 @@
 """Three model instances that answer hand-driven electors at once, for what takes two nodes to show."""
 
-from leader.protocol.events import RecordPublished, ReplyReceived
+from leader.protocol.events import LeaseRecordPublished, LeaseReplyReceived
 from tests.rules.driver import LEASE_MS, NAMES, WALL_MS, Driver
 from tests.simulation.instance import ModelInstance, Request
 
@@ -60,7 +60,7 @@ class Quorum:
         executed = self.instances[asked.instance].execute(request, WALL_MS + round(self._passed_ms))
         reply = executed.reply
         node.handle(
-            ReplyReceived(
+            LeaseReplyReceived(
                 asked.instance,
                 asked.call.nonce,
                 reply.process,
@@ -74,5 +74,5 @@ class Quorum:
         for notice in executed.notices:
             for other in self.nodes:
                 if other not in self.cut:
-                    other.handle(RecordPublished(asked.instance, notice.record))
+                    other.handle(LeaseRecordPublished(asked.instance, notice.record))
         return True

@@ -9,7 +9,7 @@ from leader.protocol.calls import LeaseVerdict, ReleaseLease, RenewLease, TakeLe
 from leader.protocol.events import (
     NS_PER_MS,
     EligibilityChanged,
-    JobsEnded,
+    LeaderJobsEnded,
     LeadershipEnded,
     LeadershipGained,
     TimerFired,
@@ -130,7 +130,7 @@ def test_a_renewal_does_not_outlive_the_release() -> None:
     node.grant(late[0])
     assert node.elector.tenure is not None
     assert node.elector.tenure.deadline is None, "a vote of what is being given up counts for nothing"
-    node.handle(JobsEnded(holder.term))
+    node.handle(LeaderJobsEnded(holder.term))
     node.grant(late[1])
     assert not node.leads()
     node.wait(LEASE_MS)

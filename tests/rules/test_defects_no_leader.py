@@ -13,9 +13,9 @@ from leader.protocol.calls import LeaseVerdict, ObserveLease, ReleaseLease, Rene
 from leader.protocol.events import (
     NS_PER_MS,
     CandidateNode,
-    ClaimFailed,
     LeadershipEnded,
     LeadershipGained,
+    LeaseClaimFailed,
     NodeRegistryRead,
 )
 from tests.rules.driver import IDENTITY, LEASE_MS, OTHER, Driver, fresh, held, released
@@ -74,7 +74,7 @@ def test_after_a_failure_it_contends_again() -> None:
     failed = node.claim()
     for name in ("x", "y"):
         node.answer(node.calls(TakeLease, name)[-1], released(2), LeaseVerdict.CHANGED)
-    assert node.did(ClaimFailed)
+    assert node.did(LeaseClaimFailed)
     for name in ("x", "y"):
         node.answer(node.calls(ReleaseLease, name)[-1], released(2), LeaseVerdict.NOT_HOLDER)
     node.wait(LEASE_MS)

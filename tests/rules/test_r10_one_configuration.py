@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from leader.protocol.calls import LeaseVerdict, QuorumConfiguration, RenewLease, TakeLease
-from leader.protocol.events import ClaimFailed
+from leader.protocol.events import LeaseClaimFailed
 from tests.rules.driver import CONFIGURATION, LEASE_MS, Driver, fresh, released
 
 OTHERS = [
@@ -81,7 +81,7 @@ def test_a_refused_take_is_no_vote_and_ends_a_hopeless_claim() -> None:
     node.answer(
         node.calls(TakeLease, "x")[0], released(), LeaseVerdict.OTHER_CONFIGURATION, configuration=OTHER_LIST
     )
-    assert node.did(ClaimFailed)[0].refused == 1
+    assert node.did(LeaseClaimFailed)[0].refused == 1
     node.answer(node.calls(TakeLease, "y")[0], released(), LeaseVerdict.CHANGED, configuration=None)
     node.wait(2 * LEASE_MS)
     assert len(node.calls(TakeLease)) == 2

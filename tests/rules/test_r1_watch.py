@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from leader.protocol.calls import LeaseRecord, LeaseVerdict, RecordVersion, TakeLease
+from leader.protocol.calls import LeaseRecord, LeaseRecordVersion, LeaseVerdict, TakeLease
 from tests.rules.driver import LEASE_MS, Driver, fresh, held, released
 
 
@@ -66,7 +66,7 @@ def test_another_nonce_begins_the_watch_anew() -> None:
     node = Driver()
     node.answer_all(held(1))
     node.wait(LEASE_MS - 1)
-    node.answer_all(replace(held(1), version=RecordVersion(1, "another call")))
+    node.answer_all(replace(held(1), version=LeaseRecordVersion(1, "another call")))
     node.wait(LEASE_MS - 1)
     assert not node.calls(TakeLease)
 

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from leader.protocol.calls import LeaseVerdict, ReleaseLease, TakeLease
-from leader.protocol.events import ClaimFailed, LeadershipGained
+from leader.protocol.events import LeadershipGained, LeaseClaimFailed
 from leader.protocol.quorum import JointQuorum
 from tests.rules.driver import IDENTITY, LEASE_MS, OTHER, WALL_MS, Driver, fresh, held, released
 
@@ -95,7 +95,7 @@ def test_a_claim_that_does_not_win_in_time_is_released_everywhere() -> None:
     node.grant("x")
     node.wait(LEASE_MS // 4)
     assert [asked.instance for asked in node.calls(ReleaseLease)] == ["x", "y", "z"]
-    assert node.did(ClaimFailed)[0].granted == 1
+    assert node.did(LeaseClaimFailed)[0].granted == 1
 
 
 def test_a_majority_that_comes_too_late_does_not_win() -> None:
@@ -114,7 +114,7 @@ def test_a_claim_that_can_no_longer_win_is_given_up_at_once() -> None:
     node = Driver()
     node.claim()
     node.answer(node.calls(TakeLease, "x")[0], held(9), LeaseVerdict.CHANGED)
-    assert node.did(ClaimFailed)
+    assert node.did(LeaseClaimFailed)
     assert [asked.instance for asked in node.calls(ReleaseLease)] == ["x", "y"]
 
 

@@ -5,14 +5,14 @@ from leader.protocol.events import (
     NS_PER_MS,
     CandidateNode,
     EligibilityChanged,
-    EndJobs,
-    JobsEnded,
+    LeaderJobsEnded,
     LeadershipEnded,
     LeadershipGained,
     NodeRegistryRead,
-    SaveHolder,
-    SendCall,
+    SaveLeaseHolder,
+    SendLeaseRequest,
     StepDownRequested,
+    StopLeaderJobs,
 )
 from tests.rules.driver import LEASE_MS, Disk, Driver, fresh, held, released
 
@@ -22,7 +22,9 @@ SURE_MS = LEASE_MS * 9 // 10
 def order_of_the_end(node: Driver) -> list[str]:
     """The effects from `LeadershipEnded` on, by name; calls are named after their operation."""
     names = [
-        type(effect.call.operation).__name__ if isinstance(effect, SendCall) else type(effect).__name__
+        type(effect.call.operation).__name__
+        if isinstance(effect, SendLeaseRequest)
+        else type(effect).__name__
         for effect in node.effects
     ]
     return names[names.index("LeadershipEnded") :]
@@ -35,12 +37,12 @@ def test_a_hand_over_stops_ends_the_jobs_strikes_and_then_releases() -> None:
     node.handle(StepDownRequested("asked"))
     assert order_of_the_end(node)[:5] == [
         "LeadershipEnded",
-        "EndJobs",
-        "SaveHolder",
+        "StopLeaderJobs",
+        "SaveLeaseHolder",
         "ReleaseLease",
         "ReleaseLease",
     ]
-    assert node.did(SaveHolder)[-1].holders == ()
+    assert node.did(SaveLeaseHolder)[-1].holders == ()
 
 
 def test_a_hand_over_names_the_best_ranked_candidate_or_the_one_asked_for() -> None:
@@ -60,7 +62,12 @@ def test_an_expired_leadership_stops_strikes_and_then_releases() -> None:
     node = Driver()
     node.lead()
     node.wait(SURE_MS)
-    assert order_of_the_end(node)[:4] == ["LeadershipEnded", "SaveHolder", "ReleaseLease", "ReleaseLease"]
+    assert order_of_the_end(node)[:4] == [
+        "LeadershipEnded",
+        "SaveLeaseHolder",
+        "ReleaseLease",
+        "ReleaseLease",
+    ]
 
 
 def test_a_failed_claim_is_released_whatever_the_file_does() -> None:
@@ -69,7 +76,7 @@ def test_a_failed_claim_is_released_whatever_the_file_does() -> None:
     node.holder_disk = Disk.FAILS
     holder = node.claim()
     node.wait(LEASE_MS // 4)
-    assert not node.did(SaveHolder)
+    assert not node.did(SaveLeaseHolder)
     assert {release.holder for release in node.operations(ReleaseLease)} == {holder}
 
 
@@ -190,7 +197,7 @@ def test_nothing_is_released_before_the_jobs_have_ended() -> None:
     node.wait(LEASE_MS // 2)
     assert not node.calls(ReleaseLease)
     assert not node.calls(RenewLease)
-    node.handle(JobsEnded(holder.term))
+    node.handle(LeaderJobsEnded(holder.term))
     assert {release.holder for release in node.operations(ReleaseLease)} == {holder}
 
 
@@ -212,7 +219,7 @@ def test_the_end_of_another_terms_jobs_releases_nothing() -> None:
     node.jobs_end_at_once = False
     holder = node.lead()
     node.handle(StepDownRequested("asked"))
-    node.handle(JobsEnded(holder.term - 1))
+    node.handle(LeaderJobsEnded(holder.term - 1))
     assert not node.calls(ReleaseLease)
 
 
@@ -288,7 +295,12 @@ def test_a_node_that_may_not_contend_any_more_hands_over() -> None:
     node = Driver()
     node.lead()
     node.handle(EligibilityChanged(allowed=False, reason="paused"))
-    assert order_of_the_end(node)[:4] == ["LeadershipEnded", "EndJobs", "SaveHolder", "ReleaseLease"]
+    assert order_of_the_end(node)[:4] == [
+        "LeadershipEnded",
+        "StopLeaderJobs",
+        "SaveLeaseHolder",
+        "ReleaseLease",
+    ]
     node.answer_all(released(9))
     node.wait(2 * LEASE_MS)
     assert len(node.calls(TakeLease)) == 2
@@ -310,7 +322,7 @@ def test_jobs_are_told_to_end_with_their_term() -> None:
     node = Driver()
     holder = node.lead()
     node.handle(StepDownRequested("asked"))
-    assert node.did(EndJobs) == [EndJobs(holder.term)]
+    assert node.did(StopLeaderJobs) == [StopLeaderJobs(holder.term)]
 
 
 def test_the_release_goes_to_every_instance_that_was_ever_asked() -> None:

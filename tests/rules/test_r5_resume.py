@@ -14,21 +14,21 @@ from leader.protocol.calls import (
     TakeLease,
 )
 from leader.protocol.events import (
-    ClaimFailed,
     EligibilityChanged,
     LeadershipEndCause,
     LeadershipEnded,
     LeadershipGained,
-    SaveHolder,
-    SendCall,
+    LeaseClaimFailed,
+    SaveLeaseHolder,
+    SendLeaseRequest,
     StepDownRequested,
 )
-from leader.protocol.resume import HolderFileScope, encode_holder_file, resumable_holders
+from leader.protocol.resume import LeaseResumeScope, encode_holder_file, resumable_holders
 from tests.rules.driver import CONFIGURATION, IDENTITY, LEASE_MS, OTHER, Disk, Driver, fresh, held
 
 OLD = LeaseHolder("a", "a-0", 42)
 NEW = LeaseHolder("a", "a-1", 42)
-HERE = HolderFileScope("this boot", "this machine", "8:1234", "prod", "a", CONFIGURATION)
+HERE = LeaseResumeScope("this boot", "this machine", "8:1234", "prod", "a", CONFIGURATION)
 
 
 def restarted(*, holder_disk: Disk = Disk.WORKS) -> Driver:
@@ -56,7 +56,7 @@ def test_the_file_of_this_place_is_resumed() -> None:
     ],
     ids=lambda there: next(name for name, value in asdict(HERE).items() if asdict(there)[name] != value),
 )
-def test_a_file_of_another_place_is_not_resumed(there: HolderFileScope) -> None:
+def test_a_file_of_another_place_is_not_resumed(there: LeaseResumeScope) -> None:
     """Another boot, machine, directory, cluster, node or configuration: nothing of it is used."""
     assert resumable_holders(encode_holder_file(there, {"default": (OLD,)}), HERE) == {}
 
@@ -64,7 +64,7 @@ def test_a_file_of_another_place_is_not_resumed(there: HolderFileScope) -> None:
 def test_both_incarnations_are_on_disk_before_the_first_resume_is_sent() -> None:
     """While the file is being written, the records are only observed."""
     node = restarted(holder_disk=Disk.HANGS)
-    assert node.did(SaveHolder) == [SaveHolder((OLD, NEW))]
+    assert node.did(SaveLeaseHolder) == [SaveLeaseHolder((OLD, NEW))]
     node.answer_all(held(5, OLD))
     node.wait(LEASE_MS)
     assert not node.calls(ResumeLease)
@@ -81,7 +81,7 @@ def test_q_grants_continue_the_leadership_with_the_same_term() -> None:
     node.grant("y")
     assert node.leads()
     assert node.did(LeadershipGained) == [LeadershipGained(NEW, resumed=True)]
-    assert node.did(SaveHolder)[-1].holders == (NEW,)
+    assert node.did(SaveLeaseHolder)[-1].holders == (NEW,)
 
 
 def test_a_leadership_is_resumed_even_if_its_deadline_passed_meanwhile() -> None:
@@ -112,7 +112,7 @@ def test_a_holder_that_lost_the_majority_is_not_resumed() -> None:
     node.answer_all(held(8, OTHER), "y", "z")
     node.grant("x")
     assert not node.leads()
-    assert node.did(ClaimFailed)
+    assert node.did(LeaseClaimFailed)
 
 
 def test_a_fresh_record_is_no_vote_for_a_resume() -> None:
@@ -132,7 +132,7 @@ def test_a_resume_whose_answer_was_lost_still_counts_once_the_record_shows_it() 
     for name in ("x", "y"):
         assert len(node.calls(ResumeLease, name)) == 2
         node.answer(node.calls(ResumeLease, name)[-1], held(6, NEW), LeaseVerdict.NOT_HOLDER)
-    assert not node.did(ClaimFailed)
+    assert not node.did(LeaseClaimFailed)
     node.renew("x", "y")
     assert node.leads()
 
@@ -141,7 +141,7 @@ def test_a_second_restart_resumes_what_the_first_had_begun() -> None:
     """A record may name either earlier incarnation; both go on to the newest."""
     first, second = LeaseHolder("a", "a-0", 42), LeaseHolder("a", "a-1", 42)
     node = Driver(replace(IDENTITY, incarnation="a-2"), resumable=(first, second))
-    assert node.did(SaveHolder)[0].holders == (first, second, LeaseHolder("a", "a-2", 42))
+    assert node.did(SaveLeaseHolder)[0].holders == (first, second, LeaseHolder("a", "a-2", 42))
     node.answer("x", held(5, first))
     node.answer("y", held(6, second))
     assert [resume.holder for resume in node.operations(ResumeLease)] == [first, second]
@@ -178,7 +178,7 @@ def test_a_resumed_holder_is_struck_before_its_release_though_the_file_was_not_r
     node.grant("y")
     assert node.leads()
     node.handle(StepDownRequested("asked"))
-    assert node.did(SaveHolder)[-1] == SaveHolder(())
+    assert node.did(SaveLeaseHolder)[-1] == SaveLeaseHolder(())
     assert not node.calls(ReleaseLease)
 
 
@@ -190,7 +190,7 @@ def test_an_observer_resumes_only_to_hand_over() -> None:
         node.grant(node.calls(ResumeLease, name)[0])
         assert not node.leads()
     assert {release.holder for release in node.operations(ReleaseLease)} == {NEW}
-    assert node.did(SaveHolder)[-1].holders == ()
+    assert node.did(SaveLeaseHolder)[-1].holders == ()
 
 
 def test_a_resume_that_fails_releases_nothing_while_the_old_deadline_may_stand() -> None:
@@ -199,7 +199,7 @@ def test_a_resume_that_fails_releases_nothing_while_the_old_deadline_may_stand()
     node.answer("x", held(5, OLD))
     node.grant("x")
     node.answer_all(fresh(), "y", "z")
-    assert node.did(ClaimFailed)
+    assert node.did(LeaseClaimFailed)
     node.wait(0.9 * LEASE_MS - 1)
     assert not node.calls(ReleaseLease)
     assert not node.calls(TakeLease)
@@ -212,7 +212,7 @@ def test_a_node_that_is_paused_while_it_resumes_hands_over_what_it_resumed() -> 
     node = restarted()
     node.answer_all(held(5, OLD))
     node.handle(EligibilityChanged(allowed=False, reason="disk full", cause=LeadershipEndCause.UNFIT))
-    assert not node.did(ClaimFailed)
+    assert not node.did(LeaseClaimFailed)
     node.grant("x")
     node.grant("y")
     [lost] = node.did(LeadershipEnded)
@@ -226,11 +226,11 @@ def test_a_resume_that_failed_ends_with_the_file_struck_before_the_releases() ->
     node.answer("x", held(5, OLD))
     node.answer_all(held(8, OTHER), "y", "z")
     node.wait(LEASE_MS)
-    strike = node.effects.index(SaveHolder(()))
+    strike = node.effects.index(SaveLeaseHolder(()))
     releases = [
         position
         for position, effect in enumerate(node.effects)
-        if isinstance(effect, SendCall) and isinstance(effect.call.operation, ReleaseLease)
+        if isinstance(effect, SendLeaseRequest) and isinstance(effect.call.operation, ReleaseLease)
     ]
     assert releases
     assert strike < min(releases)

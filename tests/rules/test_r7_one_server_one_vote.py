@@ -3,9 +3,9 @@
 from leader.protocol.calls import TakeLease
 from leader.protocol.events import (
     CandidateNode,
-    ClaimBlockReason,
-    ClaimsBlocked,
-    ClaimsUnblocked,
+    LeaseClaimBlockReason,
+    LeaseClaimsBlocked,
+    LeaseClaimsUnblocked,
     NodeRegistryRead,
     SaveTerm,
     TermSaved,
@@ -70,7 +70,9 @@ def test_a_name_that_is_two_live_servers_for_two_agents_stops_the_claim() -> Non
         node.handle(neighbour(node, "another server"))
         node.wait(LEASE_MS // 3)
     assert not node.calls(TakeLease)
-    assert node.did(ClaimsBlocked) == [ClaimsBlocked(ClaimBlockReason.TWO_SERVERS, "z")], "it is told, once"
+    assert node.did(LeaseClaimsBlocked) == [LeaseClaimsBlocked(LeaseClaimBlockReason.TWO_SERVERS, "z")], (
+        "it is told, once"
+    )
 
 
 def test_the_claim_goes_on_once_both_agents_see_the_same_server() -> None:
@@ -81,7 +83,7 @@ def test_the_claim_goes_on_once_both_agents_see_the_same_server() -> None:
         node.handle(neighbour(node, "another server"))
         node.wait(LEASE_MS // 3)
     node.handle(neighbour(node, "process-z", contends=False))
-    assert len(node.did(ClaimsUnblocked)) == 1
+    assert len(node.did(LeaseClaimsUnblocked)) == 1
     node.wait(LEASE_MS // 3)
     assert node.calls(TakeLease)
 
@@ -122,7 +124,7 @@ def test_a_server_that_restarts_again_and_again_is_not_two_servers() -> None:
     node.answer_all(fresh(), "x", "y")
     see_a_new_server_each_beat(node, 6)
     assert {asked.instance for asked in node.calls(TakeLease)} == {"x", "y"}
-    assert not node.did(ClaimsBlocked)
+    assert not node.did(LeaseClaimsBlocked)
 
 
 def test_a_name_that_is_two_servers_stops_claims_from_the_moment_it_may_vote() -> None:
@@ -132,9 +134,9 @@ def test_a_name_that_is_two_servers_stops_claims_from_the_moment_it_may_vote() -
     see_a_new_server_each_beat(node, 3)
     node.handle(neighbour(node, "another server"))
     node.wait(LEASE_MS * 2 // 3 - 10)
-    assert not node.did(ClaimsBlocked)
+    assert not node.did(LeaseClaimsBlocked)
     node.wait(20)
-    assert node.did(ClaimsBlocked) == [ClaimsBlocked(ClaimBlockReason.TWO_SERVERS, "z")]
+    assert node.did(LeaseClaimsBlocked) == [LeaseClaimsBlocked(LeaseClaimBlockReason.TWO_SERVERS, "z")]
 
 
 def test_a_contested_name_that_is_released_during_a_claim_is_not_asked() -> None:

@@ -1,7 +1,7 @@
 """Rule R8, silence is unknown: a call without an answer may have been carried out, or may yet be."""
 
 from leader.protocol.calls import LeaseVerdict, ObserveLease, ReleaseLease, RenewLease, TakeLease
-from leader.protocol.events import ClaimFailed
+from leader.protocol.events import LeaseClaimFailed
 from tests.rules.driver import LEASE_MS, Driver, fresh, held, released
 
 
@@ -19,7 +19,7 @@ def test_an_unknown_vote_is_not_a_refusal() -> None:
     node = Driver()
     node.claim()
     node.miss(node.calls(TakeLease, "x")[0])
-    assert node.did(ClaimFailed)[0].unknown == 1
+    assert node.did(LeaseClaimFailed)[0].unknown == 1
     assert node.calls(ReleaseLease, "x")
 
 

@@ -3,7 +3,7 @@
 import pytest
 
 from leader.protocol.calls import MAX_TERM, RenewLease, TakeLease
-from leader.protocol.events import HandoverAnnounced, SaveTerm, SendCall, TermSaved
+from leader.protocol.events import HandoverAnnounced, SaveTerm, SendLeaseRequest, TermSaved
 from tests.rules.driver import LEASE_MS, WALL_MS, Disk, Driver, fresh, held, released
 
 
@@ -15,7 +15,7 @@ def test_the_term_is_on_disk_before_the_first_take_is_sent() -> None:
     takes = [
         position
         for position, effect in enumerate(node.effects)
-        if isinstance(effect, SendCall) and isinstance(effect.call.operation, TakeLease)
+        if isinstance(effect, SendLeaseRequest) and isinstance(effect.call.operation, TakeLease)
     ]
     assert saved < min(takes)
 

@@ -197,7 +197,7 @@ class Story(Crontab):
         self._agent(name).thaw()
 
     def do_crash(self, name: str, when: str = "", effect: str = "") -> None:
-        """`crash A`, or `crash A before SaveHolder`: at once, or just before it does that."""
+        """`crash A`, or `crash A before SaveLeaseHolder`: at once, or just before it does that."""
         if when:
             self.traps[name, effect] = when
         else:

@@ -14,42 +14,42 @@ from typing import Any, assert_never
 
 from leader.agent.shutdown import ShutdownPlan, shut_down
 from leader.protocol import resume
-from leader.protocol.calls import LeaseCall, LeaseHolder, PublishedRecord
-from leader.protocol.cron_readiness import CronReport
+from leader.protocol.calls import LeaseHolder, LeaseRequest, PublishedLeaseRecord
+from leader.protocol.cron_readiness import CronReadinessReport
 from leader.protocol.elector import Elector, ElectorSettings
 from leader.protocol.events import (
     NS_PER_MS,
-    CallUnanswered,
-    ClaimFailed,
-    ClaimsBlocked,
-    ClaimsUnblocked,
     ElectorEvent,
     EligibilityChanged,
-    EndJobs,
-    HolderNotSaved,
-    HolderSaved,
     Instant,
-    JobsEnded,
+    LeaderJobsEnded,
     LeadershipEnded,
     LeadershipGained,
+    LeaseClaimFailed,
+    LeaseClaimsBlocked,
+    LeaseClaimsUnblocked,
+    LeaseHolderSaved,
+    LeaseHolderSaveFailed,
+    LeaseRecordPublished,
+    LeaseReplyReceived,
+    LeaseRequestUnanswered,
     NodeRegistryRead,
-    RecordPublished,
-    ReplyReceived,
-    SaveHolder,
+    SaveLeaseHolder,
     SaveTerm,
-    SendCall,
+    SendLeaseRequest,
     StepDownRequested,
+    StopLeaderJobs,
     TermNotSaved,
     TermSaved,
     TimerFired,
 )
 from leader.protocol.member import (
-    ClusterMember,
     ElectionWithdrawn,
     HooksEnded,
     MemberEffect,
     MemberEvent,
-    RunHooks,
+    NodeElectionCoordinator,
+    RunLeadershipHooks,
 )
 from leader.protocol.runs import RunRecord
 from tests.simulation import registry
@@ -71,7 +71,7 @@ class Heard:
 
     election: str
     event: MemberEvent
-    asked: tuple[LeaseCall, Instant] | None = None
+    asked: tuple[LeaseRequest, Instant] | None = None
 
 
 @coroutine
@@ -96,7 +96,7 @@ class Agent:
         self.allowed = True
         self.fit = True
         self.electors: dict[str, Elector] = {}
-        self.member: ClusterMember
+        self.member: NodeElectionCoordinator
         self.leaving: ShutdownPlan | None = None
         self.disk = disk
         self._network = network
@@ -105,7 +105,7 @@ class Agent:
         self._holders: dict[str, tuple[LeaseHolder, ...]] = {}
         self._set_up: dict[str, int] = {}
         self._events: deque[Heard] = deque()
-        self._outbox: dict[str, list[tuple[LeaseCall, Instant]]] = {}
+        self._outbox: dict[str, list[tuple[LeaseRequest, Instant]]] = {}
         self._missed: list[Callable[[], None]] = []
         self._draining = False
         self._steps: Coroutine[Any, Any, None] | None = None
@@ -113,7 +113,7 @@ class Agent:
         self._clients_are_gone = False
         self._unanswered = 0
         """How many requests have neither an answer nor been given up."""
-        self._running: list[tuple[str, RunHooks]] = []
+        self._running: list[tuple[str, RunLeadershipHooks]] = []
         """Hooks."""
         self.work = Work(self, network.time, promises.drains, self._whenever_awake)
         self._tick_at: int | None = None
@@ -122,7 +122,7 @@ class Agent:
         self._registered: dict[str, int] = {}
         self._registry_seen = -LEASE_NS
         self._answered: dict[str, tuple[int, str]] = {}
-        self._said: tuple[bool, bool, list[tuple[str, str]], CronReport | None] | None = None
+        self._said: tuple[bool, bool, list[tuple[str, str]], CronReadinessReport | None] | None = None
         self._entry = ""
         """What it registered last, and of what that was made."""
 
@@ -157,7 +157,7 @@ class Agent:
                 highest_term=self.disk.terms.get(election, 0),
                 resumable=self._holders.get(election, ()),
             )
-        self.member = ClusterMember(self.electors, self._set_up)
+        self.member = NodeElectionCoordinator(self.electors, self._set_up)
         for election in self.electors:
             self._carry_out(election, self.member.start(election, self.now))
         self._drain()
@@ -281,7 +281,10 @@ class Agent:
         reply = executed.reply
         if executed.eligibility != "ok":
             self._feed(
-                [Heard(call.election, CallUnanswered(sent.name, call.nonce)) for call, _ in sent.calls]
+                [
+                    Heard(call.election, LeaseRequestUnanswered(sent.name, call.nonce))
+                    for call, _ in sent.calls
+                ]
             )
             return
         self._answered[sent.name] = (self._time.now, reply.process)
@@ -290,7 +293,7 @@ class Agent:
         for asked, answer in zip(sent.calls, reply.results, strict=True):
             call = asked[0]
             self._time.counts[outcome(type(call.operation), answer.verdict)] += 1
-            event = ReplyReceived(
+            event = LeaseReplyReceived(
                 sent.name,
                 call.nonce,
                 reply.process,
@@ -316,14 +319,16 @@ class Agent:
 
     def _take_silence(self, sent: Sent) -> None:
         self._time.count("call unanswered")
-        self._feed([Heard(call.election, CallUnanswered(sent.name, call.nonce)) for call, _ in sent.calls])
+        self._feed(
+            [Heard(call.election, LeaseRequestUnanswered(sent.name, call.nonce)) for call, _ in sent.calls]
+        )
 
-    def notice(self, name: str, notices: tuple[PublishedRecord, ...] | tuple[RunRecord, ...]) -> None:
+    def notice(self, name: str, notices: tuple[PublishedLeaseRecord, ...] | tuple[RunRecord, ...]) -> None:
         """Take in what an instance published; runs of jobs are nothing to an elector."""
         heard = [
-            Heard(n.election, RecordPublished(name, n.record))
+            Heard(n.election, LeaseRecordPublished(name, n.record))
             for n in notices
-            if isinstance(n, PublishedRecord) and n.election in self.electors
+            if isinstance(n, PublishedLeaseRecord) and n.election in self.electors
         ]
         self._whenever_awake(lambda: self._feed(heard))
 
@@ -339,7 +344,7 @@ class Agent:
         self._draining = True
         while self._events and not self.dead and not self.frozen:
             heard = self._events.popleft()
-            if heard.asked is not None and isinstance(heard.event, ReplyReceived):
+            if heard.asked is not None and isinstance(heard.event, LeaseReplyReceived):
                 self._promises.heard(self, heard.election, heard.asked, heard.event)
             if isinstance(heard.event, NodeRegistryRead):
                 self._promises.shown(self, heard.election, heard.event.candidates)
@@ -389,21 +394,21 @@ class Agent:
 
     def _do(self, election: str, effect: MemberEffect) -> None:
         match effect:
-            case SendCall():
+            case SendLeaseRequest():
                 self._outbox.setdefault(effect.instance, []).append((effect.call, self.now))
             case SaveTerm():
                 if effect.urgent:
                     self._save_term(election, effect.term)
                 else:
                     self._time.after(SEEN_TERMS_WAIT_NS, self._save_seen_term, election, effect.term)
-            case SaveHolder():
+            case SaveLeaseHolder():
                 self._events.append(Heard(election, self._save_holder(election, effect.holders)))
-            case EndJobs():
+            case StopLeaderJobs():
                 self._count(effect)
                 self._time.count("role: hands over")
                 self._promises.jobs(self, election, effect.term, end=False)
                 self._time.after(self.setup.habits.jobs_ns(), self._jobs_ended, election, effect.term)
-            case RunHooks():
+            case RunLeadershipHooks():
                 self._time.count(f"hooks: {effect.event}")
                 self._time.tell(f"{self.place} {election}: on_{effect.event} of {effect.term} runs")
                 self._set_up[election] = effect.hook_term
@@ -412,12 +417,12 @@ class Agent:
                 self._promises.hooks.begin(self, election, effect)
                 self._running.append((election, effect))
                 self._time.after(self.setup.habits.hooks_ns(), self._hooks_ended, election, effect)
-            case LeadershipGained() | LeadershipEnded() | ClaimFailed():
+            case LeadershipGained() | LeadershipEnded() | LeaseClaimFailed():
                 self._count(effect)
                 self._time.tell(f"{self.place} {election}: {words(effect)}")
                 self._count_role(effect)
                 self._promises.effect(self, election, effect)
-            case ClaimsBlocked() | ClaimsUnblocked():
+            case LeaseClaimsBlocked() | LeaseClaimsUnblocked():
                 self._count(effect)
             case _:
                 assert_never(effect)
@@ -425,7 +430,7 @@ class Agent:
     def _count(self, effect: MemberEffect) -> None:
         self._time.counts[f"effect: {type(effect).__name__}"] += 1
 
-    def _count_role(self, effect: LeadershipGained | LeadershipEnded | ClaimFailed) -> None:
+    def _count_role(self, effect: LeadershipGained | LeadershipEnded | LeaseClaimFailed) -> None:
         if isinstance(effect, LeadershipGained):
             self._time.count("role: resumes" if effect.resumed else "role: leads")
         elif isinstance(effect, LeadershipEnded):
@@ -434,9 +439,9 @@ class Agent:
     def _jobs_ended(self, election: str, term: int) -> None:
         self._promises.jobs(self, election, term, end=True)
         self._whenever_awake(lambda: self.work.end_all(election))
-        self._whenever_awake(lambda: self._feed([Heard(election, JobsEnded(term))]))
+        self._whenever_awake(lambda: self._feed([Heard(election, LeaderJobsEnded(term))]))
 
-    def _hooks_ended(self, election: str, hooks: RunHooks) -> None:
+    def _hooks_ended(self, election: str, hooks: RunLeadershipHooks) -> None:
         if (election, hooks) in self._running:
             self._running.remove((election, hooks))
             self._promises.hooks.end(self, election)
@@ -454,11 +459,11 @@ class Agent:
     def _save_holder(self, election: str, holders: tuple[LeaseHolder, ...]) -> ElectorEvent:
         if not self.disk.runtime_writable:
             self._time.count("effect: holder not saved")
-            return HolderNotSaved()
+            return LeaseHolderSaveFailed()
         self._time.count("effect: holder saved")
         self._holders = {**self._holders, election: holders}
         self._write_runtime()
-        return HolderSaved(holders)
+        return LeaseHolderSaved(holders)
 
     def _write_runtime(self) -> None:
         self.disk.runtime = resume.encode_holder_file(self.setup.resume_place, self._holders, self._set_up)
@@ -508,7 +513,7 @@ class Agent:
             expires_at = self._time.now + patience
             self._network.request(Sent(self, name, request, tuple(calls), expires_at, self._network.epoch))
 
-    def _request(self, name: str, calls: tuple[LeaseCall, ...]) -> Request:
+    def _request(self, name: str, calls: tuple[LeaseRequest, ...]) -> Request:
         """The script call, with this node's registration about once a beat."""
         now, setup = self._time.now, self.setup
         if now - self._registered.get(name, -LEASE_NS) < BEAT_NS * 3 // 4:
@@ -517,7 +522,7 @@ class Agent:
         wants = now - self._registry_seen > BEAT_NS * 3 // 4
         return Request(setup.configuration, setup.node, calls, self._registration(now), wants)
 
-    def cron_report(self) -> CronReport | None:
+    def cron_report(self) -> CronReadinessReport | None:
         """Return the cron readiness to register, or None if this agent does not follow cron."""
         return None
 

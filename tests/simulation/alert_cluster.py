@@ -13,12 +13,17 @@ from leader.clock import utc_iso
 from leader.protocol.alert_engine import AlertEngine, AlertTables
 from leader.protocol.cluster_state import ClusterState
 from leader.protocol.gap import DEFAULT_GAP_MS
-from leader.protocol.inventory import CronStatus, GuardedLine, Inventory, NodeInventory
-from leader.protocol.job_history import DISABLED, SKIPPED, HistoryRun, JobHistory
+from leader.protocol.inventory import (
+    CrontabInventory,
+    GuardedCrontabLine,
+    NodeCronStatus,
+    NodeCrontabInventory,
+)
+from leader.protocol.job_history import DISABLED, SKIPPED, JobHistory, JobHistoryEntry
 from leader.protocol.missed_runs import is_false_miss
 from leader.protocol.notification_policy import Notification
 from leader.protocol.schedule import DAY_MS, HOUR_MS, MINUTE_MS, UTC, Schedule, TimeZone
-from leader.protocol.snapshot import AgentView, LeadershipView
+from leader.protocol.snapshot import ClusterStatusView, LeadershipPeriodView
 from tests.unit.tui import examples
 
 START_MS = 20_000 * DAY_MS
@@ -62,7 +67,7 @@ class MemoryTable(dict[str, Any]):
 class SimulatedMachine:
     """A machine; its engine is None while it is off."""
 
-    inventory: NodeInventory
+    inventory: NodeCrontabInventory
     crontab: Crontab = ()
     engine: AlertEngine | None = None
     booted_ms: int = 0
@@ -75,7 +80,7 @@ class AlertCluster:
     def __init__(self, crontab: Iterable[CronEntry], names: str = "abc", zone: TimeZone = UTC) -> None:
         self.now_ms, self.zone = START_MS - HOUR_MS, zone
         self.tables = AlertTables(MemoryTable(), MemoryTable(), MemoryTable())
-        self.machines = {name: SimulatedMachine(NodeInventory(name)) for name in names}
+        self.machines = {name: SimulatedMachine(NodeCrontabInventory(name)) for name in names}
         self.jobs: dict[tuple[str, str], JobHistory] = {}
         self.results: dict[str, str] = {}
         """The state of a job's next runs, if not "done"."""
@@ -85,7 +90,7 @@ class AlertCluster:
         self.overrides: dict[str, Any] = {}
         self.has_majority = self.is_receiver_up = True
         self.notifiers, self.leader = names, ""
-        self._leaderships: list[LeadershipView] = []
+        self._leaderships: list[LeadershipPeriodView] = []
         for name in names:
             self.install(name, crontab)
             self.boot(name)
@@ -101,7 +106,7 @@ class AlertCluster:
         """Replace the crontab of these machines, late in the current minute."""
         for machine in map(self.machines.__getitem__, names):
             machine.crontab = tuple(crontab)
-            status = CronStatus("digest", self.now_ms + 50_000, cron_running=True)
+            status = NodeCronStatus("digest", self.now_ms + 50_000, cron_running=True)
             machine.inventory = machine.inventory.updated(status, _scan(machine.crontab, zone or self.zone))
 
     def power_off(self, names: str) -> None:
@@ -128,7 +133,7 @@ class AlertCluster:
         """Add a call to a job's history."""
         history = self.jobs.get((job, ELECTION)) or JobHistory((job, ELECTION))
         in_crontab = any(entry.job == job for machine in self.machines.values() for entry in machine.crontab)
-        run = HistoryRun(f"run-{tick_ms}", state, node or self.leader, 1, tick_ms, tick_ms)
+        run = JobHistoryEntry(f"run-{tick_ms}", state, node or self.leader, 1, tick_ms, tick_ms)
         run = run._replace(gap_ms=DEFAULT_GAP_MS, in_crontab=in_crontab)
         is_skip = state in (SKIPPED, DISABLED)
         self.jobs[history.key] = history.with_skip(run) if is_skip else history.with_runs([run])
@@ -162,7 +167,9 @@ class AlertCluster:
             self._leaderships[0] = replace(self._leaderships[0], ended=now)
         self.leader = next(iter(candidates), "")
         if self.leader:
-            self._leaderships.insert(0, LeadershipView(ELECTION, 1, self.leader, now, "", 0, "", "", None))
+            self._leaderships.insert(
+                0, LeadershipPeriodView(ELECTION, 1, self.leader, now, "", 0, "", "", None)
+            )
 
     def _run_cron(self) -> None:
         tick_ms, leader = self.now_ms + 1000, self.machines.get(self.leader)
@@ -191,12 +198,14 @@ class AlertCluster:
 
 
 @cache
-def _scan(crontab: Crontab, zone: TimeZone) -> Inventory:
-    return Inventory(tuple(GuardedLine(e.job, schedule=e.schedule(), zone=zone) for e in crontab), zone)
+def _scan(crontab: Crontab, zone: TimeZone) -> CrontabInventory:
+    return CrontabInventory(
+        tuple(GuardedCrontabLine(e.job, schedule=e.schedule(), zone=zone) for e in crontab), zone
+    )
 
 
 @cache
-def _view(name: str, names: str, alive: str, leader: str, *, has_majority: bool) -> AgentView:
+def _view(name: str, names: str, alive: str, leader: str, *, has_majority: bool) -> ClusterStatusView:
     """Build a node's status. Each machine also runs a Redis server."""
     return replace(
         examples.CLUSTER,

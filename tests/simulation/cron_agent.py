@@ -4,20 +4,26 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from leader.protocol.cron_detector import CronEvidence, CronStateDetector, next_call_timeout
-from leader.protocol.cron_policy import CronHandoverMemory
-from leader.protocol.cron_readiness import CronReport
-from leader.protocol.events import NS_PER_MS, CronObserved, NodeRegistryRead
-from leader.protocol.inventory import CronStatus, CrontabIssue, GuardedLine, Inventory, NodeInventory
-from leader.protocol.tick_claim import ClaimRequest
+from leader.protocol.cron_detector import CronReadinessDetector, SavedCronObservations, next_call_timeout
+from leader.protocol.cron_policy import SavedCronHandoverState
+from leader.protocol.cron_readiness import CronReadinessReport
+from leader.protocol.events import NS_PER_MS, CronReadinessObserved, NodeRegistryRead
+from leader.protocol.inventory import (
+    CrontabInventory,
+    CrontabIssue,
+    GuardedCrontabLine,
+    NodeCronStatus,
+    NodeCrontabInventory,
+)
+from leader.protocol.tick_claim import JobClaimRequest
 from tests.simulation.agent import BEAT_NS, Heard
 from tests.simulation.jobs_agent import JobAgent
 from tests.simulation.jobs_calls import Answered
 from tests.simulation.jobs_once import JOB
 
 ELECTION = "default"
-WITH_LINE, EMPTY = Inventory((GuardedLine(JOB),)), Inventory()
-INCOMPLETE = Inventory(scan_errors=(CrontabIssue("unreadable"),))
+WITH_LINE, EMPTY = CrontabInventory((GuardedCrontabLine(JOB),)), CrontabInventory()
+INCOMPLETE = CrontabInventory(scan_errors=(CrontabIssue("unreadable"),))
 
 
 @dataclass(slots=True)
@@ -34,8 +40,8 @@ class CronHost:
     changed_at: int = 0
     """When `starts_jobs` last changed."""
     installed_ms: int = 0
-    evidence: CronEvidence = field(default_factory=CronEvidence)
-    memory: CronHandoverMemory = field(default_factory=CronHandoverMemory)
+    evidence: SavedCronObservations = field(default_factory=SavedCronObservations)
+    memory: SavedCronHandoverState = field(default_factory=SavedCronHandoverState)
 
     @property
     def starts_jobs(self) -> bool:
@@ -47,11 +53,11 @@ class CronHost:
         """Whether the agent can report this state."""
         return self.is_readable and not self.is_older
 
-    def scan(self, node: str) -> NodeInventory:
+    def scan(self, node: str) -> NodeCrontabInventory:
         """Return the state as the agent's scanner sees it."""
         inventory = WITH_LINE if self.has_crontab else EMPTY
-        status = CronStatus(changed_ms=self.installed_ms, cron_running=self.is_running)
-        return NodeInventory(node, status, inventory if self.is_readable else INCOMPLETE)
+        status = NodeCronStatus(changed_ms=self.installed_ms, cron_running=self.is_running)
+        return NodeCrontabInventory(node, status, inventory if self.is_readable else INCOMPLETE)
 
 
 class CronAgent(JobAgent):
@@ -59,7 +65,7 @@ class CronAgent(JobAgent):
 
     def __init__(self, host: CronHost, *arguments: Any) -> None:
         super().__init__(*arguments)
-        self.detector = CronStateDetector(ELECTION, host.evidence, self.now)
+        self.detector = CronReadinessDetector(ELECTION, host.evidence, self.now)
         self._host = host
         self._inventory = host.scan(self.place)
 
@@ -69,7 +75,7 @@ class CronAgent(JobAgent):
         self.electors[ELECTION].cron_policy.memory = self._host.memory
         self._poll()
 
-    def cron_report(self) -> CronReport:
+    def cron_report(self) -> CronReadinessReport:
         """Return the cron readiness to register."""
         return self.electors[ELECTION].cron_report(self.now)
 
@@ -77,7 +83,7 @@ class CronAgent(JobAgent):
         """Record a call of `once` by cron or a timer."""
         self.detector.on_call(job, self.now, leads=self.electors[ELECTION].leads(self.now))
 
-    def _open(self, request: ClaimRequest, answer: Callable[[Answered], None]) -> None:
+    def _open(self, request: JobClaimRequest, answer: Callable[[Answered], None]) -> None:
         self.record_call(request.job)
         super()._open(request, answer)
 
@@ -97,7 +103,9 @@ class CronAgent(JobAgent):
     def _observe(self) -> None:
         state = self.detector.observe(self._inventory, self.now, self._wall_ms)
         has_external_jobs = self.detector.has_external_jobs(self.now)
-        self.tell(CronObserved(state, bool(self.setup.hooked), self._host.has_guard, has_external_jobs))
+        self.tell(
+            CronReadinessObserved(state, bool(self.setup.hooked), self._host.has_guard, has_external_jobs)
+        )
 
 
 class OlderAgent(JobAgent):

@@ -5,8 +5,8 @@ from functools import partial
 from random import Random
 
 from leader.clock import SECOND_NS
-from leader.protocol.cron_readiness import HandoverBlocker
-from leader.protocol.events import NS_PER_MS, ChosenByOperator
+from leader.protocol.cron_readiness import HandoverBlockReason
+from leader.protocol.events import NS_PER_MS, OperatorChoseThisNode
 from tests.simulation.clock import BootClock
 from tests.simulation.cron_agent import ELECTION, CronAgent, CronHost, OlderAgent
 from tests.simulation.cron_checker import HARMLESS_OUTAGE_NS, CronChecker
@@ -32,7 +32,7 @@ MAX_MOVES = 3
 """Per fault: a failover or step-down, a hand-over to a ready node, and a preemption."""
 MUST_HAPPEN = (
     *(f"cron fault: {fault}" for fault in FAULTS),
-    *(f"cron blocker: {blocker}" for blocker in HandoverBlocker),
+    *(f"cron blocker: {blocker}" for blocker in HandoverBlockReason),
     "cron: a silent leader hands over",
     "cron: a broken leader hands over",
     "cron: a run depends on a hand-over",
@@ -178,7 +178,7 @@ class CronWorld:
         agent.hand_over(ELECTION, to)
         if to and not self._hosts[to].starts_jobs:
             self._checker.chosen = to
-            self._world.nodes[to].agent.tell(ChosenByOperator())
+            self._world.nodes[to].agent.tell(OperatorChoseThisNode())
 
 
 def run_scenario(scenario: CronScenario, seed: int = 0, **options: bool) -> Outcome:

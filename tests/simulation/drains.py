@@ -9,14 +9,14 @@ from collections.abc import Callable
 from typing import Protocol
 
 from leader.agent.shutdown import ShutdownPlan
-from leader.protocol.member import ClusterMember
+from leader.protocol.member import NodeElectionCoordinator
 
 
 class Agent(Protocol):
     """What the checker sees of an agent."""
 
     place: str
-    member: ClusterMember
+    member: NodeElectionCoordinator
     leaving: ShutdownPlan | None
 
 

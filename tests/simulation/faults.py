@@ -8,9 +8,9 @@ from leader.protocol.events import (
     LeadershipEndCause,
     LeadershipEnded,
     LeadershipGained,
-    SaveHolder,
+    SaveLeaseHolder,
     SaveTerm,
-    SendCall,
+    SendLeaseRequest,
 )
 from tests.simulation.changes import Changes
 from tests.simulation.instance import NOTHING
@@ -349,6 +349,6 @@ class Faults(Mischief):
 
 def _is_delicate(effect: ElectorEffect) -> bool:
     """Whether a fault just before this effect is worth a try: all but the everyday calls."""
-    if isinstance(effect, SendCall):
+    if isinstance(effect, SendLeaseRequest):
         return not isinstance(effect.call.operation, ObserveLease | RenewLease)
-    return isinstance(effect, LeadershipGained | LeadershipEnded | SaveHolder | SaveTerm)
+    return isinstance(effect, LeadershipGained | LeadershipEnded | SaveLeaseHolder | SaveTerm)

@@ -9,12 +9,12 @@ from pathlib import Path
 
 from leader.protocol.handover import due_windows
 from leader.protocol.inventory import (
-    CronStatus,
+    CronGuardCommand,
+    CrontabInventory,
     CrontabIssue,
-    GuardedLine,
-    GuardKind,
-    Inventory,
-    NodeInventory,
+    GuardedCrontabLine,
+    NodeCronStatus,
+    NodeCrontabInventory,
 )
 from leader.protocol.schedule import DAY_MS, MINUTE_MS, Schedule
 from leader.protocol.uncertain_runs import (
@@ -26,14 +26,16 @@ from leader.protocol.uncertain_runs import (
 from tests.scenarios.story import play
 
 DUE = 20_000 * DAY_MS
-LINE = GuardedLine("report", guard=GuardKind.IS_LEADER, schedule=Schedule("0 * * * *", minutes=1))
-NODE = NodeInventory("b", CronStatus(cron_running=True), Inventory((LINE,)))
+LINE = GuardedCrontabLine(
+    "report", guard=CronGuardCommand.IS_LEADER, schedule=Schedule("0 * * * *", minutes=1)
+)
+NODE = NodeCrontabInventory("b", NodeCronStatus(cron_running=True), CrontabInventory((LINE,)))
 LEASE_MS, HEARTBEAT_MS, HANDOVER_MS = 9_000, 3_000, 200
 SKEWS_MS = (-2_000, 0, 2_000)
 CALL_DELAYS_MS = (0, 1_000, 2_200)
 
 
-def handover_time(node: NodeInventory, requested_ms: int) -> int:
+def handover_time(node: NodeCrontabInventory, requested_ms: int) -> int:
     """Return when a planned hand-over starts."""
     window = due_windows(node, requested_ms).get("default")
     return window.end_ms if window and window.contains(requested_ms) else requested_ms
@@ -52,7 +54,7 @@ def restarted(leader: str = "a") -> LeaderlessPeriodTracker:
     return LeaderlessPeriodTracker("b", LEASE_MS, LastKnownLeader(1, leader, DUE - MINUTE_MS))
 
 
-def is_reported(period: LeaderlessPeriod | None, node: NodeInventory = NODE) -> bool:
+def is_reported(period: LeaderlessPeriod | None, node: NodeCrontabInventory = NODE) -> bool:
     """Return whether the run is reported as uncertain."""
     return period is not None and bool(find_uncertain_runs(node, "default", period.since_ms, period.until_ms))
 
@@ -73,10 +75,12 @@ def check_planned_handover() -> None:
 def check_needless_waits() -> None:
     """Only a due `is-leader` line of this election, of a permitted user, with a possible cron, delays."""
     assert handover_time(NODE, DUE + MINUTE_MS) == DUE + MINUTE_MS
-    assert handover_time(replace(NODE, status=CronStatus(cron_running=False)), DUE) == DUE
-    assert handover_time(replace(NODE, status=CronStatus(is_stale=True)), DUE) > DUE
-    for change in ({"guard": GuardKind.ONCE}, {"may_claim": False}, {"election": "reports"}):
-        assert handover_time(replace(NODE, inventory=Inventory((replace(LINE, **change),))), DUE) == DUE
+    assert handover_time(replace(NODE, status=NodeCronStatus(cron_running=False)), DUE) == DUE
+    assert handover_time(replace(NODE, status=NodeCronStatus(is_stale=True)), DUE) > DUE
+    for change in ({"guard": CronGuardCommand.ONCE}, {"may_claim": False}, {"election": "reports"}):
+        assert (
+            handover_time(replace(NODE, inventory=CrontabInventory((replace(LINE, **change),))), DUE) == DUE
+        )
 
 
 def check_crash() -> None:
@@ -101,7 +105,7 @@ def check_outage() -> None:
     tracker.on_end(1, DUE + MINUTE_MS + 10)
     period = tracker.on_leading(2, DUE + MINUTE_MS + 20)
     assert is_reported(period)
-    incomplete = Inventory((LINE,), scan_errors=(CrontabIssue("unreadable"),))
+    incomplete = CrontabInventory((LINE,), scan_errors=(CrontabIssue("unreadable"),))
     assert not is_reported(period, replace(NODE, inventory=incomplete))
 
 

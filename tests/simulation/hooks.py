@@ -10,7 +10,7 @@ from typing import Protocol
 
 from leader.protocol.elector import Elector
 from leader.protocol.events import Instant
-from leader.protocol.member import RunHooks
+from leader.protocol.member import RunLeadershipHooks
 from tests.simulation.machine import Disk, Setup
 
 
@@ -54,7 +54,7 @@ class Hooks:
     def _site(self, agent: Agent, election: str) -> Site:
         return self._sites.setdefault((agent.disk, election), Site())
 
-    def begin(self, agent: Agent, election: str, hooks: RunHooks) -> None:
+    def begin(self, agent: Agent, election: str, hooks: RunLeadershipHooks) -> None:
         """Judge hooks that begin to run."""
         site, what = self._site(agent, election), f"{agent.place}: on_{hooks.event} of term {hooks.term}"
         if site.runs is agent:
@@ -71,7 +71,7 @@ class Hooks:
             site.up, site.down = 0, hooks.term
 
     @staticmethod
-    def _wrong(agent: Agent, election: str, hooks: RunHooks, site: Site) -> str:
+    def _wrong(agent: Agent, election: str, hooks: RunLeadershipHooks, site: Site) -> str:
         if hooks.event == "gained" and site.down == hooks.term:
             return "it was taken down before"
         if hooks.event == "gained":

@@ -8,24 +8,24 @@ from dataclasses import dataclass, field, replace
 
 from leader.protocol.calls import (
     HeartbeatReply,
-    LeaseCall,
-    LeaseCallResult,
     LeaseHolder,
     LeaseOperation,
+    LeaseOperationResult,
     LeaseRecord,
+    LeaseRecordVersion,
+    LeaseRequest,
     LeaseState,
     LeaseVerdict,
-    NodeRegistration,
     ObserveLease,
-    PublishedRecord,
+    PublishedLeaseRecord,
     QuorumConfiguration,
-    RecordVersion,
+    RawNodeRegistryEntry,
     ReleaseLease,
     RenewLease,
     ResumeLease,
     TakeLease,
 )
-from leader.protocol.runs import RunRecord, TickCall, TickReply
+from leader.protocol.runs import JobRunsRedisRequest, JobsLuaScriptReply, RunRecord
 from tests.simulation.jobs_instance import Kept, Ledger
 
 DAY_MS = 24 * 3600 * 1000
@@ -39,10 +39,10 @@ class Request:
 
     configuration: QuorumConfiguration
     node: str
-    calls: tuple[LeaseCall, ...]
+    calls: tuple[LeaseRequest, ...]
     registration: str = ""
     wants_registry: bool = False
-    ticks: tuple[TickCall, ...] = ()
+    ticks: tuple[JobRunsRedisRequest, ...] = ()
     """The calls of the other script, which keeps runs of jobs."""
     as_of_ms: int = 0
     """What the instance's wall clock showed when those were sent, as far as the agent knows."""
@@ -54,10 +54,10 @@ class Executed:
 
     eligibility: str
     reply: HeartbeatReply
-    notices: tuple[PublishedRecord, ...]
-    registry: tuple[NodeRegistration, ...] | None = None
+    notices: tuple[PublishedLeaseRecord, ...]
+    registry: tuple[RawNodeRegistryEntry, ...] | None = None
     """None unless it was asked for."""
-    ticks: TickReply | None = None
+    ticks: JobsLuaScriptReply | None = None
     runs: tuple[RunRecord, ...] = ()
     """What was published of runs."""
 
@@ -153,7 +153,7 @@ class ModelInstance:
             answer = self._carry_out(call, request)
             answers.append(answer)
             if answer.verdict is LeaseVerdict.GRANTED:
-                notices.append(PublishedRecord(call.election, answer.record))
+                notices.append(PublishedLeaseRecord(call.election, answer.record))
         registry = self._read_registry(wall_ms) if request.wants_registry else None
         return Executed("ok", self._reply(wall_ms, tuple(answers)), tuple(notices), registry)
 
@@ -162,10 +162,10 @@ class ModelInstance:
         answers, runs = self.ledger.carry_out(
             request.ticks, self.process, wall_ms, records, as_of_ms=request.as_of_ms
         )
-        ticks = TickReply(self.process, answers)
+        ticks = JobsLuaScriptReply(self.process, answers)
         return Executed("ok", self._reply(wall_ms, ()), (), None, ticks, runs)
 
-    def _reply(self, wall_ms: int, answers: tuple[LeaseCallResult, ...]) -> HeartbeatReply:
+    def _reply(self, wall_ms: int, answers: tuple[LeaseOperationResult, ...]) -> HeartbeatReply:
         return HeartbeatReply(self.process, wall_ms, self.configuration, self.configured_by, answers)
 
     def _register(self, request: Request, wall_ms: int) -> None:
@@ -173,7 +173,7 @@ class ModelInstance:
             text = "" if request.registration == LEAVE else request.registration
             self.registry[request.node] = (wall_ms, text)
 
-    def _read_registry(self, wall_ms: int) -> tuple[NodeRegistration, ...]:
+    def _read_registry(self, wall_ms: int) -> tuple[RawNodeRegistryEntry, ...]:
         """An entry is dropped after a day; one from the future (the clock was set back) counts from now."""
         if not all(0 <= wall_ms - at <= DAY_MS for at, _ in self.registry.values()):
             self.registry = {
@@ -182,10 +182,13 @@ class ModelInstance:
                 if wall_ms - at <= DAY_MS
             }
         return tuple(
-            [NodeRegistration(node, wall_ms - at, text) for node, (at, text) in sorted(self.registry.items())]
+            [
+                RawNodeRegistryEntry(node, wall_ms - at, text)
+                for node, (at, text) in sorted(self.registry.items())
+            ]
         )
 
-    def _carry_out(self, call: LeaseCall, request: Request) -> LeaseCallResult:
+    def _carry_out(self, call: LeaseRequest, request: Request) -> LeaseOperationResult:
         record = self._load(call)
         verdict = self._judge(call.operation, record, request.configuration)
         if verdict is LeaseVerdict.GRANTED:
@@ -195,17 +198,17 @@ class ModelInstance:
         if call.known_term > record.term:
             record = replace(record, term=call.known_term)
         self.records[call.election] = record
-        return LeaseCallResult(verdict, record)
+        return LeaseOperationResult(verdict, record)
 
-    def _load(self, call: LeaseCall) -> LeaseRecord:
+    def _load(self, call: LeaseRequest) -> LeaseRecord:
         """The record as it stands; one that is missing or of another process is `fresh`."""
         record = self.standing(call.election)
         if record is None:
-            return LeaseRecord(self.process, RecordVersion(1, call.nonce), LeaseState.FRESH)
+            return LeaseRecord(self.process, LeaseRecordVersion(1, call.nonce), LeaseState.FRESH)
         if record.process != self.process:
             return LeaseRecord(
                 self.process,
-                RecordVersion(record.version.sequence + 1, call.nonce),
+                LeaseRecordVersion(record.version.sequence + 1, call.nonce),
                 LeaseState.FRESH,
                 record.term,
             )
@@ -254,9 +257,9 @@ class ModelInstance:
         return LeaseVerdict.GRANTED
 
 
-def _written(record: LeaseRecord, call: LeaseCall) -> LeaseRecord:
+def _written(record: LeaseRecord, call: LeaseRequest) -> LeaseRecord:
     """The record after a call that was granted."""
-    version = RecordVersion(record.version.sequence + 1, call.nonce)
+    version = LeaseRecordVersion(record.version.sequence + 1, call.nonce)
     match call.operation:
         case TakeLease(holder=holder, lease_ms=lease_ms):
             term = max(record.term, holder.term)

@@ -7,24 +7,24 @@ from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 
-from leader.protocol.calls import LeaseHolder, LeaseState, PublishedRecord, RecordVersion
+from leader.protocol.calls import LeaseHolder, LeaseRecordVersion, LeaseState, PublishedLeaseRecord
 from leader.protocol.events import NS_PER_MS
 from leader.protocol.runs import (
+    JobRunsRedisRequest,
     ReadRuns,
-    ReportRun,
+    ReportRunOutcome,
     RunCache,
+    RunOperationResult,
+    RunOperationVerdict,
     RunRecord,
     RunState,
-    TickCall,
-    TickCallResult,
-    TickVerdict,
 )
 from leader.protocol.tick_claim import (
-    ClaimContext,
-    ClaimDecision,
-    ClaimRequest,
-    InstanceTickRequest,
-    TickClaimer,
+    JobClaimClusterState,
+    JobClaimDecision,
+    JobClaimRequest,
+    PerServerRunOperation,
+    ScheduledRunClaimer,
 )
 from tests.simulation.agent import BEAT_NS, PATIENCE_NS, Agent
 from tests.simulation.instance import Executed, Request
@@ -61,7 +61,7 @@ class JobAgent(Agent):
         """The nonces of all runs whose `once` was ever connected."""
         self.heard_of: set[str] = set()
         """The nonces of all runs that this agent was ever told of: for checkers."""
-        self._given_up: dict[str, TickClaimer] = {}
+        self._given_up: dict[str, ScheduledRunClaimer] = {}
         self._silent: set[str] = set()
         self._alive: dict[str, int] = {}
         self._walls: dict[str, tuple[int, int]] = {}
@@ -73,7 +73,7 @@ class JobAgent(Agent):
         self._unlooked: set[str] = set()
         self._shown: dict[str, tuple[RunRecord, ...]] = {}
         """What each instance has answered to the last look: what one knows is news to another."""
-        self._cared_for: set[tuple[str, RecordVersion]] = set()
+        self._cared_for: set[tuple[str, LeaseRecordVersion]] = set()
         self._time.after(CARE_NS, self._care)
 
     @property
@@ -83,22 +83,22 @@ class JobAgent(Agent):
 
     # What processes on this machine ask for.
 
-    def ask(self, wish: ClaimRequest, answer: Callable[[Answered], None]) -> None:
+    def ask(self, wish: JobClaimRequest, answer: Callable[[Answered], None]) -> None:
         """Decide about this call, and answer it; the same call may be asked again."""
         self._whenever_awake(partial(self._open, wish, answer))
 
-    def _open(self, wish: ClaimRequest, answer: Callable[[Answered], None]) -> None:
+    def _open(self, wish: JobClaimRequest, answer: Callable[[Answered], None]) -> None:
         known = self.opened.get(wish.nonce)
         if known is not None:
             known.answer = answer
             return
-        tick = TickClaimer(
+        tick = ScheduledRunClaimer(
             wish, self.setup.voters, self.setup.configuration.held_lease_ms, self.now, self.memory
         )
         self.opened[wish.nonce] = Opened(tick, answer)
         self._serve()
 
-    def tell_run(self, report: ReportRun, done: Callable[[], None] = lambda: None) -> None:
+    def tell_run(self, report: ReportRunOutcome, done: Callable[[], None] = lambda: None) -> None:
         """Report to the instances, again and again until a majority took it."""
         since = self.now - report.run.age_ms * NS_PER_MS
 
@@ -144,12 +144,12 @@ class JobAgent(Agent):
         if tick.decision is not None and self._lives():
             self._decide(nonce, opened, tick.decision)
 
-    def _decide(self, nonce: str, opened: Opened, decision: ClaimDecision) -> None:
+    def _decide(self, nonce: str, opened: Opened, decision: JobClaimDecision) -> None:
         self._time.count(f"decision: {decision}")
         if not self._lives("a decision"):
             return
         del self.opened[nonce]
-        if decision is ClaimDecision.YOURS:
+        if decision is JobClaimDecision.YOURS:
             self.memory.add_own(
                 opened.tick.request.run(RunState.RUNNING, opened.tick.term), opened.tick.called_at
             )
@@ -162,7 +162,7 @@ class JobAgent(Agent):
         opened.answer(Answered(decision, opened.tick.conflicting_run, opened.voters, opened.seen, heard_of))
         self._lives("an answer is heard")
 
-    def _surroundings(self, election: str, *, may_claim: bool) -> ClaimContext:
+    def _surroundings(self, election: str, *, may_claim: bool) -> JobClaimClusterState:
         holder: LeaseHolder | None = None
         elector = self.electors[election]
         if may_claim and elector.leads(self.now) and elector.tenure is not None:
@@ -172,7 +172,9 @@ class JobAgent(Agent):
             for silence_ns in (ALIVE_NS, SEEN_LATELY_NS)
         )
         answering = frozenset(name for name in self.names if name not in self._silent)
-        return ClaimContext(holder, answering, alive | {self.setup.node}, seen_lately | {self.setup.node})
+        return JobClaimClusterState(
+            holder, answering, alive | {self.setup.node}, seen_lately | {self.setup.node}
+        )
 
     def _arm_ticks(self) -> None:
         wakes = [opened.tick.wake_at for opened in self.opened.values()]
@@ -200,12 +202,12 @@ class JobAgent(Agent):
 
     # Sending and hearing.
 
-    def _send_ask(self, nonce: str, job: str, ask: InstanceTickRequest) -> None:
+    def _send_ask(self, nonce: str, job: str, ask: PerServerRunOperation) -> None:
         is_look = isinstance(ask.operation, ReadRuns)
         if not self._lives("" if is_look else "a claim"):
             return
 
-        def hear(sent: TickSent, process: str, answer: TickCallResult) -> None:
+        def hear(sent: TickSent, process: str, answer: RunOperationResult) -> None:
             self._time.count(f"{'look' if is_look else 'claim'}: {answer.verdict}")
             self._hear(nonce, sent, process, answer)
 
@@ -213,13 +215,13 @@ class JobAgent(Agent):
             if nonce in self.opened:
                 self.opened[nonce].tick.on_timeout(sent.name, self.now)
 
-        self._send_tick(ask.instance, TickCall(job, ask.operation), hear, miss)
+        self._send_tick(ask.instance, JobRunsRedisRequest(job, ask.operation), hear, miss)
 
     def _send_tick(
         self,
         name: str,
-        call: TickCall,
-        hear: Callable[[TickSent, str, TickCallResult], None],
+        call: JobRunsRedisRequest,
+        hear: Callable[[TickSent, str, RunOperationResult], None],
         miss: Callable[[TickSent], None],
     ) -> None:
         setup = self.setup
@@ -283,7 +285,7 @@ class JobAgent(Agent):
             self._alive[entry.node] = self._time.now - entry.age_ms * NS_PER_MS
         super()._take_reply(sent, executed)
 
-    def _hear(self, nonce: str, sent: TickSent, process: str, answer: TickCallResult) -> None:
+    def _hear(self, nonce: str, sent: TickSent, process: str, answer: RunOperationResult) -> None:
         opened = self.opened.get(nonce)
         if opened is None:
             self._hear_late(nonce, sent, process, answer)
@@ -291,13 +293,13 @@ class JobAgent(Agent):
         opened.seen[sent.name] = answer.runs
         opened.voters.pop(sent.name, None)
         is_standing = any(run.nonce == nonce and run.state is RunState.RUNNING for run in answer.runs)
-        if answer.verdict is TickVerdict.GRANTED:
+        if answer.verdict is RunOperationVerdict.GRANTED:
             opened.voters[sent.name] = sent.losses
-        elif answer.verdict in (TickVerdict.YOURS, TickVerdict.SEEN) and is_standing:
+        elif answer.verdict in (RunOperationVerdict.YOURS, RunOperationVerdict.SEEN) and is_standing:
             opened.voters[sent.name] = WRITTEN_BEFORE
         opened.tick.on_reply(sent.name, process, answer, self.now)
 
-    def _hear_late(self, nonce: str, sent: TickSent, process: str, answer: TickCallResult) -> None:
+    def _hear_late(self, nonce: str, sent: TickSent, process: str, answer: RunOperationResult) -> None:
         """A claim that was written after its call was decided otherwise is interrupted, and told to be."""
         tick = self._given_up.get(nonce)
         if tick is not None:
@@ -306,7 +308,7 @@ class JobAgent(Agent):
             if report is not None:
                 self.tell_run(report)
 
-    def notice(self, name: str, notices: tuple[PublishedRecord, ...] | tuple[RunRecord, ...]) -> None:
+    def notice(self, name: str, notices: tuple[PublishedLeaseRecord, ...] | tuple[RunRecord, ...]) -> None:
         """Take in what an instance published."""
         runs = [run for run in notices if isinstance(run, RunRecord)]
         if not runs:
@@ -346,7 +348,7 @@ class JobAgent(Agent):
             self._shown.clear()
         for name in sorted(wanted | self._unlooked):
             hear = partial(self._write_again, {one for one in renewed if one[0] == name})
-            self._send_tick(name, TickCall("", ReadRuns()), hear, lambda _: None)
+            self._send_tick(name, JobRunsRedisRequest("", ReadRuns()), hear, lambda _: None)
 
     def _interrupt_forgotten(self) -> None:
         """Tell of runs of this node that the agent before this one knew, and nobody stands for."""
@@ -355,10 +357,14 @@ class JobAgent(Agent):
         known = self.opened.keys() | self.stood_for
         for lost in self.memory.orphaned_runs(self.setup.node, known, self.now - RETURN_NS):
             age_ms = (self.now - lost.since) // NS_PER_MS
-            self.tell_run(ReportRun(replace(lost.run, state=RunState.INTERRUPTED, age_ms=age_ms)))
+            self.tell_run(ReportRunOutcome(replace(lost.run, state=RunState.INTERRUPTED, age_ms=age_ms)))
 
     def _write_again(
-        self, renewed: set[tuple[str, RecordVersion]], sent: TickSent, _process: str, answer: TickCallResult
+        self,
+        renewed: set[tuple[str, LeaseRecordVersion]],
+        sent: TickSent,
+        _process: str,
+        answer: RunOperationResult,
     ) -> None:
         """Write what this node knows of its runs where that was lost."""
         self._cared_for |= renewed
@@ -372,7 +378,7 @@ class JobAgent(Agent):
         for known in news:
             self._time.count("a lost start is written again")
             age_ms = (self.now - known.since) // NS_PER_MS
-            self.tell_run(ReportRun(replace(known.run, age_ms=age_ms)))
+            self.tell_run(ReportRunOutcome(replace(known.run, age_ms=age_ms)))
 
     # Reports.
 
@@ -385,10 +391,10 @@ class JobAgent(Agent):
         for name in self.names:
             if name not in telling.taken | telling.asked:
                 telling.asked.add(name)
-                call = TickCall(run.job, report)
+                call = JobRunsRedisRequest(run.job, report)
                 self._send_tick(name, call, partial(self._told, telling), partial(self._untold, telling))
 
-    def _told(self, telling: Telling, sent: TickSent, _: str, __: TickCallResult) -> None:
+    def _told(self, telling: Telling, sent: TickSent, _: str, __: RunOperationResult) -> None:
         telling.asked.discard(sent.name)
         telling.taken.add(sent.name)
         if self.voters.spare_votes(telling.taken) >= 0 and not telling.is_written:

@@ -3,8 +3,8 @@
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from leader.protocol.runs import ReportRun, RunRecord, TickCallResult
-from leader.protocol.tick_claim import ClaimDecision, TickClaimer
+from leader.protocol.runs import ReportRunOutcome, RunOperationResult, RunRecord
+from leader.protocol.tick_claim import JobClaimDecision, ScheduledRunClaimer
 from tests.simulation.network import Sent
 
 WRITTEN_BEFORE = -1
@@ -15,7 +15,7 @@ WRITTEN_BEFORE = -1
 class TickSent(Sent):
     """A script call about runs: `hear` takes its answer, `miss` its silence."""
 
-    hear: Callable[["TickSent", str, TickCallResult], None] = lambda *_: None
+    hear: Callable[["TickSent", str, RunOperationResult], None] = lambda *_: None
     miss: Callable[["TickSent"], None] = lambda *_: None
     losses: int = 0
     """What its instance had lost when this was sent."""
@@ -25,7 +25,7 @@ class TickSent(Sent):
 class Answered:
     """What the agent answers to one call of `once`, and what it knew then."""
 
-    decision: ClaimDecision
+    decision: JobClaimDecision
     in_the_way: RunRecord | None
     voters: dict[str, int]
     """The instances that are known to keep the claim, and how often each had lost data when it was asked;
@@ -40,7 +40,7 @@ class Answered:
 class Opened:
     """A call of `once` that waits for its answer."""
 
-    tick: TickClaimer
+    tick: ScheduledRunClaimer
     answer: Callable[[Answered], None]
     voters: dict[str, int] = field(default_factory=dict)
     seen: dict[str, tuple[RunRecord, ...]] = field(default_factory=dict)
@@ -50,7 +50,7 @@ class Opened:
 class Telling:
     """A report on its way to the instances."""
 
-    report: ReportRun
+    report: ReportRunOutcome
     since: int
     done: Callable[[], None]
     told_at: int

@@ -10,13 +10,13 @@ from dataclasses import dataclass, replace
 from leader.protocol.calls import LeaseRecord
 from leader.protocol.runs import (
     MAX_STORED_RUNS,
-    ClaimTick,
-    ReportRun,
+    ClaimScheduledRun,
+    JobRunsRedisRequest,
+    ReportRunOutcome,
+    RunOperationResult,
+    RunOperationVerdict,
     RunRecord,
     RunState,
-    TickCall,
-    TickCallResult,
-    TickVerdict,
 )
 
 MOST_JOBS = 500
@@ -54,49 +54,54 @@ class Ledger:
 
     def carry_out(
         self,
-        calls: Sequence[TickCall],
+        calls: Sequence[JobRunsRedisRequest],
         process: str,
         wall_ms: int,
         records: Mapping[str, LeaseRecord],
         *,
         as_of_ms: int = 0,
-    ) -> tuple[tuple[TickCallResult, ...], tuple[RunRecord, ...]]:
+    ) -> tuple[tuple[RunOperationResult, ...], tuple[RunRecord, ...]]:
         """The answers to all calls of one script call, and what it publishes.
 
         `as_of_ms` is the wall clock's time from which the ages in the calls count; 0 is now.
         """
         answers, published = [], []
         for call in calls:
-            verdict = TickVerdict.SEEN
+            verdict = RunOperationVerdict.SEEN
             written = None
-            if isinstance(call.operation, ClaimTick):
+            if isinstance(call.operation, ClaimScheduledRun):
                 verdict, written = self._claim(call.operation, process, wall_ms, records, as_of_ms)
-            elif isinstance(call.operation, ReportRun):
+            elif isinstance(call.operation, ReportRunOutcome):
                 written = self._report(call.operation, wall_ms, as_of_ms)
             if written is not None:
                 published.append(written.shown(wall_ms))
-            answers.append(TickCallResult(verdict, self.shown(call.job, wall_ms)))
+            answers.append(RunOperationResult(verdict, self.shown(call.job, wall_ms)))
         return tuple(answers), tuple(published)
 
     def _claim(
-        self, claim: ClaimTick, process: str, wall_ms: int, records: Mapping[str, LeaseRecord], as_of_ms: int
-    ) -> tuple[TickVerdict, Kept | None]:
+        self,
+        claim: ClaimScheduledRun,
+        process: str,
+        wall_ms: int,
+        records: Mapping[str, LeaseRecord],
+        as_of_ms: int,
+    ) -> tuple[RunOperationVerdict, Kept | None]:
         runs, new = self.jobs.get(claim.run.job, ()), _kept(claim.run, as_of_ms or wall_ms)
         if any(kept.run.nonce == new.run.nonce and kept.run.state.is_start for kept in runs):
-            return TickVerdict.YOURS, None
+            return RunOperationVerdict.YOURS, None
         record = records.get(claim.run.election)
         if record is None or record.process != process or not record.is_held_by(claim.holder):
-            return TickVerdict.NOT_HOLDER, None
+            return RunOperationVerdict.NOT_HOLDER, None
         for kept in runs:
             is_other = kept.run.state.is_start and kept.run.election == new.run.election
             if is_other and kept.run.nonce not in claim.cleared:
-                return TickVerdict.STARTED, None
+                return RunOperationVerdict.STARTED, None
         left = tuple(kept for kept in runs if not _gives_way(kept, new, claim.gap_ms))
         self._store(claim.run.job, (*left, new), wall_ms)
         self.written.add(new.run.nonce)
-        return TickVerdict.GRANTED, new
+        return RunOperationVerdict.GRANTED, new
 
-    def _report(self, report: ReportRun, wall_ms: int, as_of_ms: int) -> Kept | None:
+    def _report(self, report: ReportRunOutcome, wall_ms: int, as_of_ms: int) -> Kept | None:
         job, new = report.run.job, _kept(report.run, as_of_ms or wall_ms)
         runs = self.jobs.get(job, ())
         old = next((kept for kept in runs if kept.run.nonce == new.run.nonce), None)

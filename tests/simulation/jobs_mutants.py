@@ -146,7 +146,7 @@ JOB_MUTANTS = (
         "tick-data-loss-twice",
         AGENT,
         "renewed = {(name, record.version) for",
-        'renewed = {(name, RecordVersion(0, "")) for',
+        'renewed = {(name, LeaseRecordVersion(0, "")) for',
         by_seeds=False,  # a server must lose its data twice within a lease, just after a start
     ),
     TickMutant(

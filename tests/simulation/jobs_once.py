@@ -8,8 +8,8 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 
 from leader.protocol.events import NS_PER_MS
-from leader.protocol.runs import ReportRun, RunRecord, RunState
-from leader.protocol.tick_claim import ClaimDecision, ClaimRequest
+from leader.protocol.runs import ReportRunOutcome, RunRecord, RunState
+from leader.protocol.tick_claim import JobClaimDecision, JobClaimRequest
 from tests.simulation.jobs_agent import JobAgent
 from tests.simulation.jobs_calls import Answered
 from tests.simulation.node import Node
@@ -48,7 +48,7 @@ class Once:
         self.is_running = False
         self.ended_at: int | None = None
         """When its job ended, or its machine died."""
-        self.said: ClaimDecision | None = None
+        self.said: JobClaimDecision | None = None
         """What the agent decided, as far as it was heard."""
         self.is_undecided = False
         """Whether it gave up without an answer."""
@@ -113,9 +113,9 @@ class Once:
     def _delay(self) -> int:
         return int(self.time.random.uniform(0.2, 3) * NS_PER_MS)
 
-    def _wish(self) -> ClaimRequest:
+    def _wish(self) -> JobClaimRequest:
         schedule, waited_ms = self.schedule, self.waited_ns // NS_PER_MS
-        return ClaimRequest(
+        return JobClaimRequest(
             JOB,
             self.nonce,
             self.node.name,
@@ -144,7 +144,7 @@ class Once:
         way = f" ({answered.in_the_way.nonce} is in the way)" if answered.in_the_way else ""
         self.time.tell(f"{self.node.place} is told of {self.nonce}: {answered.decision}{way}")
         self.time.count(f"once: {answered.decision}")
-        if answered.decision is ClaimDecision.YOURS:
+        if answered.decision is JobClaimDecision.YOURS:
             self._start()
         else:
             self.watch.ended(self)
@@ -165,7 +165,7 @@ class Once:
         if agent is not None and agent is not self._told_to:
             self._told_to = agent
             agent.stood_for.add(self.nonce)
-            agent.tell_run(ReportRun(self._run(RunState.RUNNING)))
+            agent.tell_run(ReportRunOutcome(self._run(RunState.RUNNING)))
         self.time.after(4 * POLL_NS, self._stand_for_it)
 
     def _end(self) -> None:
@@ -179,7 +179,7 @@ class Once:
         agent = self._agent()
         if agent is not None:
             state = RunState.FAILED if self._duration_ns % 2 else RunState.DONE
-            agent.tell_run(ReportRun(self._run(state)), self._told)
+            agent.tell_run(ReportRunOutcome(self._run(state)), self._told)
         self.time.after(4 * POLL_NS, self._tell_end)
 
     def _told(self) -> None:

@@ -9,8 +9,8 @@ from dataclasses import dataclass, field
 
 from leader.protocol.calls import LeaseHolder
 from leader.protocol.events import NS_PER_MS
-from leader.protocol.runs import ClaimTick, RunRecord, RunState, TickVerdict
-from leader.protocol.tick_claim import ClaimDecision
+from leader.protocol.runs import ClaimScheduledRun, RunOperationVerdict, RunRecord, RunState
+from leader.protocol.tick_claim import JobClaimDecision
 from tests.simulation.instance import Executed
 from tests.simulation.jobs_agent import JobAgent
 from tests.simulation.jobs_calls import WRITTEN_BEFORE
@@ -80,7 +80,10 @@ class TickPromises(Watch):
         """Judge what an instance granted: only to the holder of its record, who has judged all starts."""
         assert executed.ticks is not None
         for call, answer in zip(sent.request.ticks, executed.ticks.results, strict=True):
-            if isinstance(call.operation, ClaimTick) and answer.verdict is TickVerdict.GRANTED:
+            if (
+                isinstance(call.operation, ClaimScheduledRun)
+                and answer.verdict is RunOperationVerdict.GRANTED
+            ):
                 holder = call.operation.holder
                 record = server.model.standing(call.operation.run.election)
                 if record is None or record.process != server.model.process or not record.is_held_by(holder):
@@ -144,15 +147,15 @@ class TickPromises(Watch):
     def ended(self, once: Once) -> None:
         """Judge a call that ends without a start."""
         way = once.answered.in_the_way if once.answered else None
-        if once.said is ClaimDecision.MISSED and once.waited_ns < once.schedule.wait_ms * NS_PER_MS:
+        if once.said is JobClaimDecision.MISSED and once.waited_ns < once.schedule.wait_ms * NS_PER_MS:
             self._break("patience", f"{once.nonce} was given up early")
-        if once.said is ClaimDecision.TAKEN:
+        if once.said is JobClaimDecision.TAKEN:
             assert way is not None
             if way.nonce == once.nonce:
                 self._break("once", f"{once.nonce} is held to be taken by itself")
             if self.calls[way.nonce].tick != once.tick:
                 self._break("every tick", f"{once.nonce} is held to be taken by {way.nonce}, of another tick")
-        if once.said is ClaimDecision.OVERLAPS:
+        if once.said is JobClaimDecision.OVERLAPS:
             assert way is not None
             if not self._overlaps(self.calls[way.nonce], once):
                 self._break("every tick", f"{once.nonce} is held to overlap with {way.nonce}, long ended")
@@ -229,7 +232,7 @@ class TickPromises(Watch):
         if seen.starts:
             self.time.count("tick: done")
             return
-        if any(once.said is ClaimDecision.OVERLAPS for once in seen.calls):
+        if any(once.said is JobClaimDecision.OVERLAPS for once in seen.calls):
             self.time.count("tick: overlaps")
             return
         self._judge_lost(tick, seen)
@@ -246,7 +249,7 @@ class TickPromises(Watch):
         is_cut = seen.able in seen.copied or self._others_claimed(seen, seen.able)
         if seen.able is not None and not (is_told and is_cut):
             self._break("every tick", f"tick {tick} was not started although {seen.able.node.place} led")
-        if any(once.said is ClaimDecision.MISSED or once.is_undecided for once in seen.calls):
+        if any(once.said is JobClaimDecision.MISSED or once.is_undecided for once in seen.calls):
             self.time.count("tick: missed, and a call said so")
         elif is_told or seen.was_told:
             self.time.count("tick: told by the instances")

@@ -21,9 +21,9 @@ from leader.protocol.calls import LeaseHolder
 from leader.protocol.events import (
     ElectorEffect,
     ElectorEvent,
-    HolderNotSaved,
     LeadershipEnded,
     LeadershipGained,
+    LeaseHolderSaveFailed,
 )
 from tests.simulation.agent import Agent
 from tests.simulation.fault_schedule import Storm
@@ -190,7 +190,7 @@ class ShowingAgent(Agent):
             self._withdraws_in_time(election)
         except OSError:
             self.watch.counts["not released"] += 1
-            return HolderNotSaved()
+            return LeaseHolderSaveFailed()
         return super()._save_holder(election, holders)
 
     def _drain(self) -> None:

@@ -5,9 +5,9 @@ from dataclasses import dataclass, field
 from functools import cache
 
 from leader.protocol.calls import LeaseOperation, LeaseVerdict, QuorumConfiguration
-from leader.protocol.events import ClaimFailed, ElectorEffect, LeadershipEnded, LeadershipGained
+from leader.protocol.events import ElectorEffect, LeadershipEnded, LeadershipGained, LeaseClaimFailed
 from leader.protocol.quorum import JointQuorum
-from leader.protocol.resume import HolderFileScope
+from leader.protocol.resume import LeaseResumeScope
 from tests.simulation.clock import BootClock
 
 SHORTEST_NS = 1000
@@ -52,7 +52,7 @@ class Setup:
 
     node: str
     incarnation: str
-    resume_place: HolderFileScope
+    resume_place: LeaseResumeScope
     clock: BootClock
     wall_ms: int
     priority: int
@@ -72,12 +72,12 @@ def outcome(operation: type[LeaseOperation], verdict: LeaseVerdict) -> str:
     return f"{operation.__name__.removesuffix('Lease').removesuffix('Run').lower()}: {verdict}"
 
 
-def words(effect: LeadershipGained | LeadershipEnded | ClaimFailed) -> str:
+def words(effect: LeadershipGained | LeadershipEnded | LeaseClaimFailed) -> str:
     """How the transcript tells it."""
     match effect:
         case LeadershipGained(holder, resumed):
             return f"{'resumes' if resumed else 'leads'} with {holder}"
         case LeadershipEnded(holder, reason, _):
             return f"leads no more with {holder}: {reason}"
-        case ClaimFailed(term, granted, refused, unknown):
+        case LeaseClaimFailed(term, granted, refused, unknown):
             return f"claim {term} failed: {granted} granted, {refused} refused, {unknown} unknown"

@@ -237,8 +237,9 @@ MUTANTS = (
         "R4",
         "hand-over",
         ELECTOR,
-        "        self._effects.append(EndJobs(tenure.holder.term))",
-        "        self._effects.append(EndJobs(tenure.holder.term))\n        self._erase_holder(tenure, now)",
+        "        self._effects.append(StopLeaderJobs(tenure.holder.term))",
+        "        self._effects.append(StopLeaderJobs(tenure.holder.term))\n        "
+        "self._erase_holder(tenure, now)",
     ),
     Mutant(
         "releases before the file is struck",
@@ -424,7 +425,7 @@ MUTANTS = (
         ELECTORATE,
         "if (\n"
         "            not self._refusing\n"
-        "            or self.quorum.spare_votes(self._instances_matching(ConfigurationMatch.OURS)) >= 0\n"
+        "            or self.quorum.spare_votes(self._instances_matching(QuorumConfigComparison.OURS)) >= 0\n"
         "        ):",
         "if True:",
     ),
@@ -505,7 +506,7 @@ MUTANTS = (
         "change-stayed-behind",
         ELECTORATE,
         "came_further = self.quorum.has_any_majority(\n"
-        "            self._instances_matching(ConfigurationMatch.OURS, ConfigurationMatch.ADJACENT)\n"
+        "            self._instances_matching(QuorumConfigComparison.OURS, QuorumConfigComparison.ADJACENT)\n"
         "        )",
         "came_further = False",
         seeds=CHANGES,
@@ -616,8 +617,8 @@ MUTANTS = (
         "hooks",
         "hooks-hand-over",
         MEMBER,
-        "            case JobsEnded() if election in self._running_hooks:",
-        "            case JobsEnded() if False:",
+        "            case LeaderJobsEnded() if election in self._running_hooks:",
+        "            case LeaderJobsEnded() if False:",
         seeds=OPERATORS,
     ),
     Mutant(
@@ -634,8 +635,8 @@ MUTANTS = (
         "hooks",
         "hooks-hand-over",
         MEMBER,
-        "return [hooks] if is_replaced else [SaveHolder(()), hooks]",
-        "return [hooks] if is_replaced else [hooks, SaveHolder(())]",
+        "return [hooks] if is_replaced else [SaveLeaseHolder(()), hooks]",
+        "return [hooks] if is_replaced else [hooks, SaveLeaseHolder(())]",
         seeds=OPERATORS,
     ),
     Mutant(

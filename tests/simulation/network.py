@@ -4,7 +4,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from leader.protocol.calls import LeaseCall, PublishedRecord
+from leader.protocol.calls import LeaseRequest, PublishedLeaseRecord
 from leader.protocol.events import NS_PER_MS, Instant
 from leader.protocol.runs import RunRecord
 from tests.simulation.instance import Executed, Request
@@ -27,7 +27,7 @@ class Recipient(Protocol):
     def give_up(self, sent: "Sent") -> None:
         """Stop waiting for a reply."""
 
-    def notice(self, name: str, notices: tuple[PublishedRecord, ...] | tuple[RunRecord, ...]) -> None:
+    def notice(self, name: str, notices: tuple[PublishedLeaseRecord, ...] | tuple[RunRecord, ...]) -> None:
         """Take in what an instance published."""
 
 
@@ -61,7 +61,7 @@ class Sent:
     agent: Recipient
     name: str
     request: Request
-    calls: tuple[tuple[LeaseCall, Instant], ...]
+    calls: tuple[tuple[LeaseRequest, Instant], ...]
     expires_at: int
     epoch: int
     answered: bool = False
@@ -181,7 +181,7 @@ class Network:
             self.time.at(sent.expires_at, sent.agent.give_up, sent)
 
     def publish(
-        self, server: Destination, notices: tuple[PublishedRecord, ...] | tuple[RunRecord, ...]
+        self, server: Destination, notices: tuple[PublishedLeaseRecord, ...] | tuple[RunRecord, ...]
     ) -> None:
         """Bring notices to every agent that listens to this server."""
         names = {name for name, destination in self.destinations.items() if destination is server}
@@ -199,7 +199,10 @@ class Network:
         return self.destinations[name]
 
     def _notify(
-        self, recipient: Recipient, name: str, notices: tuple[PublishedRecord, ...] | tuple[RunRecord, ...]
+        self,
+        recipient: Recipient,
+        name: str,
+        notices: tuple[PublishedLeaseRecord, ...] | tuple[RunRecord, ...],
     ) -> None:
         if self.holds:
             kinds = frozenset(
@@ -227,7 +230,7 @@ class Network:
         self,
         recipient: Recipient,
         name: str,
-        notices: tuple[PublishedRecord, ...] | tuple[RunRecord, ...],
+        notices: tuple[PublishedLeaseRecord, ...] | tuple[RunRecord, ...],
         epoch: int,
     ) -> None:
         if epoch == self.epoch:

@@ -13,7 +13,7 @@ from leader.protocol.events import (
     StepDownRequested,
 )
 from leader.protocol.quorum import JointQuorum
-from leader.protocol.resume import HolderFileScope
+from leader.protocol.resume import LeaseResumeScope
 from tests.simulation.agent import Agent
 from tests.simulation.clock import BootClock
 from tests.simulation.machine import Disk, Habits, Setup
@@ -67,9 +67,9 @@ class Node:
         self.machine = self.machine or self.place
 
     @property
-    def resume_place(self) -> HolderFileScope:
+    def resume_place(self) -> LeaseResumeScope:
         """Where this node's file of holders stands."""
-        return HolderFileScope(
+        return LeaseResumeScope(
             boot=f"{self.machine}-{self.boot}",
             machine=self.machine,
             directory=str(self.directory),

@@ -10,8 +10,8 @@ from typing import Protocol
 
 from leader.agent.shutdown import ShutdownPlan
 from leader.protocol.calls import (
-    LeaseCall,
     LeaseHolder,
+    LeaseRequest,
     LeaseVerdict,
     ReleaseLease,
     RenewLease,
@@ -21,16 +21,16 @@ from leader.protocol.calls import (
 from leader.protocol.elector import Elector
 from leader.protocol.events import (
     CandidateNode,
-    ClaimFailed,
     EligibilityChanged,
     Instant,
     LeadershipEndCause,
     LeadershipEnded,
     LeadershipGained,
-    ReplyReceived,
+    LeaseClaimFailed,
+    LeaseReplyReceived,
     StepDownRequested,
 )
-from leader.protocol.member import ClusterMember, ElectionWithdrawn
+from leader.protocol.member import ElectionWithdrawn, NodeElectionCoordinator
 from leader.protocol.quorum import JointQuorum
 from tests.simulation.clock import BootClock
 from tests.simulation.drains import Drains
@@ -62,7 +62,7 @@ class Agent(Protocol):
     clock: BootClock
     lease_ns: int
     electors: dict[str, Elector]
-    member: ClusterMember
+    member: NodeElectionCoordinator
     leaving: ShutdownPlan | None
     frozen: bool
 
@@ -191,7 +191,7 @@ class Promises:
             seat.forbidden.add(type(event))
 
     def heard(
-        self, agent: Agent, election: str, asked: tuple[LeaseCall, Instant], reply: ReplyReceived
+        self, agent: Agent, election: str, asked: tuple[LeaseRequest, Instant], reply: LeaseReplyReceived
     ) -> None:
         """Note a vote that this agent is about to take in, and what it learns of clocks and terms."""
         seat = self._seat(agent, election)
@@ -210,7 +210,7 @@ class Promises:
                 votes[reply.instance] = (reply.process.partition(":")[0], at, reply.result.verdict)
                 self._count(agent, seat, holder)
 
-    def sent(self, agent: Agent, call: LeaseCall) -> None:
+    def sent(self, agent: Agent, call: LeaseRequest) -> None:
         """Note a claim that leaves, or a release: from now on its holder must be over for ever."""
         match call.operation:
             case TakeLease(holder=holder, incumbent=False):
@@ -246,7 +246,7 @@ class Promises:
             self._jobs.add((agent, election, term))
 
     def effect(
-        self, agent: Agent, election: str, effect: LeadershipGained | LeadershipEnded | ClaimFailed
+        self, agent: Agent, election: str, effect: LeadershipGained | LeadershipEnded | LeaseClaimFailed
     ) -> None:
         """Judge a leadership that begins or ends."""
         seat = self._seat(agent, election)

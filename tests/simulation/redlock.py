@@ -11,7 +11,7 @@ Source: Redis documentation, "Distributed Locks with Redis": "The Redlock Algori
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from leader.protocol.calls import PublishedRecord
+from leader.protocol.calls import PublishedLeaseRecord
 from leader.protocol.events import NS_PER_MS, Instant
 from leader.protocol.runs import RunRecord
 from tests.simulation.clock import BootClock
@@ -210,7 +210,7 @@ class RedlockClient:
             sent.answered = True
             self._whenever_awake(lambda: self._hear(sent, granted=False, refused=False))
 
-    def notice(self, name: str, notices: tuple[PublishedRecord, ...] | tuple[RunRecord, ...]) -> None:
+    def notice(self, name: str, notices: tuple[PublishedLeaseRecord, ...] | tuple[RunRecord, ...]) -> None:
         """Take in nothing: Redlock publishes nothing."""
         raise AssertionError((name, notices))
 

@@ -4,8 +4,8 @@ from collections.abc import Iterable
 from functools import lru_cache
 from typing import NamedTuple
 
-from leader.protocol.calls import NodeRegistration
-from leader.protocol.cron_readiness import CronReport, CronState
+from leader.protocol.calls import RawNodeRegistryEntry
+from leader.protocol.cron_readiness import CronReadiness, CronReadinessReport
 from leader.protocol.events import NS_PER_MS, CandidateNode, Instant
 
 
@@ -19,7 +19,7 @@ class Entry(NamedTuple):
     sees_majority: bool
     generation: int
     processes: tuple[tuple[str, str], ...]
-    cron: CronReport | None = None
+    cron: CronReadinessReport | None = None
 
 
 def write(entry: Entry) -> str:
@@ -41,14 +41,16 @@ def read(text: str) -> Entry:
     return Entry(incarnation, int(priority), *flags, int(generation), processes, _read_cron(cron))
 
 
-def _read_cron(text: str) -> CronReport | None:
+def _read_cron(text: str) -> CronReadinessReport | None:
     if not text:
         return None
     state, ranks_last, silent_term = text.split(",")
-    return CronReport(CronState(state), ranks_last == "1", silent_term=int(silent_term))
+    return CronReadinessReport(CronReadiness(state), ranks_last == "1", silent_term=int(silent_term))
 
 
-def candidates(registry: Iterable[NodeRegistration], node: str, now: Instant) -> tuple[CandidateNode, ...]:
+def candidates(
+    registry: Iterable[RawNodeRegistryEntry], node: str, now: Instant
+) -> tuple[CandidateNode, ...]:
     """The other nodes as candidates."""
     found = []
     for registered in registry:

@@ -12,15 +12,15 @@ from leader.protocol.calls import (
     LeaseHolder,
     LeaseOperation,
     LeaseRecord,
+    LeaseRecordVersion,
     ObserveLease,
-    RecordVersion,
     ReleaseLease,
     RenewLease,
     ResumeLease,
     TakeLease,
 )
 from leader.protocol.events import NS_PER_MS
-from leader.protocol.instance_tracker import InstanceTracker
+from leader.protocol.instance_tracker import ServerLeaseTracker
 from leader.protocol.tenure import LeaseTenure, TenureStage
 from tests.simulation.small_state import BEAT_NS, NAMES, WALL_MS, Agent, Message, World
 
@@ -136,7 +136,7 @@ class _Place:
     def number(self, name: str) -> int:
         return self.names.setdefault(name, len(self.names))
 
-    def sequence(self, process: str, version: RecordVersion) -> int:
+    def sequence(self, process: str, version: LeaseRecordVersion) -> int:
         """Only the order counts, and that only among the versions of one process."""
         return version.sequence - self.bases.setdefault(process, version.sequence)
 
@@ -169,7 +169,7 @@ class _Place:
         witness = elector.quorum_tracker.trackers[self.name]
         return self.witness_key(witness), elector.tenure and self.part_key(elector.tenure)
 
-    def witness_key(self, witness: InstanceTracker) -> Hashable:
+    def witness_key(self, witness: ServerLeaseTracker) -> Hashable:
         return (
             self.record_key(witness.record),
             self.beats_ago(witness.unchanged_since),

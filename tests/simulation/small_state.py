@@ -10,11 +10,11 @@ from operator import attrgetter
 from random import Random
 from typing import Any, NamedTuple
 
-from leader.protocol.calls import HeartbeatReply, LeaseCall, LeaseHolder, QuorumConfiguration
+from leader.protocol.calls import HeartbeatReply, LeaseHolder, LeaseRequest, QuorumConfiguration
 from leader.protocol.elector import Elector
-from leader.protocol.electorate import QuorumTracker
+from leader.protocol.electorate import ElectionStateTracker
 from leader.protocol.events import NS_PER_MS, Instant
-from leader.protocol.instance_tracker import InstanceTracker
+from leader.protocol.instance_tracker import ServerLeaseTracker
 from leader.protocol.tenure import LeaseTenure
 from tests.simulation.instance import Data, ModelInstance
 
@@ -67,7 +67,7 @@ class Message(NamedTuple):
     agent: int
     start: int
     instance: int
-    call: LeaseCall
+    call: LeaseRequest
     sent_at: Instant
     reply: HeartbeatReply | None = None
     overdue: bool = False
@@ -134,7 +134,7 @@ def copy_instance(instance: ModelInstance) -> ModelInstance:
 def copy_elector(elector: Elector) -> Elector:
     """An elector that goes on from the same state without touching this one."""
     twin: Elector = _twin(elector)
-    electorate: QuorumTracker = _twin(elector.quorum_tracker)
+    electorate: ElectionStateTracker = _twin(elector.quorum_tracker)
     electorate.trackers = {name: _copy_witness(witness) for name, witness in electorate.trackers.items()}
     twin.quorum_tracker = electorate
     twin._unreleasable = set(elector._unreleasable)
@@ -145,8 +145,8 @@ def copy_elector(elector: Elector) -> Elector:
     return twin
 
 
-def _copy_witness(witness: InstanceTracker) -> InstanceTracker:
-    twin = InstanceTracker(*_witness_fields(witness))
+def _copy_witness(witness: ServerLeaseTracker) -> ServerLeaseTracker:
+    twin = ServerLeaseTracker(*_witness_fields(witness))
     twin.pending = dict(twin.pending)
     return twin
 
@@ -159,5 +159,5 @@ def _copy_tenure(tenure: LeaseTenure) -> LeaseTenure:
     return twin
 
 
-_witness_fields = attrgetter(*InstanceTracker.__dataclass_fields__)
+_witness_fields = attrgetter(*ServerLeaseTracker.__dataclass_fields__)
 _tenure_fields = attrgetter(*(each.name for each in fields(LeaseTenure) if each.init))

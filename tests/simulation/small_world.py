@@ -10,19 +10,19 @@ from dataclasses import replace
 from leader.protocol.elector import Elector, ElectorSettings
 from leader.protocol.events import (
     NS_PER_MS,
-    CallUnanswered,
     ElectorEffect,
     ElectorEvent,
-    EndJobs,
-    HolderSaved,
-    JobsEnded,
+    LeaderJobsEnded,
     LeadershipGained,
-    RecordPublished,
-    ReplyReceived,
-    SaveHolder,
+    LeaseHolderSaved,
+    LeaseRecordPublished,
+    LeaseReplyReceived,
+    LeaseRequestUnanswered,
+    SaveLeaseHolder,
     SaveTerm,
-    SendCall,
+    SendLeaseRequest,
     StepDownRequested,
+    StopLeaderJobs,
     TermSaved,
     TimerFired,
 )
@@ -130,13 +130,13 @@ def _published(world: World, answered: Message) -> World:
     other = 1 - answered.agent
     if answer.verdict != "granted" or world.agents[other].elector is None:
         return world
-    return _handle(world, other, RecordPublished(NAMES[answered.instance], answer.record))
+    return _handle(world, other, LeaseRecordPublished(NAMES[answered.instance], answer.record))
 
 
 def _arrive(world: World, answered: Message) -> World:
     reply = answered.reply
     assert reply is not None
-    event = ReplyReceived(
+    event = LeaseReplyReceived(
         NAMES[answered.instance],
         answered.call.nonce,
         reply.process,
@@ -173,7 +173,7 @@ def _beat(world: World, index: int) -> World:
         if mine and not message.overdue and message.sent_at < world.now:
             told = tuple(m._replace(overdue=True) if m is message else m for m in world.messages)
             world = world._replace(messages=told)
-            world = _handle(world, index, CallUnanswered(NAMES[message.instance], message.call.nonce))
+            world = _handle(world, index, LeaseRequestUnanswered(NAMES[message.instance], message.call.nonce))
     return _handle(world, index, TimerFired())
 
 
@@ -214,17 +214,17 @@ def _carry_out_effects(world: World, index: int, effects: list[ElectorEffect]) -
     for effect in effects:
         agent = world.agents[index]
         match effect:
-            case SendCall():
+            case SendLeaseRequest():
                 sent = Message(index, agent.starts, NAMES.index(effect.instance), effect.call, world.now)
                 world = world._replace(messages=(*world.messages, sent))
             case SaveTerm():
                 world = with_agent(world, index, agent._replace(highest_term=effect.term))
                 world = _handle(world, index, TermSaved(effect.term))
-            case SaveHolder():
+            case SaveLeaseHolder():
                 world = with_agent(world, index, agent._replace(holders=effect.holders))
-                world = _handle(world, index, HolderSaved(effect.holders))
-            case EndJobs():
-                world = _handle(world, index, JobsEnded(effect.term))
+                world = _handle(world, index, LeaseHolderSaved(effect.holders))
+            case StopLeaderJobs():
+                world = _handle(world, index, LeaderJobsEnded(effect.term))
             case LeadershipGained():
                 world = _gained(world, effect)
             case _:

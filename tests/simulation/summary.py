@@ -8,14 +8,17 @@ from tests.simulation.fault_schedule import WAYS
 from tests.simulation.parameters import ADDRESS_FAULTS, ALL_FAULTS, LATE, POWER_CUT, STORIES, STRIKES
 from tests.simulation.seeds import Outcome
 
-STRUCK = ("LeadershipGained", "LeadershipEnded", "SaveHolder", "SaveTerm", "SendCall")
+STRUCK = ("LeadershipGained", "LeadershipEnded", "SaveLeaseHolder", "SaveTerm", "SendLeaseRequest")
 """The effects before which a fault strikes on purpose."""
 
 MUST_HAPPEN = (
     *(f"fault: {fault}" for fault in ALL_FAULTS),
     "fault: ambush of a late request",
-    *(f"effect: {effect}" for effect in ("LeadershipGained", "LeadershipEnded", "ClaimFailed", "EndJobs")),
-    *("effect: ClaimsBlocked", "effect: ClaimsUnblocked"),
+    *(
+        f"effect: {effect}"
+        for effect in ("LeadershipGained", "LeadershipEnded", "LeaseClaimFailed", "StopLeaderJobs")
+    ),
+    *("effect: LeaseClaimsBlocked", "effect: LeaseClaimsUnblocked"),
     *(f"effect: {saved}" for saved in ("term saved", "term not saved", "holder saved", "holder not saved")),
     *(f"role: {change}" for change in ("leads", "resumes", "leads no more", "hands over")),
     *(
@@ -46,7 +49,7 @@ OPERATORS_MUST_HAPPEN = (*MUST_HAPPEN, "a leader made room once more, after it h
 
 NOT_WHERE_THE_QUORUM_CHANGES = (
     *(f"fault: {fault}" for fault in (*STORIES, *ADDRESS_FAULTS)),
-    *("a guard forgotten", "effect: ClaimsBlocked", "effect: ClaimsUnblocked"),
+    *("a guard forgotten", "effect: LeaseClaimsBlocked", "effect: LeaseClaimsUnblocked"),
 )
 CHANGES_MUST_HAPPEN = (
     *(what for what in MUST_HAPPEN if what not in NOT_WHERE_THE_QUORUM_CHANGES),

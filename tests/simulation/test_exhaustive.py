@@ -7,7 +7,7 @@ import pytest
 from leader.protocol import quorum
 from leader.protocol.calls import LeaseState
 from leader.protocol.events import NS_PER_MS, Instant
-from leader.protocol.instance_tracker import InstanceTracker
+from leader.protocol.instance_tracker import ServerLeaseTracker
 from tests.simulation.exhaustive import Search
 from tests.simulation.small_state import Budget
 from tests.simulation.small_world import begin_led
@@ -53,12 +53,12 @@ def test_no_order_of_events_near_the_beginning_breaks_a_promise(
     assert found.states >= MOST_STATES
 
 
-def watch_too_short(witness: InstanceTracker, lease_ms: int) -> Instant | None:
+def watch_too_short(witness: ServerLeaseTracker, lease_ms: int) -> Instant | None:
     """Rule R1 bent: two thirds of a lease are enough."""
     return None if witness.record is None else witness.unchanged_since + lease_ms * NS_PER_MS * 2 // 3
 
 
-def fresh_as_released(witness: InstanceTracker, lease_ms: int) -> Instant | None:
+def fresh_as_released(witness: ServerLeaseTracker, lease_ms: int) -> Instant | None:
     """Rule R1 bent: a record that its instance wrote anew is taken without a watch."""
     if witness.record is None:
         return None
@@ -72,8 +72,8 @@ def half_as_majority(instances: int) -> int:
 
 
 MUTANTS: dict[str, tuple[object, str, object, Budget]] = {
-    "watch too short": (InstanceTracker, "takeable_at", watch_too_short, Budget(2, 0, 0, 0)),
-    "fresh as released": (InstanceTracker, "takeable_at", fresh_as_released, Budget(0, 2, 0, 0)),
+    "watch too short": (ServerLeaseTracker, "takeable_at", watch_too_short, Budget(2, 0, 0, 0)),
+    "fresh as released": (ServerLeaseTracker, "takeable_at", fresh_as_released, Budget(0, 2, 0, 0)),
     "half as majority": (quorum, "majority", half_as_majority, Budget(0, 1, 0, 0)),
 }
 

@@ -28,7 +28,7 @@ MUTANTS = (
     HandoverMutant("planned_handover", UNCERTAIN, " + self._lease_ms // 2", ""),
     HandoverMutant("needless_waits", HANDOVER, "node.status.cron_running is False", "False"),
     HandoverMutant("needless_waits", HANDOVER, "cron_running is False", "cron_running is not True"),
-    HandoverMutant("needless_waits", HANDOVER, " if line.guard == GuardKind.IS_LEADER", ""),
+    HandoverMutant("needless_waits", HANDOVER, " if line.guard == CronGuardCommand.IS_LEADER", ""),
     HandoverMutant("needless_waits", HANDOVER, "if due_ms in line.due_times(due_ms - 1, due_ms)", ""),
     HandoverMutant("crash", UNCERTAIN, "since_ms - MAX_CALL_DELAY_MS", "since_ms"),
     HandoverMutant("crash", UNCERTAIN, "self._advance(replace(last, until_ms=at_ms))", "pass"),

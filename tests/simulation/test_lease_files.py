@@ -10,7 +10,7 @@ import pytest
 
 from leader.agent.lease_files import LeaseDeadline
 from leader.protocol.calls import LeaseHolder
-from leader.protocol.events import ElectorEffect, ElectorEvent, HolderSaved
+from leader.protocol.events import ElectorEffect, ElectorEvent, LeaseHolderSaved
 from tests.simulation.lease_files import SCRIPT, ShowingAgent, watched
 from tests.simulation.promises import BrokenPromise
 from tests.simulation.seeds import settle
@@ -80,7 +80,7 @@ class Careless(Stuck):
 
     def _save_holder(self, election: str, holders: tuple[LeaseHolder, ...]) -> ElectorEvent:
         super()._save_holder(election, holders)
-        return HolderSaved(holders)
+        return LeaseHolderSaved(holders)
 
 
 class Generous(ShowingAgent):

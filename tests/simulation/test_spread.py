@@ -39,7 +39,7 @@ def test_a_cold_start_spreads_the_elections_over_nodes_that_start_within_a_beat(
     world = cold_start(1, starts)
     assert world.time.run_until(2 * LEASE_NS, world.is_led)
     assert world.time.now <= (1 + last + 0.02) * LEASE_NS
-    assert world.time.counts["effect: ClaimFailed"] == 0
+    assert world.time.counts["effect: LeaseClaimFailed"] == 0
     spread = leaderships(world)
     assert len(spread) == 5
     assert max(spread.values()) <= 12, spread

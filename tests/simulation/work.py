@@ -11,8 +11,8 @@ from typing import Any, Protocol
 from leader.agent.shutdown import ShutdownPlan, drain
 from leader.protocol.elector import Elector
 from leader.protocol.events import Instant
-from leader.protocol.handover import DrainBacklog
-from leader.protocol.member import ClusterMember
+from leader.protocol.handover import DrainingJobRuns
+from leader.protocol.member import NodeElectionCoordinator
 from tests.simulation.drains import Drains
 from tests.simulation.timeline import Timeline
 
@@ -22,7 +22,7 @@ class Agent(Protocol):
 
     place: str
     electors: dict[str, Elector]
-    member: ClusterMember
+    member: NodeElectionCoordinator
     leaving: ShutdownPlan | None
     dead: bool
     frozen: bool
@@ -123,7 +123,7 @@ class Work:
     async def _drain(self, election: str, to: str | None) -> None:
         agent, promises = self._agent, self._promises
         runs, initial = self._runs.setdefault(election, {}), self._running(election)
-        backlog = DrainBacklog(runs)
+        backlog = DrainingJobRuns(runs)
 
         def hand_over() -> bool:
             promises.hands_over(agent, election, len(initial & self._running(election)))

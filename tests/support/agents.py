@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any, Self
 
 from leader.durations import parse_duration_ms
-from leader.instances.embedded import EmbeddedQuorum, OwnedProcessGroup
+from leader.instances.embedded import LocalRedisServers, OwnedProcessGroup
 from tests.support.node import BEAT_S, CLUSTER, LEASE_MS, LEASE_S, PROJECT, SURE_S, Ended, Node, Settings
 from tests.support.polling import PATIENCE_S, until
 from tests.support.ports import keep_ports
@@ -51,7 +51,7 @@ class Cluster:
     """Some nodes that share one quorum."""
 
     def __init__(
-        self, directory: Path, settings: Settings, names: str = "abc", quorum: EmbeddedQuorum | None = None
+        self, directory: Path, settings: Settings, names: str = "abc", quorum: LocalRedisServers | None = None
     ) -> None:
         """`quorum` are the servers behind the URLs, if the cluster is to know them."""
         self.directory = directory
@@ -180,7 +180,7 @@ def term_of(node: Node, election: str = "default") -> int:
     return answer.term
 
 
-def record_of(quorum: EmbeddedQuorum, index: int, election: str = "default") -> dict[str, str]:
+def record_of(quorum: LocalRedisServers, index: int, election: str = "default") -> dict[str, str]:
     """What one server keeps about an election, field by field, as it is written there."""
     reply = quorum.execute(index, "HGETALL", f"leader:{CLUSTER}:election:{election}").decode().split("\r\n")
     words = reply[2::2]
@@ -190,10 +190,10 @@ def record_of(quorum: EmbeddedQuorum, index: int, election: str = "default") -> 
 @contextmanager
 def quorum_of(
     count: int = 3, *, transport: str = "unix", save: bool = False, options: Sequence[str] = ()
-) -> Iterator[EmbeddedQuorum]:
+) -> Iterator[LocalRedisServers]:
     """Real servers, in a directory of their own."""
     with short_directory() as directory:
-        quorum = EmbeddedQuorum(
+        quorum = LocalRedisServers(
             directory, count, "tcp" if transport == "tcp" else "unix", save=save, options=options
         )
         keep_ports(quorum.urls)

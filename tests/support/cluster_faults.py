@@ -9,7 +9,7 @@ from collections import Counter
 from collections.abc import Callable
 from functools import partial
 
-from leader.instances.embedded import EmbeddedQuorum
+from leader.instances.embedded import LocalRedisServers
 from tests.support.agents import Cluster, Node
 from tests.support.ticker import Agenda
 
@@ -24,7 +24,7 @@ NEXT_S = 4.0
 class Misfortunes:
     """What can befall, by its name; everything is done at once, and undone on the agenda."""
 
-    def __init__(self, cluster: Cluster, quorum: EmbeddedQuorum, agenda: Agenda) -> None:
+    def __init__(self, cluster: Cluster, quorum: LocalRedisServers, agenda: Agenda) -> None:
         self._cluster = cluster
         self._quorum = quorum
         self._agenda = agenda

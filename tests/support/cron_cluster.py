@@ -18,7 +18,7 @@ import psutil
 import pytest
 
 from leader.clock import wall_ms
-from leader.instances.embedded import EmbeddedQuorum, OwnedProcessGroup
+from leader.instances.embedded import LocalRedisServers, OwnedProcessGroup
 from tests.chaos.clocks import WallClock, compiled_shim
 from tests.e2e.crontabs import Machine
 from tests.support.agents import Cluster, quorum_of, short_directory
@@ -149,7 +149,7 @@ class CronCluster(Cluster):
 
     nodes: dict[str, CronNode]
 
-    def __init__(self, directory: Path, settings: Settings, quorum: EmbeddedQuorum) -> None:
+    def __init__(self, directory: Path, settings: Settings, quorum: LocalRedisServers) -> None:
         super().__init__(directory, settings, "", quorum)
         directory.chmod(0o755)
         (directory / "runs").touch()

@@ -3,7 +3,14 @@
 import json
 from typing import Any
 
-from leader.api.claims import ClaimAttempt, Headers, OnceCall, OnceRun, claim_tick, report_end
+from leader.api.claims import (
+    Headers,
+    JobClaimRetryState,
+    JobInvocation,
+    JobRunReportBuilder,
+    claim_tick,
+    report_end,
+)
 from leader.api.transport import send_request
 from leader.clock import SECOND_NS, now_ns
 from tests.support.node import Node
@@ -30,11 +37,11 @@ def status_of(node: Node, job: str) -> dict[str, Any]:
 
 def claim(
     node: Node, job: str, *, gap_ms: int = 0, manual: bool = False, overlap: str = "allow"
-) -> tuple[Headers, OnceRun]:
+) -> tuple[Headers, JobRunReportBuilder]:
     """Claim a run; return the response and the run to report on."""
-    call = OnceCall(str(node.socket), job, "default", manual=manual)
-    response = claim_tick(ClaimAttempt(call, {"overlap": overlap}, gap_ms, None))
-    return response, OnceRun(call, int(response.get("leader-term", 0)))
+    call = JobInvocation(str(node.socket), job, "default", manual=manual)
+    response = claim_tick(JobClaimRetryState(call, {"overlap": overlap}, gap_ms, None))
+    return response, JobRunReportBuilder(call, int(response.get("leader-term", 0)))
 
 
 def run_job(node: Node, job: str, code: int = 0, output: bytes | None = None, **options: Any) -> str:

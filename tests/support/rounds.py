@@ -13,7 +13,7 @@ from typing import Any
 
 from leader.clock import now_ns, utc_iso, wall_ms
 from leader.errors import AgentUnreachable
-from leader.instances.embedded import EmbeddedQuorum
+from leader.instances.embedded import LocalRedisServers
 from leader.protocol.events import Instant
 from tests.support.agents import Cluster
 from tests.support.cluster_faults import Misfortunes
@@ -56,7 +56,7 @@ class Rounds:
     """A whole run: `play` it, then ask what was started."""
 
     def __init__(
-        self, cluster: Cluster, quorum: EmbeddedQuorum, ticker: Ticker, plan: Plan, random: Random
+        self, cluster: Cluster, quorum: LocalRedisServers, ticker: Ticker, plan: Plan, random: Random
     ) -> None:
         self.agenda = Agenda()
         self.misfortunes = Misfortunes(cluster, quorum, self.agenda)

@@ -24,7 +24,7 @@ def test_exit_codes_are_those_of_the_interface() -> None:
     assert errors.ConfigurationError.exit_code == 78
     assert errors.UsageError.exit_code == 2
     assert errors.UnknownElection.exit_code == 2
-    assert errors.AlreadyRunning.exit_code == 75
+    assert errors.AgentAlreadyRunningError.exit_code == 75
     assert errors.AgentUnreachable.exit_code == 3
     assert errors.Refused.exit_code == 1
 

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from leader.errors import AlreadyRunning, Refused
+from leader.errors import AgentAlreadyRunningError, Refused
 from leader.files import FileLock
 from tests.support.processes import running
 
@@ -37,7 +37,7 @@ def hold_elsewhere(directory: Path) -> "Iterator[subprocess.Popen[str]]":
 def test_a_second_process_is_refused_and_told_who_has_it(tmp_path: Path) -> None:
     """At once, without waiting; exit code 75."""
     with hold_elsewhere(tmp_path) as other:
-        with pytest.raises(AlreadyRunning, match=f"process {other.pid}") as refused:
+        with pytest.raises(AgentAlreadyRunningError, match=f"process {other.pid}") as refused:
             FileLock(tmp_path)
     assert refused.value.exit_code == 75
 
@@ -53,7 +53,7 @@ def test_a_released_lock_can_be_taken_again(tmp_path: Path) -> None:
     """Its file stays."""
     FileLock(tmp_path).release()
     lock = FileLock(tmp_path)
-    with pytest.raises(AlreadyRunning, match=f"process {os.getpid()}"):
+    with pytest.raises(AgentAlreadyRunningError, match=f"process {os.getpid()}"):
         FileLock(tmp_path)
     lock.release()
 
@@ -69,10 +69,10 @@ def test_it_lasts_over_an_exec_that_hands_it_on(tmp_path: Path) -> None:
     """SIGHUP re-executes the agent; in between nobody else can take the directory."""
     adopts = (
         "import sys; from pathlib import Path\n"
-        "from leader.errors import AlreadyRunning; from leader.files import FileLock\n"
+        "from leader.errors import AgentAlreadyRunningError; from leader.files import FileLock\n"
         "lock = FileLock.inherited(Path(sys.argv[1]), int(sys.argv[2]))\n"
         "try: FileLock(Path(sys.argv[1]))\n"
-        "except AlreadyRunning: print('still held')\n"
+        "except AgentAlreadyRunningError: print('still held')\n"
     )
     hands_on = (
         "import os, sys; from pathlib import Path; from leader.files import FileLock\n"
@@ -93,7 +93,7 @@ def test_a_directory_that_is_not_there_is_one_sentence(tmp_path: Path) -> None:
 def test_two_sockets_of_one_directory_have_a_lock_each(tmp_path: Path) -> None:
     """And one socket has one, whether it is there yet or not."""
     lock, other = FileLock(tmp_path / "a.sock"), FileLock(tmp_path / "b.sock")
-    with pytest.raises(AlreadyRunning, match=r"a\.sock: stop it, or give this one another socket"):
+    with pytest.raises(AgentAlreadyRunningError, match=r"a\.sock: stop it, or give this one another socket"):
         FileLock(tmp_path / "a.sock")
     lock.release()
     other.release()

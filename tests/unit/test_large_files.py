@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from leader.agent.history_file import FILE as HISTORY
-from leader.agent.history_file import HistoryFile
+from leader.agent.history_file import LeadershipHistoryFile
 from leader.agent.pause import FILE as PAUSE
 from leader.agent.pause import PauseStore
 from leader.agent.store import TERMS_FILE, TermStore
@@ -101,7 +101,7 @@ def test_a_state_that_no_agent_has_written_is_refused(
 def test_a_history_that_is_too_long_is_begun_anew(tmp_path: Path) -> None:
     """Nothing depends on it."""
     huge(tmp_path / HISTORY)
-    assert HistoryFile(tmp_path).read() == []
+    assert LeadershipHistoryFile(tmp_path).read() == []
 
 
 def test_a_file_of_just_the_limit_is_read(tmp_path: Path) -> None:

@@ -18,37 +18,37 @@ from typing import NoReturn, cast
 import pytest
 
 from leader.agent.agent import Agent
-from leader.agent.history_file import HistoryFile
-from leader.agent.hooks import HookRunner
+from leader.agent.history_file import LeadershipHistoryFile
+from leader.agent.hooks import LeadershipHookRunner
 from leader.agent.runtime_files import AgentPaths, SocketsAndLocks
-from leader.agent.service import AgentService, _user_facing_error
+from leader.agent.service import AgentProcessRunner, _user_facing_error
 from leader.agent.store import TermStore, make_directory
 from leader.api.claims import is_claim_granted
 from leader.api.client import Client
-from leader.api.guard import GuardConnection
+from leader.api.guard import HandoverGuardConnection
 from leader.api.once import to_milliseconds
 from leader.api.token import resolve_token
 from leader.clock import now_ns
 from leader.config.model import Config, ElectionConfig
 from leader.demo import chapters
-from leader.demo.crontab import RunsByTick
+from leader.demo.crontab import DemoJobRunLog
 from leader.demo.stage import DemoCheckError, DemoCluster, ObservedLeader
 from leader.errors import (
     AgentUnreachable,
     ConfigurationError,
-    InstanceError,
+    RedisServerUnusableError,
     Refused,
+    TermPersistenceError,
     Undecided,
-    UnsavedTerm,
     UsageError,
 )
 from leader.files import FileLock
 from leader.instances import dev, embedded
 from leader.instances.dev import join_dev_quorum
-from leader.instances.embedded import EmbeddedQuorum
+from leader.instances.embedded import LocalRedisServers
 from leader.instances.executable import PROGRAM_VARIABLE
-from leader.jobs.fence import FenceFile
-from leader.protocol.member import RunHooks
+from leader.jobs.fence import FencingTokenFile
+from leader.protocol.member import RunLeadershipHooks
 from leader.server.binding import TcpListener
 from tests.support.fake_server import answering
 from tests.unit.api import fakes
@@ -92,7 +92,7 @@ def test_a_file_of_terms_that_cannot_be_locked_says_why(
     with saying(
         Refused, f"{path} cannot be locked: No locks available; name a file on a file system with locks"
     ):
-        FenceFile(str(path), 0)
+        FencingTokenFile(str(path), 0)
 
 
 def test_directories_and_terms_that_cannot_be_written_say_so(tmp_path: Path) -> None:
@@ -106,7 +106,7 @@ def test_directories_and_terms_that_cannot_be_written_say_so(tmp_path: Path) -> 
         make_directory(tmp_path / "file" / "below", 0o755)
     (tmp_path / "terms.new").mkdir()
     with saying(
-        UnsavedTerm,
+        TermPersistenceError,
         f"{tmp_path}/terms.json cannot be written (Is a directory), so this node claims no "
         "leadership: free up space or make it writable",
     ):
@@ -115,7 +115,7 @@ def test_directories_and_terms_that_cannot_be_written_say_so(tmp_path: Path) -> 
 
 def test_a_history_that_cannot_be_kept_is_told_once(caplog: pytest.LogCaptureFixture, tmp_path: Path) -> None:
     """Until it can be kept again."""
-    annals = HistoryFile(tmp_path / "gone")
+    annals = LeadershipHistoryFile(tmp_path / "gone")
     for _ in range(2):
         annals.add({"line": "x"})
         annals.close()
@@ -133,12 +133,12 @@ def test_a_history_that_cannot_be_kept_is_told_once(caplog: pytest.LogCaptureFix
 async def test_a_hook_that_fails_or_cannot_be_started_is_named(caplog: pytest.LogCaptureFixture) -> None:
     """With its exit code; a command line may be longer than the kernel takes."""
     long = "true " + "x" * 200_000
-    hooks = HookRunner({"e": ElectionConfig("e", on_lost=("exit 3", long))}, {})
+    hooks = LeadershipHookRunner({"e": ElectionConfig("e", on_lost=("exit 3", long))}, {})
     ended = asyncio.Event()
     hooks.on_finished = lambda _election: ended.set()
     running = asyncio.create_task(hooks.run())
     with caplog.at_level(logging.WARNING):
-        hooks.enqueue("e", RunHooks("lost", 7, "why"))
+        hooks.enqueue("e", RunLeadershipHooks("lost", 7, "why"))
         await ended.wait()
     running.cancel()
     assert caplog.messages == [
@@ -164,7 +164,7 @@ def test_an_agent_that_broke_says_where_and_that_it_may_be_started_again() -> No
 
 def test_a_development_agent_does_not_reload(caplog: pytest.LogCaptureFixture) -> None:
     """SIGHUP is told, and changes nothing."""
-    service = AgentService(cast(Config, None), cast(AgentPaths, None), lambda _: [], reload=None)
+    service = AgentProcessRunner(cast(Config, None), cast(AgentPaths, None), lambda _: [], reload=None)
     service._restart(cast(Agent, None), cast(SocketsAndLocks, None))
     assert caplog.messages == ["a development agent does not reload: stop and start it"]
 
@@ -203,7 +203,7 @@ def test_a_guard_whose_agent_is_gone_says_so(tmp_path: Path) -> None:
     """What the agent knew of the job is gone, too."""
     about = b'{"cluster": "c", "node": "a", "lease_ms": 2000}\n'
     with answering(tmp_path / "s", b"HTTP/1.1 200 OK\r\n\r\n" + about):
-        guard = GuardConnection(str(tmp_path / "s"), "default", now_ns() + 10**10)
+        guard = HandoverGuardConnection(str(tmp_path / "s"), "default", now_ns() + 10**10)
         with saying(AgentUnreachable, "the agent closed the connection: see its log"):
             while not guard.must_end():
                 pass
@@ -234,14 +234,15 @@ def test_a_directory_that_is_no_place_for_a_development_quorum_says_so(tmp_path:
     """A file stands there; or the path is too long for a socket."""
     (tmp_path / "file").touch()
     with saying(
-        InstanceError,
+        RedisServerUnusableError,
         f"the directory {tmp_path}/file of the --dev quorum cannot be used (File exists); remove it, or set "
         "LEADER_RUNTIME_DIR to another",
     ):
         join_dev_quorum(tmp_path / "file")
     long = tmp_path / ("x" * 100)
     with saying(
-        InstanceError, f"no socket can be made in {long} (AF_UNIX path too long); choose a shorter path"
+        RedisServerUnusableError,
+        f"no socket can be made in {long} (AF_UNIX path too long); choose a shorter path",
     ):
         join_dev_quorum(long)
 
@@ -269,7 +270,10 @@ def test_a_development_quorum_that_does_not_answer_says_so(
 ) -> None:
     """Its supervisor has ended without a word, or hangs."""
     monkeypatch.setattr(dev, "_RESPONSE_TIMEOUT_S", 0.2)
-    with answering(tmp_path / dev._SOCKET_NAME, does), saying(InstanceError, said.format(tmp_path)):
+    with (
+        answering(tmp_path / dev._SOCKET_NAME, does),
+        saying(RedisServerUnusableError, said.format(tmp_path)),
+    ):
         join_dev_quorum(tmp_path)
 
 
@@ -279,7 +283,8 @@ def test_a_supervisor_that_cannot_be_reached_says_where_its_log_is(
     """It ended before anybody could ask."""
     monkeypatch.setattr(dev, "_connect", lambda _: None)
     with saying(
-        InstanceError, f"the --dev quorum in {tmp_path} does not start; see {tmp_path}/supervisor.log"
+        RedisServerUnusableError,
+        f"the --dev quorum in {tmp_path} does not start; see {tmp_path}/supervisor.log",
     ):
         join_dev_quorum(tmp_path)
 
@@ -293,8 +298,8 @@ def test_a_server_that_does_not_answer_says_where_its_log_is(
     program.chmod(0o755)
     monkeypatch.setenv(PROGRAM_VARIABLE, str(program))
     monkeypatch.setattr(embedded, "_START_TIMEOUT_NS", 100_000_000)
-    with pytest.raises(InstanceError, match=r"^a server does not answer; see its log .*log$"):
-        with EmbeddedQuorum(tmp_path / "q", 1):
+    with pytest.raises(RedisServerUnusableError, match=r"^a server does not answer; see its log .*log$"):
+        with LocalRedisServers(tmp_path / "q", 1):
             pass
 
 
@@ -325,8 +330,8 @@ class Play:
         assert milliseconds
         invariant()
 
-    def tally(self) -> RunsByTick:
-        tally = RunsByTick()
+    def tally(self) -> DemoJobRunLog:
+        tally = DemoJobRunLog()
         tally.add(["a 3", "a 4"])
         return tally
 

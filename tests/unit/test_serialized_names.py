@@ -9,56 +9,56 @@ from leader.agent.pause import NodePause
 from leader.config.model import JobsConfig, TlsConfig, WatchdogMode
 from leader.doctor import DoctorFinding, FindingSeverity
 from leader.instances.error_replies import RedisProblemKind
-from leader.instances.node_entry import NodeEntry, PublishedLeadershipEnd
+from leader.instances.node_entry import NodeRegistryEntry, PublishedLeadershipEnd
 from leader.protocol.calls import LeaseState, LeaseVerdict
-from leader.protocol.events import ClaimBlockReason, LeadershipEndCause
-from leader.protocol.resume import HolderFileScope
-from leader.protocol.runs import RunState, TickVerdict
+from leader.protocol.events import LeadershipEndCause, LeaseClaimBlockReason
+from leader.protocol.resume import LeaseResumeScope
+from leader.protocol.runs import RunOperationVerdict, RunState
 from leader.protocol.snapshot import (
-    AgentView,
+    ClusterStatusView,
     ElectionRole,
     ElectionView,
-    HistoryView,
-    IncidentView,
-    InstanceView,
+    HostResourceUsage,
     JobView,
+    LeadershipHistoryView,
+    LeadershipPeriodView,
     LeadershipStatus,
-    LeadershipView,
+    NodePauseView,
     NodeView,
-    PauseView,
+    RedisServerView,
     RunView,
-    VitalsView,
-    VoteView,
+    ServerLeaseView,
+    StallOrClockJumpView,
 )
-from leader.protocol.tick_claim import ClaimDecision
-from leader.server.source import AgentIdentity, HandoverResult, PauseResult, RunningWork
+from leader.protocol.tick_claim import JobClaimDecision
+from leader.server.source import AgentIdentity, HandoverResult, NodePauseResult, RunningJobsSummary
 
 FIELDS = {
     LeadershipStatus: "election node leader term holder remaining_ms unknown",
-    VoteView: "instance state term holder standing_ms granted",
+    ServerLeaseView: "instance state term holder standing_ms granted",
     ElectionView: "election role leader term since_ms remaining_ms priority preempt reason "
     "takeover_in_ms votes barred unknown",
-    InstanceView: "name url votes answered_ms_ago round_trip_ms round_trip_p99_ms process "
+    RedisServerView: "name url votes answered_ms_ago round_trip_ms round_trip_p99_ms process "
     "server problem errors last_round_trips_ms",
-    VitalsView: "load_per_cpu memory_percent free_disk_percent",
+    HostResourceUsage: "load_per_cpu memory_percent free_disk_percent",
     NodeView: "name seen_ms_ago version generation roles priority paused fit reason "
     "sees_majority vitals ahead_s",
-    PauseView: "reason by since remaining_ms",
-    AgentView: "cluster node version lease_ms generation majority tolerates verdict pause "
+    NodePauseView: "reason by since remaining_ms",
+    ClusterStatusView: "cluster node version lease_ms generation majority tolerates verdict pause "
     "unfit elections instances nodes jobs changes other_clusters untold",
     RunView: "tick state node term ms_ago duration_ms code",
     JobView: "job election missed interrupted runs in_trouble",
-    LeadershipView: "election term node began ended lasted_ms cause reason gap_ms",
-    IncidentView: "kind at ms_ago duration_ms sentence",
-    HistoryView: "leaderships incidents",
+    LeadershipPeriodView: "election term node began ended lasted_ms cause reason gap_ms",
+    StallOrClockJumpView: "kind at ms_ago duration_ms sentence",
+    LeadershipHistoryView: "leaderships incidents",
     AgentIdentity: "cluster node lease_ms",
     HandoverResult: "election node term successor warning",
-    PauseResult: "pause warning",
-    RunningWork: "election guarded jobs is_returning due_line",
-    NodeEntry: "node version generation started_ms incarnation contends sees_majority paused"
+    NodePauseResult: "pause warning",
+    RunningJobsSummary: "election guarded jobs is_returning due_line",
+    NodeRegistryEntry: "node version generation started_ms incarnation contends sees_majority paused"
     " fit reason vitals priorities roles processes ended ahead_s leaves readiness cron features",
     PublishedLeadershipEnd: "election term cause reason",
-    HolderFileScope: "boot machine directory cluster node configuration",
+    LeaseResumeScope: "boot machine directory cluster node configuration",
     NodePause: "reason by since_ms until_ms",
     LeadershipHistoryEntry: "election term node began_ms ended_ms lasted_ms cause reason since renewed "
     "released unseen",
@@ -71,14 +71,14 @@ VALUES = {
     ElectionRole: "holder candidate observer",
     FindingSeverity: "info warning critical",
     WatchdogMode: "off automatic required",
-    ClaimDecision: "yours taken overlaps missed disabled",
+    JobClaimDecision: "yours taken overlaps missed disabled",
     RunState: "running done failed stopped interrupted taken missed",
-    TickVerdict: "seen granted yours started not-holder",
+    RunOperationVerdict: "seen granted yours started not-holder",
     LeaseState: "fresh held released",
     LeaseVerdict: "observed granted changed not-released term-too-low not-holder other-configuration",
     LeadershipEndCause: "released handed-over preempted paused unfit unguarded observes quorum-lost "
     "frozen clock-jumped expired unseen",
-    ClaimBlockReason: "other-configuration two-servers",
+    LeaseClaimBlockReason: "other-configuration two-servers",
     RedisProblemKind: "not-authenticated wrong-password no-password-set no-permission protected "
     "replica loading busy out-of-memory cannot-save too-few-replicas cluster "
     "sentinel evicts script-forgotten script-writes key too-many-clients "

@@ -1,6 +1,6 @@
 """The screen of `leader top`, which shows the overview or one pane and handles keys.
 
-All displayed data comes from `model.AgentStateCache`. The caller supplies the agent client.
+All displayed data comes from `model.DashboardStateCache`. The caller supplies the agent client.
 """
 
 from collections.abc import Callable, Coroutine, Sequence
@@ -17,27 +17,27 @@ from textual.geometry import Size
 from textual.widgets import Input, Static
 
 from leader.clock import SECOND_NS, wall_ms
-from leader.protocol.snapshot import AgentView, ElectionView
+from leader.protocol.snapshot import ClusterStatusView, ElectionView
 from leader.sanitize import printable
 from leader.tui.election import election_report
 from leader.tui.job_list import JobSummary
 from leader.tui.status import headline
-from leader.tui.terminal import TerminalPage, to_text
+from leader.tui.terminal import TerminalReportRenderer, to_text
 from leader.tui.top import dialogs
 from leader.tui.top.dialogs import HELP, ConfirmationDialog, TextDialog
 from leader.tui.top.following import (
     INTERVAL_TO_COST_RATIO,
     AgentOfflineError,
-    AgentPoller,
-    RequestDeclinedError,
-    TopAgentClient,
+    AgentRejectedRequestError,
+    DashboardAgentClient,
+    DashboardAgentPoller,
 )
 from leader.tui.top.job_dialog import JobDialog
 from leader.tui.top.lines import ScreenLine
-from leader.tui.top.model import AgentStateCache
-from leader.tui.top.overview import OverviewData, render_overview, verdict_text
-from leader.tui.top.panes import PANES, PaneData, filter_and_sort, job_key
-from leader.tui.top.widgets import AsciiFilter, LiveTable, OverviewWidget, update_if_changed
+from leader.tui.top.model import DashboardStateCache
+from leader.tui.top.overview import DashboardOverviewData, render_overview, verdict_text
+from leader.tui.top.panes import PANES, DashboardPaneData, filter_and_sort, job_key
+from leader.tui.top.widgets import AsciiOutputFilter, LiveTable, OverviewWidget, update_if_changed
 
 REDRAW_INTERVAL_S = 0.5
 NOTIFICATION_S = 10
@@ -88,17 +88,17 @@ ModalScreen { align: center middle; background: ansi_default; }
 
     def __init__(
         self,
-        agent: TopAgentClient,
+        agent: DashboardAgentClient,
         now: Callable[[], int],
         wall_ms: Callable[[], int] = wall_ms,
         *,
         in_ascii: bool = False,
     ) -> None:
         super().__init__(ansi_color=True)
-        self.state = AgentStateCache()
+        self.state = DashboardStateCache()
         self._agent, self._now, self._wall_ms = agent, now, wall_ms
-        self._poller = AgentPoller(agent, self.state, now, self.draw, self._show_notification)
-        self._more_filters = [AsciiFilter()] if in_ascii else []
+        self._poller = DashboardAgentPoller(agent, self.state, now, self.draw, self._show_notification)
+        self._more_filters = [AsciiOutputFilter()] if in_ascii else []
         self._pane, self._selected_block = OVERVIEW, ELECTIONS
         self._row_filters = [""] * len(PANES)
         self._sorts: list[tuple[int | None, bool]] = [(None, False)] * len(PANES)
@@ -175,7 +175,7 @@ ModalScreen { align: center middle; background: ansi_default; }
             return
         pane = PANES[self._pane]
         column, reverse = self._sorts[self._pane]
-        data = PaneData(view, self.state.events, self._jobs() if self._pane == JOBS else ())
+        data = DashboardPaneData(view, self.state.events, self._jobs() if self._pane == JOBS else ())
         rows = filter_and_sort(pane.rows(data), self._row_filters[self._pane], column, reverse=reverse)
         mark = "v" if reverse else "^"
         titles = tuple(f"{t}{mark}" if i == column else t for i, t in enumerate(pane.titles))
@@ -183,14 +183,16 @@ ModalScreen { align: center middle; background: ansi_default; }
         if events_table.display:
             latest = [*islice(self.state.events, LATEST_EVENTS)]
             events_table.show(
-                PANES[EVENTS].titles, PANES[EVENTS].rows(PaneData(view, latest)), dimmed=not is_online
+                PANES[EVENTS].titles,
+                PANES[EVENTS].rows(DashboardPaneData(view, latest)),
+                dimmed=not is_online,
             )
 
-    def _overview(self, view: AgentView) -> Callable[[Size], list[ScreenLine]]:
+    def _overview(self, view: ClusterStatusView) -> Callable[[Size], list[ScreenLine]]:
         """Return a function that lays out the overview for a given size."""
         now = self._now()
         agent = replace(view, jobs=self.state.with_earlier_runs(view.jobs, now))
-        data = OverviewData(
+        data = DashboardOverviewData(
             agent,
             self.state.history_at(now),
             self.state.jobs_at(view, now, self._wall_ms()),
@@ -200,7 +202,7 @@ ModalScreen { align: center middle; background: ansi_default; }
         )
         return lambda size: render_overview(data, size, self._selected_block)
 
-    def _tabs(self, view: AgentView | None) -> Text:
+    def _tabs(self, view: ClusterStatusView | None) -> Text:
         line = Text(no_wrap=True)
         for number, pane in enumerate(PANES):
             line.append(f"{number}:{pane.name}", style="bold reverse" if number == self._pane else "")
@@ -210,7 +212,7 @@ ModalScreen { align: center middle; background: ansi_default; }
         return line if view is not None or not self.state.is_online else Text("")
 
     def _status_line(self, verdict: Text) -> Text:
-        """Return the latest notification while it is recent and the agent responds, else the verdict."""
+        """Return the latest notification if recent and the agent is online, else the health summary."""
         is_new = self._notification and self._now() - self._notification_ns < NOTIFICATION_S * SECOND_NS
         return Text(self._notification, style="bold") if is_new and self.state.is_online else verdict
 
@@ -250,7 +252,7 @@ ModalScreen { align: center middle; background: ansi_default; }
         self.draw()
 
     def _open_selected_block(self) -> None:
-        """Open the pane of the selected block if the overview is showing."""
+        """Switch from the overview, if it is showing, to the detail pane of its selected section."""
         if self._pane == OVERVIEW:
             self.action_pane(self._selected_block)
 
@@ -342,7 +344,7 @@ ModalScreen { align: center middle; background: ansi_default; }
         view, election = self.state.status_at(self._now()), self._find_election(name)
         if view is None or election is None:
             return f"election {name} no longer exists"
-        return TerminalPage(election_report(view, election))
+        return TerminalReportRenderer(election_report(view, election))
 
     def _selected_election(self) -> ElectionView | None:
         """Return the election under the cursor or, in the overview, the cluster's only election."""
@@ -429,7 +431,7 @@ ModalScreen { align: center middle; background: ansi_default; }
             self._show_notification("asking the agent ...")
             try:
                 self._show_notification(describe(await send()))
-            except (AgentOfflineError, RequestDeclinedError) as error:
+            except (AgentOfflineError, AgentRejectedRequestError) as error:
                 self._show_notification(str(error))
             self._poller.refresh_now()
 

@@ -12,12 +12,12 @@ from textual.screen import ModalScreen
 from textual.widgets import Static
 
 from leader.protocol.job_status import JobStatus
-from leader.protocol.snapshot import AgentView, ElectionRole, ElectionView
+from leader.protocol.snapshot import ClusterStatusView, ElectionRole, ElectionView
 from leader.sanitize import printable
 from leader.tui.job_list import RUN_MARKS_LEGEND
 
 
-def step_down_error(view: AgentView, election: ElectionView) -> str:
+def step_down_error(view: ClusterStatusView, election: ElectionView) -> str:
     """Explain why this node cannot step down and which node can; return "" if it is the leader."""
     if election.role is ElectionRole.HOLDER:
         return ""
@@ -27,7 +27,7 @@ def step_down_error(view: AgentView, election: ElectionView) -> str:
     return f"{view.node} does not lead {name}; {where}"
 
 
-def step_down_prompt(view: AgentView, election: ElectionView) -> str:
+def step_down_prompt(view: ClusterStatusView, election: ElectionView) -> str:
     """Return the confirmation prompt for stepping down."""
     return (
         f"{view.node} hands {election.election} over (term {election.term}) to the best-ranked "
@@ -36,14 +36,14 @@ def step_down_prompt(view: AgentView, election: ElectionView) -> str:
     )
 
 
-def pause_prompt(view: AgentView) -> str:
+def pause_prompt(view: ClusterStatusView) -> str:
     """Return the confirmation prompt for pausing this node."""
     led = [election.election for election in view.elections if election.role is ElectionRole.HOLDER]
     hand_over = f"hands over {', '.join(led)}, and " if led else ""
     return f"{view.node} {hand_over}leads nothing until it is resumed, also after a restart."
 
 
-def resume_prompt(view: AgentView) -> str:
+def resume_prompt(view: ClusterStatusView) -> str:
     """Return the confirmation prompt for resuming this node."""
     return f"{view.node} may lead again, and contends by its priority."
 

@@ -11,7 +11,7 @@ from typing import Any, Protocol
 from leader.clock import SECOND_NS
 from leader.protocol.job_status import JobStatusReport
 from leader.tui.jobs import CrontabCommands
-from leader.tui.top.model import AgentStateCache
+from leader.tui.top.model import DashboardStateCache
 
 REFRESH_S = 1.0
 HISTORY_REFRESH_S = 5.0
@@ -25,14 +25,14 @@ class AgentOfflineError(Exception):
     """Raised when the agent does not respond."""
 
 
-class RequestDeclinedError(Exception):
+class AgentRejectedRequestError(Exception):
     """Raised with the agent's error message when it rejects a request."""
 
 
-class TopAgentClient(Protocol):
+class DashboardAgentClient(Protocol):
     """The requests that `leader top` sends to the local agent.
 
-    All methods may raise `AgentOfflineError`, and all but `events` may raise `RequestDeclinedError`.
+    All methods may raise `AgentOfflineError`, and all but `events` may raise `AgentRejectedRequestError`.
     """
 
     async def status(self) -> Mapping[str, Any]:
@@ -48,7 +48,7 @@ class TopAgentClient(Protocol):
         """Request the status of all jobs, or of one with its runs; return None for an older agent."""
 
     async def problems(self) -> Mapping[str, Any] | None:
-        """Request the list of problems; return None for an older agent."""
+        """Request the cluster's current problems; return None if the agent is too old to report them."""
 
     async def job_action(self, job: str, election: str, action: str) -> Mapping[str, Any]:
         """Disable, enable or clear a job, or request its output (`logs`)."""
@@ -69,13 +69,13 @@ class TopAgentClient(Protocol):
         """Allow this node to lead again."""
 
 
-class AgentPoller:
+class DashboardAgentPoller:
     """Keep the cached agent state current, calling `draw` after updates and `notify` with errors."""
 
     def __init__(
         self,
-        agent: TopAgentClient,
-        state: AgentStateCache,
+        agent: DashboardAgentClient,
+        state: DashboardStateCache,
         now: Callable[[], int],
         draw: Callable[[], None],
         notify: Callable[[str], None],
@@ -90,7 +90,7 @@ class AgentPoller:
             change.set()
 
     async def run(self) -> None:
-        """Follow the agent until cancelled."""
+        """Update the cached state from the agent's event stream and by polling, until cancelled."""
         status, history, jobs = self._changes
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._follow())
@@ -128,7 +128,9 @@ class AgentPoller:
 
     async def _handle_event(self, event: Mapping[str, Any]) -> None:
         if event.get("event") == "snapshot":
-            with contextlib.suppress(RequestDeclinedError):  # so that the first screen has the right verdict
+            with contextlib.suppress(
+                AgentRejectedRequestError
+            ):  # so that the first screen has the right verdict
                 self._apply_response(await self._agent.problems(), self._state.update_problems)
             self._apply_response(event["status"], self._state.update_status)
             self._draw()
@@ -153,7 +155,7 @@ class AgentPoller:
             change.clear()
             cost_s = 0.0
             for fetch, store in requests if self._state.view else ():
-                with contextlib.suppress(AgentOfflineError, RequestDeclinedError):
+                with contextlib.suppress(AgentOfflineError, AgentRejectedRequestError):
                     document = await fetch()
                     before = self._now()
                     self._apply_response(document, store)

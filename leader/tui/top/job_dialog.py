@@ -13,9 +13,14 @@ from leader.tui.job_list import JobSummary
 from leader.tui.jobs import BLANK, CrontabCommands, job_details, run_table
 from leader.tui.status import section
 from leader.tui.table import OutputPart
-from leader.tui.terminal import TerminalPage
+from leader.tui.terminal import TerminalReportRenderer
 from leader.tui.top.dialogs import TextDialog
-from leader.tui.top.following import REFRESH_S, AgentOfflineError, RequestDeclinedError, TopAgentClient
+from leader.tui.top.following import (
+    REFRESH_S,
+    AgentOfflineError,
+    AgentRejectedRequestError,
+    DashboardAgentClient,
+)
 
 
 class JobDialog(TextDialog):
@@ -25,14 +30,17 @@ class JobDialog(TextDialog):
     KEYS = "escape back arrows scroll x disable/enable c clear"
 
     def __init__(
-        self, agent: TopAgentClient, find: Callable[[], JobSummary | None], status_line: Callable[[], str]
+        self,
+        agent: DashboardAgentClient,
+        find: Callable[[], JobSummary | None],
+        status_line: Callable[[], str],
     ) -> None:
         self.find_job, self._agent = find, agent
         self._with_runs: JobStatus | None = None
         self._commands: CrontabCommands = {}
         self._output: list[OutputPart] = []
         self._output_version: object = None
-        super().__init__(lambda: TerminalPage(self._parts()), status_line)
+        super().__init__(lambda: TerminalReportRenderer(self._parts()), status_line)
 
     def on_mount(self) -> None:
         """Poll the job until the dialog closes."""
@@ -52,7 +60,7 @@ class JobDialog(TextDialog):
             try:
                 if job := self.find_job():
                     await self._fetch(job.status)
-            except (AgentOfflineError, RequestDeclinedError, ValueError) as error:
+            except (AgentOfflineError, AgentRejectedRequestError, ValueError) as error:
                 self._output, self._output_version = [BLANK, cell(str(error), "yellow")], None
             self.draw()
             await asyncio.sleep(REFRESH_S)
@@ -76,7 +84,7 @@ class JobDialog(TextDialog):
             output = decode_job_document(
                 JobOutputView, await self._agent.job_action(job.job, job.election, "logs")
             )
-        except RequestDeclinedError as error:
+        except AgentRejectedRequestError as error:
             return [BLANK, cell(str(error), "dim")]
         title = "end of the output" if output.truncated else "output"
         origin = f"of the failed run at {utc_iso(output.run.started_ms)} on {output.run.node}"

@@ -13,12 +13,12 @@ from leader.protocol.job_status import JobStatusReport, decode_job_document
 from leader.protocol.problem_rules import report_from_status
 from leader.protocol.problems import ProblemReport
 from leader.protocol.snapshot import (
-    AgentView,
+    ClusterStatusView,
     ElectionView,
-    HistoryView,
-    InstanceView,
     JobView,
+    LeadershipHistoryView,
     NodeView,
+    RedisServerView,
     RunView,
 )
 from leader.tui.decode import read_agent, read_history, read_job, read_problems
@@ -27,18 +27,18 @@ from leader.tui.top.past import StreamEvent, past_events
 
 MAX_EVENTS = 500
 MAX_TIMESTAMP = "9999"
-NO_HISTORY = HistoryView((), ())
+NO_HISTORY = LeadershipHistoryView((), ())
 
 
 @dataclass
-class AgentStateCache:
+class DashboardStateCache:
     """The agent's latest responses and when they arrived; `view` is None until the first one."""
 
-    view: AgentView | None = None
+    view: ClusterStatusView | None = None
     status_ns: int = 0
     is_online: bool = False
     events: deque[StreamEvent] = field(default_factory=lambda: deque(maxlen=MAX_EVENTS))
-    history: HistoryView = NO_HISTORY
+    history: LeadershipHistoryView = NO_HISTORY
     history_ns: int = 0
     is_backfilled: bool = False
     """Whether `events` has been backfilled from the history."""
@@ -86,13 +86,13 @@ class AgentStateCache:
         """Store a problems response; raise ValueError if it is incompatible."""
         self.problems = None if document is None else read_problems(document)
 
-    def problems_at(self, view: AgentView, now: int, wall_ms: int) -> ProblemReport:
+    def problems_at(self, view: ClusterStatusView, now: int, wall_ms: int) -> ProblemReport:
         """Return the current problems."""
         return self.problems or report_from_status(
             view, self.with_earlier_runs(view.jobs, now), self.history_at(now).incidents, wall_ms
         )
 
-    def jobs_at(self, view: AgentView, now: int, wall_ms: int) -> list[JobSummary]:
+    def jobs_at(self, view: ClusterStatusView, now: int, wall_ms: int) -> list[JobSummary]:
         """Return the jobs, those with problems first."""
         report = self.job_status or report_from_views(
             view.node, self.with_earlier_runs(view.jobs, now), wall_ms
@@ -103,11 +103,11 @@ class AgentStateCache:
         """Add an event to the front of the list."""
         self.events.appendleft(event)
 
-    def status_at(self, now: int) -> AgentView | None:
+    def status_at(self, now: int) -> ClusterStatusView | None:
         """Return the status with all durations advanced to `now`."""
         return None if self.view is None else _advance_status(self.view, _elapsed_ms(self.status_ns, now))
 
-    def history_at(self, now: int) -> HistoryView:
+    def history_at(self, now: int) -> LeadershipHistoryView:
         """Return the history with ongoing leaderships and incident ages advanced to `now`."""
         elapsed_ms = _elapsed_ms(self.history_ns, now)
         leaderships = (
@@ -115,10 +115,10 @@ class AgentStateCache:
             for entry in self.history.leaderships
         )
         incidents = (replace(entry, ms_ago=entry.ms_ago + elapsed_ms) for entry in self.history.incidents)
-        return HistoryView(tuple(leaderships), tuple(incidents))
+        return LeadershipHistoryView(tuple(leaderships), tuple(incidents))
 
     def with_earlier_runs(self, jobs: Iterable[JobView], now: int) -> tuple[JobView, ...]:
-        """Return these jobs with their cached earlier runs appended."""
+        """Return `jobs` with their older runs appended from the cache, with ages computed for `now`."""
         elapsed_ms = _elapsed_ms(self.jobs_ns, now)
         cached = {(job.job, job.election): _advance_job(job, elapsed_ms).runs for job in self.jobs}
         return tuple(_with_earlier(job, cached.get((job.job, job.election), ())) for job in jobs)
@@ -134,7 +134,7 @@ def _with_earlier(job: JobView, cached: Sequence[RunView]) -> JobView:
     return replace(job, runs=(*job.runs, *(run for run in cached if (run.tick, run.node) not in newest)))
 
 
-def _advance_status(view: AgentView, ms: int) -> AgentView:
+def _advance_status(view: ClusterStatusView, ms: int) -> ClusterStatusView:
     return replace(
         view,
         elections=tuple(_advance_election(election, ms) for election in view.elections),
@@ -155,7 +155,7 @@ def _advance_election(election: ElectionView, ms: int) -> ElectionView:
     )
 
 
-def _advance_instance(instance: InstanceView, ms: int) -> InstanceView:
+def _advance_instance(instance: RedisServerView, ms: int) -> RedisServerView:
     answered = instance.answered_ms_ago
     return instance if answered is None else replace(instance, answered_ms_ago=answered + ms)
 

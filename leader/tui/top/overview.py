@@ -14,7 +14,7 @@ from rich.text import Text
 
 from leader.clock import utc_iso
 from leader.protocol.problems import ProblemReport
-from leader.protocol.snapshot import AgentView, HistoryView
+from leader.protocol.snapshot import ClusterStatusView, LeadershipHistoryView
 from leader.sanitize import printable
 from leader.tui.job_list import JobSummary
 from leader.tui.table import StyledText, TableColumn, TableData, TableRow
@@ -44,11 +44,11 @@ Item = TypeVar("Item")
 
 
 @dataclass(frozen=True, slots=True)
-class OverviewData:
+class DashboardOverviewData:
     """The input of the overview: the agent's documents, the time, and an error if it is offline."""
 
-    agent: AgentView
-    history: HistoryView
+    agent: ClusterStatusView
+    history: LeadershipHistoryView
     jobs: Sequence[JobSummary]
     problems: ProblemReport
     wall_ms: int
@@ -56,7 +56,7 @@ class OverviewData:
 
 
 @dataclass(frozen=True, slots=True)
-class OverviewBlock:
+class DashboardOverviewBlock:
     """A titled section of the overview; `head(n)` builds a table of the first n of its `count` rows."""
 
     key: int
@@ -99,7 +99,7 @@ class OverviewBlock:
         return [_join(row, column_width) for row in zip_longest(*columns, fillvalue=())], len(lines)
 
 
-def render_overview(data: OverviewData, size: tuple[int, int], selected: int) -> list[ScreenLine]:
+def render_overview(data: DashboardOverviewData, size: tuple[int, int], selected: int) -> list[ScreenLine]:
     """Lay out the overview for a (width, height), highlighting the selected block's title."""
     width, height = size
     blocks = _blocks(data)
@@ -109,8 +109,8 @@ def render_overview(data: OverviewData, size: tuple[int, int], selected: int) ->
     return [*heading, *_stack(blocks, height - len(heading), width, selected)]
 
 
-def _blocks(data: OverviewData) -> list[OverviewBlock]:
-    """Return the blocks from top to bottom. The timeline is the last."""
+def _blocks(data: DashboardOverviewData) -> list[DashboardOverviewBlock]:
+    """Build the sections of the dashboard's overview from top to bottom, ending with the timeline."""
     agent, history = data.agent, data.history
     leaders = rows.LeadershipSummary.from_views(agent, history, data.wall_ms)
     today = utc_iso(data.wall_ms)
@@ -159,8 +159,8 @@ def _block(  # noqa: PLR0913, PLR0917 - one argument per property of a block
     rank: Callable[[Item], int] | None,
     row: Callable[[Item], TableRow],
     note: str = "",
-) -> OverviewBlock:
-    """Build a block with one row per item, lowest rank first."""
+) -> DashboardOverviewBlock:
+    """Build an overview section with a `row(item)` per item, sorted by `rank`; `key` is its shortcut."""
     in_order = items if rank is None else sorted(items, key=rank)
 
     def first(number: int) -> TableData:
@@ -169,10 +169,10 @@ def _block(  # noqa: PLR0913, PLR0917 - one argument per property of a block
             table.add_row(*row(item))
         return table
 
-    return OverviewBlock(key, title, len(items), first, printable(note))
+    return DashboardOverviewBlock(key, title, len(items), first, printable(note))
 
 
-def _heading(data: OverviewData, width: int, max_lines: int) -> list[ScreenLine]:
+def _heading(data: DashboardOverviewData, width: int, max_lines: int) -> list[ScreenLine]:
     """Summarize the cluster's health in at most `max_lines`, with node and time on the right."""
     agent = data.agent
     problems = [(severity_of(each), describe_problem(each, data.wall_ms)) for each in data.problems.problems]
@@ -202,7 +202,7 @@ def _heading(data: OverviewData, width: int, max_lines: int) -> list[ScreenLine]
     return lines
 
 
-def verdict_text(view: AgentView, report: ProblemReport) -> Text:
+def verdict_text(view: ClusterStatusView, report: ProblemReport) -> Text:
     """Return the heading of the panes: the worst problem, or the state of the Redis servers."""
     if not report.problems:
         return Text.assemble(BADGES[NagiosState.OK], " ", printable(view.verdict))
@@ -216,13 +216,18 @@ def verdict_text(view: AgentView, report: ProblemReport) -> Text:
 # Layout.
 
 
-def _requested_heights(blocks: Sequence[OverviewBlock]) -> list[int]:
+def _requested_heights(blocks: Sequence[DashboardOverviewBlock]) -> list[int]:
     *upper, timeline = blocks
     return [*(block.height for block in upper), min(timeline.height, MIN_TIMELINE_HEIGHT)]
 
 
-def _stack(blocks: Sequence[OverviewBlock], height: int, width: int, selected: int) -> list[ScreenLine]:
-    """Stack the blocks. Spare lines go to wrapped rows and the timeline, then between the blocks."""
+def _stack(
+    blocks: Sequence[DashboardOverviewBlock], height: int, width: int, selected: int
+) -> list[ScreenLine]:
+    """Lay out the overview's sections vertically within `height` lines.
+
+    Spare lines go first to wrapped rows and the timeline, then between the sections.
+    """
     shares = fair_shares(_requested_heights(blocks)[: max(0, height // MIN_BLOCK_HEIGHT)], height)
     spare, sections = height - sum(shares), []
     for block, share in zip(blocks, shares, strict=False):

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 
-from leader.protocol.snapshot import AgentView, ElectionRole, ElectionView, InstanceView, NodeView
+from leader.protocol.snapshot import ClusterStatusView, ElectionRole, ElectionView, NodeView, RedisServerView
 from leader.tui.formatting import cell, leader_cell, role_cell, short_duration
 from leader.tui.job_list import JobSummary
 from leader.tui.table import EMPTY_VALUE, StyledText
@@ -13,7 +13,7 @@ PLAIN_FIELDS = ("event", "node", "at", "election", "reason", "cause")
 
 
 @dataclass(frozen=True, slots=True)
-class PaneRow:
+class DashboardPaneRow:
     """A row of a pane; `key` identifies it across refreshes and `sort` holds a sort key per column."""
 
     key: str
@@ -27,26 +27,26 @@ class PaneRow:
 
 
 @dataclass(frozen=True, slots=True)
-class PaneData:
+class DashboardPaneData:
     """The input from which panes build their rows."""
 
-    view: AgentView
+    view: ClusterStatusView
     events: Sequence[StreamEvent]
     jobs: Sequence[JobSummary] = ()
 
 
 @dataclass(frozen=True, slots=True)
-class PaneDefinition:
+class DashboardPaneDefinition:
     """A pane's name, headers and row builder. Narrow terminals crop it, so important columns come first."""
 
     name: str
     titles: tuple[str, ...]
-    rows: Callable[[PaneData], list[PaneRow]]
+    rows: Callable[[DashboardPaneData], list[DashboardPaneRow]]
 
 
 def filter_and_sort(
-    rows: Iterable[PaneRow], query: str, column: int | None, *, reverse: bool
-) -> list[PaneRow]:
+    rows: Iterable[DashboardPaneRow], query: str, column: int | None, *, reverse: bool
+) -> list[DashboardPaneRow]:
     """Return the rows that contain `query`, sorted by `column`; None keeps the agent's order."""
     found = [row for row in rows if query.lower() in row.text]
     if column is not None:
@@ -54,9 +54,9 @@ def filter_and_sort(
     return found
 
 
-def _row(key: str, *columns: tuple[StyledText, str | int | float]) -> PaneRow:
+def _row(key: str, *columns: tuple[StyledText, str | int | float]) -> DashboardPaneRow:
     cells, values = zip(*columns, strict=True)
-    return PaneRow(key, cells, values)
+    return DashboardPaneRow(key, cells, values)
 
 
 def _text(text: str, style: str = "") -> tuple[StyledText, str]:
@@ -71,7 +71,7 @@ def _duration(ms: int | None, text: str = "") -> tuple[StyledText, int]:
     return cell(text or short_duration(ms)), -1 if ms is None else ms
 
 
-def _election_row(election: ElectionView) -> PaneRow:
+def _election_row(election: ElectionView) -> DashboardPaneRow:
     leads = election.role is ElectionRole.HOLDER
     return _row(
         election.election,
@@ -85,7 +85,7 @@ def _election_row(election: ElectionView) -> PaneRow:
     )
 
 
-def _node_row(node: NodeView, this_node: str) -> PaneRow:
+def _node_row(node: NodeView, this_node: str) -> DashboardPaneRow:
     led = sorted(election for election, role in node.roles.items() if role == ElectionRole.HOLDER)
     return _row(
         node.name,
@@ -114,7 +114,7 @@ def _remarks(node: NodeView, this_node: str) -> Iterable[str]:
         yield "sees no majority"
 
 
-def _instance_row(instance: InstanceView) -> PaneRow:
+def _instance_row(instance: RedisServerView) -> DashboardPaneRow:
     answered = instance.answered_ms_ago
     trips = instance.round_trip_ms, instance.round_trip_p99_ms
     return _row(
@@ -128,7 +128,7 @@ def _instance_row(instance: InstanceView) -> PaneRow:
     )
 
 
-def _event_row(event: StreamEvent) -> PaneRow:
+def _event_row(event: StreamEvent) -> DashboardPaneRow:
     at, name = str(event.get("at", "")), str(event.get("event", ""))
     more = [f"{key}={value}" for key, value in event.items() if key not in PLAIN_FIELDS and value != ""]
     details = " ".join(filter(None, (str(event.get("reason", "")), *more)))
@@ -147,7 +147,7 @@ def job_key(job: JobSummary) -> str:
     return f"{job.status.job}/{job.status.election}"
 
 
-def _job_row(job: JobSummary) -> PaneRow:
+def _job_row(job: JobSummary) -> DashboardPaneRow:
     status, run, result = job.status, job.displayed_run, job.result()
     return _row(
         job_key(job),
@@ -165,28 +165,28 @@ def _job_row(job: JobSummary) -> PaneRow:
 
 NO_EVENTS = _row("", *map(_text, ("", "none yet", "", "", "earlier leaderships: leader history")))
 PANES = (
-    PaneDefinition("all", (), lambda *_: []),
-    PaneDefinition(
+    DashboardPaneDefinition("all", (), lambda *_: []),
+    DashboardPaneDefinition(
         "elections",
         ("ELECTION", "LEADER", "THIS NODE IS", "FOR", "LEASE LEFT", "TERM", "WHY IT DOES NOT LEAD"),
         lambda data: [_election_row(election) for election in data.view.elections],
     ),
-    PaneDefinition(
+    DashboardPaneDefinition(
         "nodes",
         ("NODE", "LEADS", "SEEN", "VERSION", "LOAD", "REMARK"),
         lambda data: [_node_row(node, data.view.node) for node in data.view.nodes],
     ),
-    PaneDefinition(
+    DashboardPaneDefinition(
         "servers",
         ("REDIS SERVER", "VOTE", "MEDIAN", "P99", "ANSWERED", "VERSION", "PROBLEM"),
         lambda data: [_instance_row(instance) for instance in data.view.instances],
     ),
-    PaneDefinition(
+    DashboardPaneDefinition(
         "events",
         ("UTC", "EVENT", "ELECTION", "CAUSE", "WHY"),
         lambda data: [_event_row(event) for event in data.events] or [NO_EVENTS],
     ),
-    PaneDefinition(
+    DashboardPaneDefinition(
         "jobs",
         ("JOB", "RECENT", "RESULT", "AGO", "NEXT", "SCHEDULE", "NODE", "TOOK", "LINE"),
         lambda data: [_job_row(job) for job in data.jobs],

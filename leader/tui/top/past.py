@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from leader.protocol.snapshot import HistoryView, JobView, LeadershipView
+from leader.protocol.snapshot import JobView, LeadershipHistoryView, LeadershipPeriodView
 from leader.tui.formatting import short_duration
 from leader.tui.history import CAUSE_STYLES
 
@@ -28,7 +28,7 @@ class TimelineEntry:
     style: str = ""
 
 
-def build_timeline(history: HistoryView, jobs: Iterable[JobView]) -> list[TimelineEntry]:
+def build_timeline(history: LeadershipHistoryView, jobs: Iterable[JobView]) -> list[TimelineEntry]:
     """Merge recent leader changes, job state changes and incidents, newest first."""
     entries = [
         *_leadership_entries(history.leaderships[:MAX_LEADERSHIPS]),
@@ -38,7 +38,7 @@ def build_timeline(history: HistoryView, jobs: Iterable[JobView]) -> list[Timeli
     return sorted(entries, key=lambda entry: entry.at, reverse=True)
 
 
-def past_events(history: HistoryView) -> list[StreamEvent]:
+def past_events(history: LeadershipHistoryView) -> list[StreamEvent]:
     """Convert the history to the format of the agent's event stream, newest first."""
     entries: list[StreamEvent] = [
         {"event": entry.kind, "at": entry.at, "reason": entry.sentence} for entry in history.incidents
@@ -59,9 +59,9 @@ def clock_time(at: str, today: str) -> str:
     return time.rstrip("Z") if today.startswith(day) else f"{day[5:]} {time[:5]}"
 
 
-def _leadership_entries(leaderships: Iterable[LeadershipView]) -> Iterator[TimelineEntry]:
+def _leadership_entries(leaderships: Iterable[LeadershipPeriodView]) -> Iterator[TimelineEntry]:
     """Yield the end of each leadership and the start of the oldest one in each election."""
-    successors: dict[str, LeadershipView] = {}
+    successors: dict[str, LeadershipPeriodView] = {}
     for entry in leaderships:
         if entry.ended:
             yield TimelineEntry(
@@ -89,7 +89,7 @@ def _job_entries(job: JobView) -> Iterator[TimelineEntry]:
         was_ok = is_ok
 
 
-def _describe_end(entry: LeadershipView, successor: LeadershipView | None) -> str:
+def _describe_end(entry: LeadershipPeriodView, successor: LeadershipPeriodView | None) -> str:
     """Describe why a leadership ended and which node took over."""
     was_lost = CAUSE_STYLES.get(entry.cause) == "red"
     message = f"{entry.node} {'lost it' if was_lost else 'gave it up'}"

@@ -7,17 +7,17 @@ from datetime import datetime
 
 from leader.clock import SECOND_MS
 from leader.protocol.snapshot import (
-    AgentView,
+    ClusterStatusView,
     ElectionRole,
     ElectionView,
-    HistoryView,
-    InstanceView,
+    LeadershipHistoryView,
     NodeView,
+    RedisServerView,
 )
 from leader.sanitize import printable
 from leader.tui.formatting import cell, leader_cell, short_duration
 from leader.tui.job_list import JobSummary
-from leader.tui.status import NodeState, node_state
+from leader.tui.status import NodeEligibilityState, node_state
 from leader.tui.table import StyledText, TableColumn, TableRow
 from leader.tui.top.past import TimelineEntry, clock_time
 
@@ -55,7 +55,9 @@ class LeadershipSummary:
     vacant_ms: Mapping[str, int]
 
     @classmethod
-    def from_views(cls, agent: AgentView, history: HistoryView, wall_ms: int) -> "LeadershipSummary":
+    def from_views(
+        cls, agent: ClusterStatusView, history: LeadershipHistoryView, wall_ms: int
+    ) -> "LeadershipSummary":
         """Build the summary from an agent's status and history."""
         elections: dict[str, list[str]] = {}
         for view in agent.elections:
@@ -77,18 +79,18 @@ def _text(text: str, style: str = "") -> StyledText:
 # Elections.
 
 
-def election_rank(agent: AgentView, view: ElectionView) -> int:
+def election_rank(agent: ClusterStatusView, view: ElectionView) -> int:
     """Return a sort key that puts leaderless elections first, then those with an overdue renewal."""
     if not view.leader:
         return 0
     return 1 if _is_late(agent, lease_left_ms(agent, view)) else 2
 
 
-def _is_late(agent: AgentView, left_ms: int) -> bool:
+def _is_late(agent: ClusterStatusView, left_ms: int) -> bool:
     return 2 * left_ms < agent.lease_ms
 
 
-def election_row(agent: AgentView, leaders: LeadershipSummary, view: ElectionView) -> TableRow:
+def election_row(agent: ClusterStatusView, leaders: LeadershipSummary, view: ElectionView) -> TableRow:
     """Build a row with the leader, remaining lease and time as leader, or with details of the vacancy."""
     if not view.leader:
         return (
@@ -112,7 +114,7 @@ def election_row(agent: AgentView, leaders: LeadershipSummary, view: ElectionVie
     )
 
 
-def _vacancy(agent: AgentView, leaders: LeadershipSummary, view: ElectionView) -> Iterator[str]:
+def _vacancy(agent: ClusterStatusView, leaders: LeadershipSummary, view: ElectionView) -> Iterator[str]:
     if view.unknown:
         yield view.unknown
         return
@@ -128,7 +130,7 @@ def _vacancy(agent: AgentView, leaders: LeadershipSummary, view: ElectionView) -
         yield view.reason
 
 
-def lease_left_ms(agent: AgentView, view: ElectionView) -> int:
+def lease_left_ms(agent: ClusterStatusView, view: ElectionView) -> int:
     """Return the leader's remaining lease, estimated from a majority's records if another node leads."""
     if view.role is ElectionRole.HOLDER:
         return view.remaining_ms
@@ -141,23 +143,27 @@ def lease_left_ms(agent: AgentView, view: ElectionView) -> int:
 # Nodes.
 
 
-def node_rank(agent: AgentView, leaders: LeadershipSummary, view: NodeView) -> int:
+def node_rank(agent: ClusterStatusView, leaders: LeadershipSummary, view: NodeView) -> int:
     """Return a sort key that puts nodes that cannot lead first, then leaders."""
-    if node_state(view, agent.lease_ms) is not NodeState.READY:
+    if node_state(view, agent.lease_ms) is not NodeEligibilityState.READY:
         return 0
     return 1 if view.name in leaders.elections else 2
 
 
-def node_row(agent: AgentView, leaders: LeadershipSummary, view: NodeView) -> TableRow:
+def node_row(agent: ClusterStatusView, leaders: LeadershipSummary, view: NodeView) -> TableRow:
     """Build a row with a node's state, its load and the elections that it leads."""
     state = node_state(view, agent.lease_ms)
     led = leaders.elections.get(view.name, [])
-    reason = f"not seen for {short_duration(view.seen_ms_ago)}" if state is NodeState.SILENT else view.reason
+    reason = (
+        f"not seen for {short_duration(view.seen_ms_ago)}"
+        if state is NodeEligibilityState.SILENT
+        else view.reason
+    )
     leads = f"leads {', '.join(led)}" if led else ""
     remarks = filter(None, ("this node" if view.name == agent.node else "", reason, leads))
     return (
         cell(view.name, "bold" if view.name == agent.node else ""),
-        StyledText(state, "" if state is NodeState.READY else WARNING_STYLE),
+        StyledText(state, "" if state is NodeEligibilityState.READY else WARNING_STYLE),
         StyledText(f"load {view.vitals.load_per_cpu:.1f}" if view.vitals else ""),
         _text("; ".join(remarks)),
     )
@@ -166,12 +172,12 @@ def node_row(agent: AgentView, leaders: LeadershipSummary, view: NodeView) -> Ta
 # Servers.
 
 
-def is_server_healthy(view: InstanceView) -> bool:
+def is_server_healthy(view: RedisServerView) -> bool:
     """Return whether a Redis server votes and has no problem."""
     return view.votes and not view.problem
 
 
-def server_row(view: InstanceView) -> TableRow:
+def server_row(view: RedisServerView) -> TableRow:
     """Build a row with a Redis server's voting state, latency and problem."""
     trip_ms = view.round_trip_ms
     return (

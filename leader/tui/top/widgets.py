@@ -19,14 +19,14 @@ from textual.widgets import Static
 from leader.tui.table import EMPTY_VALUE, GAP, StyledText
 from leader.tui.terminal import truncate
 from leader.tui.top.lines import ScreenLine, align, line_width, wrap
-from leader.tui.top.panes import PaneRow
+from leader.tui.top.panes import DashboardPaneRow
 
 MAX_COLUMN_WIDTH = 32
 """The maximum width of a table column other than the last, unless all columns fit."""
 ASCII_REPLACEMENTS = dict(zip("·✔✘▸○─│…╭╮╰╯▁▂▃▄▅▆▇█", ".+x>o-|~++++_.:-=+#@", strict=True))
 
 
-class LineDiffWidget(Widget, can_focus=True):
+class IncrementalRepaintWidget(Widget, can_focus=True):
     """A base widget that shows the lines built by a subclass and repaints only their changes."""
 
     def __init__(self, *, id: str | None = None) -> None:  # noqa: A002 - Textual's name
@@ -79,7 +79,7 @@ def _common_prefix_width(old: ScreenLine, new: ScreenLine) -> int:
     return columns
 
 
-class OverviewWidget(LineDiffWidget):
+class OverviewWidget(IncrementalRepaintWidget):
     """The widget that displays the overview; it has no row cursor."""
 
     BINDINGS: ClassVar[list[BindingType]] = [
@@ -100,7 +100,7 @@ class OverviewWidget(LineDiffWidget):
         return self._build(self.size)
 
 
-class LiveTable(LineDiffWidget):
+class LiveTable(IncrementalRepaintWidget):
     """A scrolling table whose cursor stays on its row when other rows appear or disappear."""
 
     BINDINGS: ClassVar[list[BindingType]] = [
@@ -118,7 +118,7 @@ class LiveTable(LineDiffWidget):
         super().__init__(id=id)
         self._has_cursor = has_cursor
         self._titles: tuple[str, ...] = ()
-        self._rows: Sequence[PaneRow] = ()
+        self._rows: Sequence[DashboardPaneRow] = ()
         self._cursor = 0
         self._top = 0
 
@@ -127,7 +127,7 @@ class LiveTable(LineDiffWidget):
         """The key of the row under the cursor, or "" if the table is empty."""
         return self._rows[self._cursor].key if self._rows else ""
 
-    def show(self, titles: tuple[str, ...], rows: Sequence[PaneRow], *, dimmed: bool) -> None:
+    def show(self, titles: tuple[str, ...], rows: Sequence[DashboardPaneRow], *, dimmed: bool) -> None:
         """Replace the rows, keeping the cursor on the same key if possible."""
         key = self.selected
         self._titles, self._rows = titles, rows
@@ -165,7 +165,7 @@ class LiveTable(LineDiffWidget):
         return self._highlight([[self._line(cells, widths)] for cells in rows])
 
     def _wrapped_lines(self, header: Sequence[StyledText], widths: Sequence[int]) -> list[ScreenLine]:
-        """Continue each row's remaining columns below it; return nothing if the screen is too short."""
+        """Lay out the table with overflowing columns below each row; return [] if the screen is too short."""
         ends = accumulate(width + len(GAP) for width in widths)
         count = sum(end - len(GAP) <= self.size.width for end in ends)
         if not count or len(self._rows) >= self.size.height:
@@ -232,8 +232,8 @@ def is_utf8(environment: Mapping[str, str]) -> bool:
     return "utf" in locale.lower() and environment.get("TERM") != "linux"
 
 
-class AsciiFilter(LineFilter):
-    """A line filter that replaces other characters with ASCII of the same width."""
+class AsciiOutputFilter(LineFilter):
+    """A terminal output filter that replaces non-ASCII characters with ASCII of the same width."""
 
     def apply(self, segments: list[Segment], background: Color) -> list[Segment]:  # noqa: ARG002 - Textual's
         """Return the segments converted to ASCII."""

@@ -8,28 +8,28 @@ from pathlib import Path
 import pytest
 
 from leader import clock
-from leader.agent.control import ControlledComponents, OperatorCommandHandler
-from leader.agent.cron_follower import CronFollower, CronFollowerContext
-from leader.agent.cron_memory_file import CronMemoryFile
-from leader.agent.due_windows import DueWindowMonitor
+from leader.agent.control import OperatorCommandContext, OperatorCommandHandler
+from leader.agent.cron_follower import CronReadinessDependencies, CronReadinessMonitor
+from leader.agent.cron_memory_file import CronFailoverStateFile
+from leader.agent.due_windows import HandoverBlackoutMonitor
 from leader.agent.election_driver import ElectionDriver
 from leader.agent.eligibility import ElectionEligibility
 from leader.agent.event_bus import AgentEventBus
-from leader.agent.hooks import HookRunner
-from leader.agent.inventory import LocalInventory
+from leader.agent.hooks import LeadershipHookRunner
+from leader.agent.inventory import LocalCrontabInventory
 from leader.agent.lease_files import LeaseFileWriter
 from leader.agent.membership import NodeRegistry
 from leader.agent.pause import NodePause, PauseStore
-from leader.agent.runs import ClusterStateCallbacks, JobCoordinator, JobQuorum
+from leader.agent.runs import ClusterStateCallbacks, JobCoordinator, JobCoordinatorContext
 from leader.agent.scheduling import HeartbeatSchedule
-from leader.agent.shutdown import JobGuardRegistry, ShutdownSignal
-from leader.agent.store import LeaseHolderStore, TermStore, directory_id
+from leader.agent.shutdown import HandoverBlockingJobs, ShutdownSignal
+from leader.agent.store import ResumableLeaseStore, TermStore, directory_id
 from leader.config.load import load
 from leader.errors import Refused
 from leader.protocol.calls import QuorumConfiguration
 from leader.protocol.events import EligibilityChanged, LeadershipEndCause
 from leader.protocol.quorum import JointQuorum
-from leader.protocol.resume import HolderFileScope
+from leader.protocol.resume import LeaseResumeScope
 from leader.server.peers import PeerCredentials
 from tests.support.node import Settings
 from tests.support.polling import eventually
@@ -51,23 +51,23 @@ class ControlHarness:
         self.told: list[EligibilityChanged] = []
         self.changes = AgentEventBus("a")
         self.eligibility = ElectionEligibility(self.told.append)
-        place = HolderFileScope(
+        place = LeaseResumeScope(
             "boot", "machine", directory_id(directory), "c", "a", QuorumConfiguration(1, "f", 2000)
         )
-        guards = JobGuardRegistry(reconnect_deadline=returning_until)
+        guards = HandoverBlockingJobs(reconnect_deadline=returning_until)
         driver = ElectionDriver(
             {},
             (
                 TermStore(directory, "c"),
-                LeaseHolderStore(directory, place),
+                ResumableLeaseStore(directory, place),
                 LeaseFileWriter(directory / "s", "a", 1),
             ),
-            (guards, HookRunner({}, {})),
+            (guards, LeadershipHookRunner({}, {})),
             self.changes,
         )
         cluster_state = ClusterStateCallbacks(lambda _: None, *4 * (frozenset,))
         jobs = JobCoordinator(
-            JobQuorum("a", {}, JointQuorum(()), 2000),
+            JobCoordinatorContext("a", {}, JointQuorum(()), 2000),
             cluster_state,
             guards,
             self.changes,
@@ -76,12 +76,12 @@ class ControlHarness:
         (directory / "leader.toml").write_text(Settings(["redis://127.0.0.1:1"]).text("a"))
         config = replace(load(str(directory / "leader.toml"), {}), elections={})
         heartbeats = HeartbeatSchedule(0, 1)
-        inventory = LocalInventory(config, directory / "s", heartbeats)
-        context = CronFollowerContext(
+        inventory = LocalCrontabInventory(config, directory / "s", heartbeats)
+        context = CronReadinessDependencies(
             config, driver, inventory, jobs, NodeRegistry(), self.changes, heartbeats
         )
         self.handler = OperatorCommandHandler(
-            ControlledComponents(
+            OperatorCommandContext(
                 "a",
                 driver,
                 self.eligibility,
@@ -91,9 +91,9 @@ class ControlHarness:
                 self.forget,
                 2_000_000_000,
                 self.announce,
-                CronFollower(context, CronMemoryFile(directory, "boot")),
+                CronReadinessMonitor(context, CronFailoverStateFile(directory, "boot")),
                 ShutdownSignal(),
-                DueWindowMonitor(driver, inventory),
+                HandoverBlackoutMonitor(driver, inventory),
                 JointQuorum(()),
             ),
             store or PauseStore(directory),

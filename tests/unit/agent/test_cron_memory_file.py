@@ -4,18 +4,18 @@ from pathlib import Path
 
 import pytest
 
-from leader.agent.cron_memory_file import FILE_NAME, CronMemory, CronMemoryFile
-from leader.protocol.cron_detector import CronEvidence
-from leader.protocol.cron_policy import CronHandoverMemory
+from leader.agent.cron_memory_file import FILE_NAME, CronFailoverStateFile, SavedCronFailoverState
+from leader.protocol.cron_detector import SavedCronObservations
+from leader.protocol.cron_policy import SavedCronHandoverState
 
-MEMORY = CronMemory(CronEvidence(5, {"timer": 6}), CronHandoverMemory(7, 8, 9))
+MEMORY = SavedCronFailoverState(SavedCronObservations(5, {"timer": 6}), SavedCronHandoverState(7, 8, 9))
 
 
 def test_the_memory_is_valid_for_one_boot(tmp_path: Path) -> None:
     """Elections with nothing to remember are left out."""
-    CronMemoryFile(tmp_path, "boot").save({"default": MEMORY, "other": CronMemory()})
-    assert CronMemoryFile(tmp_path, "boot").load() == {"default": MEMORY}
-    assert CronMemoryFile(tmp_path, "next boot").load() == {}
+    CronFailoverStateFile(tmp_path, "boot").save({"default": MEMORY, "other": SavedCronFailoverState()})
+    assert CronFailoverStateFile(tmp_path, "boot").load() == {"default": MEMORY}
+    assert CronFailoverStateFile(tmp_path, "next boot").load() == {}
 
 
 @pytest.mark.parametrize(
@@ -24,4 +24,4 @@ def test_the_memory_is_valid_for_one_boot(tmp_path: Path) -> None:
 def test_a_damaged_file_is_ignored(tmp_path: Path, text: str) -> None:
     """The agent must start regardless."""
     (tmp_path / FILE_NAME).write_text(text)
-    assert CronMemoryFile(tmp_path, "b").load() == {}
+    assert CronFailoverStateFile(tmp_path, "b").load() == {}

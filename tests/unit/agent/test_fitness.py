@@ -12,9 +12,9 @@ import pytest
 from leader.agent import fitness, subprocesses, vitals
 from leader.agent.eligibility import ElectionEligibility
 from leader.agent.event_bus import AgentEventBus
-from leader.agent.fitness import HealthChecker, HealthState
+from leader.agent.fitness import DebouncedHealthState, HealthChecker
 from leader.agent.vitals import ContainerLoadAverage
-from leader.config.model import FitnessConfig
+from leader.config.model import HealthCheckConfig
 from leader.protocol.events import LeadershipEndCause
 from tests.support.polling import PATIENCE_S, eventually
 
@@ -40,7 +40,7 @@ def test_so_many_checks_in_a_row_change_the_judgement(
     then: bool,  # noqa: FBT001
 ) -> None:
     """Three bad ones make unfit, two good ones fit again, and the very first decides alone."""
-    judgement = HealthState(rise=2, fall=3, healthy=fit)
+    judgement = DebouncedHealthState(rise=2, fall=3, healthy=fit)
     for check in checks:
         judgement.record(passed=check == "+")
     assert judgement.healthy is then
@@ -48,15 +48,15 @@ def test_so_many_checks_in_a_row_change_the_judgement(
 
 def test_only_a_configuration_that_asks_for_something_can_make_unfit() -> None:
     """Counts and intervals alone ask for nothing."""
-    assert not FitnessConfig(rise=5, fall=1).has_checks
-    assert FitnessConfig(required_mounts=("/",)).has_checks
-    assert FitnessConfig(max_load_per_cpu=8.0).has_checks
+    assert not HealthCheckConfig(rise=5, fall=1).has_checks
+    assert HealthCheckConfig(required_mounts=("/",)).has_checks
+    assert HealthCheckConfig(max_load_per_cpu=8.0).has_checks
 
 
 class Checked:
     """The checks of a node alone; `reason` is why it is unfit, or nothing."""
 
-    def __init__(self, limits: FitnessConfig, *, leads: bool = False) -> None:
+    def __init__(self, limits: HealthCheckConfig, *, leads: bool = False) -> None:
         self._contention = ElectionEligibility(lambda _told: None)
         self.changes = AgentEventBus("a")
         self.fitness = HealthChecker(limits, {}, self._contention, self.changes, resumes=leads)
@@ -83,13 +83,13 @@ async def test_a_disk_that_hangs_is_told_and_holds_up_neither_the_loop_nor_more_
     """As a dead NFS server does it: five checks wait for one reading; once it is back, they are good."""
     back, readings, read = threading.Event(), [], fitness.read_vitals
 
-    def hang(paths: list[str], load: ContainerLoadAverage) -> vitals.VitalsSample:
+    def hang(paths: list[str], load: ContainerLoadAverage) -> vitals.ResourceUsageSample:
         readings.append(paths)
         back.wait()
         return read(paths, load)
 
     monkeypatch.setattr(fitness, "read_vitals", hang)
-    limits = FitnessConfig(interval_ms=1, timeout_ms=20, fall=5, min_free_disk_percent={"/": 0.0})
+    limits = HealthCheckConfig(interval_ms=1, timeout_ms=20, fall=5, min_free_disk_percent={"/": 0.0})
     checked, threads = Checked(limits, leads=True), threading.active_count()
     async with checked.running():
         try:
@@ -117,7 +117,7 @@ async def test_a_command_that_nothing_ends_is_told_and_holds_up_neither_the_chec
 
     monkeypatch.setattr(subprocesses, "run", hang)
     monkeypatch.setattr(subprocesses, "KILL_GRACE_S", 0.01)
-    checked = Checked(FitnessConfig(command=("/fit",), interval_ms=1, timeout_ms=1, fall=5), leads=True)
+    checked = Checked(HealthCheckConfig(command=("/fit",), interval_ms=1, timeout_ms=1, fall=5), leads=True)
     async with asyncio.timeout(PATIENCE_S), checked.running():
         await eventually(lambda: "/fit timed out, and cannot be killed" in checked.reason)
     assert len(started) == 1
@@ -126,12 +126,12 @@ async def test_a_command_that_nothing_ends_is_told_and_holds_up_neither_the_chec
 @pytest.mark.parametrize(
     ("limits", "reason"),
     [
-        (FitnessConfig(required_mounts=("/",)), "the vitals cannot be read: "),
-        (FitnessConfig(max_memory_percent=100.0), "let the agent see /proc/meminfo"),
+        (HealthCheckConfig(required_mounts=("/",)), "the vitals cannot be read: "),
+        (HealthCheckConfig(max_memory_percent=100.0), "let the agent see /proc/meminfo"),
     ],
 )
 async def test_a_machine_that_hides_what_is_limited_makes_unfit(
-    limits: FitnessConfig, reason: str, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+    limits: HealthCheckConfig, reason: str, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     """It does not end the agent."""
     monkeypatch.setattr(psutil, "PROCFS_PATH", str(tmp_path))
@@ -145,7 +145,7 @@ async def test_a_machine_that_hides_what_is_not_limited_is_fit(
 ) -> None:
     """Only nothing can be shown of it."""
     monkeypatch.setattr(psutil, "PROCFS_PATH", str(tmp_path))
-    checked = Checked(FitnessConfig(command=("/bin/true",)))
+    checked = Checked(HealthCheckConfig(command=("/bin/true",)))
     async with checked.running():
         assert checked.reason
         await eventually(lambda: not checked.reason)

@@ -8,34 +8,36 @@ import psutil
 import pytest
 
 from leader.agent import vitals
-from leader.agent.vitals import VitalsSample
-from leader.config.model import FitnessConfig
+from leader.agent.vitals import ResourceUsageSample
+from leader.config.model import HealthCheckConfig
 from tests.support.polling import until
 from tests.support.processes import running
 
-WELL = VitalsSample(0.5, 60.0, free_disk_percent={"/": 40.0, "/srv": 3.0}, failures={})
-HIDDEN = VitalsSample(None, None, free_disk_percent={"/": 40.0}, failures={"/gone": "Stale file handle"})
+WELL = ResourceUsageSample(0.5, 60.0, free_disk_percent={"/": 40.0, "/srv": 3.0}, failures={})
+HIDDEN = ResourceUsageSample(
+    None, None, free_disk_percent={"/": 40.0}, failures={"/gone": "Stale file handle"}
+)
 
 
 @pytest.mark.parametrize(
     ("limits", "complaint"),
     [
-        (FitnessConfig(max_load_per_cpu=0.4), "the load per CPU is 0.5, more than max_load_per_cpu 0.4"),
-        (FitnessConfig(max_memory_percent=50.0), "60% of the memory is in use, more than max_memory 50%"),
+        (HealthCheckConfig(max_load_per_cpu=0.4), "the load per CPU is 0.5, more than max_load_per_cpu 0.4"),
+        (HealthCheckConfig(max_memory_percent=50.0), "60% of the memory is in use, more than max_memory 50%"),
         (
-            FitnessConfig(min_free_disk_percent={"/": 2.0, "/srv": 5.0}),
+            HealthCheckConfig(min_free_disk_percent={"/": 2.0, "/srv": 5.0}),
             "3% of the disk at /srv is free, less than min_free_disk 5%",
         ),
     ],
 )
-def test_a_limit_that_is_broken_is_told_with_both_numbers(limits: FitnessConfig, complaint: str) -> None:
+def test_a_limit_that_is_broken_is_told_with_both_numbers(limits: HealthCheckConfig, complaint: str) -> None:
     """Who reads it knows which key to change, or what to mend."""
     assert vitals.check_limits(limits, WELL) == [complaint]
 
 
 def test_vitals_within_the_limits_are_no_complaint() -> None:
     """At the limit is within it."""
-    limits = FitnessConfig(
+    limits = HealthCheckConfig(
         max_load_per_cpu=0.5, max_memory_percent=60.0, min_free_disk_percent={"/": 40.0, "/srv": 3.0}
     )
     assert vitals.check_limits(limits, WELL) == []
@@ -44,18 +46,21 @@ def test_vitals_within_the_limits_are_no_complaint() -> None:
 @pytest.mark.parametrize(
     ("limits", "complaint"),
     [
-        (FitnessConfig(max_load_per_cpu=9.0), "the load, which max_load_per_cpu limits, cannot be read: let"),
         (
-            FitnessConfig(max_memory_percent=99.0),
+            HealthCheckConfig(max_load_per_cpu=9.0),
+            "the load, which max_load_per_cpu limits, cannot be read: let",
+        ),
+        (
+            HealthCheckConfig(max_memory_percent=99.0),
             "the memory in use, which max_memory limits, cannot be read",
         ),
         (
-            FitnessConfig(min_free_disk_percent={"/gone": 1.0}),
+            HealthCheckConfig(min_free_disk_percent={"/gone": 1.0}),
             "the disk at /gone cannot be examined: Stale file handle",
         ),
     ],
 )
-def test_what_is_limited_and_cannot_be_read_is_a_complaint(limits: FitnessConfig, complaint: str) -> None:
+def test_what_is_limited_and_cannot_be_read_is_a_complaint(limits: HealthCheckConfig, complaint: str) -> None:
     """Whether it is within the limit, nobody knows."""
     (told,) = vitals.check_limits(limits, HIDDEN)
     assert told.startswith(complaint)
@@ -63,7 +68,7 @@ def test_what_is_limited_and_cannot_be_read_is_a_complaint(limits: FitnessConfig
 
 def test_what_cannot_be_read_and_is_not_limited_is_no_complaint() -> None:
     """It is not shown either."""
-    assert vitals.check_limits(FitnessConfig(min_free_disk_percent={"/": 1.0}), HIDDEN) == []
+    assert vitals.check_limits(HealthCheckConfig(min_free_disk_percent={"/": 1.0}), HIDDEN) == []
     assert HIDDEN.view() is None
 
 
@@ -83,7 +88,9 @@ def test_a_proc_without_the_memory_hides_it(monkeypatch: pytest.MonkeyPatch, tmp
 
 def test_mounts_and_processes_that_are_required_and_absent_are_named() -> None:
     """What is there is not."""
-    limits = FitnessConfig(required_mounts=("/", "/no/such/mount"), required_processes=("no-such-process",))
+    limits = HealthCheckConfig(
+        required_mounts=("/", "/no/such/mount"), required_processes=("no-such-process",)
+    )
     assert vitals.check_requirements(limits) == [
         "nothing is mounted at /no/such/mount, which required_mounts names",
         "no process is called no-such-process, which required_processes names",
@@ -92,7 +99,7 @@ def test_mounts_and_processes_that_are_required_and_absent_are_named() -> None:
 
 def is_missed(name: str) -> bool:
     """Whether this required process is said not to be there."""
-    return vitals.check_requirements(FitnessConfig(required_processes=(name,))) != []
+    return vitals.check_requirements(HealthCheckConfig(required_processes=(name,))) != []
 
 
 def test_a_process_that_has_ended_and_is_waited_for_does_not_run(tmp_path: Path) -> None:

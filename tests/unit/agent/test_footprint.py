@@ -7,9 +7,9 @@ from pathlib import Path
 
 SEEN = """
 import json, sys
-from leader.agent.service import AgentService
+from leader.agent.service import AgentProcessRunner
 from leader.cli.main import main
-AgentService.run = lambda self: 0
+AgentProcessRunner.run = lambda self: 0
 print(json.dumps([main(["agent", "--config", sys.argv[1]]), sorted(sys.modules)]))
 """
 MINIMAL = """cluster = "test"

@@ -7,28 +7,28 @@ import pytest
 
 from leader import clock
 from leader.agent import history
-from leader.agent.history import LeadershipHistory, LeaseObservation
-from leader.agent.history_file import FILE, HistoryFile
+from leader.agent.history import LeadershipHistory, LeaseRenewalObservation
+from leader.agent.history_file import FILE, LeadershipHistoryFile
 from leader.instances.node_entry import PublishedLeadershipEnd, encode, read_ends
 from leader.instances.registry import MAX_REGISTRATION_CHARS
 from leader.protocol.calls import LeaseHolder
 from leader.protocol.events import NS_PER_MS
-from leader.protocol.snapshot import LeadershipView
+from leader.protocol.snapshot import LeadershipPeriodView
 from tests.unit.agent.test_membership_registry import ENTRY
 
 SECOND = 1000 * NS_PER_MS
-BLIND = LeaseObservation(blind=True)
+BLIND = LeaseRenewalObservation(blind=True)
 
 
 @pytest.fixture
-async def history_file(tmp_path: Path) -> HistoryFile:
+async def history_file(tmp_path: Path) -> LeadershipHistoryFile:
     """A file of its own."""
-    return HistoryFile(tmp_path)
+    return LeadershipHistoryFile(tmp_path)
 
 
 def of(directory: Path, node: str = "a", cluster: str = "prod") -> LeadershipHistory:
     """What a restarted agent remembers."""
-    return LeadershipHistory(HistoryFile(directory), node, cluster)
+    return LeadershipHistory(LeadershipHistoryFile(directory), node, cluster)
 
 
 def held(node: str, term: int) -> LeaseHolder:
@@ -36,12 +36,12 @@ def held(node: str, term: int) -> LeaseHolder:
     return LeaseHolder(node, "0123", term)
 
 
-def causes(views: tuple[LeadershipView, ...]) -> list[tuple[int, str, str]]:
+def causes(views: tuple[LeadershipPeriodView, ...]) -> list[tuple[int, str, str]]:
     """Term, node and cause, the newest first."""
     return [(view.term, view.node, view.cause) for view in views]
 
 
-async def test_a_leadership_lasts_until_its_end_is_told(history_file: HistoryFile) -> None:
+async def test_a_leadership_lasts_until_its_end_is_told(history_file: LeadershipHistoryFile) -> None:
     """How long is counted on the clock that cannot be set; whoever leads next ends the gap."""
     kept = LeadershipHistory(history_file, "a", "prod")
     assert kept.record_start("default", 5, "a", 0)
@@ -55,7 +55,7 @@ async def test_a_leadership_lasts_until_its_end_is_told(history_file: HistoryFil
 
 @pytest.mark.parametrize(("is_released", "cause"), [(True, "released"), (False, "expired")])
 async def test_of_another_node_the_records_say_how_it_ended(
-    history_file: HistoryFile,
+    history_file: LeadershipHistoryFile,
     is_released: bool,  # noqa: FBT001  a parameter of the test
     cause: str,
 ) -> None:
@@ -70,7 +70,7 @@ async def test_of_another_node_the_records_say_how_it_ended(
     assert causes(kept.leaderships(4 * SECOND)) == [(6, "c", ""), (5, "b", cause)]
 
 
-async def test_what_a_node_says_of_itself_amends_what_was_seen(history_file: HistoryFile) -> None:
+async def test_what_a_node_says_of_itself_amends_what_was_seen(history_file: LeadershipHistoryFile) -> None:
     """Also before the leadership was seen, and not if another node says it."""
     kept = LeadershipHistory(history_file, "a", "prod")
     kept.record_holder("default", held("b", 5), 0)
@@ -87,7 +87,9 @@ async def test_what_a_node_says_of_itself_amends_what_was_seen(history_file: His
     assert causes(kept.leaderships(SECOND))[0] == (7, "d", "unfit")
 
 
-async def test_a_failed_claim_that_is_released_hides_no_release_before_it(history_file: HistoryFile) -> None:
+async def test_a_failed_claim_that_is_released_hides_no_release_before_it(
+    history_file: LeadershipHistoryFile,
+) -> None:
     """Between two leaderships others may try in vain, and release what they took."""
     kept = LeadershipHistory(history_file, "a", "prod")
     kept.record_holder("default", held("b", 5), 0)
@@ -97,19 +99,19 @@ async def test_a_failed_claim_that_is_released_hides_no_release_before_it(histor
     assert causes(kept.leaderships(SECOND)) == [(7, "a", ""), (5, "b", "released")]
 
 
-async def test_none_has_ended_before_it_began(history_file: HistoryFile) -> None:
+async def test_none_has_ended_before_it_began(history_file: LeadershipHistoryFile) -> None:
     """The records may have been renewed for the last time before this node looked at them."""
     kept = LeadershipHistory(history_file, "a", "prod")
     now = clock.now_ns()
     kept.record_holder("default", held("b", 5), now)
-    kept.record_holder("default", held("b", 5), now, LeaseObservation(now - 3600 * SECOND))
+    kept.record_holder("default", held("b", 5), now, LeaseRenewalObservation(now - 3600 * SECOND))
     kept.record_holder("default", None, now)
     (view,) = kept.leaderships(now)
     assert view.began <= view.ended
     assert view.lasted_ms == 0
 
 
-async def test_an_older_holder_is_no_news(history_file: HistoryFile) -> None:
+async def test_an_older_holder_is_no_news(history_file: LeadershipHistoryFile) -> None:
     """A majority that names an older term is behind."""
     kept = LeadershipHistory(history_file, "a", "prod")
     kept.record_holder("default", held("b", 6), 0)
@@ -117,7 +119,9 @@ async def test_an_older_holder_is_no_news(history_file: HistoryFile) -> None:
     assert causes(kept.leaderships(SECOND)) == [(6, "b", "")]
 
 
-async def test_a_restart_remembers_and_invents_nothing(history_file: HistoryFile, tmp_path: Path) -> None:
+async def test_a_restart_remembers_and_invents_nothing(
+    history_file: LeadershipHistoryFile, tmp_path: Path
+) -> None:
     """A leadership goes on if it is resumed; of one that is over, nobody knows since when."""
     kept = LeadershipHistory(history_file, "a", "prod")
     kept.record_holder("default", held("b", 5), 0)
@@ -135,7 +139,7 @@ async def test_a_restart_remembers_and_invents_nothing(history_file: HistoryFile
 
 
 async def test_how_long_nobody_led_is_unknown_to_an_agent_that_restarted_meanwhile(
-    history_file: HistoryFile, tmp_path: Path
+    history_file: LeadershipHistoryFile, tmp_path: Path
 ) -> None:
     """It sees the next leader when it is back, and not when that one began."""
     kept = LeadershipHistory(history_file, "a", "prod")
@@ -152,20 +156,20 @@ async def test_how_long_nobody_led_is_unknown_to_an_agent_that_restarted_meanwhi
 
 
 async def test_what_is_seen_to_end_after_a_restart_has_expired(
-    history_file: HistoryFile, tmp_path: Path
+    history_file: LeadershipHistoryFile, tmp_path: Path
 ) -> None:
     """The restarted agent saw it go on, and saw when it was no longer renewed."""
     LeadershipHistory(history_file, "a", "prod").record_holder("default", held("b", 5), 0)
     history_file.close()
     again = of(tmp_path)
-    again.record_holder("default", held("b", 5), SECOND, LeaseObservation(SECOND, blind=True))
-    again.record_holder("default", held("c", 6), 2 * SECOND, LeaseObservation(2 * SECOND))
+    again.record_holder("default", held("b", 5), SECOND, LeaseRenewalObservation(SECOND, blind=True))
+    again.record_holder("default", held("c", 6), 2 * SECOND, LeaseRenewalObservation(2 * SECOND))
     assert causes(again.leaderships(2 * SECOND)) == [(6, "c", ""), (5, "b", "expired")]
     assert again.leaderships(2 * SECOND)[1].gap_ms is not None
 
 
 async def test_one_that_was_lost_sight_of_and_is_seen_again_has_never_ended(
-    history_file: HistoryFile, tmp_path: Path
+    history_file: LeadershipHistoryFile, tmp_path: Path
 ) -> None:
     """Nothing of its end is left, not in the file either; one that was released does not come back."""
     kept = LeadershipHistory(history_file, "a", "prod")
@@ -184,7 +188,7 @@ async def test_one_that_was_lost_sight_of_and_is_seen_again_has_never_ended(
 
 
 async def test_a_leadership_that_was_not_resumed_has_expired(
-    history_file: HistoryFile, tmp_path: Path
+    history_file: LeadershipHistoryFile, tmp_path: Path
 ) -> None:
     """The node that led it knows that it was itself that was down."""
     LeadershipHistory(history_file, "a", "prod").record_start("default", 5, "a", 0)
@@ -195,13 +199,13 @@ async def test_a_leadership_that_was_not_resumed_has_expired(
 
 
 async def test_what_a_node_saw_under_another_clusters_name_is_not_of_this_one(
-    history_file: HistoryFile, tmp_path: Path
+    history_file: LeadershipHistoryFile, tmp_path: Path
 ) -> None:
     """Its terms may be higher, and would hide who leads; what it saw before that is there again."""
     kept = LeadershipHistory(history_file, "a", "prod")
     kept.record_holder("default", held("b", 5), 0)
     history_file.close()
-    strayed = HistoryFile(tmp_path)
+    strayed = LeadershipHistoryFile(tmp_path)
     assert LeadershipHistory(strayed, "a", "typo").record_start("default", 9, "a", 0)
     strayed.close()
     again = of(tmp_path)
@@ -210,7 +214,7 @@ async def test_what_a_node_saw_under_another_clusters_name_is_not_of_this_one(
 
 
 async def test_a_leadership_that_is_first_seen_in_the_middle_began_when_its_term_says(
-    history_file: HistoryFile,
+    history_file: LeadershipHistoryFile,
 ) -> None:
     """A term is mostly the time of its claim; one that is none, or ahead of the clock, says nothing."""
     kept = LeadershipHistory(history_file, "a", "prod")
@@ -221,7 +225,7 @@ async def test_a_leadership_that_is_first_seen_in_the_middle_began_when_its_term
     assert ahead.lasted_ms == 0
 
 
-async def test_a_torn_line_costs_itself_alone(history_file: HistoryFile, tmp_path: Path) -> None:
+async def test_a_torn_line_costs_itself_alone(history_file: LeadershipHistoryFile, tmp_path: Path) -> None:
     """The next one is a line of its own; what is no JSON, or of another kind, is passed over."""
     LeadershipHistory(history_file, "a", "prod").record_start("default", 5, "a", 0)
     history_file.close()
@@ -237,7 +241,7 @@ async def test_a_torn_line_costs_itself_alone(history_file: HistoryFile, tmp_pat
         file.writelines(f'{{"line":"leadership","election":"default",{fields}}}\n' for fields in damaged)
         file.write('{"line":"incident","kind":"frozen","at_ms":null,"duration_ms":1,"sentence":"x"}\n')
         file.write('[]\nnonsense\n{"line":"leadership","term":7}\n{"line":"leadership","elec')
-    second = HistoryFile(tmp_path)
+    second = LeadershipHistoryFile(tmp_path)
     LeadershipHistory(second, "a", "prod").record_start("default", 6, "a", 0)
     second.close()
     again = of(tmp_path)
@@ -246,7 +250,7 @@ async def test_a_torn_line_costs_itself_alone(history_file: HistoryFile, tmp_pat
 
 
 async def test_the_history_is_bounded_and_its_file_too(
-    history_file: HistoryFile, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    history_file: LeadershipHistoryFile, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The oldest go first; the file is written anew when most of it is outdated, while the agent runs."""
     monkeypatch.setattr(history, "MAX_LEADERSHIPS", 10)
@@ -265,7 +269,7 @@ async def test_the_history_is_bounded_and_its_file_too(
     assert len(again.incidents()) == 10
 
 
-async def test_all_elections_that_a_node_loses_at_once_are_told(history_file: HistoryFile) -> None:
+async def test_all_elections_that_a_node_loses_at_once_are_told(history_file: LeadershipHistoryFile) -> None:
     """However many they are; when they are old, the last few remain."""
     kept = LeadershipHistory(history_file, "a", "prod")
     for number in range(20):
@@ -284,7 +288,7 @@ async def test_all_elections_that_a_node_loses_at_once_are_told(history_file: Hi
 
 
 async def test_a_node_that_loses_again_and_again_tells_no_more_than_others_read(
-    history_file: HistoryFile,
+    history_file: LeadershipHistoryFile,
 ) -> None:
     """What is longer they leave out, with the whole node; so of its ends the newest are told, in full."""
     kept = LeadershipHistory(history_file, "a", "prod")
@@ -301,7 +305,7 @@ async def test_a_node_that_loses_again_and_again_tells_no_more_than_others_read(
 
 
 async def test_only_the_last_own_ends_are_told_to_others(
-    history_file: HistoryFile, monkeypatch: pytest.MonkeyPatch
+    history_file: LeadershipHistoryFile, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The registry carries them at each beat, so there are few; they are read back as they were written."""
     kept = LeadershipHistory(history_file, "a", "prod")
@@ -321,7 +325,7 @@ async def test_a_disk_that_cannot_be_written_costs_the_history_alone(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     """One line in the log says so."""
-    history_file = HistoryFile(tmp_path / "not" / "there")
+    history_file = LeadershipHistoryFile(tmp_path / "not" / "there")
     kept = LeadershipHistory(history_file, "a", "prod")
     for term in range(1, 4):
         kept.record_start("default", term, "a", term)

@@ -8,20 +8,20 @@ import pytest
 from leader.agent.event_bus import AgentEventBus
 from leader.agent.instance_worker import (
     DEREGISTRATION,
-    InstanceWorker,
-    InstanceWorkerContext,
+    RedisElectionWorker,
+    RedisElectionWorkerContext,
     RegistryReadRotation,
 )
-from leader.instances.instance import RedisInstance
-from leader.instances.problems import NoReplyError, RedisErrorContext, explain_timeout
+from leader.instances.instance import RedisServerClient
+from leader.instances.problems import RedisErrorContext, RedisNoReplyError, explain_timeout
 from leader.protocol.calls import (
     HeartbeatReply,
-    LeaseCall,
     LeaseHolder,
-    NodeRegistration,
+    LeaseRecordVersion,
+    LeaseRequest,
     ObserveLease,
     QuorumConfiguration,
-    RecordVersion,
+    RawNodeRegistryEntry,
     ReleaseLease,
     TakeLease,
 )
@@ -29,21 +29,23 @@ from leader.protocol.events import ElectorEvent
 from tests.support.polling import eventually
 
 HOUR_NS = 3600 * 10**9
-OBSERVE = LeaseCall("default", "n", 0, ObserveLease())
+OBSERVE = LeaseRequest("default", "n", 0, ObserveLease())
 HOLDER = LeaseHolder("a", "a-1", 7)
-RELEASE = LeaseCall("default", "n", 0, ReleaseLease(HOLDER))
-CLAIM = LeaseCall("default", "n", 0, TakeLease(RecordVersion(1, "v"), HOLDER, 1000))
-EXTENSION = LeaseCall("default", "n", 0, TakeLease(RecordVersion(1, "v"), HOLDER, 1000, incumbent=True))
+RELEASE = LeaseRequest("default", "n", 0, ReleaseLease(HOLDER))
+CLAIM = LeaseRequest("default", "n", 0, TakeLease(LeaseRecordVersion(1, "v"), HOLDER, 1000))
+EXTENSION = LeaseRequest(
+    "default", "n", 0, TakeLease(LeaseRecordVersion(1, "v"), HOLDER, 1000, incumbent=True)
+)
 
 
-def unanswered(timeout_ns: int) -> NoReplyError:
+def unanswered(timeout_ns: int) -> RedisNoReplyError:
     """What is raised when no answer came."""
-    return NoReplyError(
+    return RedisNoReplyError(
         explain_timeout(RedisErrorContext("x", "127.0.0.1:1", "test"), "answering", timeout_ns)
     )
 
 
-class Silent(RedisInstance):
+class Silent(RedisServerClient):
     """An instance that answers nothing, and remembers what was to be registered."""
 
     def __init__(self) -> None:
@@ -53,7 +55,7 @@ class Silent(RedisInstance):
 
     async def call(
         self,
-        calls: Sequence[LeaseCall],  # noqa: ARG002 - as in the class above
+        calls: Sequence[LeaseRequest],  # noqa: ARG002 - as in the class above
         *,
         registration: str,
         timeout_ns: int,
@@ -62,14 +64,14 @@ class Silent(RedisInstance):
         self.registrations.append(registration)
         raise unanswered(timeout_ns)
 
-    async def read_registry(self, *, timeout_ns: int) -> tuple[NodeRegistration, ...]:
+    async def read_registry(self, *, timeout_ns: int) -> tuple[RawNodeRegistryEntry, ...]:
         raise unanswered(timeout_ns)
 
 
-class Voting(RedisInstance):
+class Voting(RedisServerClient):
     """An instance that votes, and shows these nodes, or else none."""
 
-    def __init__(self, name: str, shown: Sequence[NodeRegistration] | None) -> None:
+    def __init__(self, name: str, shown: Sequence[RawNodeRegistryEntry] | None) -> None:
         configuration = QuorumConfiguration(1, "list", 1000)
         super().__init__(name, "redis://127.0.0.1:1", cluster="c", node="a", configuration=configuration)
         self.shown = shown
@@ -77,7 +79,7 @@ class Voting(RedisInstance):
 
     async def call(
         self,
-        calls: Sequence[LeaseCall],
+        calls: Sequence[LeaseRequest],
         *,
         registration: str,  # noqa: ARG002 - as in the class above
         timeout_ns: int,  # noqa: ARG002 - likewise
@@ -86,7 +88,7 @@ class Voting(RedisInstance):
         assert not calls
         return HeartbeatReply("p", 0, None, "", ())
 
-    async def read_registry(self, *, timeout_ns: int) -> tuple[NodeRegistration, ...]:
+    async def read_registry(self, *, timeout_ns: int) -> tuple[RawNodeRegistryEntry, ...]:
         self.reads += 1
         if self.shown is None:
             raise unanswered(timeout_ns)
@@ -97,10 +99,10 @@ async def test_the_registry_is_read_at_one_instance_and_at_another_if_that_one_d
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     """That is told once, and costs no vote; a turn is as long as a beat."""
-    lanes: dict[str, InstanceWorker] = {}
+    lanes: dict[str, RedisElectionWorker] = {}
     learned: list[str] = []
     instances = [Voting(name, [] if name == "b" else None) for name in "abcde"]
-    around = InstanceWorkerContext(
+    around = RedisElectionWorkerContext(
         feed=lambda _events: None,
         registration=lambda: "here I am",
         on_reply=lambda _lane: None,
@@ -109,7 +111,7 @@ async def test_the_registry_is_read_at_one_instance_and_at_another_if_that_one_d
         event_bus=AgentEventBus("a"),
         lease_ns=3 * HOUR_NS,
     )
-    lanes |= {instance.name: InstanceWorker(instance, around) for instance in instances}
+    lanes |= {instance.name: RedisElectionWorker(instance, around) for instance in instances}
     async with asyncio.TaskGroup() as group:
         running = [group.create_task(lane.run()) for lane in lanes.values()]
         lanes["a"].wake()
@@ -127,9 +129,9 @@ async def test_the_registry_is_read_at_one_instance_and_at_another_if_that_one_d
     assert len(told) == tried - 1
 
 
-def around(events: list[ElectorEvent], lanes: dict[str, InstanceWorker]) -> InstanceWorkerContext:
+def around(events: list[ElectorEvent], lanes: dict[str, RedisElectionWorker]) -> RedisElectionWorkerContext:
     """What the lanes of this test's node share with others."""
-    return InstanceWorkerContext(
+    return RedisElectionWorkerContext(
         feed=lambda fed: events.extend(event for _, event in fed),
         registration=lambda: "here I am",
         on_reply=lambda _lane: None,
@@ -142,8 +144,8 @@ def around(events: list[ElectorEvent], lanes: dict[str, InstanceWorker]) -> Inst
 
 async def test_a_claim_and_a_release_travel_without_a_registration() -> None:
     """Nobody leads until they are answered; the next beat makes up for it."""
-    instance, lanes = Silent(), dict[str, InstanceWorker]()
-    lane = lanes["x"] = InstanceWorker(instance, around([], lanes))
+    instance, lanes = Silent(), dict[str, RedisElectionWorker]()
+    lane = lanes["x"] = RedisElectionWorker(instance, around([], lanes))
     async with asyncio.TaskGroup() as group:
         running = group.create_task(lane.run())
         for call in (CLAIM, RELEASE, OBSERVE, EXTENSION):
@@ -155,8 +157,8 @@ async def test_a_claim_and_a_release_travel_without_a_registration() -> None:
 
 async def test_a_node_that_has_left_does_not_register_again() -> None:
     """A beat that falls due while the agent waits for another instance must not bring it back."""
-    instance, silence, lanes = Silent(), list[ElectorEvent](), dict[str, InstanceWorker]()
-    lane = lanes["x"] = InstanceWorker(instance, around(silence, lanes))
+    instance, silence, lanes = Silent(), list[ElectorEvent](), dict[str, RedisElectionWorker]()
+    lane = lanes["x"] = RedisElectionWorker(instance, around(silence, lanes))
     async with asyncio.TaskGroup() as group:
         running = group.create_task(lane.run())
         lane.put(OBSERVE)

@@ -6,13 +6,13 @@ from dataclasses import replace
 import pytest
 
 from leader.agent.membership import NodeRegistry
-from leader.instances.node_entry import NodeEntry, decode, encode
-from leader.protocol.calls import NodeRegistration
+from leader.instances.node_entry import NodeRegistryEntry, decode, encode
+from leader.protocol.calls import RawNodeRegistryEntry
 from leader.protocol.events import NS_PER_MS
 
 SECOND = 1_000 * NS_PER_MS
 MEGABYTE = 2**20
-ENTRY = NodeEntry(
+ENTRY = NodeRegistryEntry(
     node="b",
     version="1",
     generation=3,
@@ -43,15 +43,15 @@ def test_an_entry_of_an_unknown_kind_is_left_out(text: str) -> None:
 def test_the_youngest_sight_of_a_node_counts() -> None:
     """Of what several instances keep, the newest is believed."""
     registry = NodeRegistry()
-    registry.update("one", [NodeRegistration("b", 3_000, encode(ENTRY))], 10 * SECOND)
-    registry.update("two", [NodeRegistration("b", 1_000, encode(ENTRY))], 10 * SECOND)
+    registry.update("one", [RawNodeRegistryEntry("b", 3_000, encode(ENTRY))], 10 * SECOND)
+    registry.update("two", [RawNodeRegistryEntry("b", 1_000, encode(ENTRY))], 10 * SECOND)
     assert registry.nodes()["b"][0] == 9 * SECOND
 
 
 def test_other_nodes_are_candidates_with_processes_under_our_names() -> None:
     """An instance's address is what two nodes have in common; its name is each node's own."""
     registry = NodeRegistry({"10.0.0.1:6379/0": "one"})
-    registry.update("one", [NodeRegistration("b", 0, encode(ENTRY))], SECOND)
+    registry.update("one", [RawNodeRegistryEntry("b", 0, encode(ENTRY))], SECOND)
     (candidate,) = registry.candidates("default", "a")
     assert (candidate.node, candidate.priority, candidate.processes) == ("b", 50, (("one", "p1"),))
     assert registry.candidates("default", "b") == ()
@@ -62,7 +62,7 @@ def test_a_candidate_shows_why_it_cannot_lead() -> None:
     """So that whoever hands over can say it in one sentence."""
     registry = NodeRegistry()
     entry = replace(ENTRY, contends=False, paused=True, fit=False, reason="kernel")
-    registry.update("one", [NodeRegistration("b", 0, encode(entry))], SECOND)
+    registry.update("one", [RawNodeRegistryEntry("b", 0, encode(entry))], SECOND)
     (candidate,) = registry.candidates("default", "a")
     assert (candidate.paused, candidate.fit, candidate.reason) == (True, False, "kernel")
     assert candidate.incarnation == ENTRY.incarnation
@@ -71,7 +71,7 @@ def test_a_candidate_shows_why_it_cannot_lead() -> None:
 def test_a_node_that_an_instance_no_longer_keeps_is_gone() -> None:
     """A clean farewell empties the registry at once."""
     registry = NodeRegistry()
-    registry.update("one", [NodeRegistration("b", 0, encode(ENTRY))], SECOND)
+    registry.update("one", [RawNodeRegistryEntry("b", 0, encode(ENTRY))], SECOND)
     registry.update("one", [], SECOND)
     assert registry.views(SECOND) == ()
 
@@ -79,20 +79,20 @@ def test_a_node_that_an_instance_no_longer_keeps_is_gone() -> None:
 def test_a_node_that_says_that_it_has_left_is_gone_whatever_others_still_show() -> None:
     """The instances are read in turn: what another one showed before the farewell is older than that."""
     registry = NodeRegistry()
-    registry.update("one", [NodeRegistration("b", 0, encode(ENTRY))], SECOND)
-    registry.update("two", [NodeRegistration("b", 10, "")], 2 * SECOND)
+    registry.update("one", [RawNodeRegistryEntry("b", 0, encode(ENTRY))], SECOND)
+    registry.update("two", [RawNodeRegistryEntry("b", 10, "")], 2 * SECOND)
     assert registry.views(2 * SECOND) == ()
     assert registry.candidates("default", "a") == ()
-    registry.update("three", [NodeRegistration("b", 0, encode(ENTRY))], 3 * SECOND)
+    registry.update("three", [RawNodeRegistryEntry("b", 0, encode(ENTRY))], 3 * SECOND)
     assert list(registry.nodes()) == ["b"]
 
 
 def test_a_text_that_another_instance_has_shown_is_not_read_again() -> None:
     """All instances show the same texts, three times a lease."""
     registry = NodeRegistry()
-    registry.update("one", [NodeRegistration("b", 3_000, encode(ENTRY))], 10 * SECOND)
+    registry.update("one", [RawNodeRegistryEntry("b", 3_000, encode(ENTRY))], 10 * SECOND)
     entry = registry.nodes()["b"][1]
-    registry.update("two", [NodeRegistration("b", 1_000, encode(ENTRY))], 10 * SECOND)
+    registry.update("two", [RawNodeRegistryEntry("b", 1_000, encode(ENTRY))], 10 * SECOND)
     assert registry.nodes()["b"] == (9 * SECOND, entry)
     assert registry.nodes()["b"][1] is entry
 
@@ -104,7 +104,7 @@ def test_what_no_instance_shows_any_more_is_forgotten() -> None:
     try:
         for number in range(1200):
             text = encode(replace(ENTRY, incarnation=str(number), reason="x" * 2000))
-            registry.update("one", [NodeRegistration("b", 0, text)], SECOND)
+            registry.update("one", [RawNodeRegistryEntry("b", 0, text)], SECOND)
         kept_bytes, _ = tracemalloc.get_traced_memory()
     finally:
         tracemalloc.stop()

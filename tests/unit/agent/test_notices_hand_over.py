@@ -8,10 +8,10 @@ import pytest
 from leader import clock
 from leader.agent import notices
 from leader.agent.event_bus import AgentEventBus
-from leader.agent.instance_worker import InstanceWorker, InstanceWorkerContext, RegistryReadRotation
+from leader.agent.instance_worker import RedisElectionWorker, RedisElectionWorkerContext, RegistryReadRotation
 from leader.agent.notices import ANNOUNCEMENT_LEAD_S, MAX_ROUND_TRIP_NS, HandoverAnnouncer
-from leader.instances.instance import RedisInstance
-from leader.instances.problems import NoReplyError, RedisErrorContext, explain_timeout
+from leader.instances.instance import RedisServerClient
+from leader.instances.problems import RedisErrorContext, RedisNoReplyError, explain_timeout
 from leader.protocol.calls import HandoverAnnouncement, QuorumConfiguration
 from leader.protocol.events import ElectorEvent, HandoverAnnounced
 from tests.support.polling import eventually
@@ -20,7 +20,7 @@ HEIRS = {"default": "b", "reports": "c"}
 ELECTIONS = ("default", "reports")
 
 
-class Told(RedisInstance):
+class Told(RedisServerClient):
     """An instance that remembers what it was told to announce; a hung one answers nothing."""
 
     def __init__(self, name: str, *, is_hung: bool = False) -> None:
@@ -33,7 +33,7 @@ class Told(RedisInstance):
         self.told.append(announcement)
         if self.is_hung:
             await asyncio.sleep(timeout_ns / 1e9)
-            raise NoReplyError(
+            raise RedisNoReplyError(
                 explain_timeout(RedisErrorContext("x", "127.0.0.1:1", "test"), "answering", timeout_ns)
             )
 
@@ -45,8 +45,8 @@ class Place:
         self.fed: list[tuple[str, ElectorEvent]] = []
         self.passed_on = 0
         self.instances = instances
-        lanes: dict[str, InstanceWorker] = {}
-        around = InstanceWorkerContext(
+        lanes: dict[str, RedisElectionWorker] = {}
+        around = RedisElectionWorkerContext(
             feed=lambda _: None,
             registration=lambda: "",
             on_reply=lambda _lane: None,
@@ -55,7 +55,7 @@ class Place:
             event_bus=AgentEventBus("a"),
             lease_ns=1_000_000_000,
         )
-        lanes |= {instance.name: InstanceWorker(instance, around) for instance in instances}
+        lanes |= {instance.name: RedisElectionWorker(instance, around) for instance in instances}
         if round_trip_ns is not None:
             for lane in lanes.values():
                 lane.round_trips.add(round_trip_ns)

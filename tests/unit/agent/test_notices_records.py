@@ -3,7 +3,13 @@
 from collections.abc import Sequence
 
 from leader.agent.notices import MAX_PENDING, LeaseNotificationBatcher, ReceivedNotification
-from leader.protocol.calls import LeaseHolder, LeaseRecord, LeaseState, PublishedRecord, RecordVersion
+from leader.protocol.calls import (
+    LeaseHolder,
+    LeaseRecord,
+    LeaseRecordVersion,
+    LeaseState,
+    PublishedLeaseRecord,
+)
 from tests.rules.driver import Driver, held, released
 from tests.support.polling import eventually
 
@@ -36,9 +42,9 @@ class Taken:
     ) -> None:
         """One that node a, the holder, has caused."""
         self._sequence = sequence
-        version, holder = RecordVersion(sequence, "n"), LeaseHolder("a", "1", term)
+        version, holder = LeaseRecordVersion(sequence, "n"), LeaseHolder("a", "1", term)
         record = LeaseRecord("p", version, state, 7, holder, successor=successor)
-        self.notices.put(instance, PublishedRecord(election, record))
+        self.notices.put(instance, PublishedLeaseRecord(election, record))
 
 
 async def test_a_release_that_concerns_this_node_is_taken_in_at_once() -> None:

@@ -8,8 +8,8 @@ import pytest
 
 from leader.agent.alert_records import ALERT_SCHEMA
 from leader.agent.notifications import format_line, format_summary, format_text
-from leader.agent.record_table import RecordTable
-from leader.protocol.notification_policy import Alert, Delivery, Notification, Resolution
+from leader.agent.record_table import ReplicatedRecordTable
+from leader.protocol.notification_policy import Alert, AlertDeliveryRecord, AlertResolution, Notification
 from leader.protocol.problems import Problem
 from leader.protocol.records import SharedRecord
 
@@ -22,12 +22,12 @@ def test_a_failure_names_its_line_and_the_command_for_its_output() -> None:
     assert summary == "pay failed (/etc/crontab:3): leader job logs pay"
 
 
-@pytest.mark.parametrize("resolution", Resolution)
+@pytest.mark.parametrize("resolution", AlertResolution)
 @pytest.mark.parametrize("count", [1, 5])
-def test_only_a_success_is_called_a_recovery(resolution: Resolution, count: int) -> None:
+def test_only_a_success_is_called_a_recovery(resolution: AlertResolution, count: int) -> None:
     """A cleared or removed job may still be broken."""
     summary = format_summary([Notification(Alert(FAILED, 0, resolution=resolution), False, True)] * count)
-    assert ("recovered" in summary) == (resolution is Resolution.RECOVERED)
+    assert ("recovered" in summary) == (resolution is AlertResolution.RECOVERED)
 
 
 def test_any_message_fits_into_the_environment() -> None:
@@ -39,8 +39,13 @@ def test_any_message_fits_into_the_environment() -> None:
 
 def test_an_alert_survives_storage() -> None:
     """An overlong message is cut instead of refused."""
-    writer, reader = RecordTable(ALERT_SCHEMA), RecordTable(ALERT_SCHEMA)
-    writer.put("a", Alert(FAILED, 5, 2, True, Resolution.CLEARED, 9, False, {"r": Delivery(1, "n", True, 7)}))
+    writer, reader = ReplicatedRecordTable(ALERT_SCHEMA), ReplicatedRecordTable(ALERT_SCHEMA)
+    writer.put(
+        "a",
+        Alert(
+            FAILED, 5, 2, True, AlertResolution.CLEARED, 9, False, {"r": AlertDeliveryRecord(1, "n", True, 7)}
+        ),
+    )
     writer.put("b", Alert(replace(FAILED, message="😀" * 10**5, location="😀" * 4096), 5))
     for record in writer.records.values():
         reader.receive(record)
@@ -53,4 +58,4 @@ def test_a_malformed_alert_is_rejected(field: str, value: object) -> None:
     """The record store handles ValueError."""
     text = json.dumps({**ALERT_SCHEMA.encode(Alert(FAILED, 0)), field: value})
     with pytest.raises(ValueError, match="valid"):
-        RecordTable(ALERT_SCHEMA).receive(SharedRecord.create("alerts/a", 1, text, pinned=False))
+        ReplicatedRecordTable(ALERT_SCHEMA).receive(SharedRecord.create("alerts/a", 1, text, pinned=False))

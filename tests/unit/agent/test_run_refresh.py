@@ -2,7 +2,7 @@
 
 import pytest
 
-from leader.agent.run_refresh import RunRefreshSchedule
+from leader.agent.run_refresh import RunCacheRefreshSchedule
 from leader.clock import SECOND_NS
 from leader.protocol.quorum import JointQuorum
 
@@ -21,7 +21,7 @@ SERVERS = ("a", "b", "c")
 )
 def test_fetch_times(run_count: int, outages: dict[int, tuple[str, ...]], expected: list[int]) -> None:
     """`outages` has the remaining servers by second. Records are synced every minute in any case."""
-    schedule, fetches, synced_s = RunRefreshSchedule(JointQuorum((SERVERS,))), [], 0
+    schedule, fetches, synced_s = RunCacheRefreshSchedule(JointQuorum((SERVERS,))), [], 0
     for second in range(0, 1000, 10):
         now, responding = second * SECOND_NS, outages.get(second, SERVERS)
         due = schedule.poll(now, responding, frozenset())

@@ -7,29 +7,29 @@ import pytest
 
 from leader.agent import runs as desk
 from leader.agent.event_bus import AgentEventBus
-from leader.agent.run_reports import JobRequestWorker, JobWorkerReply
-from leader.agent.runs import ClusterStateCallbacks, JobCoordinator, JobQuorum
+from leader.agent.run_reports import RedisJobReply, RedisJobRequestWorker
+from leader.agent.runs import ClusterStateCallbacks, JobCoordinator, JobCoordinatorContext
 from leader.agent.scheduling import HeartbeatSchedule
-from leader.agent.shutdown import JobGuardRegistry
+from leader.agent.shutdown import HandoverBlockingJobs
 from leader.protocol.calls import LeaseHolder
 from leader.protocol.quorum import JointQuorum
 from leader.protocol.runs import (
-    ClaimTick,
-    ReportRun,
+    ClaimScheduledRun,
+    JobRunsRedisRequest,
+    ReportRunOutcome,
+    RunOperationResult,
+    RunOperationVerdict,
     RunRecord,
     RunState,
-    TickCall,
-    TickCallResult,
-    TickVerdict,
 )
-from leader.protocol.tick_claim import ClaimRequest
+from leader.protocol.tick_claim import JobClaimRequest
 from tests.support.polling import PATIENCE_S, eventually
 
 NAMES = ("1", "2", "3")
 BEATS = HeartbeatSchedule(0, 10_000_000)
 
 
-class HandmadeLane(JobRequestWorker):
+class HandmadeLane(RedisJobRequestWorker):
     """One instance: grants a claim, or does not answer it until it is let; notes what is reported."""
 
     def __init__(self, name: str, *, answers: bool) -> None:
@@ -42,21 +42,21 @@ class HandmadeLane(JobRequestWorker):
     async def run(self) -> None:
         """Nothing waits here."""
 
-    async def request(self, call: TickCall) -> JobWorkerReply | None:
+    async def request(self, call: JobRunsRedisRequest) -> RedisJobReply | None:
         """Grant, or take note."""
         match call.operation:
-            case ClaimTick(run=run):
+            case ClaimScheduledRun(run=run):
                 await self.lets_go.wait()
-                return JobWorkerReply(self.name, TickCallResult(TickVerdict.GRANTED, (run,)))
-            case ReportRun(run=run):
+                return RedisJobReply(self.name, RunOperationResult(RunOperationVerdict.GRANTED, (run,)))
+            case ReportRunOutcome(run=run):
                 self.reports.append(run)
-        return JobWorkerReply(self.name, TickCallResult(TickVerdict.SEEN, ()))
+        return RedisJobReply(self.name, RunOperationResult(RunOperationVerdict.SEEN, ()))
 
 
 class HangingLane(HandmadeLane):
     """One instance that answers nothing."""
 
-    async def request(self, call: TickCall) -> JobWorkerReply | None:
+    async def request(self, call: JobRunsRedisRequest) -> RedisJobReply | None:
         """Never return."""
         await asyncio.Event().wait()
         return await super().request(call)
@@ -70,9 +70,9 @@ async def test_an_instance_that_hangs_does_not_hold_up_whoever_looks(monkeypatch
         lambda _: None, lambda: frozenset(NAMES), frozenset, *2 * (lambda: frozenset("a"),)
     )
     jobs = JobCoordinator(
-        JobQuorum("a", lanes, JointQuorum((NAMES,)), 3_600_000),
+        JobCoordinatorContext("a", lanes, JointQuorum((NAMES,)), 3_600_000),
         sight,
-        JobGuardRegistry(),
+        HandoverBlockingJobs(),
         AgentEventBus("a"),
         BEATS,
     )
@@ -91,15 +91,15 @@ async def test_a_tick_that_is_still_being_decided_is_not_called_interrupted(
         *2 * (lambda: frozenset("a"),),
     )
     jobs = JobCoordinator(
-        JobQuorum("a", lanes, JointQuorum((NAMES,)), 10_000),
+        JobCoordinatorContext("a", lanes, JointQuorum((NAMES,)), 10_000),
         sight,
-        JobGuardRegistry(),
+        HandoverBlockingJobs(),
         AgentEventBus("a"),
         BEATS,
     )
     caring = asyncio.create_task(jobs.run())
     deciding = asyncio.create_task(
-        jobs.claim(ClaimRequest("report", "mine", "a", "default", 0, 45_000, 20_000))
+        jobs.claim(JobClaimRequest("report", "mine", "a", "default", 0, 45_000, 20_000))
     )
     await eventually(lambda: any(view.runs[0].ms_ago > 50 for view in jobs.views("report")))
     assert [view.runs[0].state for view in jobs.views("report")] == [RunState.RUNNING]
@@ -118,9 +118,9 @@ async def test_a_run_that_is_heard_of_after_its_end_has_ended() -> None:
         *2 * (lambda: frozenset("a"),),
     )
     jobs = JobCoordinator(
-        JobQuorum("a", lanes, JointQuorum((NAMES,)), 10_000),
+        JobCoordinatorContext("a", lanes, JointQuorum((NAMES,)), 10_000),
         sight,
-        JobGuardRegistry(),
+        HandoverBlockingJobs(),
         AgentEventBus("a"),
         BEATS,
     )

@@ -7,17 +7,24 @@ from contextlib import asynccontextmanager
 import pytest
 
 from leader.agent import run_reports as module
-from leader.agent.run_reports import JobRequestWorker, JobWorkerReply, RunReportSender
+from leader.agent.run_reports import RedisJobReply, RedisJobRequestWorker, RunReportSender
 from leader.clock import now_ns
 from leader.protocol.quorum import JointQuorum
-from leader.protocol.runs import ReportRun, RunRecord, RunState, TickCall, TickCallResult, TickVerdict
+from leader.protocol.runs import (
+    JobRunsRedisRequest,
+    ReportRunOutcome,
+    RunOperationResult,
+    RunOperationVerdict,
+    RunRecord,
+    RunState,
+)
 from tests.support.polling import eventually
 
 BEAT_NS = 1_000_000
 HOUR_NS = 3_600_000_000_000
 
 
-class HandmadeLane(JobRequestWorker):
+class HandmadeLane(RedisJobRequestWorker):
     """One instance that takes note, while it answers at all."""
 
     def __init__(self, name: str) -> None:
@@ -28,20 +35,20 @@ class HandmadeLane(JobRequestWorker):
         self.states: list[RunState] = []
         self.asked = 0
 
-    async def request(self, call: TickCall) -> JobWorkerReply | None:
+    async def request(self, call: JobRunsRedisRequest) -> RedisJobReply | None:
         """Take note, once it may."""
         self.asked += 1
-        assert isinstance(call.operation, ReportRun)
+        assert isinstance(call.operation, ReportRunOutcome)
         await self.answers.wait()
         if self.is_silent:
             return None
         self.states.append(call.operation.run.state)
-        return JobWorkerReply(self.name, TickCallResult(TickVerdict.SEEN, ()))
+        return RedisJobReply(self.name, RunOperationResult(RunOperationVerdict.SEEN, ()))
 
 
-def report(state: RunState) -> ReportRun:
+def report(state: RunState) -> ReportRunOutcome:
     """What is said of one run."""
-    return ReportRun(RunRecord("report", "mine", state, "a", "default", 7, 0))
+    return ReportRunOutcome(RunRecord("report", "mine", state, "a", "default", 7, 0))
 
 
 @asynccontextmanager

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 
-from leader.agent.run_ledger import COUNTED_STATES, JobRunLedger
+from leader.agent.run_ledger import COUNTED_STATES, RecentJobRunStats
 from leader.clock import now_ns
 from leader.protocol.events import NS_PER_MS
 from leader.protocol.runs import MAX_JOBS, MAX_STORED_RUNS, RunCache, RunRecord, RunState
@@ -17,14 +17,14 @@ def run(
     return RunRecord(job, nonce, state, node, "default", 7, 0, age_ms, 5, 3)
 
 
-def learned(*runs: RunRecord, now: int = 0) -> JobRunLedger:
+def learned(*runs: RunRecord, now: int = 0) -> RecentJobRunStats:
     """A ledger over what an instance shows at that moment."""
-    ledger = JobRunLedger(RunCache())
+    ledger = RecentJobRunStats(RunCache())
     learn(ledger, runs, now)
     return ledger
 
 
-def learn(ledger: JobRunLedger, runs: Iterable[RunRecord], now: int) -> None:
+def learn(ledger: RecentJobRunStats, runs: Iterable[RunRecord], now: int) -> None:
     """Let an instance show more."""
     found = list(runs)
     ledger._run_cache.on_reply("1", found, now)
@@ -48,14 +48,14 @@ def test_only_the_last_run_may_be_shown_and_all_are_counted() -> None:
     assert ledger.views(ALIVE, 0, "another") == ()
 
 
-def counted(ledger: JobRunLedger, job: str = "j") -> dict[str, int]:
+def counted(ledger: RecentJobRunStats, job: str = "j") -> dict[str, int]:
     """What was counted, but for what never happened."""
     return {str(state): count for state, count in ledger.counts[job].items() if count}
 
 
 def test_each_result_is_counted_once_however_often_it_is_shown() -> None:
     """Every instance tells of every run, again and again."""
-    ledger, now = JobRunLedger(RunCache()), now_ns()
+    ledger, now = RecentJobRunStats(RunCache()), now_ns()
     for state in (RunState.RUNNING, RunState.DONE, RunState.DONE, RunState.RUNNING):
         learn(ledger, [run("x", state)], now)
     learn(ledger, [run("y", RunState.MISSED), run("y", RunState.MISSED)], now)
@@ -64,7 +64,7 @@ def test_each_result_is_counted_once_however_often_it_is_shown() -> None:
 
 def test_what_one_instance_still_keeps_long_after_is_counted_no_second_time() -> None:
     """It was cut off for a while, and shows older runs than the others do; some of them end only now."""
-    ledger, began = JobRunLedger(RunCache()), now_ns()
+    ledger, began = RecentJobRunStats(RunCache()), now_ns()
     for number in range(2 * MAX_STORED_RUNS):
         state = RunState.DONE if number else RunState.RUNNING
         learn(ledger, [run(str(number), state)], began + number * NS_PER_MS)
@@ -76,7 +76,7 @@ def test_what_one_instance_still_keeps_long_after_is_counted_no_second_time() ->
 
 def test_what_was_over_before_this_node_started_is_not_counted() -> None:
     """A restart would else count the past again; what still ran then, and ends now, is news."""
-    ledger, now = JobRunLedger(RunCache()), now_ns()
+    ledger, now = RecentJobRunStats(RunCache()), now_ns()
     learn(ledger, [run("x", RunState.MISSED, age_ms=60_000), run("y", age_ms=60_000)], now)
     assert counted(ledger) == {}
     learn(ledger, [run("y", RunState.FAILED, age_ms=60_000)], now)
@@ -92,7 +92,7 @@ def test_a_known_job_has_a_count_of_nothing_for_each_result() -> None:
 
 def test_so_many_jobs_are_counted_and_no_more() -> None:
     """A name that is new at each call does not fill the memory."""
-    ledger, now = JobRunLedger(RunCache()), now_ns()
+    ledger, now = RecentJobRunStats(RunCache()), now_ns()
     for number in range(MAX_JOBS + 5):
         learn(ledger, [run(str(number), RunState.DONE, job=f"j{number}")], now)
     assert len(ledger.counts) == MAX_JOBS

@@ -5,7 +5,7 @@ from typing import cast
 import pytest
 
 from leader.agent.runtime_files import AgentPaths
-from leader.agent.service import AgentService
+from leader.agent.service import AgentProcessRunner
 from leader.config.load import from_document
 
 
@@ -16,5 +16,5 @@ def test_a_host_name_holds_up_a_reload_for_a_tenth_of_the_lease_and_never_long(
     """Nobody is answered meanwhile, and a service manager ends who gives no sign of life."""
     quorum = {"instances": ["redis://127.0.0.1"], "lease": lease}
     config = from_document({"cluster": "prod", "quorum": quorum}, "leader.toml", node="a")
-    service = AgentService(config, cast(AgentPaths, None), lambda _: [], reload=None)
+    service = AgentProcessRunner(config, cast(AgentPaths, None), lambda _: [], reload=None)
     assert service._dns_timeout_s == patience_s

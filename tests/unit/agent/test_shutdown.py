@@ -1,17 +1,17 @@
 """Which jobs a hand-over waits for."""
 
 from leader import clock
-from leader.agent.shutdown import JobGuardRegistry
+from leader.agent.shutdown import HandoverBlockingJobs
 from tests.support.polling import eventually
 
 Change = dict[str, object]
 MUST_END: Change = {"event": "ends", "election": "default", "term": 7}
 
 
-def made(*, returning_until: int = 0) -> tuple[JobGuardRegistry, list[tuple[str, int]]]:
+def made(*, returning_until: int = 0) -> tuple[HandoverBlockingJobs, list[tuple[str, int]]]:
     """The guards of an agent, and the leaderships whose jobs had to end and have."""
     ended: list[tuple[str, int]] = []
-    guards = JobGuardRegistry(reconnect_deadline=returning_until)
+    guards = HandoverBlockingJobs(reconnect_deadline=returning_until)
     guards.on_finished = lambda election, term: ended.append((election, term))
     return guards, ended
 

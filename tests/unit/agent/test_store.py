@@ -8,18 +8,18 @@ from pathlib import Path
 
 import pytest
 
-from leader.agent.store import LeaseHolderStore, TermStore, directory_id
-from leader.errors import ConfigurationError, UnsavedTerm
+from leader.agent.store import ResumableLeaseStore, TermStore, directory_id
+from leader.errors import ConfigurationError, TermPersistenceError
 from leader.files import replace
 from leader.protocol.calls import LeaseHolder, QuorumConfiguration
-from leader.protocol.resume import HolderFileScope
+from leader.protocol.resume import LeaseResumeScope
 
 HELD = (LeaseHolder("a", "first", 7),)
 
 
-def place(directory: Path, boot: str = "this boot") -> HolderFileScope:
+def place(directory: Path, boot: str = "this boot") -> LeaseResumeScope:
     """Where this test's agent runs."""
-    return HolderFileScope(
+    return LeaseResumeScope(
         boot, "this machine", directory_id(directory), "c", "a", QuorumConfiguration(1, "f", 10_000)
     )
 
@@ -57,7 +57,7 @@ def test_a_full_disk_is_told_and_loses_no_term(tmp_path: Path, monkeypatch: pyte
     store = TermStore(tmp_path, "c")
     store.save("default", 41)
     monkeypatch.setattr(os, "pwrite", no_space)
-    with pytest.raises(UnsavedTerm, match="claims no leadership"):
+    with pytest.raises(TermPersistenceError, match="claims no leadership"):
         store.save("default", 42)
     assert TermStore(tmp_path, "c").highest("default") == 41
 
@@ -70,23 +70,23 @@ def test_a_durable_write_leaves_no_other_file(tmp_path: Path) -> None:
 
 def test_holders_written_at_this_place_may_be_resumed(tmp_path: Path) -> None:
     """A restart on the same machine and directory finds what was held."""
-    LeaseHolderStore(tmp_path, place(tmp_path)).save("default", HELD)
-    assert LeaseHolderStore(tmp_path, place(tmp_path)).load() == {"default": HELD}
+    ResumableLeaseStore(tmp_path, place(tmp_path)).save("default", HELD)
+    assert ResumableLeaseStore(tmp_path, place(tmp_path)).load() == {"default": HELD}
 
 
 def test_a_struck_holder_is_gone(tmp_path: Path) -> None:
     """An empty tuple strikes one election and leaves the others."""
-    store = LeaseHolderStore(tmp_path, place(tmp_path))
+    store = ResumableLeaseStore(tmp_path, place(tmp_path))
     store.save("default", HELD)
     store.save("reports", HELD)
     store.save("default", ())
-    assert LeaseHolderStore(tmp_path, place(tmp_path)).load() == {"reports": HELD}
+    assert ResumableLeaseStore(tmp_path, place(tmp_path)).load() == {"reports": HELD}
 
 
 def test_holders_of_another_boot_are_deleted_unread(tmp_path: Path) -> None:
     """After a reboot nothing is resumed, and the file is gone."""
-    LeaseHolderStore(tmp_path, place(tmp_path, "an earlier boot")).save("default", HELD)
-    assert LeaseHolderStore(tmp_path, place(tmp_path)).load() == {}
+    ResumableLeaseStore(tmp_path, place(tmp_path, "an earlier boot")).save("default", HELD)
+    assert ResumableLeaseStore(tmp_path, place(tmp_path)).load() == {}
     assert not (tmp_path / "holders.json").exists()
 
 
@@ -95,16 +95,16 @@ def test_a_copied_runtime_directory_is_another_place(tmp_path: Path) -> None:
     original, copy = tmp_path / "original", tmp_path / "copy"
     original.mkdir()
     copy.mkdir()
-    LeaseHolderStore(original, place(original)).save("default", HELD)
+    ResumableLeaseStore(original, place(original)).save("default", HELD)
     (copy / "holders.json").write_text((original / "holders.json").read_text())
-    assert LeaseHolderStore(copy, place(copy)).load() == {}
+    assert ResumableLeaseStore(copy, place(copy)).load() == {}
 
 
 @pytest.mark.parametrize("text", ["", "{", "[]", '{"place": 1}', json.dumps({"place": {}, "holders": {}})])
 def test_a_damaged_file_of_holders_resumes_nothing(tmp_path: Path, text: str) -> None:
     """What cannot be read is not believed."""
     (tmp_path / "holders.json").write_text(text)
-    assert LeaseHolderStore(tmp_path, place(tmp_path)).load() == {}
+    assert ResumableLeaseStore(tmp_path, place(tmp_path)).load() == {}
 
 
 def test_a_file_of_holders_that_cannot_be_read_is_one_sentence(tmp_path: Path) -> None:
@@ -114,24 +114,24 @@ def test_a_file_of_holders_that_cannot_be_read_is_one_sentence(tmp_path: Path) -
         ConfigurationError,
         match=r"holders\.json cannot be read .*: it lists this node's leaderships; .*, or remove it$",
     ) as told:
-        LeaseHolderStore(tmp_path, place(tmp_path)).load()
+        ResumableLeaseStore(tmp_path, place(tmp_path)).load()
     assert told.value.exit_code == 78
 
 
 def test_a_file_of_holders_that_is_no_text_is_deleted(tmp_path: Path) -> None:
     """It resumes nothing, and does not come in the way again."""
     (tmp_path / "holders.json").write_bytes(b"\xff\xfe")
-    assert LeaseHolderStore(tmp_path, place(tmp_path)).load() == {}
+    assert ResumableLeaseStore(tmp_path, place(tmp_path)).load() == {}
     assert not (tmp_path / "holders.json").exists()
 
 
 def test_what_hooks_have_set_up_outlives_a_change_of_configuration(tmp_path: Path) -> None:
     """The holder is not resumed then, and its `on_lost` still has to run; the file is of here from now on."""
-    store = LeaseHolderStore(tmp_path, place(tmp_path), ["default"])
+    store = ResumableLeaseStore(tmp_path, place(tmp_path), ["default"])
     store.save("default", HELD)
     store.save_hooks("default", HELD[0].term)
     moved = dataclasses.replace(place(tmp_path), cluster="another")
     for _ in range(2):
-        after = LeaseHolderStore(tmp_path, moved, ["default"])
+        after = ResumableLeaseStore(tmp_path, moved, ["default"])
         assert (after.load(), after.hook_terms) == ({}, {"default": HELD[0].term})
-    assert LeaseHolderStore(tmp_path, place(tmp_path)).load() == {}
+    assert ResumableLeaseStore(tmp_path, place(tmp_path)).load() == {}

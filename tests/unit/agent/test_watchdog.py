@@ -11,7 +11,7 @@ import pytest
 from leader import clock
 from leader.agent.election_driver import ElectionDriver
 from leader.agent.eligibility import ElectionEligibility
-from leader.agent.shutdown import JobGuardRegistry
+from leader.agent.shutdown import HandoverBlockingJobs
 from leader.agent.watchdog import INHERITED, TOO_LATE, WatchdogContext, WatchdogController, configured_device
 from leader.agent.watchdog_device import WatchdogDevice, WatchdogDeviceError
 from leader.config.model import WatchdogConfig, WatchdogMode
@@ -108,7 +108,7 @@ class World:
     now: Instant = 100 * S
     x: Election = field(default_factory=Election)
     y: Election = field(default_factory=Election)
-    guards: JobGuardRegistry = field(default_factory=JobGuardRegistry)
+    guards: HandoverBlockingJobs = field(default_factory=HandoverBlockingJobs)
     fed: list[ElectorEvent] = field(default_factory=list)
     changed: Callable[[], None] | None = None
 

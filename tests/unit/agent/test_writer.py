@@ -4,9 +4,9 @@ import asyncio
 from pathlib import Path
 
 from leader.agent.store import DEFERRED_WRITE_DELAY_S, BackgroundTermWriter, TermStore
-from leader.errors import UnsavedTerm
+from leader.errors import TermPersistenceError
 
-Said = tuple[str, int, UnsavedTerm | None]
+Said = tuple[str, int, TermPersistenceError | None]
 
 
 async def test_a_term_that_a_claim_waits_for_overtakes_one_that_was_seen(tmp_path: Path) -> None:

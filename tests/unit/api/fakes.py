@@ -16,25 +16,25 @@ from pathlib import Path
 
 from leader.api.transport import LeadershipResponse
 from leader.errors import Refused
-from leader.protocol.inventory import NodeInventory
+from leader.protocol.inventory import NodeCrontabInventory
 from leader.protocol.job_status import JobStatusReport
 from leader.protocol.problem_rules import report_from_status
 from leader.protocol.problems import ProblemReport
 from leader.protocol.quorum import JointQuorum
 from leader.protocol.runs import RunCache, RunRecord
 from leader.protocol.snapshot import (
-    AgentView,
+    ClusterStatusView,
     ElectionRole,
     ElectionView,
-    HistoryView,
     JobView,
+    LeadershipHistoryView,
     LeadershipStatus,
-    PauseView,
+    NodePauseView,
 )
-from leader.protocol.tick_claim import ClaimDecision, ClaimRequest, TickClaimer
-from leader.protocol.uncertain_runs import UncertainRunReport
+from leader.protocol.tick_claim import JobClaimDecision, JobClaimRequest, ScheduledRunClaimer
+from leader.protocol.uncertain_runs import PossiblyMissedRunsReport
 from leader.server.binding import bind_socket
-from leader.server.limits import ServerLimits
+from leader.server.limits import HttpServerLimits
 from leader.server.peers import PeerCredentials
 from leader.server.server import ApiServer
 from leader.server.source import (
@@ -43,8 +43,8 @@ from leader.server.source import (
     ChangeEvent,
     EventListener,
     HandoverResult,
-    PauseResult,
-    RunningWork,
+    NodePauseResult,
+    RunningJobsSummary,
     StepDownRequest,
 )
 
@@ -57,7 +57,7 @@ class HandmadeControl:
 
     refusal: str = ""
     draining: bool = False
-    running: RunningWork = field(default_factory=lambda: RunningWork("default", 0, ()))
+    running: RunningJobsSummary = field(default_factory=lambda: RunningJobsSummary("default", 0, ()))
     orders: list[object] = field(default_factory=list)
     denied: list[str] = field(default_factory=list)
     is_paused: bool = False
@@ -71,11 +71,11 @@ class HandmadeControl:
         self._note(request)
         return HandoverResult(request.election, "web-1", 4610, request.to or "web-2")
 
-    async def pause(self, reason: str, for_ms: int | None, peer: PeerCredentials) -> PauseResult:
+    async def pause(self, reason: str, for_ms: int | None, peer: PeerCredentials) -> NodePauseResult:
         self._note((reason, for_ms))
         self.is_paused = True
-        return PauseResult(
-            PauseView(reason, f"uid {peer.uid}, pid {peer.pid}", "2026-01-31T12:00:00Z", for_ms), ""
+        return NodePauseResult(
+            NodePauseView(reason, f"uid {peer.uid}, pid {peer.pid}", "2026-01-31T12:00:00Z", for_ms), ""
         )
 
     async def resume(self, peer: PeerCredentials) -> bool:  # noqa: ARG002 - as in `Control`
@@ -89,7 +89,7 @@ class HandmadeControl:
     def log_denied(self, action: str, reason: str, peer: PeerCredentials | None) -> None:  # noqa: ARG002 - as in `Control`
         self.denied.append(action)
 
-    def work(self, election: str) -> RunningWork:  # noqa: ARG002 - as in `Control`
+    def work(self, election: str) -> RunningJobsSummary:  # noqa: ARG002 - as in `Control`
         return self.running
 
     def is_draining(self, election: str) -> bool:  # noqa: ARG002 - as in `Control`
@@ -118,13 +118,13 @@ class HandmadeSource:
     listeners: list[EventListener] = field(default_factory=list)
     guards: dict[str, list[EventListener]] = field(default_factory=dict)
     forbidden: str = ""
-    decision: ClaimDecision | None = ClaimDecision.YOURS
-    wishes: list[ClaimRequest] = field(default_factory=list)
+    decision: JobClaimDecision | None = JobClaimDecision.YOURS
+    wishes: list[JobClaimRequest] = field(default_factory=list)
     connected: list[RunRecord] = field(default_factory=list)
     ended: list[RunRecord] = field(default_factory=list)
     ledger: tuple[JobView, ...] = ()
     writes: bool = True
-    past: HistoryView = field(default_factory=lambda: HistoryView((), ()))
+    past: LeadershipHistoryView = field(default_factory=lambda: LeadershipHistoryView((), ()))
     counted: AgentCounters = field(default_factory=AgentCounters)
     operator: HandmadeControl = field(default_factory=HandmadeControl)
     decides: asyncio.Event = field(default_factory=asyncio.Event)
@@ -139,10 +139,10 @@ class HandmadeSource:
     def claim_denial_reason(self, peer: PeerCredentials | None) -> str:
         return self.control_denial_reason(peer)
 
-    async def claim(self, request: ClaimRequest) -> TickClaimer | None:
+    async def claim(self, request: JobClaimRequest) -> ScheduledRunClaimer | None:
         self.wishes.append(request)
         await self.decides.wait()
-        tick = TickClaimer(request, JointQuorum((("1", "2", "3"),)), 10_000, 0, RunCache())
+        tick = ScheduledRunClaimer(request, JointQuorum((("1", "2", "3"),)), 10_000, 0, RunCache())
         tick.decision, tick.term = self.decision, 4610
         return tick if self.decision else None
 
@@ -178,18 +178,18 @@ class HandmadeSource:
             election, self.node, self.leads, self.term, self.node if self.leads else "web-2", left
         )
 
-    def view(self) -> AgentView:
+    def view(self) -> ClusterStatusView:
         role = ElectionRole.HOLDER if self.leads else ElectionRole.CANDIDATE
         elections = tuple(
             ElectionView(name, role, self.node, 4610, 5, self.remaining_ms, 100, False, "", None, ())
             for name in self.names
         )
-        return AgentView(
+        return ClusterStatusView(
             "prod", self.node, "0.1.0", self.lease_ms, 1, 2, 1, "well", None, "", elections, (), ()
         )
 
-    def inventories(self) -> dict[str, NodeInventory]:
-        return {self.about().node: NodeInventory(self.about().node)}
+    def inventories(self) -> dict[str, NodeCrontabInventory]:
+        return {self.about().node: NodeCrontabInventory(self.about().node)}
 
     def problems(self) -> ProblemReport:
         view = self.view()
@@ -207,10 +207,10 @@ class HandmadeSource:
     def report(self, _only: str = "") -> JobStatusReport:
         return JobStatusReport(self.node, 1_800_000_000_000)
 
-    def uncertain_runs(self) -> tuple[UncertainRunReport, ...]:
+    def uncertain_runs(self) -> tuple[PossiblyMissedRunsReport, ...]:
         return ()
 
-    def history(self) -> HistoryView:
+    def history(self) -> LeadershipHistoryView:
         return self.past
 
     def keeps_output(self) -> bool:
@@ -269,12 +269,12 @@ class LateAtFirst(HandmadeSource):
 
 @asynccontextmanager
 async def serving(
-    path: Path, source: HandmadeSource | None = None, limits: ServerLimits | None = None
+    path: Path, source: HandmadeSource | None = None, limits: HttpServerLimits | None = None
 ) -> AsyncIterator[HandmadeSource]:
     """A server on this event loop, and the source it answers from."""
     source = source or HandmadeSource()
     listening = bind_socket(path)
-    server = ApiServer(source, limits or ServerLimits())
+    server = ApiServer(source, limits or HttpServerLimits())
     server.serve(listening)
     try:
         yield source

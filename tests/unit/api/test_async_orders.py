@@ -8,7 +8,7 @@ import pytest
 from leader.api.async_client import AsyncClient
 from leader.api.client import Client
 from leader.errors import AgentUnreachable, Refused, UnknownElection, UsageError
-from leader.protocol.snapshot import HistoryView, LeadershipView
+from leader.protocol.snapshot import LeadershipHistoryView, LeadershipPeriodView
 from leader.server.source import StepDownRequest
 from tests.unit.api.fakes import HandmadeControl, HandmadeSource, serving, thread
 
@@ -46,8 +46,10 @@ async def test_a_refusal_and_a_mistake_are_told_apart(tmp_path: Path) -> None:
 
 def test_all_that_is_shown_is_the_same_for_both_however_long(tmp_path: Path) -> None:
     """A history of a thousand leaderships is longer than any answer about one election."""
-    one = LeadershipView("default", 7, "web-1", "2026-01-31T12:00:00Z", "", 1, "frozen", "x" * 100, None)
-    source = HandmadeSource(past=HistoryView((one,) * 1000, ()))
+    one = LeadershipPeriodView(
+        "default", 7, "web-1", "2026-01-31T12:00:00Z", "", 1, "frozen", "x" * 100, None
+    )
+    source = HandmadeSource(past=LeadershipHistoryView((one,) * 1000, ()))
     with thread(tmp_path / "s", source):
         here, there = Client(tmp_path / "s", 5), AsyncClient(tmp_path / "s", 5)
         assert asyncio.run(there.history()) == here.history()

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from leader.api.async_transport import AsyncGuardConnection
-from leader.api.guard import GuardConnection, parse_greeting
+from leader.api.async_transport import AsyncHandoverGuard
+from leader.api.guard import HandoverGuardConnection, parse_greeting
 from leader.clock import now_ns
 from leader.errors import AgentUnreachable
 from tests.support.polling import until
@@ -72,8 +72,8 @@ def test_what_is_no_guards_stream_is_an_error(tmp_path: Path, answer: bytes) -> 
     """Of one kind, for threads and for tasks."""
     path = tmp_path / "s"
     for join in (
-        lambda: GuardConnection(str(path), "default", now_ns() + PATIENCE_NS),
-        lambda: asyncio.run(AsyncGuardConnection.join(str(path), "default", now_ns() + PATIENCE_NS)),
+        lambda: HandoverGuardConnection(str(path), "default", now_ns() + PATIENCE_NS),
+        lambda: asyncio.run(AsyncHandoverGuard.join(str(path), "default", now_ns() + PATIENCE_NS)),
     ):
         with saying(path, answer, stays=False), pytest.raises(AgentUnreachable, match="accepts no job"):
             join()
@@ -84,13 +84,13 @@ def test_what_came_with_the_first_line_is_not_lost(tmp_path: Path) -> None:
     """An agent that hands over says so in the moment in which a guard joins."""
     path = tmp_path / "s"
     with saying(path, HEAD + ABOUT + ENDS):
-        guard = GuardConnection(str(path), "default", now_ns() + PATIENCE_NS)
+        guard = HandoverGuardConnection(str(path), "default", now_ns() + PATIENCE_NS)
         assert guard.must_end()
         guard.close()
     path.unlink()
 
     async def heard() -> None:
-        guard = await AsyncGuardConnection.join(str(path), "default", now_ns() + PATIENCE_NS)
+        guard = await AsyncHandoverGuard.join(str(path), "default", now_ns() + PATIENCE_NS)
         await guard.must_end()
         guard.close()
 
@@ -102,7 +102,7 @@ def test_a_line_that_comes_in_two_pieces_is_understood(tmp_path: Path) -> None:
     """And before it nothing must end."""
     path = tmp_path / "s"
     with saying(path, HEAD + ABOUT, ENDS[:14], ENDS[14:]):
-        guard = GuardConnection(str(path), "default", now_ns() + PATIENCE_NS)
+        guard = HandoverGuardConnection(str(path), "default", now_ns() + PATIENCE_NS)
         until(guard.must_end, "it is told to end")
         guard.close()
 
@@ -111,7 +111,7 @@ def test_the_end_of_the_agent_is_an_error(tmp_path: Path) -> None:
     """Then nobody knows of the job."""
     path = tmp_path / "s"
     with saying(path, HEAD + ABOUT, stays=False):
-        guard = GuardConnection(str(path), "default", now_ns() + PATIENCE_NS)
+        guard = HandoverGuardConnection(str(path), "default", now_ns() + PATIENCE_NS)
 
         def is_gone() -> bool:
             try:

@@ -12,11 +12,11 @@ import leader
 from leader.api import async_client, claims
 from leader.api.async_client import AsyncClient
 from leader.api.client import Client
-from leader.api.once import ClaimedTick, ClaimOptions, classify_exit
+from leader.api.once import ClaimedTick, JobClaimOptions, classify_exit
 from leader.clock import now_ns, utc_iso
 from leader.errors import AgentUnreachable, LeadershipLost, Refused, Undecided, UnknownElection, UsageError
 from leader.protocol.runs import RunState
-from leader.protocol.tick_claim import ClaimDecision
+from leader.protocol.tick_claim import JobClaimDecision
 from tests.support.blocks import BLOCKS, Block
 from tests.support.polling import NS_PER_S, PATIENCE_S, always, eventually, until
 from tests.unit.api.fakes import HandmadeSource, serving, thread
@@ -29,7 +29,7 @@ def block(request: pytest.FixtureRequest) -> Block:
     return BLOCKS[request.param]
 
 
-def decided(decision: ClaimDecision | None = ClaimDecision.YOURS) -> HandmadeSource:
+def decided(decision: JobClaimDecision | None = JobClaimDecision.YOURS) -> HandmadeSource:
     """An agent that decides so, at once."""
     source = HandmadeSource(decision=decision)
     source.decides.set()
@@ -75,9 +75,9 @@ def test_all_that_is_said_is_asked_for(path: Path, block: Block) -> None:
     assert (wish.overlaps, wish.reruns_interrupted) == (False, True)
 
 
-@pytest.mark.parametrize("decision", [ClaimDecision.TAKEN, ClaimDecision.OVERLAPS])
+@pytest.mark.parametrize("decision", [JobClaimDecision.TAKEN, JobClaimDecision.OVERLAPS])
 def test_a_tick_that_is_rightly_not_ours_gives_none(
-    path: Path, block: Block, decision: ClaimDecision
+    path: Path, block: Block, decision: JobClaimDecision
 ) -> None:
     """And nothing is told of it."""
     ticks: list[ClaimedTick | None] = []
@@ -89,10 +89,10 @@ def test_a_tick_that_is_rightly_not_ours_gives_none(
 
 @pytest.mark.parametrize(
     ("decision", "told"),
-    [(ClaimDecision.MISSED, "nobody leads default"), (None, "the agent stops or restarts")],
+    [(JobClaimDecision.MISSED, "nobody leads default"), (None, "the agent stops or restarts")],
 )
 def test_a_tick_that_nobody_decides_is_an_error(
-    path: Path, block: Block, decision: ClaimDecision | None, told: str
+    path: Path, block: Block, decision: JobClaimDecision | None, told: str
 ) -> None:
     """With the agent's sentence; the block is not entered."""
     with thread(path, decided(decision)), pytest.raises(Undecided, match=told) as caught:
@@ -106,7 +106,7 @@ def test_an_agent_that_ends_undecided_is_asked_again(path: Path, block: Block) -
         asked = threading.Thread(target=block, args=(path, nothing))
         asked.start()
         until(lambda: served.source.wishes, "it has asked")
-        served.source.decision = ClaimDecision.YOURS
+        served.source.decision = JobClaimDecision.YOURS
         asked.join()
     first, *more = served.source.wishes
     assert more
@@ -157,7 +157,7 @@ def test_an_agent_that_hangs_is_told_of_however_long_the_gap(
 
 def test_an_agent_that_hears_out_an_instance_that_hangs_is_waited_for(path: Path) -> None:
     """For a tenth of the longest lease, however short its patience: the tick may be claimed by then."""
-    asking = ClaimOptions(wait=0).create_attempt(claims.OnceCall(str(path), "report", "default"))
+    asking = JobClaimOptions(wait=0).create_attempt(claims.JobInvocation(str(path), "report", "default"))
     assert asking.deadline_ns - now_ns() > claims.MAX_LEASE_MS // 10 * claims.MILLISECOND_NS
 
 

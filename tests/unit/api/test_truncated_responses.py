@@ -12,8 +12,8 @@ from leader import AgentUnreachable, AsyncClient, Client, fastpath
 from leader.api import claims
 from leader.api.alive import is_alive
 from leader.api.async_client import _send_claim
-from leader.api.async_transport import AsyncGuardConnection
-from leader.api.guard import GuardConnection
+from leader.api.async_transport import AsyncHandoverGuard
+from leader.api.guard import HandoverGuardConnection
 from leader.clock import MINUTE_NS, now_ns
 
 HEAD = b"HTTP/1.1 200 OK\r\nLeader-Claim: yours\r\nLeader-Remaining-Ms: 80000\r\n\r\n"
@@ -28,11 +28,11 @@ def deadline() -> int:
 
 def claim(path: str, send: Callable[..., bytes]) -> object:
     """Send one claim and parse the response."""
-    call = claims.OnceCall(path, "report", "default")
+    call = claims.JobInvocation(path, "report", "default")
     return call.parse_claim_response(send(path, call.request("claim", {}), deadline()))
 
 
-def lease_ms(guard: GuardConnection | AsyncGuardConnection) -> int:
+def lease_ms(guard: HandoverGuardConnection | AsyncHandoverGuard) -> int:
     """Close a guard and return the lease duration that it received."""
     guard.close()
     return guard.lease_ms
@@ -43,10 +43,10 @@ CLIENTS: dict[str, tuple[bytes, Callable[[str], object]]] = {
     "alive": (HEAD, is_alive),
     "claim": (HEAD, lambda path: claim(path, claims.exchange)),
     "async claim": (HEAD, lambda path: claim(path, lambda *args: asyncio.run(_send_claim(*args)))),
-    "guard": (GREETING, lambda path: lease_ms(GuardConnection(path, "default", deadline()))),
+    "guard": (GREETING, lambda path: lease_ms(HandoverGuardConnection(path, "default", deadline()))),
     "async guard": (
         GREETING,
-        lambda path: lease_ms(asyncio.run(AsyncGuardConnection.join(path, "default", deadline()))),
+        lambda path: lease_ms(asyncio.run(AsyncHandoverGuard.join(path, "default", deadline()))),
     ),
     "query": (DOCUMENT, lambda path: Client(path, 60).status()),
     "async query": (DOCUMENT, lambda path: asyncio.run(AsyncClient(path, 60).status())),

@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from leader.api.queries import QueryClient
+from leader.api.queries import ReadOnlyAgentClient
 from leader.cli.main import main
-from leader.protocol.snapshot import AgentView, HistoryView, IncidentView
+from leader.protocol.snapshot import ClusterStatusView, LeadershipHistoryView, StallOrClockJumpView
 from tests.unit.api.fakes import HandmadeSource, thread
 
 OK, WARNING, CRITICAL, UNKNOWN = range(4)
@@ -19,7 +19,7 @@ class Leaderless(HandmadeSource):
     looks = 0
     without = 0
 
-    def view(self) -> AgentView:
+    def view(self) -> ClusterStatusView:
         self.looks += 1
         view = super().view()
         leader = "" if self.looks <= self.without else "web-2"
@@ -62,8 +62,8 @@ def test_one_election_is_judged_alone(tmp_path: Path) -> None:
 @pytest.mark.parametrize(("ms_ago", "code"), [(60_000, WARNING), (7_200_000, OK)])
 def test_an_incident_is_a_warning_for_an_hour(tmp_path: Path, ms_ago: int, code: int) -> None:
     """A freeze of the agent, for example."""
-    incident = IncidentView("frozen", "", ms_ago, 4000, "the agent stalled for 4s")
-    assert health(HandmadeSource(past=HistoryView((), (incident,))), tmp_path) == code
+    incident = StallOrClockJumpView("frozen", "", ms_ago, 4000, "the agent stalled for 4s")
+    assert health(HandmadeSource(past=LeadershipHistoryView((), (incident,))), tmp_path) == code
 
 
 def test_a_bug_is_unknown_and_not_a_failed_cluster(
@@ -71,10 +71,10 @@ def test_a_bug_is_unknown_and_not_a_failed_cluster(
 ) -> None:
     """Whatever goes wrong in the check itself, monitoring reads one line that says so."""
 
-    def status(_: QueryClient) -> dict[str, object]:
+    def status(_: ReadOnlyAgentClient) -> dict[str, object]:
         raise ZeroDivisionError
 
-    monkeypatch.setattr(QueryClient, "status", status)
+    monkeypatch.setattr(ReadOnlyAgentClient, "status", status)
     assert health(HandmadeSource(), tmp_path) == UNKNOWN
     told = capsys.readouterr()
     assert (told.out.startswith("LEADER UNKNOWN - a bug in leader (ZeroDivisionError"), told.err) == (

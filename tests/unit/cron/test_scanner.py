@@ -17,7 +17,7 @@ from leader.cron.time_zones import machine_zone, named_zone
 from leader.doctor.crontab import critical_problems
 from leader.instances.inventory_wire import decode_inventory, encode_inventory
 from leader.jobs.line_name import job_name_for_line
-from leader.protocol.inventory import MAX_LINES, CrontabIssue, Inventory
+from leader.protocol.inventory import MAX_LINES, CrontabInventory, CrontabIssue
 from leader.protocol.schedule import HOUR_MS, UTC
 from tests.support.inventories import CrontabTree
 
@@ -36,7 +36,7 @@ def tree(tmp_path: Path) -> Iterator[CrontabTree]:
     time.tzset()
 
 
-def scan(tree: CrontabTree, cron: CronDialect = DEBIAN) -> Inventory:
+def scan(tree: CrontabTree, cron: CronDialect = DEBIAN) -> CrontabInventory:
     """Scan the tree, and check that the result survives encoding."""
     host = replace(HOST, cron=cron)
     inventory = scanner.CrontabScanner(tree.root, host, ("default", "db"), UTC, critical_problems).scan()

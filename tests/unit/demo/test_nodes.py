@@ -1,18 +1,20 @@
 """The count of ticks: what ran once, twice, and not at all."""
 
-from leader.demo.crontab import RunsByTick, TickTotals
+from leader.demo.crontab import DemoJobRunLog, DemoRunTotals
 
 
-def tally(*lines: str) -> RunsByTick:
+def tally(*lines: str) -> DemoJobRunLog:
     """A tally of these lines."""
-    made = RunsByTick()
+    made = DemoJobRunLog()
     made.add(lines)
     return made
 
 
 def test_each_tick_that_ran_once_is_a_run() -> None:
     """The ordinary case, on whatever node."""
-    assert tally("a 0", "a 1", "b 2").count(range(3)) == TickTotals(ticks=3, runs=3, duplicates=0, missed=0)
+    assert tally("a 0", "a 1", "b 2").count(range(3)) == DemoRunTotals(
+        ticks=3, runs=3, duplicates=0, missed=0
+    )
 
 
 def test_a_tick_that_ran_on_two_nodes_is_a_double_run() -> None:
@@ -29,7 +31,7 @@ def test_a_tick_that_ran_twice_on_one_node_is_a_double_run_too() -> None:
 
 def test_a_tick_that_nobody_ran_is_idle() -> None:
     """Only the ticks that are asked about count."""
-    assert tally("a 5").count(range(4, 7)) == TickTotals(ticks=3, runs=1, duplicates=0, missed=2)
+    assert tally("a 5").count(range(4, 7)) == DemoRunTotals(ticks=3, runs=1, duplicates=0, missed=2)
 
 
 def test_runs_are_counted_by_node() -> None:

@@ -6,12 +6,12 @@ from contextlib import contextmanager
 import pytest
 
 from leader.demo.chapters import DemoChapter, DemoMeasurement, format_elapsed
-from leader.demo.crontab import TickTotals
+from leader.demo.crontab import DemoRunTotals
 from leader.demo.live import DemoResults, result_rows, run_chapter
 from leader.demo.stage import DemoCheckError, DemoCluster, DemoStoppedError
 from tests.support.agents import short_directory
 
-NO_TICKS = TickTotals(ticks=0, runs=0, duplicates=0, missed=0)
+NO_TICKS = DemoRunTotals(ticks=0, runs=0, duplicates=0, missed=0)
 
 
 @contextmanager
@@ -73,7 +73,9 @@ def test_a_chapter_that_fails_is_told_and_fails_the_demo() -> None:
 
 def test_double_runs_fail_the_demo() -> None:
     """A single one is enough."""
-    ticks, doubles, idle = result_rows(DemoResults(), TickTotals(ticks=40, runs=39, duplicates=1, missed=2))
+    ticks, doubles, idle = result_rows(
+        DemoResults(), DemoRunTotals(ticks=40, runs=39, duplicates=1, missed=2)
+    )
     assert (ticks.measured, ticks.passed) == ("40", True)
     assert (doubles.measured, doubles.allowed, doubles.passed) == ("1", "0", False)
     assert (idle.measured, idle.passed) == ("2", True)

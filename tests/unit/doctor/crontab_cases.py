@@ -4,7 +4,7 @@ from dataclasses import dataclass, replace
 
 from leader.cli.crontabs import resolve_any_call, shell_syntax_error
 from leader.cron.dialects import BUSYBOX, CRONIE, DEBIAN, SYSTEMD
-from leader.cron.parser import CronHost
+from leader.cron.parser import CronHostEnvironment
 from leader.cron.resolve import resolve_line
 
 PROGRAM = "/opt/leader/bin/leader"
@@ -19,7 +19,7 @@ def finds(program: str, path: str) -> bool:
     return program in {"leader", "job"} and bool(FOLDERS & set(path.split(":")))
 
 
-HOST = CronHost(
+HOST = CronHostEnvironment(
     finds, USERS.__contains__, PROGRAM, DEBIAN, resolve_any_call, resolve_line, shell_syntax_error
 )
 BARE = replace(
@@ -38,7 +38,7 @@ class Case:
     broken: str
     sound: str
     name: str = "stdin"
-    host: CronHost = HOST
+    host: CronHostEnvironment = HOST
     elections: tuple[str, ...] = ()
 
 

@@ -5,8 +5,15 @@ from dataclasses import replace
 import pytest
 
 from leader.config.load import from_document
-from leader.doctor.this_node import AgentFacts, check_agent
-from leader.protocol.snapshot import AgentView, HistoryView, IncidentView, JobView, NodeView, PauseView
+from leader.doctor.this_node import AgentDiagnosticData, check_agent
+from leader.protocol.snapshot import (
+    ClusterStatusView,
+    JobView,
+    LeadershipHistoryView,
+    NodePauseView,
+    NodeView,
+    StallOrClockJumpView,
+)
 from tests.unit.tui.examples import VACANT
 
 VERSION = "1.2.3"
@@ -14,7 +21,7 @@ CONFIG = from_document(
     {"cluster": "prod", "node": {"name": "a"}, "quorum": {"instances": ["redis://r1:6379"], "lease": "10s"}},
     "leader.toml",
 )
-VIEW = AgentView(
+VIEW = ClusterStatusView(
     cluster="prod",
     node="a",
     version=VERSION,
@@ -31,27 +38,39 @@ VIEW = AgentView(
 )
 
 
-def of(view: AgentView, *incidents: IncidentView) -> AgentFacts:
+def of(view: ClusterStatusView, *incidents: StallOrClockJumpView) -> AgentDiagnosticData:
     """What is known of an agent that says this."""
-    return AgentFacts("/s", pid=7, uid=0, view=view, history=HistoryView((), incidents))
+    return AgentDiagnosticData("/s", pid=7, uid=0, view=view, history=LeadershipHistoryView((), incidents))
 
 
-def frozen(ms_ago: int) -> IncidentView:
+def frozen(ms_ago: int) -> StallOrClockJumpView:
     """The agent stood still."""
-    return IncidentView("frozen", "2026-01-31T12:00:00Z", ms_ago, 9000, "the agent stood still for 9 s")
+    return StallOrClockJumpView(
+        "frozen", "2026-01-31T12:00:00Z", ms_ago, 9000, "the agent stood still for 9 s"
+    )
 
 
 @pytest.mark.parametrize(
     ("facts", "code", "remedy"),
     [
-        (AgentFacts("/s", error="no agent has a socket at /s: start it"), "agent-absent", "start it"),
+        (
+            AgentDiagnosticData("/s", error="no agent has a socket at /s: start it"),
+            "agent-absent",
+            "start it",
+        ),
         (of(replace(VIEW, version="1.0.0")), "agent-version", "reload it: systemctl reload leader"),
         (of(replace(VIEW, unfit="the disk at / is full")), "agent-unfit", "[fitness]"),
-        (of(replace(VIEW, pause=PauseView("backup", "uid 0", "", None))), "agent-paused", "leader resume"),
+        (
+            of(replace(VIEW, pause=NodePauseView("backup", "uid 0", "", None))),
+            "agent-paused",
+            "leader resume",
+        ),
         (of(VIEW, frozen(60_000)), "agent-frozen", "leader history"),
     ],
 )
-def test_each_fault_of_an_agent_is_told_with_its_remedy(facts: AgentFacts, code: str, remedy: str) -> None:
+def test_each_fault_of_an_agent_is_told_with_its_remedy(
+    facts: AgentDiagnosticData, code: str, remedy: str
+) -> None:
     """One finding, of that code, that says what to do."""
     (finding,) = check_agent(facts, VERSION, None)
     assert finding.code == code

@@ -12,7 +12,7 @@ import pytest
 from leader.cron.clock_change import skipped_minutes
 from leader.cron.crontab_file import load_crontab
 from leader.cron.dialects import BUSYBOX
-from leader.cron.parser import CronHost
+from leader.cron.parser import CronHostEnvironment
 from leader.cron.resolve import resolve_line
 from leader.doctor.crontab import check_file, check_text, critical_problems
 from tests.unit.doctor.crontab_cases import EVERY, HOST, ONCE
@@ -23,7 +23,7 @@ GUARDED = ONCE + EVERY
 MONTH_END = r'[ "$(date -d 2027-01-29 +\%d)" = 01 ]'
 
 
-def diagnose(text: str, host: CronHost = HOST, name: str = "stdin") -> str:
+def diagnose(text: str, host: CronHostEnvironment = HOST, name: str = "stdin") -> str:
     """Summarise the findings, except the notes on mail and unguarded lines."""
     return ", ".join(
         f"{finding.severity} {finding.code.removeprefix('crontab-')}"

@@ -7,28 +7,36 @@ import pytest
 from leader.cli.doctor import format_report
 from leader.cli.host_facts import collect_host_facts
 from leader.doctor import DoctorFinding, FindingSeverity, needs_attention
-from leader.doctor.this_node import HostFacts, check_machine
+from leader.doctor.this_node import HostDiagnosticData, check_machine
 from leader.tui.table import format_plain
 
 
 def test_nothing_is_found_on_a_sound_machine() -> None:
     """What a machine does not say is not held against it."""
-    assert check_machine(HostFacts()) == []
-    assert check_machine(HostFacts("tsc", synchronised=True, file_limit=1024, socket_exists=True)) == []
+    assert check_machine(HostDiagnosticData()) == []
+    assert (
+        check_machine(HostDiagnosticData("tsc", synchronised=True, file_limit=1024, socket_exists=True)) == []
+    )
 
 
 @pytest.mark.parametrize(
     ("facts", "code", "remedy"),
     [
-        (HostFacts(clock_source="hpet"), "host-clock-source", "clocksource=tsc"),
-        (HostFacts(synchronised=False), "host-unsynchronised", "start chrony or systemd-timesyncd"),
-        (HostFacts(slept_ms=61_000), "host-suspended", "systemctl mask sleep.target"),
-        (HostFacts(missing_watchdog="/dev/watchdog"), "host-watchdog", "modprobe softdog"),
-        (HostFacts(file_limit=256), "host-files", "LimitNOFILE=1024"),
-        (HostFacts(socket="/s", socket_exists=True, may_use_socket=False), "host-socket", "[api] group"),
+        (HostDiagnosticData(clock_source="hpet"), "host-clock-source", "clocksource=tsc"),
+        (HostDiagnosticData(synchronised=False), "host-unsynchronised", "start chrony or systemd-timesyncd"),
+        (HostDiagnosticData(slept_ms=61_000), "host-suspended", "systemctl mask sleep.target"),
+        (HostDiagnosticData(missing_watchdog="/dev/watchdog"), "host-watchdog", "modprobe softdog"),
+        (HostDiagnosticData(file_limit=256), "host-files", "LimitNOFILE=1024"),
+        (
+            HostDiagnosticData(socket="/s", socket_exists=True, may_use_socket=False),
+            "host-socket",
+            "[api] group",
+        ),
     ],
 )
-def test_each_fault_of_a_machine_is_told_with_its_remedy(facts: HostFacts, code: str, remedy: str) -> None:
+def test_each_fault_of_a_machine_is_told_with_its_remedy(
+    facts: HostDiagnosticData, code: str, remedy: str
+) -> None:
     """One finding, of that code, that says what to do."""
     (finding,) = check_machine(facts)
     assert finding.code == code
@@ -38,7 +46,7 @@ def test_each_fault_of_a_machine_is_told_with_its_remedy(facts: HostFacts, code:
 def test_a_clock_that_cannot_be_mended_from_a_container_is_a_note() -> None:
     """So the doctor can find a container well; where chrony runs, it may only have to tell the kernel."""
     for in_container, severity in ((True, FindingSeverity.INFO), (False, FindingSeverity.WARNING)):
-        (finding,) = check_machine(HostFacts(synchronised=False, in_container=in_container))
+        (finding,) = check_machine(HostDiagnosticData(synchronised=False, in_container=in_container))
         assert finding.severity is severity
         assert "rtcsync" in finding.remedy
         assert ("on the host of this container" in finding.remedy) is in_container

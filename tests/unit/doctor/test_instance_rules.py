@@ -11,7 +11,7 @@ from leader.doctor.instances import (
     min_lease_ms,
 )
 from leader.instances.error_replies import RedisProblemKind
-from leader.instances.probe import ClockSample, RedisProbeResult
+from leader.instances.probe import RedisClockOffset, RedisProbeResult
 from leader.instances.problems import RedisProblem
 from leader.protocol.calls import QuorumConfiguration
 from leader.protocol.events import NS_PER_MS
@@ -28,7 +28,7 @@ def sound(name: str, **more: object) -> RedisProbeResult:
         "process": f"{name}:x",
         "connect_ns": NS_PER_MS,
         "heartbeats_ns": (NS_PER_MS,),
-        "clocks": (ClockSample(0, 1), ClockSample(0, 1)),
+        "clocks": (RedisClockOffset(0, 1), RedisClockOffset(0, 1)),
     }
     return RedisProbeResult(name, f"redis://{name}:6379/0", "default", **(values | more))
 
@@ -71,12 +71,12 @@ def test_nothing_is_found_in_what_is_sound() -> None:
     ("more", "code", "remedy"),
     [
         (
-            {"clocks": (ClockSample(5000, 1),) * 2},
+            {"clocks": (RedisClockOffset(5000, 1),) * 2},
             "instance-clock",
             "on Redis server r1, install and start chrony",
         ),
         (
-            {"clocks": (ClockSample(0, 1), ClockSample(900, 1))},
+            {"clocks": (RedisClockOffset(0, 1), RedisClockOffset(900, 1))},
             "instance-clock-jump",
             "nothing else that sets the clock",
         ),
@@ -102,7 +102,7 @@ def test_each_fault_is_told_with_its_remedy(more: dict[str, object], code: str, 
 
 def test_a_clock_that_differs_from_all_others_is_this_machines() -> None:
     """Three servers agree that we are behind, so nothing is wrong with theirs."""
-    ahead = (ClockSample(4000, 1),) * 2
+    ahead = (RedisClockOffset(4000, 1),) * 2
     (finding,) = check_instances(quorum_of(*(sound(n, clocks=ahead) for n in ("r1", "r2", "r3"))), NOW_MS)
     assert finding.code == "host-clock"
     assert "this machine is 4.0 s behind" in finding.what

@@ -5,12 +5,17 @@ from dataclasses import replace
 from leader import __version__
 from leader.doctor import FindingSeverity
 from leader.doctor.instances import check_instances as examine_instances
-from leader.doctor.nodes import ClusterFacts, NodeObservation, check_nodes, find_misspelt_hosts
-from leader.instances.node_entry import NodeEntry
+from leader.doctor.nodes import (
+    ClusterDiagnosticData,
+    ObservedNodeRegistryEntry,
+    check_nodes,
+    find_misspelt_hosts,
+)
+from leader.instances.node_entry import NodeRegistryEntry
 from leader.protocol.calls import QuorumConfiguration
 from tests.unit.doctor.test_instance_rules import NOW_MS, quorum_of, sound
 
-ENTRY = NodeEntry(
+ENTRY = NodeRegistryEntry(
     "web-1",
     __version__,
     1,
@@ -23,14 +28,16 @@ ENTRY = NodeEntry(
 )
 
 
-def around(*entries: NodeEntry, **more: object) -> ClusterFacts:
+def around(*entries: NodeRegistryEntry, **more: object) -> ClusterDiagnosticData:
     """This node, called me, among these; it lists r1 wrongly."""
     values: dict[str, object] = {
         "processes": {"rr1:6379/0": "", "r2:6379/0": "p2"},
         "unresolved": ["rr1:6379/0"],
     }
-    glances = [[[NodeObservation(entry, 0) for entry in entries]]]
-    return ClusterFacts("me", __version__, 1000, 1, ["default"], registry_samples=glances, **(values | more))
+    glances = [[[ObservedNodeRegistryEntry(entry, 0) for entry in entries]]]
+    return ClusterDiagnosticData(
+        "me", __version__, 1000, 1, ["default"], registry_samples=glances, **(values | more)
+    )
 
 
 def test_a_mistyped_host_name_is_one_finding_whatever_follows_from_it() -> None:

@@ -6,7 +6,7 @@ import pytest
 
 from leader.errors import ConfigurationError
 from leader.instances.endpoint import RedisCredentials, RedisEndpoint
-from leader.instances.problems import CredentialFileError
+from leader.instances.problems import RedisTlsFileError
 
 
 def test_a_url_says_where_and_as_whom() -> None:
@@ -54,5 +54,5 @@ def test_an_unusable_certificate_file_is_named(tmp_path: Path) -> None:
         RedisCredentials(ca_file=garbage),
         RedisCredentials(cert_file=garbage, key_file=garbage),
     ):
-        with pytest.raises(CredentialFileError, match=r"\.pem cannot be used .*correct tls under \[quorum\]"):
+        with pytest.raises(RedisTlsFileError, match=r"\.pem cannot be used .*correct tls under \[quorum\]"):
             credentials.tls_context()

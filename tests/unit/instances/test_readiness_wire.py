@@ -5,14 +5,14 @@ import json
 import pytest
 
 from leader.instances.readiness_wire import decode_readiness, encode_readiness
-from leader.protocol.cron_readiness import CronReport, CronState, HandoverBlocker
+from leader.protocol.cron_readiness import CronReadiness, CronReadinessReport, HandoverBlockReason
 
 
 def test_many_elections_need_little_space() -> None:
     """The exact text is a format that other versions read."""
-    reports = {f"e{number}": CronReport(CronState.NO_LINES) for number in range(500)}
-    reports["e7"] = CronReport(
-        CronState.SILENT, ranks_last=True, blocker=HandoverBlocker.HOOKS, silent_term=3
+    reports = {f"e{number}": CronReadinessReport(CronReadiness.NO_LINES) for number in range(500)}
+    reports["e7"] = CronReadinessReport(
+        CronReadiness.SILENT, ranks_last=True, blocker=HandoverBlockReason.HOOKS, silent_term=3
     )
     text = json.dumps(encode_readiness(reports))
     assert text == '{"*": ["no-lines", 0, "", 0], "e7": ["silent", 1, "hooks", 3]}'
@@ -24,5 +24,5 @@ def test_many_elections_need_little_space() -> None:
 )
 def test_an_unreadable_report_is_unknown(fields: object) -> None:
     """That differs from an older agent, which publishes none."""
-    assert decode_readiness({"e": fields}, ["e"]) == {"e": CronReport()}
+    assert decode_readiness({"e": fields}, ["e"]) == {"e": CronReadinessReport()}
     assert decode_readiness(None, ["e"]) is None

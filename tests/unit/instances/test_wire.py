@@ -4,7 +4,7 @@ import pytest
 
 from leader.instances.wire import (
     REMOVE_REGISTRATION,
-    ExecutedHeartbeat,
+    AcceptedHeartbeatReply,
     RedisClientIdentity,
     RefusedHeartbeat,
     decode,
@@ -17,16 +17,16 @@ from leader.instances.wire import (
 from leader.protocol.calls import (
     MAX_TERM,
     HandoverAnnouncement,
-    LeaseCall,
     LeaseHolder,
     LeaseOperation,
     LeaseRecord,
+    LeaseRecordVersion,
+    LeaseRequest,
     LeaseState,
     LeaseVerdict,
     ObserveLease,
-    PublishedRecord,
+    PublishedLeaseRecord,
     QuorumConfiguration,
-    RecordVersion,
     ReleaseLease,
     RenewLease,
     ResumeLease,
@@ -38,9 +38,9 @@ HOLDER = LeaseHolder("n1", "abc", 7)
 RECORD = ["1", "run:repl", "4", "x1", "held", "9", "n1:abc:7", "10000", ""]
 
 
-def call(operation: LeaseOperation, election: str = "default") -> LeaseCall:
+def call(operation: LeaseOperation, election: str = "default") -> LeaseRequest:
     """A call with a nonce that can be recognised."""
-    return LeaseCall(election, "x1", 6, operation)
+    return LeaseRequest(election, "x1", 6, operation)
 
 
 def reply(*answers: list[str], **parts: object) -> list[object]:
@@ -72,12 +72,12 @@ def test_keys_and_arguments_stand_as_the_script_documents_them() -> None:
     [
         (ObserveLease(), ["observe", "4", "x1", "6", "", "", "0", ""]),
         (
-            TakeLease(RecordVersion(4, "y"), HOLDER, 10_000),
+            TakeLease(LeaseRecordVersion(4, "y"), HOLDER, 10_000),
             ["take", "4", "x1", "6", "4:y", "n1:abc:7", "10000", ""],
         ),
         (
             TakeLease(
-                RecordVersion(4, "y"),
+                LeaseRecordVersion(4, "y"),
                 HOLDER,
                 10_000,
                 released=True,
@@ -114,12 +114,12 @@ def test_a_reply_is_read_back_whole() -> None:
         configuration=["2", "f" * 16, "", "10000", "n2"],
     )
     outcome = decode(raw, [call(ObserveLease())])
-    assert isinstance(outcome, ExecutedHeartbeat)
+    assert isinstance(outcome, AcceptedHeartbeatReply)
     assert outcome.reply.configuration == QuorumConfiguration(2, "f" * 16, 10_000)
     assert outcome.reply.configured_by == "n2"
     assert outcome.reply.results[0].verdict is LeaseVerdict.OBSERVED
     assert outcome.reply.results[0].record == LeaseRecord(
-        "run:repl", RecordVersion(4, "x1"), LeaseState.HELD, 9, HOLDER, 10_000
+        "run:repl", LeaseRecordVersion(4, "x1"), LeaseState.HELD, 9, HOLDER, 10_000
     )
 
 
@@ -161,8 +161,8 @@ def test_what_is_no_reply_to_these_calls_is_refused(raw: object) -> None:
 def test_a_notice_holds_the_whole_record() -> None:
     """Terms up to 2^53 - 1 are exact."""
     fields = ["default", *RECORD[:5], str(MAX_TERM), *RECORD[6:]]
-    record = LeaseRecord("run:repl", RecordVersion(4, "x1"), LeaseState.HELD, MAX_TERM, HOLDER, 10_000)
-    assert decode_notice(fields) == PublishedRecord("default", record)
+    record = LeaseRecord("run:repl", LeaseRecordVersion(4, "x1"), LeaseState.HELD, MAX_TERM, HOLDER, 10_000)
+    assert decode_notice(fields) == PublishedLeaseRecord("default", record)
 
 
 @pytest.mark.parametrize("values", [None, {}, [], ["default"], ["default", *RECORD, "more"], ["d", 1, 2]])

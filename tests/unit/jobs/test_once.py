@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from leader.api.claims import OnceCall, OnceRun, report_end
+from leader.api.claims import JobInvocation, JobRunReportBuilder, report_end
 from leader.jobs import once
 from leader.jobs.options import ParsedArguments
 from leader.protocol.snapshot import LeadershipStatus
@@ -18,8 +18,8 @@ async def test_an_end_that_no_majority_has_yet_is_told_again(tmp_path: Path) -> 
     source = HandmadeSource(writes=False)
     path = tmp_path / "s"
     async with serving(path, source):
-        call = OnceCall(str(path), "report", "default")
-        telling = asyncio.create_task(asyncio.to_thread(report_end, OnceRun(call, 7), "done", 0))
+        call = JobInvocation(str(path), "report", "default")
+        telling = asyncio.create_task(asyncio.to_thread(report_end, JobRunReportBuilder(call, 7), "done", 0))
         await eventually(lambda: bool(source.ended))
         source.writes = True
         await telling
@@ -47,8 +47,8 @@ async def test_an_agent_that_was_restarted_just_after_the_claim_is_waited_for(
     path, words = tmp_path / "s", ParsedArguments()
     words.values["--stop-on-loss"] = ""
     async with serving(path, Restarted()):
-        call = OnceCall(str(path), "report", "default")
-        allowed = await asyncio.to_thread(once.create_policy, call, term, once.OnceOptions(words))
+        call = JobInvocation(str(path), "report", "default")
+        allowed = await asyncio.to_thread(once.create_policy, call, term, once.OnceCommandOptions(words))
     assert (allowed is not None) is starts
     if allowed is not None:
         _, lease = allowed

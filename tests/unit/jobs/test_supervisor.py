@@ -8,26 +8,26 @@ from tests.support.polling import PATIENCE_S
 STUBBORN = """
 import signal
 from leader.clock import now_ns
-from leader.jobs.supervisor import ForegroundProcess
+from leader.jobs.supervisor import ForegroundJobRunner
 from leader.clock import MILLISECOND_NS
-from leader.api.lease_policy import NEVER_NS, LeasePolicy
+from leader.api.lease_policy import NEVER_NS, JobStopPolicy
 
 margin_ns = 30_000 * MILLISECOND_NS
-judge = LeasePolicy(now_ns(), NEVER_NS, grace_ns=margin_ns + 100 * MILLISECOND_NS, margin_ns=margin_ns)
+judge = JobStopPolicy(now_ns(), NEVER_NS, grace_ns=margin_ns + 100 * MILLISECOND_NS, margin_ns=margin_ns)
 judge.ends_by_ns = now_ns() + 100 * MILLISECOND_NS
-ended = ForegroundProcess("leader once", frozenset({signal.SIGTERM}), judge).run(["sleep", "1000"], {})
+ended = ForegroundJobRunner("leader once", frozenset({signal.SIGTERM}), judge).run(["sleep", "1000"], {})
 print(ended.status, ended.stop_reason)
 """
 
 DEAF = """
 import signal
 from leader.clock import now_ns
-from leader.jobs.supervisor import ForegroundProcess
-from leader.api.lease_policy import NEVER_NS, LeasePolicy
+from leader.jobs.supervisor import ForegroundJobRunner
+from leader.api.lease_policy import NEVER_NS, JobStopPolicy
 
 signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
-judge = LeasePolicy(now_ns(), NEVER_NS)
-print(ForegroundProcess("leader once", frozenset(), judge).run(["sh", "-c", "exit 3"], {}).exit_code)
+judge = JobStopPolicy(now_ns(), NEVER_NS)
+print(ForegroundJobRunner("leader once", frozenset(), judge).run(["sh", "-c", "exit 3"], {}).exit_code)
 """
 
 

@@ -11,7 +11,7 @@ import pytest
 from leader.cli.main import COMMANDS
 from leader.manual.__main__ import main
 from leader.manual.pages import CHAPTERS
-from leader.manual.tree import CommandSpec, read_tree
+from leader.manual.tree import CliCommandSpec, read_tree
 
 PACKAGE = Path(__file__).parents[3] / "leader"
 INTERNAL_VARIABLES = {
@@ -24,7 +24,7 @@ INTERNAL_VARIABLES = {
 
 
 @pytest.fixture(scope="module")
-def tree() -> CommandSpec:
+def tree() -> CliCommandSpec:
     """The whole command line."""
     return read_tree()
 
@@ -62,7 +62,7 @@ def test_every_command_has_a_page_and_so_has_the_configuration(directory: Path) 
 
 
 @pytest.mark.needs("man")
-def test_a_page_says_what_help_says(directory: Path, tree: CommandSpec) -> None:
+def test_a_page_says_what_help_says(directory: Path, tree: CliCommandSpec) -> None:
     """Each paragraph, option, value, default and argument, as troff makes them."""
     for command in tree.leaves():
         page = shown(directory / f"leader-{command.path[1]}.1")

@@ -11,7 +11,13 @@ import pytest
 
 from leader.cli.main import main
 from leader.manual.tree import read_tree
-from leader.protocol.snapshot import AgentView, HistoryView, IncidentView, JobView, RunView
+from leader.protocol.snapshot import (
+    ClusterStatusView,
+    JobView,
+    LeadershipHistoryView,
+    RunView,
+    StallOrClockJumpView,
+)
 from tests.support.schemas import SCHEMAS, check
 from tests.unit.api.fakes import HandmadeSource, thread
 from tests.unit.tui.examples import CLUSTER, PAST, PAUSED
@@ -26,17 +32,19 @@ RUNS = (
 class Full(HandmadeSource):
     """An agent with something to tell of everything."""
 
-    shown: AgentView = CLUSTER
+    shown: ClusterStatusView = CLUSTER
 
-    def view(self) -> AgentView:
+    def view(self) -> ClusterStatusView:
         return replace(self.shown, jobs=(replace(self.ledger[0], runs=RUNS[:1]),))
 
 
 @pytest.fixture
 def agent(tmp_path: Path) -> Iterator[Full]:
     """One that answers at `leader.sock`."""
-    incidents = (IncidentView("clock-jumped", MOMENT, 5, -3000, "the wall clock jumped"),)
-    source = Full(ledger=(JobView("report", "default", 1, 0, RUNS),), past=HistoryView(PAST, incidents))
+    incidents = (StallOrClockJumpView("clock-jumped", MOMENT, 5, -3000, "the wall clock jumped"),)
+    source = Full(
+        ledger=(JobView("report", "default", 1, 0, RUNS),), past=LeadershipHistoryView(PAST, incidents)
+    )
     with thread(tmp_path / "leader.sock", source):
         yield source
 
@@ -82,7 +90,7 @@ def parts(schema: object) -> Iterator[dict[str, Any]]:
 
 @pytest.mark.parametrize("shown", [CLUSTER, PAUSED])
 def test_what_an_agent_tells_has_the_form(
-    agent: Full, tmp_path: Path, capsys: pytest.CaptureFixture[str], shown: AgentView
+    agent: Full, tmp_path: Path, capsys: pytest.CaptureFixture[str], shown: ClusterStatusView
 ) -> None:
     """With something in every list."""
     agent.shown = shown

@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from leader.protocol.cron_readiness import CronFault, CronState, HandoverBlocker
+from leader.protocol.cron_readiness import CronReadiness, HandoverBlockReason, NodeCronReadinessFault
 from leader.protocol.inventory import CrontabIssue
-from leader.protocol.job_status import JobDisable
+from leader.protocol.job_status import JobDisableRecord
 from leader.protocol.missed_runs import is_false_miss
 from leader.protocol.notification_policy import may_retry
 from leader.protocol.problem_rules import find_problems
@@ -109,7 +109,7 @@ def test_an_uncalled_run_is_missed_only_if_it_was_surely_due(excuse: str) -> Non
     machine = cluster.machines["a"]
     machine.is_cron_hung, node = True, machine.inventory
     if excuse == "disabled":
-        cluster.overrides["disables"] = {("night", "default"): JobDisable(0, None, "", "root", "a")}
+        cluster.overrides["disables"] = {("night", "default"): JobDisableRecord(0, None, "", "root", "a")}
     elif excuse == "incomplete":
         machine.inventory = replace(node, inventory=replace(node.inventory, scan_errors=(CrontabIssue("x"),)))
     elif excuse == "clock":
@@ -188,9 +188,13 @@ def test_three_nodes_report_an_outage_but_not_soon_after_boot() -> None:
     [
         ({"limit_warning": "full"}, ["job-limit"]),
         ({"storage_problem": "full"}, ["storage"] * 2),
-        ({"cron_faults": [CronFault("default", "c", CronState.NO_LINES)]}, []),
+        ({"cron_faults": [NodeCronReadinessFault("default", "c", CronReadiness.NO_LINES)]}, []),
         (
-            {"cron_faults": [CronFault("default", "a", CronState.SILENT, HandoverBlocker.HOOKS)]},
+            {
+                "cron_faults": [
+                    NodeCronReadinessFault("default", "a", CronReadiness.SILENT, HandoverBlockReason.HOOKS)
+                ]
+            },
             ["leader-not-ready"],
         ),
     ],
@@ -208,8 +212,10 @@ def test_followers_send_if_the_leader_has_no_receiver(
 
 def test_a_new_term_does_not_resolve_a_leader_that_is_still_not_ready(cluster: AlertCluster) -> None:
     """During its grace period it reports no blocker."""
-    for blocker, expected in ((HandoverBlocker.NO_SUCCESSOR, ["leader-not-ready"]), (None, [])):
-        cluster.overrides["cron_faults"] = [CronFault("default", "a", CronState.SILENT, blocker)]
+    for blocker, expected in ((HandoverBlockReason.NO_SUCCESSOR, ["leader-not-ready"]), (None, [])):
+        cluster.overrides["cron_faults"] = [
+            NodeCronReadinessFault("default", "a", CronReadiness.SILENT, blocker)
+        ]
         assert sent(cluster, 4) == expected
 
 

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from leader.protocol.calls import MAX_TERM, LeaseHolder, LeaseRecord, LeaseState, RecordVersion
+from leader.protocol.calls import MAX_TERM, LeaseHolder, LeaseRecord, LeaseRecordVersion, LeaseState
 
 WORD = st.text("abcdefghijklmnopqrstuvwxyz0123456789-._", min_size=1, max_size=20)
 HOLDER = LeaseHolder("n1", "i1", 7)
@@ -26,12 +26,12 @@ def test_what_is_no_holder_is_refused(text: str) -> None:
 
 def test_a_version_is_written_as_the_script_compares_it() -> None:
     """Sequence number, colon, nonce."""
-    assert str(RecordVersion(12, "ab")) == "12:ab"
+    assert str(LeaseRecordVersion(12, "ab")) == "12:ab"
 
 
 def test_a_held_record_names_its_holder_and_no_other() -> None:
     """Node, incarnation and term must all be the same."""
-    record = LeaseRecord("p", RecordVersion(1, "a"), LeaseState.HELD, 9, HOLDER, 1000)
+    record = LeaseRecord("p", LeaseRecordVersion(1, "a"), LeaseState.HELD, 9, HOLDER, 1000)
     assert record.is_held_by(HOLDER)
     for other in (LeaseHolder("n2", "i1", 7), LeaseHolder("n1", "i2", 7), LeaseHolder("n1", "i1", 8), None):
         assert not record.is_held_by(other)
@@ -40,5 +40,5 @@ def test_a_held_record_names_its_holder_and_no_other() -> None:
 @pytest.mark.parametrize("state", [LeaseState.FRESH, LeaseState.RELEASED])
 def test_a_record_that_is_not_held_names_nobody(state: LeaseState) -> None:
     """A released record keeps its last holder, for display only."""
-    assert not LeaseRecord("p", RecordVersion(1, "a"), state, 9, HOLDER, 1000).is_held_by(HOLDER)
-    assert not LeaseRecord("p", RecordVersion(1, "a"), state).is_held_by(None)
+    assert not LeaseRecord("p", LeaseRecordVersion(1, "a"), state, 9, HOLDER, 1000).is_held_by(HOLDER)
+    assert not LeaseRecord("p", LeaseRecordVersion(1, "a"), state).is_held_by(None)

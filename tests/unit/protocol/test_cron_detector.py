@@ -8,36 +8,40 @@ from leader.clock import SECOND_NS
 from leader.protocol.cron_detector import (
     EXTERNAL_JOB_TTL_NS,
     MAX_EXTERNAL_JOBS,
-    CronEvidence,
-    CronStateDetector,
+    CronReadinessDetector,
+    SavedCronObservations,
     next_call_timeout,
 )
-from leader.protocol.cron_readiness import CronState
+from leader.protocol.cron_readiness import CronReadiness
 from leader.protocol.inventory import (
-    CronStatus,
+    CronGuardCommand,
+    CrontabInventory,
     CrontabIssue,
-    GuardedLine,
-    GuardKind,
-    Inventory,
-    NodeInventory,
+    GuardedCrontabLine,
+    NodeCronStatus,
+    NodeCrontabInventory,
 )
 
 START_MS = 1_800_000_000_000
-LINE = GuardedLine("job")
-IS_LEADER = replace(LINE, guard=GuardKind.IS_LEADER)
+LINE = GuardedCrontabLine("job")
+IS_LEADER = replace(LINE, guard=CronGuardCommand.IS_LEADER)
 
 
-def node(*lines: GuardedLine, running: bool | None = True, **inventory: object) -> NodeInventory:
+def node(
+    *lines: GuardedCrontabLine, running: bool | None = True, **inventory: object
+) -> NodeCrontabInventory:
     """Return a node with these lines."""
-    return NodeInventory("a", CronStatus(cron_running=running), Inventory(lines, **inventory))
+    return NodeCrontabInventory(
+        "a", NodeCronStatus(cron_running=running), CrontabInventory(lines, **inventory)
+    )
 
 
 READY = node(LINE)
 
 
 def observe(
-    detector: CronStateDetector, first_s: int, last_s: int, facts: NodeInventory = READY
-) -> CronState:
+    detector: CronReadinessDetector, first_s: int, last_s: int, facts: NodeCrontabInventory = READY
+) -> CronReadiness:
     """Observe every second and return the last state. A line is due at 60 s."""
     return [detector.observe(facts, s * SECOND_NS, START_MS + s * 1000) for s in range(first_s, last_s + 1)][
         -1
@@ -45,70 +49,72 @@ def observe(
 
 
 @pytest.fixture
-def detector() -> CronStateDetector:
+def detector() -> CronReadinessDetector:
     """Return the detector of an agent that has just started."""
-    return CronStateDetector("default", CronEvidence(), 0)
+    return CronReadinessDetector("default", SavedCronObservations(), 0)
 
 
 @pytest.mark.parametrize(
     ("facts", "state"),
     [
-        (READY, CronState.SILENT),
-        (node(IS_LEADER), CronState.READY),
-        (node(replace(LINE, is_predictable=False)), CronState.READY),
-        (node(LINE, scan_errors=(CrontabIssue("unreadable"),)), CronState.READY),
-        (node(LINE, running=False), CronState.NO_DAEMON),
-        (node(replace(LINE, may_claim=False)), CronState.NO_LINES),
-        (node(replace(LINE, election="other")), CronState.NO_LINES),
-        (node(LINE, running=None), CronState.UNKNOWN),
-        (node(running=False, scan_errors=(CrontabIssue("unreadable"),)), CronState.UNKNOWN),
-        (NodeInventory("a"), CronState.UNKNOWN),
+        (READY, CronReadiness.SILENT),
+        (node(IS_LEADER), CronReadiness.READY),
+        (node(replace(LINE, is_predictable=False)), CronReadiness.READY),
+        (node(LINE, scan_errors=(CrontabIssue("unreadable"),)), CronReadiness.READY),
+        (node(LINE, running=False), CronReadiness.NO_DAEMON),
+        (node(replace(LINE, may_claim=False)), CronReadiness.NO_LINES),
+        (node(replace(LINE, election="other")), CronReadiness.NO_LINES),
+        (node(LINE, running=None), CronReadiness.UNKNOWN),
+        (node(running=False, scan_errors=(CrontabIssue("unreadable"),)), CronReadiness.UNKNOWN),
+        (NodeCrontabInventory("a"), CronReadiness.UNKNOWN),
     ],
 )
-def test_state_without_any_call(detector: CronStateDetector, facts: NodeInventory, state: CronState) -> None:
+def test_state_without_any_call(
+    detector: CronReadinessDetector, facts: NodeCrontabInventory, state: CronReadiness
+) -> None:
     """Only a line that was surely due makes a missing call evidence."""
     assert observe(detector, 1, 80, facts) is state
 
 
-def test_silence_lasts_from_the_timeout_until_cron_calls(detector: CronStateDetector) -> None:
+def test_silence_lasts_from_the_timeout_until_cron_calls(detector: CronReadinessDetector) -> None:
     """A timer's call does not show that cron works again."""
     assert next_call_timeout(60 * SECOND_NS, START_MS + 60_000) == 75 * SECOND_NS
-    assert observe(detector, 1, 74) is CronState.READY
-    assert observe(detector, 75, 75) is CronState.SILENT
+    assert observe(detector, 1, 74) is CronReadiness.READY
+    assert observe(detector, 75, 75) is CronReadiness.SILENT
     detector.on_call("timer", 76 * SECOND_NS, leads=False)
-    assert observe(detector, 76, 120) is CronState.SILENT
+    assert observe(detector, 76, 120) is CronReadiness.SILENT
     detector.on_call("job", 121 * SECOND_NS, leads=False)
-    assert observe(detector, 121, 180) is CronState.READY
+    assert observe(detector, 121, 180) is CronReadiness.READY
 
 
-def test_silence_expires_after_an_hour(detector: CronStateDetector) -> None:
+def test_silence_expires_after_an_hour(detector: CronReadinessDetector) -> None:
     """No further call is expected in that hour."""
     observe(detector, 1, 75)
-    assert observe(detector, 3674, 3674, node(IS_LEADER)) is CronState.SILENT
-    assert observe(detector, 3675, 3675, node(IS_LEADER)) is CronState.READY
+    assert observe(detector, 3674, 3674, node(IS_LEADER)) is CronReadiness.SILENT
+    assert observe(detector, 3675, 3675, node(IS_LEADER)) is CronReadiness.READY
 
 
-def test_a_starting_or_stalled_agent_does_not_blame_cron(detector: CronStateDetector) -> None:
+def test_a_starting_or_stalled_agent_does_not_blame_cron(detector: CronReadinessDetector) -> None:
     """It could not have received the call."""
-    assert observe(detector, 62, 119) is CronState.READY
-    assert observe(detector, 134, 150) is CronState.READY
+    assert observe(detector, 62, 119) is CronReadiness.READY
+    assert observe(detector, 134, 150) is CronReadiness.READY
 
 
-def test_a_cron_restart_or_a_clock_step_is_not_silence(detector: CronStateDetector) -> None:
+def test_a_cron_restart_or_a_clock_step_is_not_silence(detector: CronReadinessDetector) -> None:
     """Cron skips the minute in both cases."""
     observe(detector, 1, 61)
     detector.on_cron_restarted(62 * SECOND_NS)
-    assert observe(detector, 62, 100) is CronState.READY
-    assert detector.observe(READY, 101 * SECOND_NS, START_MS + 136_000) is CronState.READY
+    assert observe(detector, 62, 100) is CronReadiness.READY
+    assert detector.observe(READY, 101 * SECOND_NS, START_MS + 136_000) is CronReadiness.READY
 
 
-def test_a_line_that_is_skipped_while_it_runs_is_not_silence(detector: CronStateDetector) -> None:
+def test_a_line_that_is_skipped_while_it_runs_is_not_silence(detector: CronReadinessDetector) -> None:
     """The run may have ended between the due time and the check."""
     detector.on_job_running(58 * SECOND_NS)
-    assert observe(detector, 1, 80, node(LINE, skips_running_lines=True)) is CronState.READY
+    assert observe(detector, 1, 80, node(LINE, skips_running_lines=True)) is CronReadiness.READY
 
 
-def test_external_jobs_are_those_never_in_the_inventory(detector: CronStateDetector) -> None:
+def test_external_jobs_are_those_never_in_the_inventory(detector: CronReadinessDetector) -> None:
     """A line that is scanned after its call, or removed before it, is not external."""
     detector.on_call("job", 0, leads=True)
     observe(detector, 1, 1)

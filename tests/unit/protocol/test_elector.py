@@ -6,35 +6,35 @@ from random import Random
 import pytest
 
 from leader.protocol.calls import (
-    LeaseCallResult,
     LeaseHolder,
+    LeaseOperationResult,
     LeaseRecord,
+    LeaseRecordVersion,
     LeaseState,
     LeaseVerdict,
     ObserveLease,
     QuorumConfiguration,
-    RecordVersion,
     ResumeLease,
 )
 from leader.protocol.elector import Elector, ElectorSettings
 from leader.protocol.events import (
     NS_PER_MS,
-    CallUnanswered,
     CandidateNode,
     ElectorEffect,
     ElectorEvent,
     EligibilityChanged,
-    EndJobs,
-    HolderNotSaved,
-    HolderSaved,
-    JobsEnded,
+    LeaderJobsEnded,
+    LeaseHolderSaved,
+    LeaseHolderSaveFailed,
+    LeaseRecordPublished,
+    LeaseReplyReceived,
+    LeaseRequestUnanswered,
     NodeRegistryRead,
-    RecordPublished,
-    ReplyReceived,
-    SaveHolder,
+    SaveLeaseHolder,
     SaveTerm,
-    SendCall,
+    SendLeaseRequest,
     StepDownRequested,
+    StopLeaderJobs,
     TermNotSaved,
     TermSaved,
     TimerFired,
@@ -60,7 +60,7 @@ class Chaos:
         self.random = Random(self.seed)
         self.now = 0
         self.writes = 0
-        self.sent: list[SendCall] = []
+        self.sent: list[SendLeaseRequest] = []
         self.answers: list[ElectorEvent] = []
         """What the disks and the jobs have still to say."""
         resumable = (LeaseHolder("a", "a-0", 7),) if self.random.random() < 0.5 else ()
@@ -72,14 +72,16 @@ class Chaos:
         """Remember what was sent, and what a disk has to answer."""
         for effect in effects:
             match effect:
-                case SendCall():
+                case SendLeaseRequest():
                     self.sent.append(effect)
                 case SaveTerm():
                     self.answers.append(self.either(TermSaved(effect.term), TermNotSaved(effect.term)))
-                case SaveHolder():
-                    self.answers.append(self.either(HolderSaved(effect.holders), HolderNotSaved()))
-                case EndJobs():
-                    self.answers.append(self.either(JobsEnded(effect.term), TimerFired()))
+                case SaveLeaseHolder():
+                    self.answers.append(
+                        self.either(LeaseHolderSaved(effect.holders), LeaseHolderSaveFailed())
+                    )
+                case StopLeaderJobs():
+                    self.answers.append(self.either(LeaderJobsEnded(effect.term), TimerFired()))
                 case _:
                     pass
         return effects
@@ -109,18 +111,18 @@ class Chaos:
         holder = tenure.holder if tenure else LeaseHolder("a", "a-1", 7)
         instance = self.random.choice(NAMES)
         events: list[ElectorEvent] = [
-            RecordPublished(instance, self.record(instance, holder)),
+            LeaseRecordPublished(instance, self.record(instance, holder)),
             TermSaved(holder.term),
             TermNotSaved(holder.term),
-            HolderSaved((holder,)),
-            HolderNotSaved(),
+            LeaseHolderSaved((holder,)),
+            LeaseHolderSaveFailed(),
             NodeRegistryRead((self.candidate(),)),
             EligibilityChanged(self.random.random() < 0.9, "by chance"),
-            JobsEnded(holder.term),
+            LeaderJobsEnded(holder.term),
         ]
         if self.sent:
             sent = self.random.choice(self.sent)
-            events.append(CallUnanswered(sent.instance, sent.call.nonce))
+            events.append(LeaseRequestUnanswered(sent.instance, sent.call.nonce))
         if self.random.random() < 0.2:
             events.append(StepDownRequested("by chance"))
         return self.random.choice(events)
@@ -131,7 +133,7 @@ class Chaos:
         processes = ((name, self.random.choice((name, name, "another"))),)
         return CandidateNode("b", self.random.choice((0, 50)), True, True, self.now, processes)
 
-    def reply(self, sent: SendCall) -> ElectorEvent:
+    def reply(self, sent: SendLeaseRequest) -> ElectorEvent:
         """An answer: mostly a grant of what was asked for, or a record that may be taken."""
         operation = sent.call.operation
         named = LeaseHolder("b", "b-1", 9) if isinstance(operation, ObserveLease) else operation.holder
@@ -141,8 +143,8 @@ class Chaos:
         verdict = good if self.random.random() < 0.8 else self.random.choice(list(LeaseVerdict))
         record = self.record(sent.instance, named, granted=verdict is LeaseVerdict.GRANTED)
         configuration = None if self.random.random() < 0.98 else QuorumConfiguration(2, "other", LEASE_MS)
-        answer = LeaseCallResult(verdict, record)
-        return ReplyReceived(
+        answer = LeaseOperationResult(verdict, record)
+        return LeaseReplyReceived(
             sent.instance, sent.call.nonce, record.process, WALL_MS, WALL_MS, configuration, "b", answer
         )
 
@@ -152,7 +154,7 @@ class Chaos:
         self.writes += self.random.choice((0, 1, 1))
         process = instance if self.random.random() < 0.98 else "another"
         named = None if state is LeaseState.FRESH else holder
-        return LeaseRecord(process, RecordVersion(self.writes, "n"), state, holder.term, named, LEASE_MS)
+        return LeaseRecord(process, LeaseRecordVersion(self.writes, "n"), state, holder.term, named, LEASE_MS)
 
 
 @pytest.mark.parametrize("seed", range(100))

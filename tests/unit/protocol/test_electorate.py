@@ -4,17 +4,17 @@ from dataclasses import replace
 
 from leader.protocol.calls import (
     MAX_TERM,
-    LeaseCallResult,
     LeaseHolder,
+    LeaseOperationResult,
     LeaseRecord,
+    LeaseRecordVersion,
     LeaseState,
     LeaseVerdict,
     ObserveLease,
     QuorumConfiguration,
-    RecordVersion,
 )
-from leader.protocol.electorate import TEN_YEARS_MS, QuorumTracker
-from leader.protocol.events import NS_PER_MS, CandidateNode, ReplyReceived
+from leader.protocol.electorate import TEN_YEARS_MS, ElectionStateTracker
+from leader.protocol.events import NS_PER_MS, CandidateNode, LeaseReplyReceived
 from leader.protocol.quorum import JointQuorum
 
 LEASE_MS = 1000
@@ -24,13 +24,13 @@ CONFIGURATION = QuorumConfiguration(1, "list", LEASE_MS)
 HOLDER = LeaseHolder("b", "b-1", 7)
 
 
-def made(instances: str = "xyz", known_term: int = 0) -> QuorumTracker:
+def made(instances: str = "xyz", known_term: int = 0) -> ElectionStateTracker:
     """An electorate of instances of one letter each."""
-    return QuorumTracker(JointQuorum((tuple(instances),)), CONFIGURATION, known_term, 0)
+    return ElectionStateTracker(JointQuorum((tuple(instances),)), CONFIGURATION, known_term, 0)
 
 
 def show(
-    electorate: QuorumTracker,
+    electorate: ElectionStateTracker,
     name: str,
     state: LeaseState = LeaseState.FRESH,
     *,
@@ -42,9 +42,9 @@ def show(
     witness = electorate.trackers[name]
     holder = None if state is LeaseState.FRESH else HOLDER
     successor = "c" if state is LeaseState.RELEASED else None
-    record = LeaseRecord(f"p{name}", RecordVersion(1, "n"), state, term, holder, 0, successor)
+    record = LeaseRecord(f"p{name}", LeaseRecordVersion(1, "n"), state, term, holder, 0, successor)
     witness.on_send(f"{name}{now}", ObserveLease(), now)
-    reply = ReplyReceived(
+    reply = LeaseReplyReceived(
         name,
         f"{name}{now}",
         record.process,
@@ -52,7 +52,7 @@ def show(
         WALL_MS,
         None,
         "",
-        LeaseCallResult(LeaseVerdict.OBSERVED, record),
+        LeaseOperationResult(LeaseVerdict.OBSERVED, record),
     )
     witness.on_reply(reply, now)
     electorate.record_reply(witness, reply)

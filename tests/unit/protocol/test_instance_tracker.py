@@ -6,32 +6,32 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from leader.protocol.calls import (
-    LeaseCallResult,
     LeaseHolder,
+    LeaseOperationResult,
     LeaseRecord,
+    LeaseRecordVersion,
     LeaseState,
     LeaseVerdict,
     ObserveLease,
-    RecordVersion,
     ReleaseLease,
 )
-from leader.protocol.events import NS_PER_MS, ReplyReceived
-from leader.protocol.instance_tracker import MAX_PENDING_CALLS, InstanceTracker
+from leader.protocol.events import NS_PER_MS, LeaseReplyReceived
+from leader.protocol.instance_tracker import MAX_PENDING_CALLS, ServerLeaseTracker
 
 LEASE_MS = 1000
 LEASE_NS = LEASE_MS * NS_PER_MS
 HOLDER = LeaseHolder("n1", "i1", 7)
-HELD = LeaseRecord("p", RecordVersion(5, "a"), LeaseState.HELD, 7, HOLDER, LEASE_MS)
+HELD = LeaseRecord("p", LeaseRecordVersion(5, "a"), LeaseState.HELD, 7, HOLDER, LEASE_MS)
 
 
-def replied(nonce: str, record: LeaseRecord) -> ReplyReceived:
+def replied(nonce: str, record: LeaseRecord) -> LeaseReplyReceived:
     """An observation's answer."""
-    return ReplyReceived(
-        "x", nonce, record.process, 1, 1, None, "", LeaseCallResult(LeaseVerdict.OBSERVED, record)
+    return LeaseReplyReceived(
+        "x", nonce, record.process, 1, 1, None, "", LeaseOperationResult(LeaseVerdict.OBSERVED, record)
     )
 
 
-def show(witness: InstanceTracker, record: LeaseRecord, sent_at: int, now: int) -> None:
+def show(witness: ServerLeaseTracker, record: LeaseRecord, sent_at: int, now: int) -> None:
     """Send an observation, and let it be answered."""
     witness.on_send(f"at {sent_at}", ObserveLease(), sent_at)
     assert witness.on_reply(replied(f"at {sent_at}", record), now) is not None
@@ -39,12 +39,12 @@ def show(witness: InstanceTracker, record: LeaseRecord, sent_at: int, now: int) 
 
 def test_nothing_is_takeable_before_an_answer() -> None:
     """What was never seen was never watched."""
-    assert InstanceTracker("x", 0).takeable_at(LEASE_MS) is None
+    assert ServerLeaseTracker("x", 0).takeable_at(LEASE_MS) is None
 
 
 def test_a_record_that_is_not_believed_is_never_takeable() -> None:
     """A liar does not vote, not even with a released record."""
-    witness = InstanceTracker("x", 0)
+    witness = ServerLeaseTracker("x", 0)
     show(witness, replace(HELD, state=LeaseState.RELEASED), 0, 1)
     witness.plausible = False
     assert witness.takeable_at(LEASE_MS) is None
@@ -55,13 +55,13 @@ def test_nothing_is_takeable_within_a_lease_of_the_first_sight_of_its_version(
     steps: list[tuple[int, int, bool]],
 ) -> None:
     """Over any run of answers, however slow, that show old or new versions: the watch is never cut short."""
-    witness, now, sequence = InstanceTracker("x", 0), 0, 1
-    first_seen: dict[RecordVersion, int] = {}
+    witness, now, sequence = ServerLeaseTracker("x", 0), 0, 1
+    first_seen: dict[LeaseRecordVersion, int] = {}
     for pause, delay, written in steps:
         sent_at = now = now + pause * LEASE_NS // 20
         sequence += written
         now += delay * LEASE_NS // 20
-        record = replace(HELD, version=RecordVersion(sequence, "a"))
+        record = replace(HELD, version=LeaseRecordVersion(sequence, "a"))
         show(witness, record, sent_at, now)
         first_seen.setdefault(record.version, now)
         assert witness.record is not None
@@ -72,7 +72,7 @@ def test_nothing_is_takeable_within_a_lease_of_the_first_sight_of_its_version(
 
 def test_an_unanswered_call_makes_the_instance_silent_until_a_later_one_is_answered() -> None:
     """The newest call decides, not the newest event."""
-    witness = InstanceTracker("x", 0)
+    witness = ServerLeaseTracker("x", 0)
     witness.on_send("1", ObserveLease(), 0)
     witness.on_send("2", ObserveLease(), 10)
     assert witness.on_reply(replied("2", HELD), 20) is not None
@@ -85,7 +85,7 @@ def test_an_unanswered_call_makes_the_instance_silent_until_a_later_one_is_answe
 
 def test_a_call_that_was_given_up_is_still_known_when_its_answer_comes() -> None:
     """Silence is unknown: a late answer is an answer."""
-    witness = InstanceTracker("x", 0)
+    witness = ServerLeaseTracker("x", 0)
     witness.on_send("1", ObserveLease(), 0)
     witness.on_timeout("1")
     pending = witness.on_reply(replied("1", HELD), 10)
@@ -96,9 +96,9 @@ def test_a_call_that_was_given_up_is_still_known_when_its_answer_comes() -> None
 
 def test_an_answer_to_no_call_changes_nothing() -> None:
     """Neither a stranger's nonce nor the same answer twice."""
-    witness = InstanceTracker("x", 0)
+    witness = ServerLeaseTracker("x", 0)
     show(witness, HELD, 0, 1)
-    released = replace(HELD, state=LeaseState.RELEASED, version=RecordVersion(6, "b"))
+    released = replace(HELD, state=LeaseState.RELEASED, version=LeaseRecordVersion(6, "b"))
     assert witness.on_reply(replied("never asked", released), 2) is None
     assert witness.on_reply(replied("at 0", released), 2) is None
     assert witness.record == HELD
@@ -106,7 +106,7 @@ def test_an_answer_to_no_call_changes_nothing() -> None:
 
 def test_so_many_calls_are_remembered_and_no_more() -> None:
     """A hung instance does not fill the memory."""
-    witness = InstanceTracker("x", 0)
+    witness = ServerLeaseTracker("x", 0)
     for number in range(MAX_PENDING_CALLS + 10):
         witness.on_send(str(number), ObserveLease(), number)
     assert len(witness.pending) == MAX_PENDING_CALLS
@@ -116,7 +116,7 @@ def test_so_many_calls_are_remembered_and_no_more() -> None:
 
 def test_a_release_is_awaited_until_its_answer_or_its_time_out() -> None:
     """Both end the waiting; only then may another be sent."""
-    witness = InstanceTracker("x", 0)
+    witness = ServerLeaseTracker("x", 0)
     witness.on_send("1", ReleaseLease(HOLDER), 0)
     assert witness.awaits_release()
     witness.on_timeout("1")
@@ -128,9 +128,9 @@ def test_a_release_is_awaited_until_its_answer_or_its_time_out() -> None:
 
 def test_a_flushed_instance_is_believed_although_it_counts_from_one_again() -> None:
     """A lower sequence number in an answer to a later call is the present, not the past."""
-    witness = InstanceTracker("x", 0)
+    witness = ServerLeaseTracker("x", 0)
     show(witness, HELD, 0, 1)
-    fresh = LeaseRecord("p", RecordVersion(1, "z"), LeaseState.FRESH)
+    fresh = LeaseRecord("p", LeaseRecordVersion(1, "z"), LeaseState.FRESH)
     show(witness, fresh, 10, 11)
     assert witness.record == fresh
     assert witness.unchanged_since == 11
@@ -138,8 +138,8 @@ def test_a_flushed_instance_is_believed_although_it_counts_from_one_again() -> N
 
 def test_a_notice_is_news_only_if_its_number_is_higher() -> None:
     """Of the same process; of another one nothing can be said before the next answer."""
-    witness = InstanceTracker("x", 0)
-    newer = replace(HELD, version=RecordVersion(6, "b"))
+    witness = ServerLeaseTracker("x", 0)
+    newer = replace(HELD, version=LeaseRecordVersion(6, "b"))
     assert not witness.on_published(newer, 0), "before any answer"
     show(witness, HELD, 0, 1)
     assert not witness.on_published(HELD, 2)

@@ -9,7 +9,13 @@ from random import Random
 import pytest
 
 from leader.instances.inventory_wire import decode_inventory, encode_inventory, read_cron_status
-from leader.protocol.inventory import CronStatus, CrontabIssue, GuardedLine, Inventory, NodeInventory
+from leader.protocol.inventory import (
+    CrontabInventory,
+    CrontabIssue,
+    GuardedCrontabLine,
+    NodeCronStatus,
+    NodeCrontabInventory,
+)
 from leader.protocol.schedule import DAY_MS, HOUR_MS, MINUTE_MS, Schedule, TimeZone
 from leader.server.http import json_line
 from leader.server.inventory_route import inventory_document
@@ -17,8 +23,8 @@ from tests.support.schemas import check
 
 SPRING, AUTUMN = 88 * DAY_MS + HOUR_MS, 298 * DAY_MS + HOUR_MS
 BERLIN = TimeZone("Europe/Berlin", HOUR_MS, ((SPRING, 2 * HOUR_MS), (AUTUMN, HOUR_MS)))
-LINE = GuardedLine("job")
-NODE = NodeInventory("a", CronStatus("digest"), Inventory((LINE,)))
+LINE = GuardedCrontabLine("job")
+NODE = NodeCrontabInventory("a", NodeCronStatus("digest"), CrontabInventory((LINE,)))
 
 
 def test_due_times_match_a_check_of_every_minute() -> None:
@@ -56,21 +62,21 @@ def test_zones_are_compared_by_their_offsets() -> None:
     ("node", "line", "is_due"),
     [
         (NODE, LINE, True),
-        (replace(NODE, status=CronStatus(changed_ms=SPRING - MINUTE_MS)), LINE, True),
-        (replace(NODE, status=CronStatus(changed_ms=SPRING - MINUTE_MS + 1)), LINE, False),
-        (replace(NODE, status=CronStatus(clock_stepped_ms=SPRING - 3 * HOUR_MS - 1)), LINE, True),
-        (replace(NODE, status=CronStatus(clock_stepped_ms=SPRING - 3 * HOUR_MS)), LINE, False),
-        (replace(NODE, status=CronStatus(clock_stepped_ms=SPRING + DAY_MS)), LINE, False),
-        (replace(NODE, status=CronStatus(is_stale=True)), LINE, False),
+        (replace(NODE, status=NodeCronStatus(changed_ms=SPRING - MINUTE_MS)), LINE, True),
+        (replace(NODE, status=NodeCronStatus(changed_ms=SPRING - MINUTE_MS + 1)), LINE, False),
+        (replace(NODE, status=NodeCronStatus(clock_stepped_ms=SPRING - 3 * HOUR_MS - 1)), LINE, True),
+        (replace(NODE, status=NodeCronStatus(clock_stepped_ms=SPRING - 3 * HOUR_MS)), LINE, False),
+        (replace(NODE, status=NodeCronStatus(clock_stepped_ms=SPRING + DAY_MS)), LINE, False),
+        (replace(NODE, status=NodeCronStatus(is_stale=True)), LINE, False),
         (replace(NODE, inventory=None), LINE, False),
-        (replace(NODE, inventory=Inventory(scan_errors=(CrontabIssue("unreadable"),))), LINE, False),
-        (replace(NODE, inventory=Inventory(skips_running_lines=True)), LINE, False),
+        (replace(NODE, inventory=CrontabInventory(scan_errors=(CrontabIssue("unreadable"),))), LINE, False),
+        (replace(NODE, inventory=CrontabInventory(skips_running_lines=True)), LINE, False),
         (NODE, replace(LINE, zone=BERLIN), False),
         (NODE, replace(LINE, may_claim=False), False),
         (NODE, replace(LINE, is_predictable=False), False),
     ],
 )
-def test_surely_due(node: NodeInventory, line: GuardedLine, *, is_due: bool) -> None:
+def test_surely_due(node: NodeCrontabInventory, line: GuardedCrontabLine, *, is_due: bool) -> None:
     """Any single doubt is enough."""
     assert list(node.surely_due_times(line, SPRING - 1, SPRING, is_running=True)) == [SPRING] * is_due
 
@@ -78,7 +84,8 @@ def test_surely_due(node: NodeInventory, line: GuardedLine, *, is_due: bool) -> 
 def test_a_deploy_delays_only_new_lines() -> None:
     """Frequent changes to other lines do not hide a missed run."""
     node = NODE.updated(
-        CronStatus(changed_ms=SPRING), Inventory((GuardedLine("new"), replace(LINE, number=2)))
+        NodeCronStatus(changed_ms=SPRING),
+        CrontabInventory((GuardedCrontabLine("new"), replace(LINE, number=2))),
     )
     assert [list(node.surely_due_times(line, SPRING - 1, SPRING)) for line in node.lines()] == [[], [SPRING]]
 
@@ -88,7 +95,9 @@ def test_a_deploy_delays_only_new_lines() -> None:
 )
 def test_a_damaged_inventory_is_rejected_or_harmless(value: str) -> None:
     """Each value of a valid encoding is replaced in turn."""
-    text = encode_inventory(Inventory((replace(LINE, zone=BERLIN),), BERLIN, (CrontabIssue("malformed"),)))
+    text = encode_inventory(
+        CrontabInventory((replace(LINE, zone=BERLIN),), BERLIN, (CrontabIssue("malformed"),))
+    )
     for token in re.finditer(r'"[^"]*"|\w+', text):
         if inventory := decode_inventory(text[: token.start()] + value + text[token.end() :]):
             body = json_line(inventory_document("a", {"a": replace(NODE, inventory=inventory)}, SPRING))

@@ -7,21 +7,21 @@ from random import Random
 import pytest
 
 from leader.agent.job_records import HISTORY_SCHEMA
-from leader.agent.record_table import RecordTable
-from leader.protocol.job_history import MAX_RUNNING_RUNS, HistoryRun, JobHistory
+from leader.agent.record_table import ReplicatedRecordTable
+from leader.protocol.job_history import MAX_RUNNING_RUNS, JobHistory, JobHistoryEntry
 from leader.protocol.job_status import escape_output, job_status
 
 EMPTY = JobHistory(("job", "default"))
 MINUTE = 60_000
 
 
-def run(minute: float, state: str, minutes: int = 0) -> HistoryRun:
+def run(minute: float, state: str, minutes: int = 0) -> JobHistoryEntry:
     """Build a run that was called at one minute and lasted some."""
     at = int(minute * MINUTE)
-    return HistoryRun(f"n{at}", state, "a", 1, at, at, minutes * MINUTE, gap_ms=45_000)
+    return JobHistoryEntry(f"n{at}", state, "a", 1, at, at, minutes * MINUTE, gap_ms=45_000)
 
 
-def extended(history: JobHistory, *runs: HistoryRun) -> JobHistory:
+def extended(history: JobHistory, *runs: JobHistoryEntry) -> JobHistory:
     """Add runs one at a time."""
     return reduce(lambda result, added: result.with_runs((added,)), runs, history)
 
@@ -89,10 +89,10 @@ def test_the_largest_history_fits_into_a_record() -> None:
     states = ["running"] * 2 * MAX_RUNNING_RUNS + ["done", "failed", "disabled"] * 20
     large = 2**63
     runs = (
-        HistoryRun(f"{n:064}", state, "n" * 64, large, 10**14, large, large, 255, 10**8, streak=large)
+        JobHistoryEntry(f"{n:064}", state, "n" * 64, large, 10**14, large, large, 255, 10**8, streak=large)
         for n, state in enumerate(states)
     )
-    table, copy = RecordTable(HISTORY_SCHEMA), RecordTable(HISTORY_SCHEMA)
+    table, copy = ReplicatedRecordTable(HISTORY_SCHEMA), ReplicatedRecordTable(HISTORY_SCHEMA)
     table.put("job:default", EMPTY.with_runs(runs))
     copy.receive(table.records["job:default"])
     assert copy == table
@@ -112,7 +112,7 @@ def test_concurrent_writers_converge(seed: int) -> None:
                 table, record = messages.pop(random.randrange(len(messages)))
                 table.receive(record)
 
-    tables = [RecordTable(HISTORY_SCHEMA, broadcast) for _ in range(3)]
+    tables = [ReplicatedRecordTable(HISTORY_SCHEMA, broadcast) for _ in range(3)]
     states = "running", "done", "failed", "missed", "interrupted", "skipped"
     runs = [run(random.randrange(1, 60) / 2, random.choice(states), random.randrange(5)) for _ in range(40)]
     runs.insert(random.randrange(40), run(99, "failed"))

@@ -9,17 +9,17 @@ from leader.protocol.events import (
     ElectorEffect,
     ElectorEvent,
     EligibilityChanged,
-    JobsEnded,
+    LeaderJobsEnded,
     LeadershipEndCause,
     LeadershipEnded,
-    SaveHolder,
+    SaveLeaseHolder,
     TimerFired,
 )
-from leader.protocol.member import ClusterMember, ElectionWithdrawn, HooksEnded, RunHooks
+from leader.protocol.member import ElectionWithdrawn, HooksEnded, NodeElectionCoordinator, RunLeadershipHooks
 from leader.protocol.quorum import JointQuorum
 from leader.protocol.tenure import LeaseTenure, TenureStage
 
-GAINED, LOST = RunHooks("gained", 7), RunHooks("lost", 7, "asked")
+GAINED, LOST = RunLeadershipHooks("gained", 7), RunLeadershipHooks("lost", 7, "asked")
 
 
 def tenure(term: int, stage: TenureStage) -> LeaseTenure:
@@ -51,13 +51,15 @@ class Scripted:
         )
 
 
-def made(set_up: int = 0, **state: object) -> tuple[ClusterMember, Scripted]:
+def made(set_up: int = 0, **state: object) -> tuple[NodeElectionCoordinator, Scripted]:
     """A node with one election, for which there are hooks, and that."""
     elector = Scripted(**state)
-    return ClusterMember({"default": cast(Elector, elector)}, {"default": set_up}), elector
+    return NodeElectionCoordinator({"default": cast(Elector, elector)}, {"default": set_up}), elector
 
 
-def tell(member: ClusterMember, event: ElectorEvent | HooksEnded | ElectionWithdrawn) -> list[object]:
+def tell(
+    member: NodeElectionCoordinator, event: ElectorEvent | HooksEnded | ElectionWithdrawn
+) -> list[object]:
     """What is to be done then, but for what the elector says itself."""
     return [
         effect for effect in member.handle("default", event, 0) if not isinstance(effect, LeadershipEnded)
@@ -75,8 +77,8 @@ def test_a_leadership_that_is_resumed_runs_no_hooks() -> None:
 def test_a_leadership_that_a_restart_cannot_resume_was_lost() -> None:
     """What `on_gained` set up has to be taken down, although the process that led is gone."""
     member, _ = made(7)
-    hooks = RunHooks("lost", 7, "it could not be resumed after a restart")
-    assert member.start("default", 0) == [SaveHolder(()), hooks]
+    hooks = RunLeadershipHooks("lost", 7, "it could not be resumed after a restart")
+    assert member.start("default", 0) == [SaveLeaseHolder(()), hooks]
 
 
 def test_on_gained_runs_late_if_the_process_that_won_was_killed_before() -> None:
@@ -91,12 +93,12 @@ def test_a_hand_over_waits_for_jobs_and_for_all_hooks() -> None:
     assert tell(member, TimerFired()) == [GAINED]
     elector.tenure = tenure(7, TenureStage.YIELDING)
     assert tell(member, TimerFired()) == []
-    assert tell(member, JobsEnded(7)) == []
-    assert tell(member, HooksEnded()) == [SaveHolder(()), LOST]
-    assert JobsEnded(7) not in elector.heard
+    assert tell(member, LeaderJobsEnded(7)) == []
+    assert tell(member, HooksEnded()) == [SaveLeaseHolder(()), LOST]
+    assert LeaderJobsEnded(7) not in elector.heard
     assert not member.is_quiescent
     tell(member, HooksEnded())
-    assert elector.heard[-1] == JobsEnded(7)
+    assert elector.heard[-1] == LeaderJobsEnded(7)
     assert member.is_quiescent
 
 
@@ -104,7 +106,7 @@ def test_on_lost_strikes_what_could_not_be_struck_when_it_was_lost() -> None:
     """The disk was full then; the lease ran out, and a restart could still have resumed it."""
     member, elector = made(7, tenure=tenure(7, TenureStage.LEADING))
     elector.tenure = None
-    assert tell(member, TimerFired())[0] == SaveHolder(())
+    assert tell(member, TimerFired())[0] == SaveLeaseHolder(())
 
 
 def test_hooks_that_begin_late_strike_no_later_leadership() -> None:
@@ -115,14 +117,14 @@ def test_hooks_that_begin_late_strike_no_later_leadership() -> None:
     tell(member, TimerFired())
     elector.tenure = tenure(8, TenureStage.LEADING)
     assert tell(member, HooksEnded()) == [LOST]
-    assert tell(member, HooksEnded()) == [RunHooks("gained", 8)]
+    assert tell(member, HooksEnded()) == [RunLeadershipHooks("gained", 8)]
 
 
 def test_hooks_that_begin_late_strike_what_no_later_leadership_has_replaced() -> None:
     """The disk was full when it was lost, and when this node led anew."""
     member, elector = made(7, tenure=tenure(8, TenureStage.LEADING))
     elector.tenure.persisted = False
-    assert tell(member, TimerFired())[0] == SaveHolder(())
+    assert tell(member, TimerFired())[0] == SaveLeaseHolder(())
 
 
 def test_a_node_that_may_contend_again_claims_nothing_that_its_process_withdrew_from() -> None:

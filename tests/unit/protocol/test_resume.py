@@ -6,9 +6,9 @@ from dataclasses import replace
 import pytest
 
 from leader.protocol.calls import LeaseHolder, QuorumConfiguration
-from leader.protocol.resume import HolderFileScope, encode_holder_file, read_hook_terms, resumable_holders
+from leader.protocol.resume import LeaseResumeScope, encode_holder_file, read_hook_terms, resumable_holders
 
-HERE = HolderFileScope("boot", "machine", "8:1", "prod", "a", QuorumConfiguration(1, "list", 1000))
+HERE = LeaseResumeScope("boot", "machine", "8:1", "prod", "a", QuorumConfiguration(1, "list", 1000))
 OLD, NEW = LeaseHolder("a", "a-0", 7), LeaseHolder("a", "a-1", 7)
 
 
@@ -80,7 +80,7 @@ def test_what_a_file_names_as_held_is_set_up_if_it_says_nothing_of_hooks() -> No
 @pytest.mark.parametrize(
     "here", [replace(HERE, boot="another"), replace(HERE, directory="8:2"), replace(HERE, boot="")]
 )
-def test_nothing_is_set_up_anywhere_else(here: HolderFileScope) -> None:
+def test_nothing_is_set_up_anywhere_else(here: LeaseResumeScope) -> None:
     """After a reboot all is gone; a copy of the directory says nothing of this machine."""
     assert read_hook_terms(encode_holder_file(HERE, {}, {"default": 7}), here, ("default",)) == {"default": 0}
 

@@ -5,9 +5,9 @@ import pytest
 from leader.protocol.calls import (
     LeaseHolder,
     LeaseOperation,
+    LeaseRecordVersion,
     ObserveLease,
     QuorumConfiguration,
-    RecordVersion,
     ReleaseLease,
     RenewLease,
     ResumeLease,
@@ -20,7 +20,7 @@ from leader.protocol.tenure import COLLECTING, LeaseTenure, TenureStage
 LEASE_MS = 1000
 VOTERS, CONFIGURATION = JointQuorum((("x", "y", "z"),)), QuorumConfiguration(1, "list", LEASE_MS)
 OLD, HOLDER = LeaseHolder("a", "a-0", 7), LeaseHolder("a", "a-1", 7)
-TAKE = TakeLease(RecordVersion(1, "n"), HOLDER, LEASE_MS)
+TAKE = TakeLease(LeaseRecordVersion(1, "n"), HOLDER, LEASE_MS)
 RENEW = RenewLease(HOLDER, LEASE_MS)
 RESUME = ResumeLease(OLD, "a-1", LEASE_MS)
 
@@ -42,7 +42,7 @@ def test_a_grant_counts_only_while_votes_are_collected(stage: TenureStage, opera
     [
         ObserveLease(),
         ReleaseLease(HOLDER),
-        TakeLease(RecordVersion(1, "n"), LeaseHolder("a", "a-1", 6), LEASE_MS),
+        TakeLease(LeaseRecordVersion(1, "n"), LeaseHolder("a", "a-1", 6), LEASE_MS),
         RenewLease(OLD, LEASE_MS),
         ResumeLease(OLD, "a-2", LEASE_MS),
         ResumeLease(LeaseHolder("a", "a-9", 7), "a-1", LEASE_MS),

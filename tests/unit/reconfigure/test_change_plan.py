@@ -7,7 +7,7 @@ import pytest
 
 from leader.config.load import from_document
 from leader.errors import LeaderError
-from leader.reconfigure.plan import ConfigFile, make_plan
+from leader.reconfigure.plan import ParsedConfigFile, make_plan
 
 URLS = ["redis://a", "redis://b", "redis://c"]
 TAIL = '\n# the node\n[node]\nname = "web1"  # its name\n'
@@ -26,10 +26,10 @@ LAYOUTS = [
 ]
 
 
-def config_file(layout: str) -> ConfigFile:
+def config_file(layout: str) -> ParsedConfigFile:
     """Parse a file with this text after the cluster name."""
     text = f'# top\ncluster = "prod"\n{layout}'
-    return ConfigFile(text, from_document(tomllib.loads(text), "leader.toml"))
+    return ParsedConfigFile(text, from_document(tomllib.loads(text), "leader.toml"))
 
 
 @pytest.mark.parametrize("layout", LAYOUTS, ids=map(str, range(len(LAYOUTS))))

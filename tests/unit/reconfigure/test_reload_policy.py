@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from leader.protocol.calls import QuorumConfiguration
-from leader.protocol.reload_policy import RunningQuorum, reload_refusal
+from leader.protocol.reload_policy import ActiveQuorumConfig, reload_refusal
 
 OLD = QuorumConfiguration(1, "old", 5000)
 JOINT = QuorumConfiguration(2, "new", 5000, "old", 5000)
@@ -13,9 +13,9 @@ NEW = QuorumConfiguration(3, "new", 5000)
 EDITS = [replace(OLD, lease_ms=15_000), replace(OLD, fingerprint="new"), replace(OLD, generation=2), NEW]
 
 
-def running(configuration: QuorumConfiguration, **generations: int) -> RunningQuorum:
+def running(configuration: QuorumConfiguration, **generations: int) -> ActiveQuorumConfig:
     """Describe a healthy agent, and the other live nodes."""
-    return RunningQuorum("prod", "/etc/leader/leader.toml", configuration, True, generations)
+    return ActiveQuorumConfig("prod", "/etc/leader/leader.toml", configuration, True, generations)
 
 
 @pytest.mark.parametrize(

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from leader.errors import AlreadyRunning, ConfigurationError, Refused
+from leader.errors import AgentAlreadyRunningError, ConfigurationError, Refused
 from leader.server.binding import bind_socket, remove_socket
 
 
@@ -72,7 +72,7 @@ def test_a_live_agents_socket_is_not_taken(path: Path) -> None:
     with bind_socket(path) as live:
         live.listen(0)
         for _ in range(2):
-            with pytest.raises(AlreadyRunning, match="another agent listens"):
+            with pytest.raises(AgentAlreadyRunningError, match="another agent listens"):
                 bind_socket(path)
         assert path.is_socket()
 

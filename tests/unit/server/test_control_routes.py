@@ -8,7 +8,7 @@ import pytest
 from leader.server.http import HttpRequest, HttpResponse
 from leader.server.peers import PeerCredentials
 from leader.server.routes import respond
-from leader.server.source import RunningWork, StepDownRequest
+from leader.server.source import RunningJobsSummary, StepDownRequest
 from tests.unit.api.fakes import HandmadeSource
 
 OPERATOR = PeerCredentials(pid=7, uid=0, gid=0, groups=frozenset({0}))
@@ -105,7 +105,7 @@ async def test_what_runs_is_told_and_a_drain_lets_no_guard_join() -> None:
     source = HandmadeSource()
     path = "/v1/elections/default/work"
     assert await ask(source, path, method="GET") == (200, {"election": "default", "running": ""})
-    source.operator.running = RunningWork("default", 2, ("archive", "report"))
+    source.operator.running = RunningJobsSummary("default", 2, ("archive", "report"))
     said = "2 commands or blocks under `leader run` and job archive and job report"
     assert (await ask(source, path, method="GET"))[1]["running"] == said
     source.operator.draining = True

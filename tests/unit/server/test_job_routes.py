@@ -10,8 +10,8 @@ import pytest
 from leader.clock import now_ns
 from leader.protocol.runs import RunState
 from leader.protocol.snapshot import JobView, RunView
-from leader.protocol.tick_claim import ClaimDecision
-from leader.server.limits import ServerLimits
+from leader.protocol.tick_claim import JobClaimDecision
+from leader.server.limits import HttpServerLimits
 from tests.support.polling import eventually
 from tests.unit.api.fakes import HandmadeSource, serving
 
@@ -90,14 +90,14 @@ async def test_a_claim_that_is_won_is_answered_with_all_that_the_job_needs(
 @pytest.mark.parametrize(
     ("decision", "status", "claim"),
     [
-        (ClaimDecision.TAKEN, 200, "taken"),
-        (ClaimDecision.OVERLAPS, 200, "overlaps"),
-        (ClaimDecision.MISSED, 503, "missed"),
+        (JobClaimDecision.TAKEN, 200, "taken"),
+        (JobClaimDecision.OVERLAPS, 200, "overlaps"),
+        (JobClaimDecision.MISSED, 503, "missed"),
         (None, 503, "undecided"),
     ],
 )
 async def test_each_decision_has_an_answer_of_its_own(
-    path: Path, source: HandmadeSource, decision: ClaimDecision | None, status: int, claim: str
+    path: Path, source: HandmadeSource, decision: JobClaimDecision | None, status: int, claim: str
 ) -> None:
     """Scripts can tell them apart."""
     source.decision = decision
@@ -112,7 +112,7 @@ async def test_a_tick_that_nobody_claimed_is_told_with_how_long_it_was_waited_fo
     path: Path, source: HandmadeSource, wait_ms: int, waited: str
 ) -> None:
     """As people write durations, though the command has spent some milliseconds of it before it asked."""
-    source.decision = ClaimDecision.MISSED
+    source.decision = JobClaimDecision.MISSED
     async with serving(path, source):
         _, said = await ask(path, "/v1/jobs/report/claim", {"nonce": NONCE, "wait_ms": wait_ms})
     assert str(said["error"]) == f"no node has started this job within {waited}: nobody leads default"
@@ -122,7 +122,7 @@ async def test_where_a_tick_was_not_waited_for_at_all_it_is_told_what_to_do(
     path: Path, source: HandmadeSource
 ) -> None:
     """A short --gap leaves no time to wait."""
-    source.decision = ClaimDecision.MISSED
+    source.decision = JobClaimDecision.MISSED
     async with serving(path, source):
         _, said = await ask(path, "/v1/jobs/report/claim", {"nonce": NONCE, "gap_ms": 10_000})
     assert "; give it time with --wait, or with a --gap of more than 15s" in str(said["error"])
@@ -144,7 +144,7 @@ async def test_others_are_answered_while_a_claim_waits_and_its_end_is_noticed(pa
 
 async def test_waiting_claims_are_bounded_so_that_others_are_still_answered(path: Path) -> None:
     """Who is one too many is told at once; when one leaves, there is room again."""
-    async with serving(path, limits=ServerLimits(waiting=2)) as source:
+    async with serving(path, limits=HttpServerLimits(waiting=2)) as source:
         waiting = [asyncio.create_task(ask(path, "/v1/jobs/report/claim", {})) for _ in range(2)]
         await eventually(lambda: len(source.wishes) == 2)
         status, said = await ask(path, "/v1/jobs/report/claim", {})
@@ -277,7 +277,7 @@ async def test_however_many_ask_for_the_whole_ledger_it_is_read_few_times(path: 
 async def test_a_client_that_sends_on_and_reads_nothing_is_answered_no_further(path: Path) -> None:
     """Its answers wait in memory, so there are only a few; others are answered meanwhile."""
     source = CountedLedger()
-    async with serving(path, source, ServerLimits(stream_bytes=4096)):
+    async with serving(path, source, HttpServerLimits(stream_bytes=4096)):
         _reader, writer = await asyncio.open_unix_connection(path, limit=1024)
         writer.write(b"GET /v1/jobs HTTP/1.1\r\nHost: x\r\n\r\n" * 2000)
         await eventually(lambda: source.reads > 0)

@@ -8,14 +8,14 @@ from collections.abc import Callable
 import pytest
 
 from leader import clock
-from leader.server.limits import ClientSlots, FairScheduler, identify_client
+from leader.server.limits import ConnectionSlotsByClient, FairRequestScheduler, identify_client
 
 NS_PER_MS = 1_000_000
 
 
 def test_who_makes_room_is_the_longest_there_of_the_party_that_has_the_most() -> None:
     """However long one of a small party has been there."""
-    places: ClientSlots[str] = ClientSlots()
+    places: ConnectionSlotsByClient[str] = ConnectionSlotsByClient()
     places.put("small", "old", 1)
     for number in range(3):
         places.put("large", f"n{number}", 2 + number)
@@ -27,7 +27,7 @@ def test_who_makes_room_is_the_longest_there_of_the_party_that_has_the_most() ->
 
 def test_a_place_that_is_given_back_is_nobodys() -> None:
     """Also twice, also of one who never had any."""
-    places: ClientSlots[str] = ClientSlots()
+    places: ConnectionSlotsByClient[str] = ConnectionSlotsByClient()
     places.put("p", "a", 1)
     for member in ("a", "a", "b"):
         places.discard("p", member)
@@ -55,7 +55,7 @@ def test_on_this_machine_a_party_is_a_user() -> None:
         assert identify_client(here, "") == os.geteuid()
 
 
-def busy(turns: FairScheduler, party: str, done: list[str], left: int) -> Callable[[], None]:
+def busy(turns: FairRequestScheduler, party: str, done: list[str], left: int) -> Callable[[], None]:
     """Work that takes a whole round each time, so often."""
 
     def work() -> None:
@@ -71,7 +71,7 @@ def busy(turns: FairScheduler, party: str, done: list[str], left: int) -> Callab
 
 async def test_parties_take_turns_however_much_one_of_them_wants() -> None:
     """A hundred of one user's that wait delay the one of another by no more than one."""
-    turns, done = FairScheduler(1), list[str]()
+    turns, done = FairRequestScheduler(1), list[str]()
     for _ in range(20):
         turns.enqueue("many", busy(turns, "many", done, 1))
     turns.enqueue("one", busy(turns, "one", done, 1))
@@ -82,7 +82,7 @@ async def test_parties_take_turns_however_much_one_of_them_wants() -> None:
 
 async def test_a_round_of_the_loop_has_little_time_for_all_of_it() -> None:
     """The agent's own work comes in between: as many rounds as pieces that each take a whole one."""
-    turns, done, rounds = FairScheduler(1), list[str](), 0
+    turns, done, rounds = FairRequestScheduler(1), list[str](), 0
     turns.enqueue("p", busy(turns, "p", done, 10))
     while len(done) < 10:
         rounds += 1

@@ -9,7 +9,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from leader.server import probes
-from leader.server.probes import ProbeRequest
+from leader.server.probes import LeadershipProbeRequest
 from tests.unit.api.fakes import HandmadeSource, serving
 from tests.unit.api.talking import PATIENCE_S, connected
 
@@ -109,23 +109,26 @@ def test_plain_requests_are_answered_as_h11_answers_them(path: Path, sent: bytes
 @pytest.mark.parametrize(
     ("sent", "read"),
     [
-        (b"GET /leader HTTP/1.0\r\n\r\n", ProbeRequest("GET", "/leader", closes=True)),
-        (b"OPTIONS /leader HTTP/1.0\r\nhost: a\r\n\r\n", ProbeRequest("OPTIONS", "/leader", closes=True)),
+        (b"GET /leader HTTP/1.0\r\n\r\n", LeadershipProbeRequest("GET", "/leader", closes=True)),
+        (
+            b"OPTIONS /leader HTTP/1.0\r\nhost: a\r\n\r\n",
+            LeadershipProbeRequest("OPTIONS", "/leader", closes=True),
+        ),
         (
             b"GET /leader HTTP/1.0\r\nHost: h:8009\r\nUser-Agent: ApacheBench/2.3\r\nAccept: */*\r\n\r\n",
-            ProbeRequest("GET", "/leader", closes=True),
+            LeadershipProbeRequest("GET", "/leader", closes=True),
         ),
         (
             b"GET /leader HTTP/1.1\r\nHost: [::1]:8009\r\nUser-Agent: curl/8\r\nAccept: */*\r\n\r\n",
-            ProbeRequest("GET", "/leader", closes=False),
+            LeadershipProbeRequest("GET", "/leader", closes=False),
         ),
         (
             b"HEAD /v1/elections/reports/leader HTTP/1.1\r\nHost: leader\r\nConnection: close\r\n\r\n",
-            ProbeRequest("HEAD", "/v1/elections/reports/leader", closes=True),
+            LeadershipProbeRequest("HEAD", "/v1/elections/reports/leader", closes=True),
         ),
     ],
 )
-def test_what_load_balancers_and_is_leader_ask_is_plain(sent: bytes, read: ProbeRequest) -> None:
+def test_what_load_balancers_and_is_leader_ask_is_plain(sent: bytes, read: LeadershipProbeRequest) -> None:
     """The short cut is taken: HAProxy's checks, ab, curl, and the command's own question."""
     assert probes.parse_probe(sent) == read
 

@@ -10,10 +10,10 @@ from pathlib import Path
 import pytest
 
 from leader.errors import ConfigurationError
-from leader.protocol.snapshot import AgentView
+from leader.protocol.snapshot import ClusterStatusView
 from leader.server import binding
 from leader.server.binding import TcpListener, bind_socket
-from leader.server.limits import TCP_LIMITS, ServerLimits
+from leader.server.limits import TCP_LIMITS, HttpServerLimits
 from leader.server.server import ApiServer
 from tests.support.polling import eventually
 from tests.support.ports import free_port
@@ -32,7 +32,7 @@ class Costly(HandmadeSource):
     most = 0
     asked = 0
 
-    def view(self) -> AgentView:
+    def view(self) -> ClusterStatusView:
         if self.rounds == 0:
             asyncio.get_running_loop().call_soon(self._next_round)
         self.rounds += 1
@@ -45,7 +45,9 @@ class Costly(HandmadeSource):
 
 
 @asynccontextmanager
-async def served(path: Path, source: HandmadeSource, limits: ServerLimits = TCP_LIMITS) -> AsyncIterator[int]:
+async def served(
+    path: Path, source: HandmadeSource, limits: HttpServerLimits = TCP_LIMITS
+) -> AsyncIterator[int]:
     """A server on a Unix socket and on TCP; the port."""
     listening, port = bind_socket(path), free_port()
     door, server = TcpListener.open(f"127.0.0.1:{port}"), ApiServer(source)
@@ -73,7 +75,7 @@ async def ask(port: int, target: str, method: str = "GET") -> bytes:
 async def test_any_number_of_scrapes_costs_one_answer_in_each_round_of_the_loop(path: Path) -> None:
     """So the agent's own work has its turn after each: a stranger cannot delay a renewal by asking much."""
     source = Costly()
-    async with served(path, source, ServerLimits(waiting=40)) as port:
+    async with served(path, source, HttpServerLimits(waiting=40)) as port:
         answers = await asyncio.gather(*(ask(port, "/v1/status") for _ in range(30)))
     assert all(answer.startswith(b"HTTP/1.1 200 OK") for answer in answers)
     assert (source.asked, source.most) == (30, 1)
@@ -82,7 +84,7 @@ async def test_any_number_of_scrapes_costs_one_answer_in_each_round_of_the_loop(
 async def test_followers_on_tcp_leave_room_on_the_unix_socket(path: Path) -> None:
     """Where strangers fill the streams of the one, jobs still find a guard's place on the other."""
     source = HandmadeSource()
-    async with asyncio.timeout(PATIENCE_S), served(path, source, ServerLimits(streams=2)) as port:
+    async with asyncio.timeout(PATIENCE_S), served(path, source, HttpServerLimits(streams=2)) as port:
         followers = [await asyncio.open_connection("127.0.0.1", port) for _ in range(2)]
         for reader, writer in followers:
             writer.write(request("/v1/events"))
@@ -118,7 +120,7 @@ async def test_what_is_waited_for_is_not_to_be_had_over_the_network(path: Path) 
 
 async def test_a_full_port_makes_room_and_the_unix_socket_does_not_notice(path: Path) -> None:
     """As many silent strangers as there may be: a probe is answered once one was silent for too long."""
-    limits = ServerLimits(connections=3, evictable_ms=50)
+    limits = HttpServerLimits(connections=3, evictable_ms=50)
     async with asyncio.timeout(PATIENCE_S), served(path, HandmadeSource(), limits) as port:
         silent = [await asyncio.open_connection("127.0.0.1", port) for _ in range(10)]
         assert (await get(path, "/leader")).startswith(b"HTTP/1.1 200 OK")
@@ -214,7 +216,7 @@ async def test_a_machine_that_vanishes_leaves_no_connection_behind(
     for name in ("KEEPALIVE_TIMEOUT_S", "PROBE_S"):
         monkeypatch.setattr(binding, name, 1)
     source = HandmadeSource()
-    async with asyncio.timeout(PATIENCE_S), served(path, source, ServerLimits(streams=1)) as port:
+    async with asyncio.timeout(PATIENCE_S), served(path, source, HttpServerLimits(streams=1)) as port:
         before = descriptors()
         client = socket.create_connection(("127.0.0.1", port))
         client.sendall(says)

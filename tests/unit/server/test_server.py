@@ -15,7 +15,7 @@ from hypothesis import strategies as st
 
 from leader.server import listener
 from leader.server.binding import bind_socket
-from leader.server.limits import ServerLimits
+from leader.server.limits import HttpServerLimits
 from leader.server.server import ApiServer
 from tests.unit.api.fakes import HandmadeSource, serving
 from tests.unit.api.talking import PATIENCE_S, connected, get, request, talk
@@ -132,7 +132,7 @@ async def test_what_is_no_request_is_told_so_and_ended(path: Path, sent: bytes, 
 
 async def test_a_client_that_goes_on_sending_after_a_refusal_is_cut_off(path: Path) -> None:
     """What nobody reads any more is bounded too."""
-    limits = ServerLimits(discard_bytes=100_000)
+    limits = HttpServerLimits(discard_bytes=100_000)
     async with asyncio.timeout(PATIENCE_S), serving(path, limits=limits), connected(path) as (_, writer):
         writer.write(b"hello\r\n\r\n")
         with pytest.raises(ConnectionError):
@@ -168,14 +168,14 @@ def test_no_bytes_stop_the_next_client(path: Path, sent: list[bytes]) -> None:
 
 async def test_a_silent_connection_is_closed_in_time(path: Path) -> None:
     """It does not keep a place for ever."""
-    limits = ServerLimits(idle_ms=100)
+    limits = HttpServerLimits(idle_ms=100)
     async with asyncio.timeout(PATIENCE_S), serving(path, limits=limits), connected(path) as (reader, _):
         assert await reader.read() == b""
 
 
 async def test_a_slow_sender_is_closed_in_time(path: Path) -> None:
     """What counts is the last whole request, not the last byte."""
-    limits = ServerLimits(idle_ms=100)
+    limits = HttpServerLimits(idle_ms=100)
     async with asyncio.timeout(PATIENCE_S), serving(path, limits=limits), connected(path) as (reader, writer):
         while not (reader.at_eof() or writer.is_closing()):  # whichever is seen first
             writer.write(b"G")
@@ -185,7 +185,7 @@ async def test_a_slow_sender_is_closed_in_time(path: Path) -> None:
 
 async def test_when_there_is_no_room_clients_wait_and_the_longest_idle_make_room(path: Path) -> None:
     """Nobody is turned away: with room for four, twenty idle ones and forty that ask are all served."""
-    limits = ServerLimits(connections=4, evictable_ms=20)
+    limits = HttpServerLimits(connections=4, evictable_ms=20)
     async with asyncio.timeout(PATIENCE_S), serving(path, limits=limits), AsyncExitStack() as idle:
         for _ in range(20):
             await idle.enter_async_context(connected(path))
@@ -195,7 +195,7 @@ async def test_when_there_is_no_room_clients_wait_and_the_longest_idle_make_room
 
 async def test_a_client_that_never_reads_its_answers_is_cut_off_in_time(path: Path) -> None:
     """Its requests stay where they are until it takes the answers; others are served meanwhile."""
-    limits = ServerLimits(idle_ms=300, stream_bytes=4096)
+    limits = HttpServerLimits(idle_ms=300, stream_bytes=4096)
     async with asyncio.timeout(PATIENCE_S), serving(path, limits=limits), connected(path) as (_, writer):
         writer.transport.pause_reading()
         writer.write(request("/v1/status") * 20_000)
@@ -265,7 +265,7 @@ async def test_followers_are_told_that_the_server_ends(path: Path) -> None:
 
 async def test_a_follower_that_does_not_read_is_dropped_with_a_word(path: Path) -> None:
     """The agent keeps a bounded amount for it; a good follower beside it misses nothing."""
-    source, limits = HandmadeSource(), ServerLimits(stream_bytes=50_000)
+    source, limits = HandmadeSource(), HttpServerLimits(stream_bytes=50_000)
     async with asyncio.timeout(PATIENCE_S), serving(path, source, limits), following(path) as slow:
         assert (await slow.next())["event"] == "snapshot"
         async with following(path) as good:
@@ -282,7 +282,7 @@ async def test_a_follower_that_does_not_read_is_dropped_with_a_word(path: Path) 
 
 async def test_followers_are_bounded_and_one_that_left_makes_room(path: Path) -> None:
     """One too many is told so; it is not an answer about leadership."""
-    limits = ServerLimits(streams=1)
+    limits = HttpServerLimits(streams=1)
     async with asyncio.timeout(PATIENCE_S), serving(path, limits=limits):
         async with following(path) as first:
             await first.next()
@@ -342,7 +342,7 @@ async def test_who_has_been_silent_for_long_does_not_hold_up_the_end(
     loop = asyncio.get_running_loop()
     monkeypatch.setattr(listener, "LAST_REQUEST_TIMEOUT_S", 1000.0)
     listening = bind_socket(path)
-    server = ApiServer(HandmadeSource(), ServerLimits(idle_ms=10**9))
+    server = ApiServer(HandmadeSource(), HttpServerLimits(idle_ms=10**9))
     server.serve(listening)
     async with connected(path) as (reader, _):
         await get(path, "/livez")  # who came before is let in by now

@@ -5,17 +5,17 @@ from typing import Any
 
 from leader.protocol.snapshot import (
     NO_MAJORITY_SEEN,
-    AgentView,
+    ClusterStatusView,
     ElectionRole,
     ElectionView,
-    InstanceView,
+    HostResourceUsage,
     JobView,
-    LeadershipView,
+    LeadershipPeriodView,
+    NodePauseView,
     NodeView,
-    PauseView,
+    RedisServerView,
     RunView,
-    VitalsView,
-    VoteView,
+    ServerLeaseView,
 )
 
 TERM = 1_790_000_000_000
@@ -24,18 +24,20 @@ TERM = 1_790_000_000_000
 ROUND_TRIPS_MS = (0.4, 0.4, 0.9, 3.1, 0.6, 0.4)
 
 
-def vote(instance: str, state: str = "held", holder: str = "web-1", *, granted: bool = False) -> VoteView:
+def vote(
+    instance: str, state: str = "held", holder: str = "web-1", *, granted: bool = False
+) -> ServerLeaseView:
     """One instance's record."""
-    return VoteView(instance, state, TERM if state != "unknown" else 0, holder, 1200, granted)
+    return ServerLeaseView(instance, state, TERM if state != "unknown" else 0, holder, 1200, granted)
 
 
-def instance(name: str, problem: str = "") -> InstanceView:
+def instance(name: str, problem: str = "") -> RedisServerView:
     """One instance; with a problem it has not answered for 40 s."""
     if problem:
-        return InstanceView(
+        return RedisServerView(
             name, f"redis://{name}:6379", False, 40_000, None, None, "", "", problem, {"refused": 12}
         )
-    return InstanceView(
+    return RedisServerView(
         name,
         f"redis://{name}:6379",
         True,
@@ -64,7 +66,7 @@ def node(name: str, role: str, priority: int = 100) -> NodeView:
         fit=True,
         reason="",
         sees_majority=True,
-        vitals=VitalsView(0.4, 61.5, {"/": 40.2}),
+        vitals=HostResourceUsage(0.4, 61.5, {"/": 40.2}),
     )
 
 
@@ -103,7 +105,7 @@ REPORTS = ElectionView(
     takeover_in_ms=None,
     votes=tuple(vote(name, "fresh", "") for name in "abcde"),
 )
-CLUSTER = AgentView(
+CLUSTER = ClusterStatusView(
     cluster="prod",
     node="web-2",
     version="0.1.0",
@@ -122,11 +124,11 @@ CLUSTER = AgentView(
     nodes=(node("web-1", "holder"), node("web-2", "candidate"), node("web-3", "candidate", 50)),
 )
 
-PAUSE = PauseView("kernel upgrade", "uid 0, pid 4711", "2026-11-25T07:30:00Z", 22 * 60_000)
+PAUSE = NodePauseView("kernel upgrade", "uid 0, pid 4711", "2026-11-25T07:30:00Z", 22 * 60_000)
 PAST = (
-    LeadershipView("default", TERM, "web-1", "2026-11-25T07:00:00Z", "", 720_000, "", "", None),
-    LeadershipView("reports", 7, "web-7", "2026-11-25T06:00:00Z", "", 720_000, "", "", None),
-    LeadershipView(
+    LeadershipPeriodView("default", TERM, "web-1", "2026-11-25T07:00:00Z", "", 720_000, "", "", None),
+    LeadershipPeriodView("reports", 7, "web-7", "2026-11-25T06:00:00Z", "", 720_000, "", "", None),
+    LeadershipPeriodView(
         "default",
         TERM - 1,
         "web-2",
@@ -137,7 +139,7 @@ PAST = (
         "the agent stood still for 14 s",
         11_000,
     ),
-    LeadershipView(
+    LeadershipPeriodView(
         "default",
         TERM - 2,
         "web-3",
@@ -258,7 +260,7 @@ UNFIT = replace(
             paused=False,
             fit=False,
             reason=FULL,
-            vitals=VitalsView(0.4, 61.5, {"/": 40, "/var": 2}),
+            vitals=HostResourceUsage(0.4, 61.5, {"/": 40, "/var": 2}),
         ),
         PAUSED.nodes[2],
     ),
@@ -284,7 +286,7 @@ def document() -> dict[str, Any]:
     return asdict(CLUSTER)
 
 
-def large(elections: int, nodes: int) -> AgentView:
+def large(elections: int, nodes: int) -> ClusterStatusView:
     """A view of so many elections and nodes, each of which leads its share."""
     names = [f"election-{number:02}" for number in range(elections)]
     leaders = {name: f"node-{number * 7 % nodes:03}" for number, name in enumerate(names)}

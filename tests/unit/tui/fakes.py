@@ -9,10 +9,10 @@ from typing import Any
 from textual.pilot import Pilot
 
 from leader.protocol.job_status import JobStatusReport
-from leader.protocol.snapshot import AgentView, HistoryView
+from leader.protocol.snapshot import ClusterStatusView, LeadershipHistoryView
 from leader.server.http import json_line
 from leader.tui.top.app import TopApp
-from leader.tui.top.following import AgentOfflineError, RequestDeclinedError
+from leader.tui.top.following import AgentOfflineError, AgentRejectedRequestError
 from tests.support.polling import eventually
 from tests.unit.tui.examples import CLUSTER, DEFAULT, LED, node
 from tests.unit.tui.job_examples import WALL_MS
@@ -36,13 +36,13 @@ LEADING = replace(CLUSTER, elections=(LED, *CLUSTER.elections[1:]))
 class FakeAgent:
     """Answers from `view`; away while `is_away`; declines with `sentence`, if there is one."""
 
-    def __init__(self, view: AgentView = CLUSTER) -> None:
+    def __init__(self, view: ClusterStatusView = CLUSTER) -> None:
         self.view = view
         self.is_away = False
         self.sentence = ""
         self.job_report: JobStatusReport | None = None
         self.calls: list[str] = []
-        self.past = HistoryView((), ())
+        self.past = LeadershipHistoryView((), ())
         self._queue: asyncio.Queue[Mapping[str, Any] | None] = asyncio.Queue()
 
     async def status(self) -> Mapping[str, Any]:
@@ -101,7 +101,7 @@ class FakeAgent:
     def _done(self, call: str, answer: Mapping[str, Any]) -> Mapping[str, Any]:
         self.calls.append(call)
         if self.sentence:
-            raise RequestDeclinedError(self.sentence)
+            raise AgentRejectedRequestError(self.sentence)
         return answer
 
 

@@ -2,13 +2,21 @@
 
 from dataclasses import replace
 
-from leader.protocol.job_status import JobDisable, JobLineStatus, JobRunStatus, JobStatus, JobStatusReport
+from leader.protocol.job_status import (
+    JobCrontabLineView,
+    JobDisableRecord,
+    JobRunStatus,
+    JobStatus,
+    JobStatusReport,
+)
 from leader.protocol.problems import Problem, ProblemReport
 
 WALL_MS = 1_795_593_130_000
 """2026-11-25, 07:52:10."""
 NEXT_MS = WALL_MS + 3_600_000
-LINE = JobLineStatus("/etc/cron.d/jobs", 2, "root", "once", "0 2 * * *", "UTC", True, NEXT_MS, ("web-2",))
+LINE = JobCrontabLineView(
+    "/etc/cron.d/jobs", 2, "root", "once", "0 2 * * *", "UTC", True, NEXT_MS, ("web-2",)
+)
 FAILED = JobRunStatus("run", "failed", "web-1", 7, WALL_MS - 61_000, 900, 75, False)
 SCHEDULED = JobStatus("archive", lines=(LINE,), next_run_ms=NEXT_MS)
 JOBS = JobStatusReport(
@@ -19,7 +27,7 @@ JOBS = JobStatusReport(
         replace(
             SCHEDULED,
             job="invoices",
-            disabled=JobDisable(WALL_MS, NEXT_MS, "audit", "root", "web-1"),
+            disabled=JobDisableRecord(WALL_MS, NEXT_MS, "audit", "root", "web-1"),
             last_result=replace(FAILED, state="done", code=0),
             recent=("disabled", "done"),
         ),

@@ -5,7 +5,7 @@ import io
 from rich.console import Console
 
 from leader.tui.table import OutputPart, format_plain
-from leader.tui.terminal import TerminalPage
+from leader.tui.terminal import TerminalReportRenderer
 
 
 def render(*parts: OutputPart, width: int | None) -> str:
@@ -13,5 +13,7 @@ def render(*parts: OutputPart, width: int | None) -> str:
     if width is None:
         return format_plain(*parts)
     output = io.StringIO()
-    Console(file=output, width=width, height=1, color_system=None).print(TerminalPage(parts), crop=False)
+    Console(file=output, width=width, height=1, color_system=None).print(
+        TerminalReportRenderer(parts), crop=False
+    )
     return output.getvalue()

@@ -4,14 +4,21 @@ from dataclasses import replace
 
 from rich.console import Console
 
-from leader.tui.demo import DemoFrame, DemoNodeRow, DemoResultRow, DemoServerState, render_frame, result_table
+from leader.tui.demo import (
+    DemoDisplayFrame,
+    DemoNodeRow,
+    DemoRedisServerState,
+    DemoResultRow,
+    render_frame,
+    result_table,
+)
 from leader.tui.table import format_plain
 
-VIEW = DemoFrame(
+VIEW = DemoDisplayFrame(
     headline="leader demo",
     lease_ms=2000,
     nodes=[DemoNodeRow("node-1", "candidate", 41, 0, 3), DemoNodeRow("node-2", "holder", 42, 1000, 5)],
-    instances=[DemoServerState("a", "up", "node-2"), DemoServerState("b", "killed", "")],
+    instances=[DemoRedisServerState("a", "up", "node-2"), DemoRedisServerState("b", "killed", "")],
     recent=[["node-1"], [], ["node-2"], ["node-1", "node-2"]],
     summary="4 ticks",
     chapter="one instance killed",
@@ -19,7 +26,7 @@ VIEW = DemoFrame(
 )
 
 
-def drawn(view: DemoFrame = VIEW) -> list[str]:
+def drawn(view: DemoDisplayFrame = VIEW) -> list[str]:
     """The lines of the display."""
     console = Console(width=1000, color_system=None, force_terminal=False)
     with console.capture() as capture:

@@ -6,7 +6,14 @@ import pytest
 
 from leader.protocol.problem_rules import report_from_status
 from leader.protocol.problems import ProblemReport
-from leader.protocol.snapshot import AgentView, ElectionView, IncidentView, JobView, PauseView, RunView
+from leader.protocol.snapshot import (
+    ClusterStatusView,
+    ElectionView,
+    JobView,
+    NodePauseView,
+    RunView,
+    StallOrClockJumpView,
+)
 from leader.tui.health import evaluate_health, format_plugin_output
 from leader.tui.verdict import NagiosState
 from tests.unit.tui.examples import CLUSTER, DEFAULT, LED, instance
@@ -16,14 +23,14 @@ ALL_UP = tuple(instance(name) for name in "abcde")
 WELL = replace(CLUSTER, tolerates=2, verdict="5 of 5 instances answer; 2 more may fail", instances=ALL_UP)
 
 
-HealthInputs = tuple[AgentView, ProblemReport]
+HealthInputs = tuple[ClusterStatusView, ProblemReport]
 
 
 def known(
-    view: AgentView = WELL,
+    view: ClusterStatusView = WELL,
     elections: tuple[ElectionView, ...] = (DEFAULT,),
     jobs: tuple[JobView, ...] = (),
-    incidents: tuple[IncidentView, ...] = (),
+    incidents: tuple[StallOrClockJumpView, ...] = (),
 ) -> HealthInputs:
     """Return a status and its problems."""
     view = replace(view, elections=elections)
@@ -41,9 +48,9 @@ def job(state: str, ms_ago: int, *, more: tuple[RunView, ...] = ()) -> JobView:
     return JobView("report", "default", 0, 0, (run, *more))
 
 
-def jump(ms_ago: int) -> IncidentView:
+def jump(ms_ago: int) -> StallOrClockJumpView:
     """The clock jumped, so long ago."""
-    return IncidentView(
+    return StallOrClockJumpView(
         "clock-jumped", "2026-01-31T12:00:00Z", ms_ago, 90_000, "the wall clock jumped by 1m30s"
     )
 
@@ -91,9 +98,12 @@ def test_no_leader_and_no_majority_are_critical(changed: HealthInputs, said: str
     ("changed", "said"),
     [
         (known(CLUSTER), "instance e does not answer at e:6379: start it, or mend the network between"),
-        (known(replace(WELL, pause=PauseView("kernel", "uid 0", "", None))), "this node is paused: kernel"),
         (
-            known(replace(WELL, pause=PauseView("", "uid 0", "", None))),
+            known(replace(WELL, pause=NodePauseView("kernel", "uid 0", "", None))),
+            "this node is paused: kernel",
+        ),
+        (
+            known(replace(WELL, pause=NodePauseView("", "uid 0", "", None))),
             "this node is paused: no reason was given",
         ),
         (

@@ -6,9 +6,9 @@ import pytest
 from rich.cells import cell_len
 
 from leader.protocol.problem_rules import report_from_status
-from leader.protocol.snapshot import HistoryView, IncidentView, JobView, RunView
+from leader.protocol.snapshot import JobView, LeadershipHistoryView, RunView, StallOrClockJumpView
 from leader.tui.job_list import summarize_jobs
-from leader.tui.top.overview import OverviewData, fair_shares, render_overview
+from leader.tui.top.overview import DashboardOverviewData, fair_shares, render_overview
 from leader.tui.top.past import build_timeline
 from leader.tui.top.rows import progress_bar, sparkline
 from leader.tui.top.widgets import is_utf8
@@ -35,7 +35,9 @@ def overview_data(view, past=PAST, offline_message=""):
     """Derive the problems from a view, and add the example jobs if it has any."""
     problems = report_from_status(view, view.jobs, (), WALL_MS)
     jobs = summarize_jobs(JOBS, problems.problems) if view.jobs else []
-    return OverviewData(view, HistoryView(past, ()), jobs, problems, WALL_MS, offline_message)
+    return DashboardOverviewData(
+        view, LeadershipHistoryView(past, ()), jobs, problems, WALL_MS, offline_message
+    )
 
 
 def drawn(view, size=(150, 41), past=PAST, away=""):
@@ -185,8 +187,12 @@ def test_the_past_is_told_in_sentences() -> None:
         RunView(f"2026-11-25T07:1{place}:00Z", state, "web-1", 1, 0, 0, code)
         for place, state, code in ((4, "running", None), (3, "done", 0), (2, "failed", 3), (1, "failed", 3))
     ]
-    incident = IncidentView("frozen", "2026-11-25T07:30:00Z", 5, 3000, "the agent stood still for 3 s")
-    told = build_timeline(HistoryView(PAST, (incident,)), [JobView("report", "default", 0, 0, tuple(runs))])
+    incident = StallOrClockJumpView(
+        "frozen", "2026-11-25T07:30:00Z", 5, 3000, "the agent stood still for 3 s"
+    )
+    told = build_timeline(
+        LeadershipHistoryView(PAST, (incident,)), [JobView("report", "default", 0, 0, tuple(runs))]
+    )
     assert [(one.at[11:16], one.message) for one in told] == [
         ("07:30", "the agent stood still for 3 s"),
         ("07:13", "job report recovered on web-1"),
@@ -216,7 +222,7 @@ def test_the_locale_says_whether_there_are_more_signs_than_ascii(environment, sa
 async def test_without_utf_8_every_screen_is_in_ascii() -> None:
     """Also dialogs; each sign takes as much room as before."""
     agent = FakeAgent(HEALTHY)
-    agent.past = HistoryView(PAST, ())
+    agent.past = LeadershipHistoryView(PAST, ())
     app = top(agent, in_ascii=True)
     async with app.run_test(size=(80, 24)) as pilot:
         await shows(pilot, app, "#########_", "__.-._", "web-7 leads")
@@ -263,7 +269,7 @@ async def test_the_only_election_is_stepped_down_from_without_choosing_it() -> N
 async def test_what_happened_before_top_was_started_is_among_the_events() -> None:
     """Out of the history; each once."""
     agent = FakeAgent()
-    agent.past = HistoryView(PAST, ())
+    agent.past = LeadershipHistoryView(PAST, ())
     app = top(agent)
     async with app.run_test(size=(100, 24)) as pilot:
         await shows(pilot, app, "web-7 leads")

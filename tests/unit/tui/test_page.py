@@ -7,9 +7,9 @@ from html.parser import HTMLParser
 
 import pytest
 
-from leader.protocol.job_status import JobDisable, JobStatus
+from leader.protocol.job_status import JobDisableRecord, JobStatus
 from leader.protocol.problems import Problem
-from leader.protocol.snapshot import HistoryView, IncidentView, PauseView
+from leader.protocol.snapshot import LeadershipHistoryView, NodePauseView, StallOrClockJumpView
 from leader.tui.health import evaluate_health
 from leader.tui.page import POLICY, write_page
 from tests.unit.tui.examples import DEFAULT, HEALTHY, PAST, instance, node
@@ -56,21 +56,26 @@ class Read(HTMLParser):
 def test_hostile_names_and_reasons_stay_text() -> None:
     """In each table, above them, and in the title."""
     run, line = replace(FAILED, state=HOSTILE, node=HOSTILE), replace(LINE, file=HOSTILE, schedule=HOSTILE)
-    disable = JobDisable(0, None, HOSTILE, HOSTILE, HOSTILE)
+    disable = JobDisableRecord(0, None, HOSTILE, HOSTILE, HOSTILE)
     job = JobStatus(HOSTILE, HOSTILE, (line,), disabled=disable, last_result=run, recent=(HOSTILE,))
     jobs, problems = replace(JOBS, jobs=(job,)), replace(PROBLEMS, problems=(Problem("drift", HOSTILE),))
     view = replace(
         HEALTHY,
         cluster=HOSTILE,
         untold=HOSTILE,
-        pause=PauseView(HOSTILE, HOSTILE, AT, None),
+        pause=NodePauseView(HOSTILE, HOSTILE, AT, None),
         elections=(replace(DEFAULT, election=HOSTILE, leader=HOSTILE, reason=HOSTILE),),
         instances=(replace(instance("a"), name=HOSTILE, server=HOSTILE, problem=HOSTILE),),
         nodes=(replace(node("a", ""), name=HOSTILE, version=HOSTILE, reason=HOSTILE),),
     )
     past = replace(PAST[0], election=HOSTILE, node=HOSTILE, reason=HOSTILE)
     read = Read(
-        write_page(view, HistoryView((past,), (IncidentView(HOSTILE, AT, 5, 5, HOSTILE),)), jobs, problems)
+        write_page(
+            view,
+            LeadershipHistoryView((past,), (StallOrClockJumpView(HOSTILE, AT, 5, 5, HOSTILE),)),
+            jobs,
+            problems,
+        )
     )
     assert read.elements == {
         "html",
@@ -96,7 +101,7 @@ def test_hostile_names_and_reasons_stay_text() -> None:
 
 def test_it_has_what_the_commands_show_in_tables_with_headings() -> None:
     """Results in words; what is not there has no table."""
-    read = Read(write_page(HEALTHY, HistoryView(PAST, ()), JOBS, PROBLEMS))
+    read = Read(write_page(HEALTHY, LeadershipHistoryView(PAST, ()), JOBS, PROBLEMS))
     jobs, elections, servers, nodes, history = read.tables
     assert jobs[1][:7] == [
         "send-mails",
@@ -117,13 +122,13 @@ def test_it_has_what_the_commands_show_in_tables_with_headings() -> None:
 def test_the_page_opens_with_the_verdict_of_health(problems) -> None:
     """The title has it too, for a browser's tab."""
     report = replace(PROBLEMS, problems=problems)
-    title, heading, first, *_ = Read(write_page(HEALTHY, HistoryView((), ()), JOBS, report)).texts
+    title, heading, first, *_ = Read(write_page(HEALTHY, LeadershipHistoryView((), ()), JOBS, report)).texts
     assert evaluate_health(HEALTHY, report)[1].startswith(f"LEADER {title.split()[0]} - {first}")
     assert heading.startswith(title.split()[0])
 
 
 def test_the_policy_allows_this_style_and_nothing_else() -> None:
     """By its hash."""
-    style = Read(write_page(HEALTHY, HistoryView((), ()), JOBS, PROBLEMS)).style
+    style = Read(write_page(HEALTHY, LeadershipHistoryView((), ()), JOBS, PROBLEMS)).style
     digest = b64encode(sha256(style.encode()).digest()).decode()
     assert POLICY.startswith(f"default-src 'none'; style-src 'sha256-{digest}'; ")

@@ -2,19 +2,19 @@
 
 from dataclasses import replace
 
-from leader.protocol.snapshot import AgentView, ElectionView
+from leader.protocol.snapshot import ClusterStatusView, ElectionView
 from leader.tui.election import election_report
 from leader.tui.status import status_report
 from leader.tui.table import format_plain
 from tests.unit.tui.examples import CLUSTER, DEFAULT, LED, PAST, PAUSE, REPORTS, node
 
 
-def told(view: AgentView = CLUSTER) -> str:
+def told(view: ClusterStatusView = CLUSTER) -> str:
     """The whole cluster as plain text."""
     return format_plain(*status_report(view))
 
 
-def explained(election: ElectionView, view: AgentView = CLUSTER) -> str:
+def explained(election: ElectionView, view: ClusterStatusView = CLUSTER) -> str:
     """One election as plain text."""
     return format_plain(*election_report(view, election, PAST))
 

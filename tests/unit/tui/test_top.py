@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from leader.protocol.snapshot import HistoryView
+from leader.protocol.snapshot import LeadershipHistoryView
 from leader.tui.top.app import OFFLINE_MESSAGE
 from tests.support.polling import eventually
 from tests.unit.tui.examples import CLUSTER, DEFAULT, HEALTHY, NO_MAJORITY, PAST
@@ -23,7 +23,7 @@ GAINED = {"event": "gained", "election": "default", "node": "web-2", "at": "2026
 async def test_the_screen_is_as_recorded(size: tuple[int, int]) -> None:
     """LEADER_TEST_REWRITE=1 records it again."""
     agent = FakeAgent(replace(LEADING, jobs=HEALTHY.jobs))
-    agent.past = HistoryView(PAST, ())
+    agent.past = LeadershipHistoryView(PAST, ())
     agent.job_report = JOBS
     app, told = top(agent), []
     async with app.run_test(size=size) as pilot:
