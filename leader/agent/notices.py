@@ -116,9 +116,6 @@ class LeaseNotificationBatcher:
         self._deliver(pending)
 
 
-ANNOUNCEMENT_LEAD_S = 0.004
-"""How early a handover is announced: enough for one message and one disk flush."""
-
 DUPLICATE_WINDOW_NS = 500 * NS_PER_MS
 """Announcements within this window are duplicates from other servers."""
 
@@ -150,7 +147,7 @@ class HandoverAnnouncer:
         self._last_announcement_at: Instant | None = None
 
     async def announce(self, successors: Mapping[str, str]) -> None:
-        """Notify the successors, given by election, and wait briefly so that they can prepare."""
+        """Notify the successors, given by election, so that they prepare while this node releases."""
         near = [worker for worker in self._workers.values() if _has_low_latency(worker)]
         if not successors or not near:
             return
@@ -158,7 +155,7 @@ class HandoverAnnouncer:
             task = asyncio.create_task(self._send(worker, HandoverAnnouncement(self._node, successors)))
             self._tasks.add(task)
             task.add_done_callback(self._tasks.discard)
-        await asyncio.sleep(ANNOUNCEMENT_LEAD_S)
+        await asyncio.sleep(0)  # lets the announcements leave before the release
 
     def on_announcement(self, elections: Iterable[str], announcement: HandoverAnnouncement) -> None:
         """Prepare to take over the elections in which the announcement names this node as successor."""
