@@ -9,6 +9,8 @@ FAST_TESTS := $(wildcard tests/unit tests/rules tests/scenarios tests/fuzz tests
 # Seven workers, because many tests wait (at first, three of them for cron). Tests that share an external resource
 # have the same xdist_group. The collection order is kept, so the longest tests start first.
 PYTEST := $(BIN)/python -m pytest -n 7 --dist loadgroup --no-loadscope-reorder
+# Saturates the machine on purpose, so it runs alone.
+BURST_TEST := tests/packaging/test_job_burst.py
 PACKAGE_OPTIONS = $(if $(ARCH),--arch $(ARCH)) $(if $(PYTHON),--python $(PYTHON))
 # Resolves for the oldest supported Python, which needs the most backports. The header would record local options.
 LOCK = uv pip compile --quiet --generate-hashes --no-header --no-annotate --python-version 3.11.0 --python-platform linux \
@@ -90,7 +92,8 @@ lock: ## update packaging/lock from pyproject.toml (UPGRADE=1 takes the newest v
 	@echo hatchling | $(LOCK) - --constraint packaging/lock/runtime.txt --output-file packaging/lock/build.txt
 
 packages-test: $(STAMP) ## the slow package and browser tests; as root
-	@$(PYTEST) -m slow tests/packaging tests/e2e/test_browser.py
+	@$(PYTEST) -n 6 -m slow tests/packaging tests/e2e/test_browser.py --ignore $(BURST_TEST)
+	@$(PYTEST) -n 0 -m slow $(BURST_TEST)
 
 clean: ## remove .venv, build output and caches
 	rm -rf .venv build dist .mypy_cache .pytest_cache .ruff_cache .hypothesis
