@@ -101,6 +101,7 @@ PLAN: tuple[Group, ...] = (
     (Step("probes", "", (), ("--requests", "3000"), 1.0, 0.3),),
     (Step("deadline", "", (), ("--times", "5"), 2.5, 0.4),),
     (Step("ticks", "", (), ("--ticks", "12"), 6.6, 1.3),),
+    (Step("ticks", "cron", ("--cron", "15"), None, 11.0),),
 )
 
 STEPS = tuple(step for group in PLAN for step in group)
