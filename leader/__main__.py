@@ -37,7 +37,7 @@ def main() -> None:
 
 
 def shell() -> None:
-    """Run `leader-once`, the crontab shell, and exit."""
+    """Run `leader-once`, which a crontab sets as its `SHELL` to run each job on one node, and exit."""
     disable_gc()
     from leader.jobs.crontab_shell import PROGRAM
     from leader.jobs.crontab_shell import main as run
@@ -62,7 +62,10 @@ def report_os_error(error: OSError, program: str = "") -> int:
 
 
 def run_fast(command: str = "") -> None:
-    """Run a fast-path command and exit; return for other commands or if help was requested."""
+    """Run `is-leader`, `run`, `once` or `fence` without loading the full CLI, and exit.
+
+    Return instead for any other command, or if help was requested.
+    """
     if command == "is-leader":
         from leader.fastpath import is_leader
 
@@ -91,7 +94,7 @@ def disable_gc() -> None:
 
 
 def enable_gc() -> None:
-    """Enable garbage collection, excluding the loaded objects that a job's processes share."""
+    """Enable garbage collection for new objects only, so that forked processes keep sharing memory."""
     import gc
 
     gc.freeze()
@@ -99,10 +102,10 @@ def enable_gc() -> None:
 
 
 def block_sighup() -> None:
-    """Block SIGHUP until the agent handles it, since it would kill the process.
+    """Block SIGHUP (reload) until the agent installs its handler, so that it cannot kill the process.
 
-    It is not ignored, because the configuration may already have been read. A development agent skips this,
-    since its Redis servers would inherit the mask.
+    Ignoring the signal could lose a configuration change. A development agent does not block the signal,
+    because the Redis servers that it starts would inherit the signal mask.
     """
     import signal
 

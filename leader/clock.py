@@ -38,7 +38,10 @@ def uptime_ns() -> int:
 
 
 def is_host_boot_clock() -> bool:
-    """Return whether the boot clock is known to have no offset; see time_namespaces(7)."""
+    """Return whether this process certainly sees the same time since boot as the host does.
+
+    In a container, that clock may be offset; see time_namespaces(7).
+    """
     try:
         return _read("/proc/self/timens_offsets").split()[3:] == [b"boottime", b"0", b"0"]
     except OSError:

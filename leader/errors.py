@@ -66,13 +66,13 @@ class AgentResponseLostError(AgentUnreachable):
 
 
 class LeadershipLost(LeaderError):
-    """The local node no longer leads in the term that the work started under, so the work must stop."""
+    """The local node has lost the leadership that it held when the caller's work began, so that work must stop."""
 
     exit_code = 75
 
 
 class Undecided(LeaderError):
-    """The caller may not start the scheduled run, and it is unknown whether another call did."""
+    """It is unknown whether another process has started this scheduled run; the caller must not start it."""
 
     exit_code = 75
 
@@ -82,14 +82,14 @@ class Refused(LeaderError):
 
 
 class TermPersistenceError(LeaderError):
-    """A leadership term number could not be saved to disk (rule R9 in DESIGN.md).
+    """The election's term number could not be saved to disk (rule R9 in DESIGN.md).
 
-    The agent still renews its leases but acquires no new ones.
+    The agent keeps renewing the leases that it holds, but acquires no new ones.
     """
 
 
 class RedisServerUnusableError(LeaderError):
-    """A Redis server cannot vote; the message names it and suggests a fix."""
+    """A Redis server cannot be used for elections; the message names the server and suggests a fix."""
 
 
 def describe_resource_error(error: OSError) -> str:

@@ -32,7 +32,7 @@ class LeadershipUnknownError(Exception):
 
 
 class StaleResponseError(LeadershipUnknownError):
-    """The lease in a positive response expired before the response was read."""
+    """The agent replied that this node leads, but the lease expired before the reply was read."""
 
 
 def is_leader(arguments: list[str]) -> int | None:
@@ -52,7 +52,7 @@ def is_leader(arguments: list[str]) -> int | None:
 
 
 def check_leadership(options: "dict[str, str | None]") -> tuple[int, str]:
-    """Query the agent and return exit code 0 or 1 with the message for `--verbose`.
+    """Ask the agent whether this node leads; return the exit code (0 yes, 1 no) and the `--verbose` text.
 
     Raises:
         ArgumentError: a value is invalid, or the election does not exist.
@@ -118,7 +118,7 @@ def set_election(options: "dict[str, str | None]", argument: str) -> None:
 
 
 def pop_value(name: str, left: list[str]) -> str:
-    """Remove and return the value that follows an option."""
+    """Remove and return the value of the option `name` from the remaining arguments `left`."""
     if not left:
         raise ArgumentError(f"{name} needs a value, as in {name} {'PATH' if name == '--socket' else '5s'}")
     return left.pop(0)
@@ -206,7 +206,10 @@ def parse_response(data: bytes) -> tuple[int, dict[str, str], bytes]:
 def evaluate_response(
     election: str, status: int, headers: dict[str, str], sent_ns: int, for_ms: int
 ) -> tuple[int, str]:
-    """Return the exit code and message for a response, deducting the time since `sent_ns` from the lease.
+    """Convert the agent's HTTP response to the exit code and message of `leader is-leader`.
+
+    The time since the request was sent (`sent_ns`) is deducted from the remaining lease. Success requires
+    at least `for_ms` of the lease to be left.
 
     Raises:
         ArgumentError: there is no such election.
@@ -313,9 +316,10 @@ def connect(sock: _socket.socket, path: str, deadline_ns: int) -> None:
 
 
 def connect_blocking(sock: _socket.socket, path: str, deadline_ns: int) -> bool:
-    """Connect by blocking in the kernel's queue; return False on timeout or on systems other than Linux.
+    """Connect to the agent's socket, blocking while its backlog is full.
 
-    Blocked clients are served first, so many of them could starve a client that only polls.
+    Return False on timeout or on systems other than Linux. The kernel serves blocked clients first, so a
+    client that only retried without blocking could starve.
 
     Raises:
         OSError: the connection failed.

@@ -76,10 +76,10 @@ def replace(path: Path, text: str, *, durably: bool, mode: int = MODE) -> None:
 
 
 def remove_durably(path: Path) -> None:
-    """Remove a file, if it is there, so that no crash brings it back.
+    """Delete a file if it exists, and sync the deletion to disk so that it survives a crash.
 
     Raises:
-        OSError: it cannot be removed.
+        OSError: the file cannot be deleted.
     """
     path.unlink(missing_ok=True)
     _sync(path.parent)
@@ -171,11 +171,14 @@ class FileLock:
             return False
 
     def release(self) -> None:
-        """Release the lock. The file stays, because removing it would race."""
+        """Release the lock. Keep the lock file, since deleting it would race with a process locking it."""
         os.close(self.descriptor)
 
     def _write_pid(self) -> None:
-        """Write the pid for other agents' error messages, tolerating a full disk."""
+        """Write this process's ID to the lock file, so that other agents can report the lock's owner.
+
+        A full disk is ignored.
+        """
         try:
             os.ftruncate(self.descriptor, 0)
             os.pwrite(self.descriptor, f"{os.getpid()}\n".encode(), 0)

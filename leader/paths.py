@@ -114,7 +114,7 @@ def may_exist(path: str) -> bool:
 
 
 def _first_entry(environ: "Mapping[str, str]", variable: str) -> str:
-    """Return the first of the directories that systemd joined with colons, or an empty text."""
+    """Return the first path in a colon-separated environment variable, or "" if it is unset."""
     return environ.get(variable, "").split(":")[0]
 
 

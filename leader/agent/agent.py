@@ -32,9 +32,9 @@ from leader.agent.history_file import LeadershipHistoryFile
 from leader.agent.history_recorder import LeadershipHistoryRecorder
 from leader.agent.hooks import LeadershipHookRunner
 from leader.agent.instance_worker import (
+    NodeRegistryReadRotation,
     RedisElectionWorker,
     RedisElectionWorkerContext,
-    RegistryReadRotation,
     responding_workers,
 )
 from leader.agent.inventory import LocalCrontabInventory
@@ -42,9 +42,9 @@ from leader.agent.job_service import JobManagementContext, JobManagementService
 from leader.agent.lease_files import LeaseFileWriter
 from leader.agent.logs import log
 from leader.agent.membership import (
+    ClusterNameTypoDetector,
     NodeRegistry,
     NodeRegistryEntryBuilder,
-    OtherClusterDetector,
     SuccessorWaiter,
 )
 from leader.agent.notices import (
@@ -59,7 +59,7 @@ from leader.agent.run_reports import RedisJobRequestWorker
 from leader.agent.runs import ClusterStateCallbacks, JobCoordinator, JobCoordinatorContext
 from leader.agent.scheduling import HeartbeatSchedule
 from leader.agent.shutdown import HandoverBlockingJobs, ShutdownPlan, ShutdownSignal, shut_down
-from leader.agent.stalls import DetectedStall, StallDetector
+from leader.agent.stalls import FreezeAndClockJumpDetector, FreezeOrClockJump
 from leader.agent.store import ResumableLeaseStore, TermStore, boot_id, directory_id, machine_id
 from leader.agent.uncertain_runs import PossiblyMissedRunRecorder
 from leader.agent.watchdog import WatchdogContext, WatchdogController, configured_device
@@ -146,7 +146,7 @@ class Agent:
         self._record_batcher = LeaseNotificationBatcher(
             config.node.name, self.driver.electors, self._on_record_notifications, self._pause_subscriptions
         )
-        self._stall_detector = StallDetector(
+        self._stall_detector = FreezeAndClockJumpDetector(
             self.heartbeats, self._lease_ns, self._history_recorder.update, self._on_stall
         )
         self.eligibility = ElectionEligibility(self.driver.feed_all)
@@ -189,7 +189,7 @@ class Agent:
         self._alerts = self._make_alerts(environment)
         self._controller = self._make_controller(PauseStore(directories.state))
         self._watchdog = self._make_watchdog()
-        self._other_clusters = OtherClusterDetector(
+        self._other_clusters = ClusterNameTypoDetector(
             config.cluster, instances, self._alive_nodes, self.heartbeats, self._lease_ns
         )
         self.api_backend: AgentApiBackend = AgentApiBackend(
@@ -230,7 +230,7 @@ class Agent:
             registration=own_entry.text,
             on_reply=self._check_distinct,
             on_registry=self._on_registry,
-            rotation=RegistryReadRotation(self.workers, self._lease_ns // 3),
+            rotation=NodeRegistryReadRotation(self.workers, self._lease_ns // 3),
             event_bus=self.event_bus,
             lease_ns=self._lease_ns,
         )
@@ -356,9 +356,9 @@ class Agent:
     async def run(
         self, drain_clients: Callable[[], Awaitable[None]] = _no_clients, *, is_reloaded: bool = False
     ) -> None:
-        """Take part in elections until `shutdown_signal` is triggered, then hand over.
+        """Take part in elections until shutdown is requested, then hand leadership over to other nodes.
 
-        `drain_clients` returns once API clients have their last responses; leases are renewed meanwhile.
+        At shutdown, `drain_clients` is awaited to finish the open API requests; leases are renewed meanwhile.
         `is_reloaded` is true if this process replaced a running agent.
 
         Raises:
@@ -495,7 +495,7 @@ class Agent:
         candidates = {e: self.registry.candidates(e, node) for e in self.driver.electors}
         self.driver.feed_each((election, NodeRegistryRead(seen)) for election, seen in candidates.items())
 
-    def _on_stall(self, stall: DetectedStall) -> None:
+    def _on_stall(self, stall: FreezeOrClockJump) -> None:
         """Log a process freeze, suspend or clock jump, and step down if the lease may have expired."""
         self.event_bus.publish(
             stall.kind, stall.message, level=logging.WARNING, duration_ms=stall.duration_ms

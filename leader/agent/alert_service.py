@@ -22,7 +22,7 @@ from leader.protocol import notification_policy
 from leader.protocol.alert_engine import AlertEngine
 from leader.protocol.cluster_state import ClusterState
 from leader.protocol.cron_readiness import NodeCronReadinessFault
-from leader.protocol.inventory import NodeCrontabInventory
+from leader.protocol.inventory import NodeCronSnapshot
 from leader.protocol.missed_runs import is_false_miss
 from leader.protocol.notification_policy import Notification
 from leader.protocol.problems import Problem, ProblemKind, ProblemReport
@@ -43,7 +43,7 @@ class AlertServiceContext:
     registry: NodeRegistry
     event_bus: AgentEventBus
     alive: Callable[[], Collection[str]]
-    inventories: Callable[[], Mapping[str, NodeCrontabInventory]]
+    inventories: Callable[[], Mapping[str, NodeCronSnapshot]]
     cron_faults: Callable[[], Sequence[NodeCronReadinessFault]]
     view: Callable[[], ClusterStatusView]
     history: LeadershipHistory
@@ -71,16 +71,19 @@ class AlertService:
         return self._engine.report(self._state(), _uptime_ms())
 
     def is_false_miss(self, request: JobClaimRequest) -> bool:
-        """Return whether a seemingly missed job run was never due on the leader, going by the crontabs."""
+        """Return whether reporting this job run as missed would be a false alarm.
+
+        That is the case if the crontabs show that the leader was not expected to run the job at that time.
+        """
         nodes, elections = self._context.inventories(), self._context.view().elections
         leader = next((entry.leader for entry in elections if entry.election == request.election), "")
         return is_false_miss(request.job_key, request.tick_ms, nodes[self._node], nodes.get(leader))
 
     async def send_test(self) -> list[str]:
-        """Send a test message; return each command's error, which is empty on success.
+        """Send a test alert through each alert command; return their errors, with "" for a success.
 
         Raises:
-            Refused: no command is configured.
+            Refused: no alert command is configured.
         """
         if not self._receivers:
             raise Refused("the agent has no [jobs] on_trouble command: add one and reload the agent")

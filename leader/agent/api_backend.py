@@ -20,14 +20,14 @@ from leader.agent.event_bus import AgentEvent, AgentEventBus, EventListener
 from leader.agent.history import LeadershipHistory
 from leader.agent.instance_worker import RedisElectionWorker, responding_workers
 from leader.agent.job_service import JobManagementService
-from leader.agent.membership import NodeRegistry, OtherClusterDetector
+from leader.agent.membership import ClusterNameTypoDetector, NodeRegistry
 from leader.agent.reload_check import describe_running_quorum
 from leader.agent.runs import JobCoordinator
 from leader.agent.uncertain_runs import PossiblyMissedRunRecorder
 from leader.config.model import Config
 from leader.protocol.events import NS_PER_MS, Instant
 from leader.protocol.gap import MAX_CLOCK_LAG_MS
-from leader.protocol.inventory import NodeCrontabInventory
+from leader.protocol.inventory import NodeCronSnapshot
 from leader.protocol.problems import ProblemReport
 from leader.protocol.reload_policy import ActiveQuorumConfig
 from leader.protocol.runs import RunRecord
@@ -35,7 +35,7 @@ from leader.protocol.snapshot import ClusterStatusView, JobView, LeadershipHisto
 from leader.protocol.tick_claim import JobClaimRequest, ScheduledRunClaimer
 from leader.protocol.uncertain_runs import PossiblyMissedRunsReport
 from leader.server.peers import PeerCredentials, claim_denial_reason, control_denial_reason
-from leader.server.source import INCIDENTS, AgentCounters, AgentIdentity, NodeControlInterface
+from leader.server.source import INCIDENTS, AgentIdentity, AgentMetricCounters, NodeControlInterface
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,7 +53,7 @@ class ApiBackendDependencies:
     history: LeadershipHistory
     uncertain_runs: PossiblyMissedRunRecorder
     controller: OperatorCommandHandler
-    other_clusters: OtherClusterDetector
+    other_clusters: ClusterNameTypoDetector
     inventories: ClusterCrontabInventory
     alerts: AlertService
 
@@ -131,7 +131,7 @@ class AgentApiBackend:
         return self._jobs.connect(run)
 
     def run_ended(self, run: RunRecord) -> asyncio.Event:
-        """Report a run's result; return an event that is set once a majority has stored it."""
+        """Report a job run's result; return an event that is set once most Redis servers have stored it."""
         return self._jobs.report_end(run)
 
     async def jobs(self, only: str = "") -> tuple[JobView, ...]:
@@ -144,7 +144,7 @@ class AgentApiBackend:
         return self._driver.electors.keys()
 
     def is_known(self, election: str) -> bool:
-        """Return False while the agent is still trying to resume leadership after a restart."""
+        """Return whether this node knows if it leads: False while it tries to resume after a restart."""
         return not self._driver.is_resuming(election)
 
     async def wait_until_known(self, election: str) -> None:
@@ -156,7 +156,7 @@ class AgentApiBackend:
         return view.leadership(self._driver.electors[election], clock.now_ns())
 
     def running_quorum(self) -> ActiveQuorumConfig:
-        """Return the quorum configuration that a reload is checked against."""
+        """Return the Redis quorum configuration in use, for checking that a new one is safe to load."""
         return describe_running_quorum(self._config, self.view())
 
     def view(self, *, with_jobs: bool = True) -> ClusterStatusView:
@@ -185,7 +185,7 @@ class AgentApiBackend:
             untold=self._alerts.delivery_problem,
         )
 
-    def inventories(self) -> Mapping[str, NodeCrontabInventory]:
+    def inventories(self) -> Mapping[str, NodeCronSnapshot]:
         """Return each node's cron status and the crontab lines that use `leader`, by node name."""
         return self._inventories.nodes()
 
@@ -209,10 +209,10 @@ class AgentApiBackend:
         """Return the past leaderships and incidents that this node recorded."""
         return LeadershipHistoryView(self._history.leaderships(clock.now_ns()), self._history.incidents())
 
-    def counters(self) -> AgentCounters:
+    def counters(self) -> AgentMetricCounters:
         """Return the metrics collected since the agent started."""
         counts, runs = self._counts, self._jobs.ledger.counts
-        return AgentCounters(
+        return AgentMetricCounters(
             gained=counts.gained,
             resumed=counts.resumed,
             lost=counts.lost,
@@ -223,7 +223,10 @@ class AgentApiBackend:
         )
 
     def unready_reasons(self) -> list[str]:
-        """List reasons for not being ready; empty if a majority responds and accepts the configuration."""
+        """Return the reasons why the agent fails its readiness check.
+
+        There are none if a majority of the Redis servers responds and accepts this node's configuration.
+        """
         now = clock.now_ns()
         reasons = []
         if (spare := self._spare_instances(now)) < 0:

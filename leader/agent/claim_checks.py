@@ -19,10 +19,12 @@ def check_claim(
     cache: RunCache,
     now: Instant,
 ) -> JobClaimClusterState:
-    """Reject a pending claim for a job run if the job is disabled, already started or still running.
+    """Reject an attempt to start a job (`tick`) if the job is disabled, already started or still running.
 
-    A claim that may have won already is never rejected. Return the context for the claim's next step. If
-    the run in the way may have ended in a reboot, that context names no lease holder, so the claim waits.
+    An attempt that may already have succeeded in Redis is never rejected.
+
+    Return the context for the attempt's next step. If a reboot may have ended the job's previous run, the
+    context says that this node does not lead, so that the attempt waits instead of being rejected.
     """
     request = tick.request
     if tick.decision is not None or tick.is_in_flight or store.get(request.job_key).find(request.nonce):

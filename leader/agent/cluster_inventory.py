@@ -17,7 +17,7 @@ from leader.config.model import Config
 from leader.instances.inventory_store import RedisCrontabStore
 from leader.instances.inventory_wire import decode_inventory
 from leader.instances.problems import RedisNoReplyError, RedisRefusalError
-from leader.protocol.inventory import CrontabInventory, NodeCronStatus, NodeCrontabInventory
+from leader.protocol.inventory import CrontabInventory, NodeCronSnapshot, NodeCronStatus
 
 SYNC_INTERVAL_LEASES = 6
 """How often to restore a lost inventory and to delete unused ones."""
@@ -51,7 +51,7 @@ class ClusterCrontabInventory:
         self._retry_ns = 0
         local.subscribe(self._rebuild)
 
-    def nodes(self) -> Mapping[str, NodeCrontabInventory]:
+    def nodes(self) -> Mapping[str, NodeCronSnapshot]:
         """Return the inventory of this node and of every registered node, alive or not."""
         return self._nodes
 
@@ -117,11 +117,11 @@ class ClusterCrontabInventory:
         for callback in self._subscribers:
             callback()
 
-    def _resolve(self, node: str, status: NodeCronStatus | None) -> NodeCrontabInventory:
+    def _resolve(self, node: str, status: NodeCronStatus | None) -> NodeCronSnapshot:
         """Return a node's crontab inventory, or its previous one marked stale until that is fetched."""
         if status is None or not status.digest:
-            return NodeCrontabInventory(node, status or NodeCronStatus())
-        previous = self._nodes.get(node) or NodeCrontabInventory(node)
+            return NodeCronSnapshot(node, status or NodeCronStatus())
+        previous = self._nodes.get(node) or NodeCronSnapshot(node)
         inventory, _ = self._cache.get(status.digest, (None, 0))
         if inventory is not None:
             return previous.updated(status, inventory)

@@ -49,7 +49,10 @@ AnnounceHandover = Callable[[Mapping[str, str]], Awaitable[None]]
 
 @dataclass(frozen=True, slots=True)
 class OperatorCommandContext:
-    """The components that operator commands act on. A node seen within `lease_ns` is alive."""
+    """The agent components needed to execute operator commands such as step-down and pause.
+
+    A node counts as alive if it was seen within the last `lease_ns`.
+    """
 
     node: str
     driver: ElectionDriver
@@ -86,12 +89,12 @@ class OperatorCommandHandler:
     # Lifecycle.
 
     def start(self) -> None:
-        """Apply a pause that was saved before the agent started."""
+        """Keep this node out of elections if an operator paused it before the agent started."""
         if self.current_pause is not None and not self.current_pause.is_expired:
             self._components.eligibility.forbid(LeadershipEndCause.PAUSED, self.current_pause.description)
 
     async def run(self) -> None:
-        """End each pause when it expires, until cancelled."""
+        """Rejoin the elections whenever an operator's pause of this node expires, until cancelled."""
         while True:
             self._changed.clear()
             pause = self.current_pause
@@ -279,7 +282,7 @@ class OperatorCommandHandler:
         )
 
     def _no_candidate_warning(self) -> str:
-        """Return a warning if an election is known to have no other candidate, else an empty string."""
+        """Return a warning if pausing this node leaves an election with no node that can lead, else ""."""
         if not self._components.registry.nodes():
             return ""
         now = clock.now_ns()

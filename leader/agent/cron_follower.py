@@ -102,7 +102,10 @@ class CronReadinessMonitor:
             detector.on_call(request.job, now, leads=self._electors[request.election].leads(now))
 
     def _update(self) -> None:
-        """Send cron's state to each election where it changed or a handover is pending; set the timer."""
+        """Check whether cron can start this node's jobs, inform the elections and schedule the next check.
+
+        An election is informed only if the result changed or a leadership handover is pending.
+        """
         now, wall_ms = clock.now_ns(), clock.wall_ms()
         if self._cron_pid != self._context.inventory.cron_pid:
             self._cron_pid = self._context.inventory.cron_pid
@@ -153,10 +156,11 @@ class CronReadinessMonitor:
     # An operator's choice.
 
     async def confirm_successor(self, election: str, successor: str, *, is_chosen: bool) -> str:
-        """Return a warning if cron cannot start jobs on the next leader, or an empty string.
+        """Return a warning if cron cannot start jobs on the new leader, `successor`; otherwise "".
 
-        If the operator named that node (`is_chosen`), notify it, so that it keeps leading anyway. The
-        notification is encoded as a handover from that node to itself, which older agents can read too.
+        Such a node would normally give up leadership again. If the operator named it (`is_chosen`), send it a
+        message to keep leading. For compatibility with older agents, the message is a handover announcement
+        from that node to itself.
         """
         state = self._electors[election].cron_policy.fault_of(successor)
         if state is None:

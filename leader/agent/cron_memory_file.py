@@ -32,7 +32,7 @@ _EMPTY = SavedCronFailoverState()
 
 
 class CronFailoverStateFile:
-    """Load and save each election's `SavedCronFailoverState` in the runtime directory."""
+    """The file that keeps each election's cron failures and resulting handovers across agent restarts."""
 
     def __init__(self, runtime: Path, boot: str) -> None:
         self._path = runtime / FILE_NAME
@@ -40,7 +40,10 @@ class CronFailoverStateFile:
         self._saved: dict[str, Any] = {}
 
     def load(self) -> dict[str, SavedCronFailoverState]:
-        """Return the state by election; none if the file is missing, damaged or from another boot."""
+        """Return the saved cron failures and resulting leadership handovers, by election.
+
+        The result is empty if the file is missing, damaged or from before the last reboot.
+        """
         try:
             document = json.loads(files.read_limited(self._path, MAX_BYTES))
             self._saved = document["elections"] if document["boot"] == self._boot else {}
@@ -49,7 +52,7 @@ class CronFailoverStateFile:
             return {}
 
     def save(self, memories: dict[str, SavedCronFailoverState]) -> None:
-        """Write the state if it has changed."""
+        """Save each election's cron failures and resulting leadership handovers, if they have changed."""
         elections = {election: asdict(memory) for election, memory in memories.items() if memory != _EMPTY}
         if elections == self._saved:
             return

@@ -88,7 +88,7 @@ def _namespace_depth(pid: int | str) -> int:
 
 
 def _start_time(pid: int) -> bytes:
-    """Return the start time, which exposes a reused pid; empty if the process has ended. See proc(5)."""
+    """Return a process's start time from /proc, for detecting PID reuse; "" if the process has ended."""
     fields = _read_proc(pid, "stat").rpartition(b")")[2].split()
     return fields[19] if fields and fields[0] not in b"ZX" else b""
 

@@ -16,32 +16,35 @@ from leader.protocol.handover import (
     due_windows,
     window_minute_ms,
 )
-from leader.protocol.inventory import NodeCrontabInventory
+from leader.protocol.inventory import NodeCronSnapshot
 
 POLL_INTERVAL_S = 0.05
 UPDATE_INTERVAL_NS = 5 * clock.SECOND_NS
 
 
 class HandoverBlackoutMonitor:
-    """Track blackout windows: the seconds around an `is-leader` cron job's start, when handovers wait."""
+    """Delay planned leadership handovers during blackout windows, so that no cron job is skipped.
+
+    A blackout window is the time just before and after cron starts a job that uses `leader is-leader`.
+    """
 
     def __init__(self, driver: ElectionDriver, inventory: LocalCrontabInventory) -> None:
         self._driver = driver
         self._inventory = inventory
         self._preempting = [name for name, elector in driver.electors.items() if elector.settings.preempt]
         self._windows: dict[str, HandoverBlackoutWindow] = {}
-        self._computed_for: tuple[NodeCrontabInventory, int] | None = None
+        self._computed_for: tuple[NodeCronSnapshot, int] | None = None
         self._logged: HandoverBlackoutWindow | None = None
         inventory.subscribe(self._update_electors)
 
     async def run(self, heartbeats: HeartbeatSchedule) -> None:
-        """Periodically send the next blackout window to elections with `preempt` on, until cancelled."""
+        """Keep elections informed of upcoming cron jobs, which delay leader preemption, until cancelled."""
         while self._preempting:
             await heartbeats.sleep(UPDATE_INTERVAL_NS)
             self._update_electors()
 
     def _update_electors(self) -> None:
-        """Send the next blackout window, in monotonic time, to each election that has `preempt` on."""
+        """Defer leader preemption around the next cron job's start, in each election with `preempt` on."""
         now_ms = clock.wall_ms()
         offset_ns = clock.now_ns() - now_ms * NS_PER_MS
         for election in self._preempting:
@@ -50,7 +53,7 @@ class HandoverBlackoutMonitor:
             self._driver.feed(election, PreemptionDeferred(*(ms * NS_PER_MS + offset_ns for ms in bounds_ms)))
 
     def open_window(self, election: str) -> HandoverBlackoutWindow | None:
-        """Return the blackout window that delays a handover of this node's leadership now, if any."""
+        """Return the current period in which this node must keep leading because a job is due, or None."""
         now_ms = clock.wall_ms()
         window = self._windows_at(now_ms).get(election)
         if window is None or not window.contains(now_ms):
@@ -82,7 +85,10 @@ class HandoverBlackoutMonitor:
             await asyncio.sleep(POLL_INTERVAL_S)
 
     def _windows_at(self, now_ms: int) -> dict[str, HandoverBlackoutWindow]:
-        """Return the blackout windows by election, cached until the next minute or crontab change."""
+        """Return, by election, the next period in which a due cron job delays leadership handovers.
+
+        The result is cached until the next minute or crontab change.
+        """
         inventory = self._inventory.current
         key = inventory, window_minute_ms(now_ms)
         if key != self._computed_for:

@@ -90,11 +90,11 @@ class ElectionDriver:
         self._process_events()
 
     def feed(self, election: str, event: MemberEvent) -> None:
-        """Pass an event to one elector and execute all resulting effects."""
+        """Pass an event to one election's state machine and perform the I/O that it requests."""
         self.feed_each([(election, event)])
 
     def feed_each(self, events: Iterable[tuple[str, MemberEvent]]) -> None:
-        """Pass (election, event) pairs to the electors in order and execute all resulting effects."""
+        """Pass each event to its election's state machine, in order, and perform the requested I/O."""
         self._events.extend(events)
         self._process_events()
 
@@ -129,7 +129,7 @@ class ElectionDriver:
         self._arm_timer()
 
     def _arm_timer(self) -> None:
-        """Set the timer to the earliest elector deadline, which most events leave unchanged."""
+        """Set the timer to the earliest deadline of any election, if that deadline has changed."""
         wake_at = self.wake_at
         if self._timer is not None:
             if wake_at == self._armed_for:
@@ -179,13 +179,15 @@ class ElectionDriver:
         self._writer.flush()
 
     def close(self) -> None:
-        """Cancel the timer and stop the term writer without waiting for it."""
+        """Cancel the timer and stop saving election term numbers, without waiting for pending writes."""
         if self._timer is not None:
             self._timer.cancel()
         self._writer.close()
 
     def rewrite_holders(self, directory: str) -> None:
-        """Rewrite the file of resumable leases. `directory` is the recreated runtime directory's ID.
+        """Save this node's leases again after the runtime directory was deleted and recreated.
+
+        A restarted agent needs that file to resume leadership. `directory` is the new directory's ID.
 
         Raises:
             OSError: the file cannot be written.
@@ -303,9 +305,9 @@ class ElectionDriver:
 
 
 def lease_deadline(elector: Elector, now: Instant) -> LeaseDeadline | None:
-    """Return the term and deadline for the lease file, or None if this node does not lead.
+    """Return this node's election term and the time until which it is certain to remain the leader.
 
-    See rule R6 in DESIGN.md.
+    Return None if this node does not lead. See rule R6 in DESIGN.md.
     """
     tenure = elector.tenure
     until = tenure.publishable_deadline(now) if tenure is not None else None

@@ -30,7 +30,11 @@ FIRST_CHECK_PENDING = "its first health check has not finished yet"
 
 
 class DebouncedHealthState:
-    """Health state that flips after `rise` or `fall` consecutive results; None before the first."""
+    """A node's health, which changes only after several consecutive health checks agree.
+
+    It takes `rise` passes to become healthy and `fall` failures to become unhealthy. `healthy` is None until
+    the first result, which applies at once.
+    """
 
     def __init__(self, rise: int, fall: int, *, healthy: bool | None) -> None:
         self.healthy = healthy

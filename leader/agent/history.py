@@ -11,7 +11,7 @@ from dataclasses import asdict, dataclass, fields
 
 from leader import clock
 from leader.agent.history_file import HistoryLine, LeadershipHistoryFile
-from leader.instances.node_entry import MAX_NUMBER, PublishedLeadershipEnd, trim_ends
+from leader.instances.node_entry import MAX_NUMBER, PublishedLeadershipEndCause, trim_ends
 from leader.protocol.calls import LeaseHolder
 from leader.protocol.events import NS_PER_MS, Instant, LeadershipEndCause
 from leader.protocol.snapshot import LeadershipPeriodView, StallOrClockJumpView
@@ -80,9 +80,10 @@ class StallHistoryEntry:
 
 @dataclass(frozen=True, slots=True)
 class LeaseRenewalObservation:
-    """When a lease renewal was last observed, and whether observation was interrupted.
+    """The time at which this node last saw the leader renew its lease.
 
-    `blind` means that no majority was reachable for more than a lease, up to this observation.
+    `blind` means that this node may have missed changes: it had been unable to reach a majority of the Redis
+    servers for more than one lease period.
     """
 
     renewed: Instant | None = None
@@ -105,7 +106,7 @@ class LeadershipHistory:
         self._ongoing: dict[str, LeadershipHistoryEntry] = {}
         """The ongoing leadership of each election."""
         self._incidents: list[StallHistoryEntry] = []
-        self._unmatched_ends: dict[tuple[str, int], PublishedLeadershipEnd] = {}
+        self._unmatched_ends: dict[tuple[str, int], PublishedLeadershipEndCause] = {}
         self._load(history_file.read())
 
     def _load(self, lines: list[HistoryLine]) -> None:
@@ -152,13 +153,16 @@ class LeadershipHistory:
         return [self._cluster_line(), *map(_incident_line, self._incidents), *leaderships]
 
     def _cluster_line(self) -> HistoryLine:
-        """Return the header that assigns the following leaderships to this cluster."""
+        """Return the history file's header line, which names the cluster that later lines belong to."""
         return {"line": "cluster", "name": self._cluster}
 
     # Recording.
 
     def record_start(self, election: str, term: int, node: str, now: Instant, *, blind: bool = False) -> bool:
-        """Record a leadership's start; return False if already known. `blind` means observed late."""
+        """Record that a node became the leader; return False if that is already recorded.
+
+        `blind` means that this node noticed the change late.
+        """
         known = self._ongoing.get(election)
         if known is not None and known.term >= term:
             return False
@@ -187,7 +191,7 @@ class LeadershipHistory:
             last.unseen = True
             self._write(last.line())
 
-    def record_end(self, end: PublishedLeadershipEnd, at: Instant) -> None:
+    def record_end(self, end: PublishedLeadershipEndCause, at: Instant) -> None:
         """Record when and why a leadership ended, or update the reason."""
         entry = self._entries.get((end.election, end.term))
         if entry is None or (entry.cause, entry.reason) == (end.cause, end.reason):
@@ -221,7 +225,7 @@ class LeadershipHistory:
         return False
 
     def _reopen(self, election: str, holder: LeaseHolder | None) -> LeadershipHistoryEntry | None:
-        """Reopen and return the last leadership if it was presumed over but is observed again."""
+        """Mark the last leadership as ongoing and return it, if it was wrongly presumed to have ended."""
         last = self._entries.get((election, holder.term)) if holder else None
         if last is None or holder is None or last.node != holder.node or last.node == self._node:
             return None
@@ -238,12 +242,12 @@ class LeadershipHistory:
         return (election, term) in self._entries
 
     def record_release(self, election: str, term: int) -> None:
-        """Record that a Redis server reported this term as released."""
+        """Record that the leader of this election term released its lease, as a Redis server reported."""
         known = self._ongoing.get(election)
         if known is not None and known.term == term:
             known.released = True
 
-    def record_reported_end(self, node: str, end: PublishedLeadershipEnd, now: Instant) -> None:
+    def record_reported_end(self, node: str, end: PublishedLeadershipEndCause, now: Instant) -> None:
         """Record another node's report of why one of its own leaderships ended."""
         entry = self._entries.get((end.election, end.term))
         if entry is None:
@@ -272,7 +276,7 @@ class LeadershipHistory:
             reason, entry.unseen = DOWN, True
         elif blind:
             cause, reason, entry.unseen = LeadershipEndCause.UNSEEN, UNSEEN, True
-        self.record_end(PublishedLeadershipEnd(entry.election, entry.term, cause, reason), at)
+        self.record_end(PublishedLeadershipEndCause(entry.election, entry.term, cause, reason), at)
 
     def _trim(self) -> None:
         for key in list(self._entries)[: max(0, len(self._entries) - MAX_LEADERSHIPS)]:
@@ -281,14 +285,14 @@ class LeadershipHistory:
 
     # Queries.
 
-    def own_ends(self) -> tuple[PublishedLeadershipEnd, ...]:
+    def own_ends(self) -> tuple[PublishedLeadershipEndCause, ...]:
         """Return how this node's recent leaderships ended, for its registry entry."""
         own = [entry for entry in self._all() if entry.node == self._node and entry.cause]
         fresh_ms = clock.wall_ms() - RECENT_END_MS
         recent = [entry for entry in own[:-MIN_PUBLISHED_ENDS] if (entry.ended_ms or 0) > fresh_ms] + own[
             -MIN_PUBLISHED_ENDS:
         ]
-        return trim_ends([PublishedLeadershipEnd(k.election, k.term, k.cause, k.reason) for k in recent])
+        return trim_ends([PublishedLeadershipEndCause(k.election, k.term, k.cause, k.reason) for k in recent])
 
     def leaderships(self, now: Instant) -> tuple[LeadershipPeriodView, ...]:
         """Return all leaderships, newest first."""
@@ -300,7 +304,7 @@ class LeadershipHistory:
         return tuple(views)
 
     def incidents(self) -> tuple[StallOrClockJumpView, ...]:
-        """Return all incidents, newest first."""
+        """Return this node's recorded process freezes, suspends and clock jumps, newest first."""
         now_ms = clock.wall_ms()
         return tuple(
             StallOrClockJumpView(

@@ -7,7 +7,7 @@ from leader.agent.event_bus import AgentEvent, AgentEventBus
 from leader.agent.history import LeadershipHistory, LeaseRenewalObservation
 from leader.agent.membership import NodeRegistry
 from leader.agent.scheduling import CoalescingTimer
-from leader.instances.node_entry import NodeRegistryEntry, PublishedLeadershipEnd
+from leader.instances.node_entry import NodeRegistryEntry, PublishedLeadershipEndCause
 from leader.protocol.calls import LeaseHolder, LeaseRecord, LeaseState
 from leader.protocol.elector import Elector
 from leader.protocol.events import Instant
@@ -38,7 +38,7 @@ class LeadershipHistoryRecorder:
         event_bus.subscribe(self._on_event)
 
     def on_record(self, election: str, record: LeaseRecord) -> None:
-        """Schedule a history update for a published lease record, unless it is only a renewal."""
+        """Schedule a history update when Redis publishes a lease change other than a renewal."""
         term = record.holder.term if record.holder else record.term
         observation = record.state, term
         if self._last_published.get(election) == observation:
@@ -111,7 +111,7 @@ class LeadershipHistoryRecorder:
                 "reason": str(reason),
             }:
                 self._history.record_end(
-                    PublishedLeadershipEnd(election, term, cause, reason), clock.now_ns()
+                    PublishedLeadershipEndCause(election, term, cause, reason), clock.now_ns()
                 )
 
 

@@ -35,15 +35,14 @@ class NodeRegistryReader(Protocol):
     problem: RedisProblem | None
 
     def wake(self) -> None:
-        """Wake the worker so that it checks whether it is its turn to read."""
+        """Wake the worker, so that it reads the list of nodes if its Redis server is next in the rotation."""
 
 
-class RegistryReadRotation:
-    """Choose one Redis server per heartbeat to read the node registry from, preferring healthy ones.
+class NodeRegistryReadRotation:
+    """Choose, round robin, the Redis server from which to read the list of nodes at each heartbeat.
 
-    Nodes register on every server they reach, so any one shows all well-connected nodes, and the round
-    robin finds the rest. Reading all servers at every heartbeat would cost each more than a core at a
-    thousand nodes.
+    Healthy servers are preferred. One server is enough, because nodes register on every server that they
+    reach. With a thousand nodes, reading all servers every time would cost each more than one CPU core.
     """
 
     def __init__(self, readers: Mapping[str, NodeRegistryReader], heartbeat_ns: int) -> None:
@@ -55,7 +54,7 @@ class RegistryReadRotation:
         """Whether the current turn has not been taken yet."""
 
     def take_turn(self, name: str) -> bool:
-        """Return whether the named server should be read now; true only once per turn."""
+        """Return whether to read the list of nodes from this Redis server now, and use up its turn if so."""
         now = clock.now_ns()
         if self._turn_started_at is None or now - self._turn_started_at > self._min_interval_ns:
             self._advance(now)
@@ -65,7 +64,7 @@ class RegistryReadRotation:
         return True
 
     def record_failure(self, name: str) -> None:
-        """Pass the turn to a healthy server, if any, after a failed read."""
+        """Switch to a healthy Redis server, if any, after reading the list of nodes from `name` failed."""
         if name == self._turn and any(reader.problem is None for reader in self._readers.values()):
             self._advance(clock.now_ns())
 
@@ -95,7 +94,7 @@ class RedisElectionWorkerContext:
     registration: Callable[[], str]
     on_reply: Callable[["RedisElectionWorker"], None]
     on_registry: Callable[[str, tuple[RawNodeRegistryEntry, ...]], None]
-    rotation: RegistryReadRotation
+    rotation: NodeRegistryReadRotation
     event_bus: AgentEventBus
     lease_ns: int
 
@@ -139,7 +138,7 @@ class RedisElectionWorker:
         return self.instance.name
 
     def is_responding(self, now: Instant) -> bool:
-        """Return whether the server voted within the last lease and has no current error."""
+        """Return whether the server answered an election request within a lease period and has no error."""
         if self.problem is not None or self.replied_at is None:
             return False
         return now - self.replied_at < self._context.lease_ns
@@ -162,7 +161,7 @@ class RedisElectionWorker:
         return self._idle.is_set()
 
     def wake(self) -> None:
-        """Wake the worker so that it reads the registry if it is its turn."""
+        """Wake the worker, so that it reads the list of nodes if its Redis server is next in the rotation."""
         self._wakeup.set()
 
     async def wait_idle(self) -> None:
@@ -284,7 +283,7 @@ class RedisElectionWorker:
 
 
 def _is_urgent(call: LeaseRequest) -> bool:
-    """Return whether the request acquires or releases a lease, during which the election has no leader."""
+    """Return whether the request acquires or releases a lease: delaying it prolongs a leaderless period."""
     operation = call.operation
     return isinstance(operation, ReleaseLease) or (
         isinstance(operation, TakeLease) and not operation.incumbent

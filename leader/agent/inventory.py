@@ -24,8 +24,8 @@ from leader.protocol.inventory import (
     CrontabIssue,
     CrontabScanSettings,
     IncompleteScanReason,
+    NodeCronSnapshot,
     NodeCronStatus,
-    NodeCrontabInventory,
 )
 
 POLL_INTERVAL_NS = 4 * SECOND_NS
@@ -52,7 +52,7 @@ class LocalCrontabInventory:
         Raises:
             ConfigurationError: `LEADER_CRON_ROOT` is not a directory.
         """
-        self.current = NodeCrontabInventory(
+        self.current = NodeCronSnapshot(
             config.node.name, NodeCronStatus(settings_digest=settings_digest(config.jobs))
         )
         self.text = ""
@@ -74,7 +74,7 @@ class LocalCrontabInventory:
         return self._cron.pid or None
 
     def subscribe(self, callback: Callable[[], None]) -> None:
-        """Call `callback` after every change of `current`."""
+        """Call `callback` whenever this node's crontab lines or cron status change."""
         self._subscribers.append(callback)
 
     def check_cron(self) -> bool | None:
@@ -106,7 +106,7 @@ class LocalCrontabInventory:
         return is_due or (snapshot is not None and (snapshot.may_block or not snapshot.is_current()))
 
     async def _refresh(self, root: Path) -> None:
-        """Scan if a file has changed or a rescan is due."""
+        """Scan the crontabs below `root` if a watched file has changed or a rescan is due."""
         try:
             if self._snapshot is not None and not await run_in_thread(self._snapshot.is_current):
                 self._mark_stale()
@@ -158,17 +158,17 @@ class LocalCrontabInventory:
         if status != self.current.status:
             self._set(replace(self.current, status=status))
 
-    def _set(self, current: NodeCrontabInventory) -> None:
+    def _set(self, current: NodeCronSnapshot) -> None:
         self.current = current
         for callback in self._subscribers:
             callback()
 
 
 def settings_digest(jobs: JobsConfig) -> str:
-    """Return a digest of the `[jobs]` settings.
+    """Return a short hash of the `[jobs]` settings, for comparing them between nodes.
 
-    Defaults are left out, so that a version with a new setting has the same digest. The digest is too short
-    to confirm a guess of a secret in an alert command.
+    Default values are omitted, so that a release that adds a setting yields the same hash. The hash is too
+    short to help with brute-forcing a secret contained in an alert command.
     """
     defaults, settings = asdict(JobsConfig()), asdict(replace(jobs, users=tuple(sorted(set(jobs.users)))))
     changed = {key: value for key, value in settings.items() if value != defaults[key]}

@@ -35,7 +35,7 @@ class JobHistoryStore:
     """The histories and disabled states of all jobs, including changes that are not yet written."""
 
     def __init__(self, records: SharedRecordStore | None = None) -> None:
-        """Open the tables. Without `records`, they exist only in memory."""
+        """Open the job history tables in the replicated store `records`, or only in memory if it is None."""
         self.is_in_crontab: Callable[[JobKey], bool] = lambda _key: False
         schema = replace(HISTORY_SCHEMA, is_pinned=self.is_protected)
         self.disables = records.table(DISABLE_SCHEMA) if records else ReplicatedRecordTable(DISABLE_SCHEMA)
@@ -62,7 +62,7 @@ class JobHistoryStore:
 
     @property
     def has_synced(self) -> bool:
-        """Whether the changes made while this agent was down are known."""
+        """Whether the job histories have been read from Redis since this agent started."""
         return self._records is None or self._records.has_synced
 
     async def wait_synced(self) -> None:
@@ -71,7 +71,7 @@ class JobHistoryStore:
             await self._records.wait_replicated(FIRST_SYNC_TIMEOUT_S)
 
     def request_sync(self) -> None:
-        """Start fetching the changes that Pub/Sub did not deliver, and restoring lost ones."""
+        """Start a full sync with Redis, to fetch missed updates and restore data that a server has lost."""
         if self._records is not None:
             self._records.request_sync()
 
@@ -104,8 +104,9 @@ class JobHistoryStore:
     def is_protected(self, history: JobHistory) -> bool:
         """Return whether a job's history must be evicted last when the store is full.
 
-        That applies if the job is running, disabled, in a crontab, failing, or within a longer than default
-        minimum gap between two runs. The default gap needs no protection, as the oldest jobs go first.
+        A job is protected if it is running, disabled, failing or in a crontab. It is also protected until its
+        minimum gap between two runs has passed, if that gap exceeds the default. Shorter gaps need no
+        protection, because the oldest histories are evicted first.
         """
         now_ms, start = clock.wall_ms(), history.last_start
         if history.running or self.disable_of(history.key, now_ms) or self.is_in_crontab(history.key):
@@ -199,7 +200,7 @@ class JobHistoryStore:
                     self._last_starts.pop(name, None)
 
     def write_now(self) -> asyncio.Event:
-        """Write this node's changes; return an event that is set once a majority has stored them."""
+        """Write buffered history changes; return an event that is set once most Redis servers have them."""
         self.write_due()
         return self._records.replicated() if self._records else asyncio.Event()
 

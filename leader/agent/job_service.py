@@ -12,7 +12,7 @@ from leader.agent.record_store import SharedRecordStore
 from leader.agent.runs import JobCoordinator
 from leader.config.model import Config
 from leader.errors import Refused
-from leader.protocol.inventory import CronGuardCommand, NodeCrontabInventory
+from leader.protocol.inventory import CronGuardCommand, NodeCronSnapshot
 from leader.protocol.job_history import FAILURE_STATES, MAX_JOB_HISTORIES, JobHistoryEntry
 from leader.protocol.job_status import (
     JobCrontabLineView,
@@ -47,7 +47,7 @@ class JobManagementContext:
     registry: NodeRegistry
     event_bus: AgentEventBus
     alive: Callable[[], frozenset[str]]
-    inventories: Callable[[], Mapping[str, NodeCrontabInventory]]
+    inventories: Callable[[], Mapping[str, NodeCronSnapshot]]
 
 
 class JobManagementService:
@@ -81,7 +81,10 @@ class JobManagementService:
         await self.history.wait_synced()
 
     def report(self, only: str = "") -> JobStatusReport:
-        """Return all jobs sorted by name, or the jobs with one name and their runs. This uses no I/O."""
+        """Return the status of all jobs, sorted by name, from memory.
+
+        If `only` is given, return just the jobs with that name, and include their runs.
+        """
         now_ms, alive = clock.wall_ms(), self._context.alive()
         keys = self.history.jobs() | self._current_lines().keys()
         all_known = all(node.is_known for node in self._context.inventories().values())
@@ -167,7 +170,7 @@ class JobManagementService:
         return await self._commit()
 
     async def start_manual_run(self, request: JobClaimRequest) -> RunRecord:
-        """Record a manual run and return it, or return the run that it would overlap."""
+        """Record and return a manually started job run; if an unfinished run blocks it, return that run."""
         await self._sync()
         self._require_current_nodes("cannot see a manual run")
         run = self._context.jobs.start_manual_run(request)
@@ -190,7 +193,7 @@ class JobManagementService:
             raise Refused("no majority of the Redis servers responds, so nothing was done: see leader status")
 
     async def _commit(self) -> str:
-        """Wait until a change is stored; return a warning if it is not."""
+        """Wait until the latest change to a job is stored; return a warning if storing it fails."""
         self.history.write_due()
         is_replicated, _ = await asyncio.gather(
             self._records.wait_replicated(WRITE_TIMEOUT_S), self._records.wait_saved(WRITE_TIMEOUT_S)
@@ -207,7 +210,7 @@ class JobManagementService:
     # Output.
 
     def store_output(self, run: RunRecord, data: bytes, peer: PeerCredentials, *, truncated: bool) -> None:
-        """Keep the output of a failed run, unless that is turned off or a later failure's is stored."""
+        """Save a failed job run's output, unless saving is disabled or newer output is already stored."""
         if not self._keeps_output or run.state not in FAILURE_STATES:
             return
         key = run.job, run.election

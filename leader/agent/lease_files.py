@@ -55,16 +55,17 @@ MIN_EXTENSION_DIVISOR = 10
 
 @dataclass(frozen=True, slots=True)
 class LeaseDeadline:
-    """A term and the time until which this node is certain to lead in it."""
+    """The time until which this node is certain to remain the leader, with its election term number."""
 
     term: int
     until: Instant
 
 
 class LeaseFileWriter:
-    """Maintain the lease files next to the agent's socket. The caller holds the socket's lock.
+    """Write the lease files, from which `leader is-leader` sees that this node leads without an API call.
 
-    If `open_to_all` is false, no files are written, so that they cannot bypass the socket's permissions.
+    They are stored next to the agent's socket, whose lock the caller holds. If `open_to_all` is false, no
+    files are written, because reading them would bypass the socket's permissions.
     """
 
     def __init__(self, socket: Path, node: str, lease_ns: int, *, open_to_all: bool = True) -> None:
@@ -99,9 +100,10 @@ class LeaseFileWriter:
             path.unlink(missing_ok=True)
 
     def publish(self, deadlines: Mapping[str, LeaseDeadline | None]) -> None:
-        """Update the lease files of the given elections; None means that this node does not lead.
+        """Write each election's lease expiry time to its lease file; None means this node does not lead.
 
-        Small extensions are skipped. A file that cannot be updated keeps its old deadline or is removed.
+        The write is skipped if the lease was extended only slightly. A file that cannot be updated keeps its
+        old expiry time or is removed.
         """
         due = {
             election: deadline

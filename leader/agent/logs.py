@@ -83,7 +83,10 @@ class BackgroundLogWriter(io.BufferedIOBase):
                 self._changed.notify_all()
 
     def _write_line(self, line: bytes, dropped: int) -> int:
-        """Write the count of dropped lines, then this line; return the count still unreported."""
+        """Write a log line, preceded by a notice if `dropped` earlier lines were lost.
+
+        Return the number of lost lines that have not been reported yet.
+        """
         text = (self._format_dropped(dropped).encode() if dropped else b"") + line
         try:
             while text:

@@ -22,7 +22,7 @@ from leader.instances.node_entry import (
     FEATURES,
     NOTIFICATIONS,
     NodeRegistryEntry,
-    PublishedLeadershipEnd,
+    PublishedLeadershipEndCause,
     decode,
     encode,
 )
@@ -37,7 +37,7 @@ from leader.protocol.snapshot import HostResourceUsage, NodeView
 
 
 class _DecodedNodeEntry(NamedTuple):
-    """A registry entry's text, its decoded form if valid, and the Redis processes that it reports."""
+    """One node's registry entry: raw text, parsed form if valid, and the Redis processes the node sees."""
 
     text: str
     entry: NodeRegistryEntry | None
@@ -155,9 +155,9 @@ SUCCESSOR_TIMEOUT_LEASES = 4
 
 
 class SuccessorWaiter:
-    """Delay a quorum change until another node can take over this node's leaderships.
+    """Wait until another node can take over as leader, before this one reloads with a new Redis quorum.
 
-    `is_waiting` is published in the registry, so that two departing leaders do not choose each other.
+    `is_waiting` is published to the other nodes, so that two departing leaders do not choose each other.
     """
 
     def __init__(
@@ -170,10 +170,10 @@ class SuccessorWaiter:
         self._lease_ns = lease_ns
 
     async def wait(self, watch_ns: int) -> None:
-        """Wait until each election led here has a possible successor, or none can be expected.
+        """Wait until another node is ready to take over each election that this node leads.
 
-        `watch_ns` is how long a candidate must observe the lease records. A node not seen since the wait
-        began does not count, because it may be about to restart too.
+        Give up after a timeout, or if no such node is expected. A node is ready once it has observed the
+        election for `watch_ns`. Nodes not seen since the wait began are ignored: they may be restarting too.
         """
         started_at, self.is_waiting = clock.now_ns(), True
         since = started_at + self._lease_ns // 3
@@ -220,7 +220,7 @@ class NodeRegistryEntryBuilder:
     eligibility: ElectionEligibility
     health_checker: HealthChecker
     inventory: LocalCrontabInventory
-    own_ends: Callable[[], tuple[PublishedLeadershipEnd, ...]]
+    own_ends: Callable[[], tuple[PublishedLeadershipEndCause, ...]]
     workers: Mapping[str, RedisElectionWorker]
     registry: NodeRegistry
     successor_waiter: SuccessorWaiter
@@ -285,7 +285,7 @@ class NodeRegistryEntryBuilder:
         return self._vitals
 
 
-class OtherClusterDetector:
+class ClusterNameTypoDetector:
     """Warn if this node is alone while other clusters use its Redis servers, as after a name typo."""
 
     def __init__(
@@ -305,7 +305,10 @@ class OtherClusterDetector:
         self._lease_ns = lease_ns
 
     async def run(self) -> None:
-        """Check once per lease, which gives other nodes time to register, until cancelled."""
+        """Look for other clusters on the Redis servers while this node is alone, until cancelled.
+
+        Checks are one lease period apart, which gives other nodes time to register.
+        """
         while True:
             await self._heartbeats.sleep(self._lease_ns)
             names = await self._fetch_names() if len(self._alive()) == 1 else ()

@@ -82,9 +82,9 @@ class LeaseNotificationBatcher:
                 self._on_other_successor()
 
     def _holds_other_election(self, instance: str, notification: PublishedLeaseRecord) -> bool:
-        """Return whether the releasing node also holds another election on that server.
+        """Return whether the node that released a lease still leads another election on this Redis server.
 
-        It may be about to hand that one over to this node.
+        If so, it may be about to hand that election over to this node.
         """
         holder = notification.record.holder
         others = (
@@ -147,7 +147,10 @@ class HandoverAnnouncer:
         self._last_announcement_at: Instant | None = None
 
     async def announce(self, successors: Mapping[str, str]) -> None:
-        """Notify the successors, given by election, so that they prepare while this node releases."""
+        """Notify the next leaders of a coming handover, and wait briefly so that they can prepare.
+
+        `successors` maps election names to node names.
+        """
         near = [worker for worker in self._workers.values() if _has_low_latency(worker)]
         if not successors or not near:
             return
@@ -166,7 +169,10 @@ class HandoverAnnouncer:
             self._notify_once(clock.now_ns())
 
     def _notify_once(self, now: Instant) -> None:
-        """Call `on_other_successor` once per announcement, although every server delivers a copy."""
+        """Report a handover between other nodes to the callback, ignoring duplicate announcements.
+
+        Duplicates occur because every Redis server delivers a copy.
+        """
         if self._last_announcement_at is None or now - self._last_announcement_at > DUPLICATE_WINDOW_NS:
             self._last_announcement_at = now
             self._on_other_successor()

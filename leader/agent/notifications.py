@@ -37,7 +37,7 @@ class AlertCommandRunner:
 
     @property
     def is_ready(self) -> bool:
-        """Whether neither a delivery nor a backoff is in progress."""
+        """Whether an alert can be sent now: the command is neither running nor waiting for a retry."""
         return not self.is_busy and may_retry(self.failures, self._failed_ms, clock.wall_ms())
 
     async def send(self, summary: str, text: str, jobs: int = 0) -> str:
@@ -106,7 +106,7 @@ def _format_outcome(notification: Notification) -> str:
 
 
 def format_line(notification: Notification, *, with_detail: bool = True) -> str:
-    """Describe a notification with its crontab line and the command that shows more."""
+    """Format an alert as one line, with the job's crontab line and a command to run for details."""
     problem, is_new = notification.alert.problem, notification.reports_problem
     notes = "; ".join(filter(None, (problem.location, problem.detail if with_detail and is_new else "")))
     command = f": {problem.command}" if problem.command and is_new else ""

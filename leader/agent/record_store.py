@@ -32,7 +32,7 @@ MAX_QUEUED_READS = 20_000
 
 @dataclass(slots=True)
 class ServerReplicationState:
-    """The replication state of one Redis server."""
+    """The progress of replicating shared records to one Redis server: queued requests and sync status."""
 
     instance: RedisServerClient
     queue: dict[str, SharedRecordRequest] = field(default_factory=dict)
@@ -138,7 +138,9 @@ class SharedRecordStore:
                 await self._file.flush()
 
     def on_message(self, instance: str, message: str) -> None:
-        """Handle a published record. An empty message means that earlier ones may have been lost.
+        """Apply a record update that the Redis server `instance` sent through Pub/Sub.
+
+        An empty message signals that earlier updates may have been lost.
 
         Raises:
             ValueError: the record is invalid.
@@ -235,7 +237,10 @@ class SharedRecordStore:
             await asyncio.sleep(BATCH_PAUSE_S)
 
     def _on_read(self, replica: ServerReplicationState, stored: SharedRecord) -> None:
-        """Merge a server's record; replace it there if it is outdated, delete it if invalid or evicted."""
+        """Merge a record read from a Redis server into the local table, and repair the server's copy.
+
+        An outdated copy is overwritten. A copy that is invalid or was evicted locally is deleted.
+        """
         try:
             if stored.stamp:
                 self._tables[stored.path.partition("/")[0]].receive(stored)

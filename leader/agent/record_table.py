@@ -15,7 +15,7 @@ class ReplicatedRecordTable(Mapping[str, Value]):
         schema: ReplicatedTableSchema[Value],
         on_change: Callable[[SharedRecord, bool], None] = lambda *_: None,
     ) -> None:
-        """Start empty. `on_change` gets each new version, and whether it originated here."""
+        """Create an empty table. Each change calls `on_change(record, made_by_this_node)`."""
         self.schema = schema
         self.records: dict[str, SharedRecord] = {}
         self.listeners: list[Callable[[str], None]] = []

@@ -14,7 +14,10 @@ from leader.protocol.snapshot import ClusterStatusView
 
 
 def describe_running_quorum(config: Config, view: ClusterStatusView) -> ActiveQuorumConfig:
-    """Summarize an agent's configuration and status. A server that was not tried yet counts as working."""
+    """Summarize the agent's Redis servers and their status, for checking that a reload is safe.
+
+    A server that has not been contacted yet counts as working.
+    """
     working = [server.name for server in view.instances if server.votes or not server.problem]
     is_refused = any(election.barred for election in view.elections)
     others = (node for node in view.nodes if node.name != view.node)

@@ -81,7 +81,7 @@ class RecentJobRunStats:
                 yield job, runs
 
     def _older_runs(self, job: JobKey, cached: Collection[CachedRun]) -> Iterator[CachedRun]:
-        """Yield the scheduled runs that the Redis servers have lost or evicted, from the history."""
+        """Yield the job's scheduled runs from its saved history that are older than all `cached` runs."""
         now, now_ms = clock.now_ns(), clock.wall_ms()
         oldest_ms = min((known.run.tick_ms for known in cached), default=clock.MAX_WALL_MS)
         for run in self._history.get(job).runs:

@@ -66,9 +66,10 @@ class RedisJobRequestWorker:
                         future.set_result(result)
 
     async def _send_batch(self, calls: Sequence[JobRunsRedisRequest]) -> Sequence[RedisJobReply | None]:
-        """Send a batch and return the replies. Only reads are sent until the server's clock is known.
+        """Send a batch of job requests to the Redis server and return the replies.
 
-        Otherwise a write delayed in a hung server would be dated by the time of its execution.
+        Only reads are sent until the server's clock is known. Without that clock, a write delayed by a hung
+        server would be timestamped too late.
         """
         knows_clock = self._instance.wall_ms() > 0
         sendable = [call for call in calls if knows_clock or isinstance(call.operation, ReadRuns)]
@@ -165,7 +166,10 @@ class RunReportSender:
             pending.written.set()
 
     def _drop_delivered(self) -> None:
-        """Drop the reports that all servers have, or that a majority has after the retry period."""
+        """Stop resending the job run reports that all Redis servers have stored.
+
+        Once a report's retry period has expired, a majority of the servers is enough.
+        """
         cutoff = clock.now_ns() - RETRY_PERIOD_NS
         self._pending = {
             nonce: pending

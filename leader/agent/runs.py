@@ -72,8 +72,8 @@ class JobCoordinatorContext:
 class ClusterStateCallbacks:
     """Callbacks that give the job coordinator the current cluster state.
 
-    `holder` returns this node's lease identity if it leads an election. `responding` returns the reachable
-    Redis servers, `recreated_records` those that lost their data, and the other two return node names.
+    They report this node's leadership, which Redis servers respond or have lost their data, and which nodes
+    are alive or were seen recently.
     """
 
     holder: Callable[[str], LeaseHolder | None]
@@ -85,7 +85,7 @@ class ClusterStateCallbacks:
 
 @dataclass(slots=True)
 class LocalJobRun:
-    """A run on this node, with its number of connected `once` clients and the last disconnect time."""
+    """A job run on this node, and the connection status of the `leader once` process that executes it."""
 
     run: RunRecord
     since: Instant
@@ -177,14 +177,17 @@ class JobCoordinator:
                 event.set()
 
     def _is_recorded_locally(self, run: RunRecord) -> bool:
-        """Return whether this agent has added a run to the history, or will when its claim is decided."""
+        """Return whether this agent itself adds the job run to the history, or has already done so.
+
+        A run that is still being claimed in Redis is added once the outcome is known.
+        """
         known, claim = self._run_cache.find(run), self._active_claims.get((run.job, run.election))
         if claim is not None and claim.request.nonce == run.nonce:
             return claim.is_in_flight
         return known is not None and known.is_own
 
     def wake_claims(self) -> None:
-        """Wake all waiting claims so that they check whether they can proceed."""
+        """Wake all pending requests to start a job, so that they check whether they can proceed."""
         for event in self._claims.values():
             event.set()
 
@@ -311,7 +314,7 @@ class JobCoordinator:
     # Runs.
 
     def start_manual_run(self, request: JobClaimRequest) -> RunRecord:
-        """Record a run outside of the schedule and return it, or return the run that it would overlap.
+        """Record and return a manually started job run; if an unfinished run blocks it, return that run.
 
         Raises:
             Refused: this node does not lead.
@@ -363,7 +366,7 @@ class JobCoordinator:
         )
 
     async def _maintain(self) -> None:
-        """Refresh all runs periodically and mark those without a client as interrupted."""
+        """Periodically reread job runs from Redis; mark those whose process is gone as interrupted."""
         schedule = RunCacheRefreshSchedule(self._quorum.voters)
         while True:
             now, recreated = clock.now_ns(), self._cluster.recreated_records()
@@ -384,9 +387,9 @@ class JobCoordinator:
             await self._heartbeats.sleep(min(RECONNECT_TIMEOUT_NS, self._heartbeats.interval_ns))
 
     def _interrupt_orphans(self, now: Instant) -> None:
-        """Mark runs from before a restart as interrupted if their clients have not reconnected.
+        """Mark job runs as interrupted if their processes did not reconnect after an agent restart.
 
-        Undecided claims are excluded, since they may still start.
+        Runs that are still being claimed in Redis are skipped, since they may yet start.
         """
         known = self._local_nonces()
         for orphan in self._run_cache.orphaned_runs(self._quorum.node, known, now - RECONNECT_TIMEOUT_NS):
@@ -435,7 +438,7 @@ class JobCoordinator:
         return results.keys()
 
     def _restore_lost_runs(self, results: Iterable[RunOperationResult]) -> None:
-        """Resend this node's runs if a server lost them, so that no late node starts one again."""
+        """Resend this node's job runs if a Redis server lost them, so that no other node repeats a run."""
         for result in results:
             for known in self._run_cache.runs_to_rewrite(self._quorum.node, result.runs):
                 self._reports.put(ReportRunOutcome(known.run), known.since)

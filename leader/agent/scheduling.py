@@ -57,9 +57,9 @@ class HeartbeatSchedule:
     interval_ns: int
 
     async def sleep(self, max_interval_ns: int) -> int:
-        """Sleep until the next heartbeat-aligned wakeup; return the planned sleep in nanoseconds.
+        """Sleep for at most `max_interval_ns`; return the planned duration in nanoseconds.
 
-        Wakeups are a multiple or a fraction of a heartbeat apart, and at most `max_interval_ns`.
+        The wakeup is aligned with the Redis heartbeats, so that periodic tasks wake together and save CPU.
         """
         period_ns = max_interval_ns - max_interval_ns % self.interval_ns or self.interval_ns // -(
             -self.interval_ns // max_interval_ns

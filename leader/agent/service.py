@@ -318,10 +318,10 @@ class AgentProcessRunner:
 
 
 async def _block_signals() -> None:
-    """Block signals so that they stay pending for the next process.
+    """Block signals before the agent re-executes itself, so that the new program receives them.
 
-    No command starts after this, so none inherits the mask. A signal that just arrived is still handled:
-    the loop needs three iterations to read it, find its handler and call it.
+    No subprocess starts after this, so none inherits the signal mask. The event loop then runs three more
+    iterations, which it needs to handle a signal that has already arrived.
     """
     signal.pthread_sigmask(signal.SIG_BLOCK, SIGNALS)
     for _ in range(3):

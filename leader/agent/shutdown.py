@@ -75,10 +75,10 @@ async def shut_down(
     wait_for_replies: Callable[[], Awaitable[None]],
     drain_clients: Callable[[], Awaitable[None]],
 ) -> None:
-    """Withdraw from the elections that are not kept, wait for the handovers, and drain the clients.
+    """Leave the elections, wait until leadership is handed over, and finish the open API requests.
 
-    `wait_for_replies` returns once no Redis request is pending, and `drain_clients` once API clients have
-    their last responses.
+    Elections that `plan` keeps for the restarted agent are not left. `wait_for_replies` returns once no
+    Redis request is pending, and `drain_clients` once all API requests are answered.
     """
     member = elections.member
 
@@ -161,7 +161,7 @@ class HandoverBlockingJobs:
         self._check_finished(election)
 
     def _check_finished(self, election: str) -> None:
-        """Call `on_finished` if the election's jobs had to stop and are all gone."""
+        """Let a leadership handover proceed, through `on_finished`, once its jobs have all stopped."""
         if election in self._terms and self.are_gone(election):
             self.on_finished(election, self._terms[election])
 

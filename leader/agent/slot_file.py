@@ -21,7 +21,10 @@ SLOTS = 2
 
 @dataclass(frozen=True, slots=True)
 class _DoubleBufferedFileState:
-    """The identity, slot size and latest sequence number of a two-slot file."""
+    """The write state of a file that holds two alternating copies (slots) of its content.
+
+    It consists of the file's identity, the size of one slot and the sequence number of the latest write.
+    """
 
     device: int
     inode: int
@@ -42,7 +45,9 @@ class DoubleBufferedFile:
         self._state: _DoubleBufferedFileState | None = None
 
     def read(self) -> str:
-        """Return the newest valid slot's text, or the whole file if it is not in slot format.
+        """Return the newer of the file's two copies of the text, skipping a corrupt one.
+
+        A plain text file is returned whole.
 
         Raises:
             OSError: the file is missing, unreadable or too large.

@@ -29,7 +29,7 @@ class ClockReadings:
 
 
 @dataclass(frozen=True, slots=True)
-class DetectedStall:
+class FreezeOrClockJump:
     """A detected freeze, suspend or clock jump, with its length.
 
     If `forces_step_down` is true, a leader steps down however much of its lease remains.
@@ -53,12 +53,12 @@ class DetectedStall:
 
     @property
     def cause(self) -> LeadershipEndCause:
-        """The cause to record if this stall ends a leadership."""
+        """The reason to store in the leadership history if this freeze or clock jump forces a step-down."""
         return LeadershipEndCause.CLOCK_JUMPED if self.kind == "clock-jumped" else LeadershipEndCause.FROZEN
 
 
 def read_clocks() -> ClockReadings:
-    """Read all three clocks, retrying a few times if the reads were not close together."""
+    """Read the boot, monotonic and wall clocks, retrying a few times if the reads were too far apart."""
     for _ in range(MAX_READ_ATTEMPTS):
         clocks = _read()
         if clock.now_ns() - clocks.boot < MAX_READ_TIME_NS:
@@ -72,13 +72,15 @@ def _read() -> ClockReadings:
 
 def detect_stalls(
     before: ClockReadings, after: ClockReadings, sleep_ns: int, lease_ns: int
-) -> list[DetectedStall]:
-    """Return the stalls between two clock readings that should have been `sleep_ns` apart.
+) -> list[FreezeOrClockJump]:
+    """Return the freezes, suspends and clock jumps between two readings taken around a sleep of `sleep_ns`.
 
-    A freeze is reported above a quarter of the lease, but at least a second. It forces a step-down above
-    five twelfths, so a freeze of three quarters always does and one lost heartbeat (a third) never does. A
-    jump is reported and forces a step-down above a tenth of the lease, the deadline's margin for clock
-    error. Slewing stays below a tenth of the elapsed time (chrony, the fastest, slews by 8.3 %).
+    A freeze or suspend is reported if it exceeds both 1 s and 1/4 of the lease. Above 5/12 of the lease, the
+    leader must step down. That limit catches every freeze of 3/4 of a lease, even if it overlaps the sleep,
+    but tolerates one lost heartbeat (1/3).
+
+    A wall clock jump forces a step-down if it exceeds 1/10 of the lease, the margin allowed for clock error.
+    It must also exceed 1/10 of the elapsed time, which excludes NTP slewing (at most 8.3 %, with chrony).
     """
     stalls = []
     elapsed = after.boot - before.boot
@@ -88,23 +90,26 @@ def detect_stalls(
     freeze_ns = max(MIN_FREEZE_NS, lease_ns // 4)
     forces_step_down = asleep + late > lease_ns * 5 // 12
     if asleep > freeze_ns:
-        stalls.append(DetectedStall("suspended", asleep // NS_PER_MS, forces_step_down))
+        stalls.append(FreezeOrClockJump("suspended", asleep // NS_PER_MS, forces_step_down))
     if late > freeze_ns:
-        stalls.append(DetectedStall("frozen", late // NS_PER_MS, forces_step_down))
+        stalls.append(FreezeOrClockJump("frozen", late // NS_PER_MS, forces_step_down))
     if abs(jumped) > max(lease_ns, elapsed) // 10:
-        stalls.append(DetectedStall("clock-jumped", round(jumped / NS_PER_MS), forces_step_down=True))
+        stalls.append(FreezeOrClockJump("clock-jumped", round(jumped / NS_PER_MS), forces_step_down=True))
     return stalls
 
 
-class StallDetector:
-    """Compare the clocks at each heartbeat, calling `on_stall` per stall and then `on_heartbeat`."""
+class FreezeAndClockJumpDetector:
+    """Detector of process freezes, system suspends and clock jumps.
+
+    At each heartbeat it compares the clocks, calls `on_stall` for each finding, and then `on_heartbeat`.
+    """
 
     def __init__(
         self,
         heartbeats: HeartbeatSchedule,
         lease_ns: int,
         on_heartbeat: Callable[[], None],
-        on_stall: Callable[[DetectedStall], None],
+        on_stall: Callable[[FreezeOrClockJump], None],
     ) -> None:
         self._heartbeats = heartbeats
         self._lease_ns = lease_ns
@@ -112,7 +117,7 @@ class StallDetector:
         self._on_stall = on_stall
 
     async def run(self) -> None:
-        """Check for stalls until cancelled."""
+        """Check for process freezes, suspends and clock jumps at each heartbeat, until cancelled."""
         before = read_clocks()
         while True:
             sleep_ns = await self._heartbeats.sleep(min(MAX_CHECK_INTERVAL_NS, self._heartbeats.interval_ns))

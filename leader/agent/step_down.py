@@ -33,7 +33,10 @@ def running_work(election: str, driver: ElectionDriver, jobs: JobCoordinator) ->
 
 @dataclass(frozen=True, slots=True)
 class PendingStepDown:
-    """One step-down request until its hand-over starts. The node leads normally meanwhile."""
+    """A request to give up the leadership that is waiting for running or imminent jobs.
+
+    The node leads normally while the request waits.
+    """
 
     request: StepDownRequest
     driver: ElectionDriver
@@ -43,7 +46,9 @@ class PendingStepDown:
     requested_at: Instant = field(default_factory=clock.now_ns)
 
     async def wait_for_due_lines(self) -> None:
-        """Wait while an `is-leader` cron job is due, unless the step-down is forced or has timed out.
+        """Delay the step-down while a cron job that checks `leader is-leader` is about to start.
+
+        Without a leader, every node would skip that job. A forced or timed-out request does not wait.
 
         Raises:
             Refused: the agent is shutting down.
@@ -52,7 +57,9 @@ class PendingStepDown:
             await self._sleep()
 
     async def drain(self, peer: PeerCredentials, hand_over: Callable[[], ResultT]) -> ResultT:
-        """Wait until the running jobs have ended and no `is-leader` cron job is due; call `hand_over`.
+        """Wait for running jobs to finish and imminent `is-leader` jobs to start, then call `hand_over`.
+
+        `peer` identifies the requesting process in the log.
 
         Raises:
             Refused: the drain timed out, the agent is shutting down, or no successor is left.
@@ -86,10 +93,11 @@ class PendingStepDown:
         return result
 
     def _remaining_work(self, backlog: DrainingJobRuns) -> RunningJobsSummary:
-        """Return the jobs that the step-down still waits for, excluding the one that requested it.
+        """Return the jobs that must finish before this node steps down.
 
-        `backlog` holds the runs that predate the request. A newer run counts only while it is starting, or
-        if it uses `--stop-on-loss`, because the handover would then stop it.
+        `backlog` holds the runs that were active when the request arrived. A newer run counts only while it
+        is starting, or if it uses `--stop-on-loss`, because stepping down would stop it. A job that requested
+        the step-down itself never counts.
         """
         request, election = self.request, self.request.election
         work, tenure = running_work(election, self.driver, self.jobs), self.driver.electors[election].tenure
@@ -110,10 +118,7 @@ class PendingStepDown:
         return may_wait and self.due_windows.must_wait(self.request.election)
 
     async def _sleep(self) -> None:
-        """Sleep for one poll interval or until shutdown; raise `Refused` if shutdown has already begun.
-
-        Polling is used because jobs end in too many places to signal each one.
-        """
+        """Sleep before checking the jobs again. Jobs end in too many code paths to use a notification."""
         if self.shutdown_signal.plan is not None:
             raise self._shutdown_error()
         with contextlib.suppress(TimeoutError):

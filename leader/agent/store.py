@@ -46,7 +46,7 @@ def make_directory(path: Path, mode: int) -> None:
 
 
 class TermStore:
-    """The highest term ever seen, by cluster and election, in the state directory."""
+    """On-disk storage of the highest term (leadership number) seen in each cluster and election."""
 
     def __init__(self, directory: Path, cluster: str) -> None:
         self._path = directory / TERMS_FILE
@@ -100,10 +100,17 @@ def _validate_term(value: object) -> int:
 
 
 class ResumableLeaseStore:
-    """Store the leaderships that a restarted agent may resume. The caller locks the directory."""
+    """On-disk storage of the leases that this node holds, so that a restarted agent can keep leading.
+
+    The caller must lock the file's directory.
+    """
 
     def __init__(self, directory: Path, scope: resume.LeaseResumeScope, hooked: Iterable[str] = ()) -> None:
-        """Set up the store. `hooked` names the elections that have hooks."""
+        """Set up the store in `directory`, without reading its file yet.
+
+        `scope` identifies the boot, node and Redis servers for which the file is valid. `hooked` names the
+        elections that run a command when the leadership is gained or lost.
+        """
         self.hook_terms = dict.fromkeys(hooked, 0)
         """Per election, the term for which `on_gained` has run but `on_lost` has not, or 0."""
         self._path = directory / HOLDERS_FILE
@@ -112,7 +119,9 @@ class ResumableLeaseStore:
         self._holders: dict[str, tuple[LeaseHolder, ...]] = {}
 
     def load(self) -> dict[str, tuple[LeaseHolder, ...]]:
-        """Return the resumable leases by election; delete a file from another boot, node or quorum.
+        """Return the leases that this node held before the agent restarted, by election.
+
+        A file written before a reboot, by another node or for other Redis servers is deleted.
 
         Raises:
             ConfigurationError: the file exists but cannot be read or deleted.
@@ -141,7 +150,7 @@ class ResumableLeaseStore:
         return dict(self._holders)
 
     def save(self, election: str, holders: tuple[LeaseHolder, ...]) -> None:
-        """Replace the saved lease identities that a restarted agent may resume in this election.
+        """Save the leases that a restarted agent may resume in an election, replacing earlier ones.
 
         Raises:
             OSError: the write failed; the file is unchanged.
@@ -154,7 +163,7 @@ class ResumableLeaseStore:
             raise
 
     def save_hooks(self, election: str, term: int) -> None:
-        """Save the term for which the `on_gained` hooks have run but `on_lost` has not, or 0 for none.
+        """Save the term for which the `on_gained` command has run but `on_lost` has not; 0 means none.
 
         Raises:
             OSError: the file could not be rewritten.
@@ -166,7 +175,7 @@ class ResumableLeaseStore:
         self._slots.write(resume.encode_holder_file(self._scope, self._holders, self.hook_terms))
 
     def move(self, directory: str) -> None:
-        """Rewrite the file with the id of a recreated runtime directory.
+        """Save the leases again after their directory was recreated; `directory` is its new inode id.
 
         Raises:
             OSError: the file could not be written.
@@ -176,7 +185,7 @@ class ResumableLeaseStore:
 
 
 def boot_id() -> str:
-    """Return the kernel's boot ID, or an empty string, in which case no leadership survives a restart."""
+    """Return the kernel's boot id, or "" if unknown, in which case no lease survives an agent restart."""
     return _first_line(Path("/proc/sys/kernel/random/boot_id"))
 
 
@@ -206,7 +215,7 @@ DEFERRED_WRITE_DELAY_S = 0.2
 
 
 class BackgroundTermWriter:
-    """Save terms in order on a background thread and report when each is durable."""
+    """A background thread that writes election terms to disk in order and reports each completed write."""
 
     def __init__(self, terms: TermStore, on_written: TermWrittenCallback) -> None:
         self._terms = terms

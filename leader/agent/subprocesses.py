@@ -94,7 +94,7 @@ def _own_environment() -> dict[str, str]:
 
 
 def _encodable(text: str) -> str:
-    """Make text safe to pass to a child, using UTF-8 if the locale cannot encode it."""
+    """Make text safe to pass to a subprocess, using UTF-8 if the locale cannot encode it."""
     try:
         os.fsencode(text)
     except UnicodeEncodeError:

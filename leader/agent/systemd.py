@@ -28,7 +28,7 @@ class SystemdNotifier:
             channel.sendto("\n".join(assignments).encode(), address)
 
     def notify_reloading(self) -> None:
-        """Notify systemd that a reload has begun, with the timestamp that `Type=notify-reload` requires."""
+        """Notify systemd that the agent is reloading, with the timestamp that `Type=notify-reload` needs."""
         self.notify("RELOADING=1", f"MONOTONIC_USEC={clock.monotonic_us()}")
 
     @staticmethod

@@ -26,7 +26,7 @@ from leader.protocol.calls import LeaseHolder, LeaseRecord, LeaseState
 from leader.protocol.elector import Elector
 from leader.protocol.events import NS_PER_MS
 from leader.protocol.handover import is_leader_lines
-from leader.protocol.inventory import NodeCrontabInventory
+from leader.protocol.inventory import NodeCronSnapshot
 from leader.protocol.schedule import MINUTE_MS
 from leader.protocol.uncertain_runs import (
     MAX_CALL_DELAY_MS,
@@ -45,7 +45,10 @@ MAX_DESCRIBED_JOBS = 3
 
 
 class PossiblyMissedRunRecorder:
-    """Report the `is-leader` cron jobs that may not have run because no node led when they were due."""
+    """Recorder of cron jobs that may have been skipped because no node led at their scheduled time.
+
+    It covers crontab lines of the form `leader is-leader && job`.
+    """
 
     def __init__(
         self,
@@ -69,19 +72,19 @@ class PossiblyMissedRunRecorder:
         self._pending: deque[tuple[str, LeaderlessPeriod]] = deque(maxlen=MAX_REPORTS)
         self._reported_until_ms: dict[str, int] = {}
         self._checked: dict[str, LastKnownLeader] = {}
-        self._checked_inventory: NodeCrontabInventory | None = None
+        self._checked_inventory: NodeCronSnapshot | None = None
         self._is_reloaded = False
         self._save_fails = False
         event_bus.subscribe(self._on_event)
 
     def reports(self) -> tuple[PossiblyMissedRunsReport, ...]:
-        """Return the reports, newest first."""
+        """Return the reports of cron jobs that may have been skipped for lack of a leader, newest first."""
         return tuple(reversed(self._reports))
 
     async def run(self, heartbeats: HeartbeatSchedule, *, is_reloaded: bool) -> None:
-        """Check for periods without a leader at each heartbeat, until cancelled.
+        """Check at each heartbeat for jobs that were scheduled while no node led, until cancelled.
 
-        If the agent started through a reload (`is_reloaded`), its restart does not count as such a period.
+        `is_reloaded` means that this process was started by a reload, which does not count as downtime.
         """
         self._is_reloaded = is_reloaded
         await self._observe_earlier_releases()
@@ -97,7 +100,7 @@ class PossiblyMissedRunRecorder:
             await heartbeats.sleep(heartbeats.interval_ns)
 
     def close(self) -> None:
-        """Save the state for the next agent process, if any local crontab line uses `is-leader`."""
+        """Save the reports and last known leaders to disk, if a local cron job uses `leader is-leader`."""
         self._report_pending()
         if is_leader_lines(self._inventory.current):
             self._save(self._encode())
@@ -105,7 +108,7 @@ class PossiblyMissedRunRecorder:
     # Observations.
 
     def on_record(self, election: str, record: LeaseRecord) -> None:
-        """Record the exact time at which another node renewed or released its lease."""
+        """Note the time at which another node renewed or released its lease, as announced by Redis."""
         if record.holder is None or record.holder.node == self._node:
             return
         tracker = self._trackers[election]
@@ -149,9 +152,9 @@ class PossiblyMissedRunRecorder:
             self._add(election, tracker.on_other_leader(holder.term, holder.node, renewed_ms))
 
     def _add(self, election: str, period: LeaderlessPeriod | None) -> None:
-        """Queue a period without a leader, to be checked later for missed jobs.
+        """Queue a period without a leader, to be checked later for skipped jobs.
 
-        Checking now would slow the handover, and the crontabs may not have been scanned yet.
+        Checking now would slow the change of leader, and the crontabs may not have been read yet.
         """
         if period is not None:
             self._pending.append((election, period))
@@ -159,7 +162,10 @@ class PossiblyMissedRunRecorder:
     # Reports.
 
     def _report_pending(self) -> bool:
-        """Report each job run that was due in a queued leaderless period; return whether there was any."""
+        """Report the jobs scheduled during the queued leaderless periods; return whether there were any.
+
+        No scheduled run is reported twice.
+        """
         has_reported = False
         while self._pending:
             election, period = self._pending.popleft()
@@ -188,9 +194,10 @@ class PossiblyMissedRunRecorder:
     # The state file.
 
     def _is_file_outdated(self) -> bool:
-        """Return whether the state file needs saving, because the leader changed or a cron job was due.
+        """Return whether the file that records when each leader was last seen must be rewritten.
 
-        Schedules are checked once a minute. If no job was due, the old file yields the same reports.
+        It must after a change of leader, or after the scheduled time of an `is-leader` job (checked once a
+        minute). Otherwise the old timestamp gives the same reports after a restart.
         """
         inventory, is_outdated = self._inventory.current, False
         if inventory is not self._checked_inventory:
@@ -225,7 +232,7 @@ class PossiblyMissedRunRecorder:
 
 
 def _progress(leader: LastKnownLeader) -> tuple[int, int]:
-    """Return a leader's term and the last minute in which it certainly answered cron's `is-leader` calls."""
+    """Return a leader's term and the last minute whose cron jobs certainly started while it still led."""
     return leader.term, (leader.until_ms - MAX_CALL_DELAY_MS) // MINUTE_MS
 
 
@@ -250,7 +257,10 @@ def _build_report(
 
 
 def _load(path: Path, cluster: str) -> tuple[dict[str, LastKnownLeader], list[PossiblyMissedRunsReport]]:
-    """Return the saved leaders and reports, or nothing if the file is damaged or of another cluster."""
+    """Read the last known leaders and the reports of possibly skipped jobs from a file.
+
+    Both are empty if the file is missing, is damaged or belongs to another cluster.
+    """
     try:
         saved = json.loads(read_limited(path, MAX_STATE_FILE_BYTES))
         if saved["cluster"] == cluster:

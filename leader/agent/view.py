@@ -172,7 +172,10 @@ def _run_view(known: CachedRun, now: Instant) -> RunView:
 
 
 def with_current_roles(nodes: Iterable[NodeView], elections: Iterable[ElectionView]) -> tuple[NodeView, ...]:
-    """Return the nodes with roles that match the current leaders; registry entries may lag a heartbeat."""
+    """Return the nodes with their roles updated to match each election's current leader.
+
+    The role that a node published for itself may be one heartbeat out of date.
+    """
     leaders = {election.election: election.leader for election in elections}
 
     def role_now(node: str, election: str, registered: str) -> str:

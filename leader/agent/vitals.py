@@ -34,7 +34,7 @@ _MEMORY = (
 
 
 def memory_percent(host_bytes: int) -> float | None:
-    """Return memory usage in percent of the cgroup's limit; None if only the host limits it."""
+    """Return memory usage in percent of the cgroup's limit; None without a limit below the host's RAM."""
     for limit_file, used_file, details_file, reclaimable in _MEMORY:
         limit = _read_number(limit_file)
         if limit is not None and 0 < limit < host_bytes:
@@ -148,7 +148,7 @@ def _memory_percent() -> float:
 
 
 def _read_optional(read: Callable[[], float]) -> float | None:
-    """Return the result of `read`, or None on OSError, as when /proc hides system statistics."""
+    """Call `read` for a system metric; return None if a restricted /proc mount hides that metric."""
     try:
         return read()
     except OSError:
@@ -156,7 +156,7 @@ def _read_optional(read: Callable[[], float]) -> float | None:
 
 
 def check_limits(limits: HealthCheckConfig, sample: ResourceUsageSample) -> list[str]:
-    """Return a message for each configured limit that is exceeded or cannot be checked."""
+    """Return a message for each load, memory or disk limit that is exceeded or cannot be checked."""
     load, max_load = sample.load_per_cpu, limits.max_load_per_cpu
     memory, max_memory = sample.memory_percent, limits.max_memory_percent
     problems = []
@@ -213,7 +213,7 @@ def _process_names() -> set[str]:
 
 
 def has_process_name(name: str, process_names: Iterable[str]) -> bool:
-    """Return whether the name is among the process names, allowing for the kernel's truncation."""
+    """Return whether `name` is in `process_names`, whose long entries the kernel may have truncated."""
     return any(
         name == candidate
         or (

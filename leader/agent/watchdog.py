@@ -43,7 +43,10 @@ class WatchdogContext:
 
 
 def configured_device(config: WatchdogConfig) -> WatchdogDevice | None:
-    """Return the configured watchdog device, if any, adopting one inherited at a reload."""
+    """Return the configured watchdog device, or None if the watchdog is off.
+
+    After an agent reload, reuse the open device that the previous process passed on.
+    """
     descriptor, _, path = os.environ.pop(INHERITED, "").partition(" ")
     inherited = WatchdogDevice(path, int(descriptor)) if descriptor else None
     if config.mode is not WatchdogMode.OFF and inherited is not None and path == config.device:
@@ -54,7 +57,10 @@ def configured_device(config: WatchdogConfig) -> WatchdogDevice | None:
 
 
 class WatchdogController:
-    """Keep the watchdog device armed while this node acquires or holds leadership, or still runs jobs."""
+    """Controller of the Linux watchdog device, which reboots the machine if the leading agent freezes.
+
+    The device is armed while this node is acquiring the lease, holds it, or still runs jobs under it.
+    """
 
     def __init__(self, config: WatchdogConfig, device: WatchdogDevice, context: WatchdogContext) -> None:
         self._device = device
@@ -91,9 +97,10 @@ class WatchdogController:
             self._check_device()
 
     def close(self, *, keeps_leading: bool, is_reload: bool = False) -> None:
-        """Stop the device unless jobs still run, or pass it to the next process if `keeps_leading`.
+        """Disarm the watchdog as the agent exits, unless jobs are still running.
 
-        Any reload also passes on a device that cannot be stopped, so that it is kept alive.
+        With `keeps_leading`, pass the armed device to the reloaded agent instead. With `is_reload`, also pass
+        on a device that cannot be disarmed, so that it continues to receive keepalives.
         """
         self._context.driver.on_change = None
         self._set_timer(None)
@@ -114,7 +121,7 @@ class WatchdogController:
             )
 
     def update(self) -> None:
-        """Start, keep alive or stop the device to match this node's leaderships and jobs."""
+        """Arm or feed the watchdog while this node leads or still runs jobs, and disarm it otherwise."""
         if self._updating:
             return
         self._updating = True
@@ -142,9 +149,9 @@ class WatchdogController:
         )
 
     def _reset_deadline(self, name: str, elector: Elector, now: Instant) -> Instant | None:
-        """Return the time by which a hung machine must be reset, before another node can take over.
+        """Return the time by which a frozen machine must reboot, before another node can win the election.
 
-        Return None if the election's state forbids sending the watchdog a keepalive now.
+        `name` is the election's name. None means that the watchdog must not receive a keepalive now.
         """
         tenure = elector.tenure
         if tenure is not None and tenure.leads(now):
@@ -196,7 +203,7 @@ class WatchdogController:
         self._fed_at, self._fed_for = now, reset_by if self._leads(now) else 0
 
     def _schedule_update(self, now: Instant) -> None:
-        """Schedule the next update, or step down if the device is about to reset a leader."""
+        """Schedule the next watchdog check; give up the leadership if a watchdog reboot is imminent."""
         if not self._leads(now):
             self._set_timer(
                 now + (self._context.lease_ns // 30 if self._is_busy() else self._timeout_ns // 4)

@@ -49,7 +49,7 @@ class WatchdogDevice:
         return f"the watchdog {self.path} cannot be opened: {reason}"
 
     def open(self, timeout_s: int) -> None:
-        """Start the device with exactly this timeout in seconds, stopping it again on failure.
+        """Arm the watchdog with exactly this timeout in seconds, disarming it again on failure.
 
         Raises:
             WatchdogDeviceError: the device cannot be opened or rejects the timeout.
@@ -101,7 +101,7 @@ class WatchdogDevice:
             ) from error
 
     def keep_alive(self) -> None:
-        """Restart the device's countdown.
+        """Restart the watchdog's countdown to a reboot.
 
         Raises:
             WatchdogDeviceError: the write to the device failed.
@@ -114,7 +114,7 @@ class WatchdogDevice:
             ) from error
 
     def stop(self) -> bool:
-        """Stop and close the device; return False, leaving it running, if it is in nowayout mode."""
+        """Disarm and close the watchdog; return False if its driver forbids disarming (`nowayout`)."""
         try:
             ioctl(self._open_descriptor, SETOPTIONS, bytearray(_INT.pack(DISABLE_CARD)))
         except OSError as error:

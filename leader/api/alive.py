@@ -15,7 +15,7 @@ TIMEOUT_NS = 5_000_000_000
 
 
 def is_alive(path: str) -> bool:
-    """Return whether the agent at `path` responds and reports that its loops are running."""
+    """Return whether the agent listening on the socket `path` passes its liveness check."""
     try:
         return read_head(path, exchange(path, LIVENESS_REQUEST, now_ns() + TIMEOUT_NS))[0] == OK
     except AgentUnreachable:

@@ -8,7 +8,7 @@ from types import TracebackType
 from typing import Any, Self
 
 from leader.api.async_transport import AsyncHandoverGuard, exchange, fetch, hold_stream
-from leader.api.async_watch import AsyncLeading, AsyncLeaseMonitor
+from leader.api.async_watch import AsyncLeading, LeadershipLossCancelScope
 from leader.api.claims import (
     LIVENESS_REQUEST,
     LIVENESS_TIMEOUT_NS,
@@ -156,7 +156,9 @@ class AsyncClient(SyncAsyncClientBase[AsyncHandoverGuard]):
             AgentUnreachable: the agent never responded before the timeout.
         """
         guard, won, policy = await self._wait_to_lead(election, LeadershipWaitState(timeout), grace)
-        async with AsyncLeaseMonitor(self._query_leadership, self.socket_path, guard, won, policy) as watch:
+        async with LeadershipLossCancelScope(
+            self._query_leadership, self.socket_path, guard, won, policy
+        ) as watch:
             yield watch.leading
 
     @asynccontextmanager
@@ -170,9 +172,10 @@ class AsyncClient(SyncAsyncClientBase[AsyncHandoverGuard]):
         overlap: Overlap = "allow",
         rerun_interrupted: bool = False,
     ) -> AsyncIterator[ClaimedTick | None]:
-        """Claim a scheduled run for this block, once across the cluster; yield None if it must be skipped.
+        """Run an `async with` block on only one node per scheduled time.
 
-        See `Client.once`. A cancelled block is recorded as failed.
+        Yield the claimed run on that node, and None on nodes that must skip the work. See `Client.once` for
+        the options. A cancelled block is recorded as failed.
 
         Raises:
             Undecided: no node claimed the run in time, or the outcome is unknown; a retry may succeed.
@@ -200,7 +203,7 @@ class AsyncClient(SyncAsyncClientBase[AsyncHandoverGuard]):
         return await self._query("/v1/status", self._deadline_ns())
 
     async def history(self) -> dict[str, Any]:
-        """Return past leaderships and this node's incidents as two lists, newest first.
+        """Return two lists, newest first: past leaderships, and this node's freezes and clock jumps.
 
         Raises:
             AgentUnreachable: the agent did not respond in time.
@@ -216,7 +219,9 @@ class AsyncClient(SyncAsyncClientBase[AsyncHandoverGuard]):
         force: bool = False,
         timeout: float = DEFAULT_HANDOVER_TIMEOUT_S,  # noqa: ASYNC109 - the agent's timeout for draining jobs
     ) -> dict[str, Any]:
-        """Hand over the leadership, as `Client.step_down` does. Cancelling the task aborts a drain.
+        """Hand the leadership over to another node; see `Client.step_down` for the options.
+
+        Cancelling the task while it waits for running jobs (`drain`) withdraws the request.
 
         Raises:
             Refused: this node does not lead, there is no successor, or permission was denied.
@@ -244,7 +249,7 @@ class AsyncClient(SyncAsyncClientBase[AsyncHandoverGuard]):
         return bool((await self._send_control("/v1/resume", {}))["resumed"])
 
     async def forget(self, node: str) -> None:
-        """Remove a departed node from the registry.
+        """Remove a decommissioned node from the cluster's list of nodes.
 
         Raises:
             Refused: the node is alive or unknown, permission was denied, or a Redis server did not reply.

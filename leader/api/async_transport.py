@@ -106,7 +106,7 @@ class AsyncHandoverGuard:
             self._received += chunk
 
     def leave(self) -> None:
-        """Signal that the work has ended, leaving the descriptor valid for tasks that wait on it."""
+        """Notify the agent that the work has ended. The socket stays open, as tasks may be waiting on it."""
         try:
             self._socket.shutdown(socket.SHUT_RDWR)
         except OSError:

@@ -13,7 +13,7 @@ from leader.errors import AgentUnreachable
 
 
 class AsyncLeading(HeldLeadership):
-    """The leadership that a block of `run_while_leader` works under."""
+    """The handle that `AsyncClient.run_while_leader` yields: term, lease deadline and a `lost` event."""
 
     def __init__(self, won: LeadershipResponse, vigil: JobStopPolicy) -> None:
         super().__init__(won, vigil)
@@ -21,10 +21,10 @@ class AsyncLeading(HeldLeadership):
         """Set when the work must stop, at the same time as the block is cancelled."""
 
 
-class AsyncLeaseMonitor:
-    """Async context manager that monitors a lease and cancels the block when the lease is lost.
+class LeadershipLossCancelScope:
+    """Async context manager that cancels the enclosed code when this node loses the leadership.
 
-    Cancellations are counted as in `asyncio.timeout`, so that an external one is never swallowed.
+    As with `asyncio.timeout`, a cancellation from any other source still propagates.
     """
 
     def __init__(

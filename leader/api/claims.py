@@ -104,7 +104,7 @@ class JobInvocation:
         return build_request("POST", f"/v1/jobs/{self.job}/{action}", body.encode())
 
     def parse_claim_response(self, head: bytes) -> Headers:
-        """Return the headers of a claim response, or raise the error that it reports.
+        """Parse the agent's response to a request to run the job; return its headers or raise its error.
 
         Raises:
             AgentUnreachable: the response holds no decision, so the outcome is unknown.
@@ -184,7 +184,7 @@ class JobClaimRetryState:
         self._may_be_claimed = False
 
     def request(self) -> bytes:
-        """Encode the next claim request, limiting the agent's wait to the time that remains."""
+        """Encode the next request for permission to run the job, with the remaining time as its timeout."""
         left_ms = max(0, (self._until_ns - now_ns()) // MILLISECOND_NS)
         wait: RequestFields = {} if self._wait_ms is None and not self._was_sent else {"wait_ms": left_ms}
         self._was_sent = True
@@ -192,14 +192,15 @@ class JobClaimRetryState:
 
     @property
     def deadline_ns(self) -> int:
-        """The deadline for the response to a request sent now.
+        """The deadline for the agent's response to a request sent now.
 
-        The default wait is two leases. Only the agent knows their duration, so the maximum is assumed.
+        By default the agent waits up to two lease durations for a leader. The client does not know the
+        configured duration, so it assumes the maximum.
         """
         return max(self._response_due_ns, now_ns()) + RESPONSE_MARGIN_NS
 
     def is_final(self, response: Headers) -> bool:
-        """Return whether to accept a response. An undecided claim is retried while time remains."""
+        """Return whether to stop retrying: the agent has decided if the job runs here, or time is up."""
         return response["leader-claim"] != "undecided" or now_ns() >= self._until_ns
 
     def should_give_up(self, error: AgentUnreachable) -> bool:
@@ -214,7 +215,10 @@ class JobClaimRetryState:
 
 
 def run_blocking(coroutine: "Coroutine[Any, Any, Result]") -> "Result":
-    """Run a coroutine that blocks instead of suspending, so that threads and asyncio can share its logic."""
+    """Run a coroutine without an event loop and return its result. The coroutine must never suspend.
+
+    This lets the blocking client share code with the asyncio client.
+    """
     try:
         coroutine.send(None)
     except StopIteration as end:
@@ -334,7 +338,7 @@ class JobRunReportBuilder:
         return (now_ns() - self._started_ns) // MILLISECOND_NS
 
     def build_run_request(self) -> bytes:
-        """Encode the request for the stream that marks the run as active while it is open."""
+        """Encode the request that reports the job as running for as long as its connection stays open."""
         return self._call.request("run", {"term": self._term})
 
     def build_end_request(self, state: str, code: int, duration_ms: int) -> bytes:
@@ -405,7 +409,7 @@ async def report_end_with_retries(
 
 
 class JobRunLivenessConnection:
-    """The connection that marks a run as active; it reconnects after an agent restart."""
+    """A connection held open to show the agent that a job still runs; reopened after an agent restart."""
 
     def __init__(self, run: JobRunReportBuilder) -> None:
         self._run = run

@@ -23,7 +23,7 @@ from leader.api.once import (
 from leader.api.operations import DEFAULT_HANDOVER_TIMEOUT_S, LeadershipWaitState, SyncAsyncClientBase
 from leader.api.queries import DEFAULT_TIMEOUT_S, ReadOnlyAgentClient
 from leader.api.transport import open_stream, parse_json_object, send_request, unreachable_error
-from leader.api.watch import Leading, LeaseMonitor, OnLoss
+from leader.api.watch import LeadershipLossNotifier, Leading, OnLoss
 from leader.errors import AgentUnreachable
 from leader.fastpath import quote
 from leader.protocol.snapshot import LeadershipStatus
@@ -66,7 +66,9 @@ class Client(ReadOnlyAgentClient, SyncAsyncClientBase[HandoverGuardConnection]):
         return run_blocking(self._check(election, term, for_s))
 
     def events(self) -> Iterator[dict[str, object]]:
-        """Yield a snapshot, then each change, until the agent ends the stream. There is no idle timeout.
+        """Yield the agent's current status, then an event for each change, until the agent disconnects.
+
+        There is no idle timeout.
 
         Raises:
             AgentUnreachable: the connection failed, or the response is invalid.
@@ -128,7 +130,7 @@ class Client(ReadOnlyAgentClient, SyncAsyncClientBase[HandoverGuardConnection]):
         guard, response, policy = run_blocking(
             self._wait_to_lead(election, LeadershipWaitState(timeout), grace)
         )
-        with LeaseMonitor(
+        with LeadershipLossNotifier(
             self._query_leadership, self.socket_path, guard, response, policy, on_loss
         ) as watch:
             yield watch.leading
@@ -217,7 +219,7 @@ class Client(ReadOnlyAgentClient, SyncAsyncClientBase[HandoverGuardConnection]):
         return bool(run_blocking(self._send_control("/v1/resume", {}, timeout))["resumed"])
 
     def forget(self, node: str, *, timeout: float | None = None) -> None:
-        """Remove a departed node from the registry.
+        """Remove a decommissioned node from the cluster's list of nodes.
 
         Raises:
             Refused: the node is alive or unknown, permission was denied, or a Redis server did not reply.

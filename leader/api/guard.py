@@ -99,7 +99,10 @@ class HandoverGuardConnection:
         return response
 
     def fileno(self) -> int:
-        """Return the descriptor to poll. Check `must_end` first: a stop request may already be buffered."""
+        """Return the socket's descriptor, to poll for the agent's request to stop the job.
+
+        Call `must_end` before polling, because that request may already be buffered.
+        """
         return self._socket.fileno()
 
     def must_end(self) -> bool:

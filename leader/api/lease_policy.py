@@ -88,7 +88,7 @@ class JobStopPolicy:
         return min(self.until_ns, self.ends_by_ns + self._grace_ns)
 
     def next_action(self, now: int) -> tuple[str, int]:
-        """Return the next action and its deadline in nanoseconds."""
+        """Return the job supervisor's next action (wait, connect, query, stop or kill) and its deadline."""
         if self._kill_at_ns is not None:
             return (
                 JobSupervisionAction.WAIT if now < self._kill_at_ns else JobSupervisionAction.KILL
@@ -153,10 +153,10 @@ class JobStopPolicy:
         self._next_query_ns = now
 
     def end(self, reason: str) -> None:
-        """Record that the work must stop or has finished. Only the first reason is kept."""
+        """Record why the job must stop, or that it has finished. Only the first reason is kept."""
         if self.stop_reason is None:
             self.stop_reason = reason
 
     def stop_signalled(self, now: int) -> None:
-        """Record that the work was signalled to stop, and schedule the kill."""
+        """Record that the job was asked to stop, and set the time to kill it if it has not exited."""
         self._kill_at_ns = min(now + self._grace_ns, self.deadline_ns - self._margin_ns)

@@ -33,7 +33,7 @@ Overlap = Literal["allow", "skip"]
 
 @dataclass(frozen=True, slots=True)
 class ClaimedTick:
-    """A scheduled run that this call has claimed, so that no other call starts it."""
+    """One scheduled run of a job, reserved for the caller so that no other node or process starts it."""
 
     job: str
     election: str
@@ -57,7 +57,7 @@ class JobClaimOptions:
     rerun_interrupted: bool = False
 
     def create_attempt(self, call: JobInvocation) -> JobClaimRetryState:
-        """Validate the options and create the claim attempt for a call.
+        """Validate the options and return the deadline and retry state for claiming one scheduled run.
 
         Raises:
             UsageError: an option is invalid or conflicts with another.

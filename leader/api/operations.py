@@ -70,7 +70,10 @@ class LeadershipWaitState:
         self._last = leadership
 
     def record_error(self, error: AgentUnreachable) -> None:
-        """Record a failed request. A timeout caused by the end of the wait does not hide an earlier error."""
+        """Record a failed request to the agent.
+
+        If it failed only because the overall timeout expired, keep the earlier, more informative error.
+        """
         if self._last_error is None or now_ns() < self._until_ns:
             self._last_error = error
 
@@ -88,7 +91,7 @@ class LeadershipWaitState:
         return None
 
     def timeout_error(self, election: str) -> TimeoutError:
-        """Build the timeout error, naming the actual leader or the reason why this node was not usable."""
+        """Build the error for not becoming leader in time, naming the current leader or the last failure."""
         if self._last is None or self._last.leader:
             reason = str(self._last_error or "its leadership ended meanwhile")
         else:
@@ -238,10 +241,10 @@ class SyncAsyncClientBase(AgentClientBase, ABC, Generic[GuardT]):
 
 
 def create_lease_policy(response: LeadershipResponse, lease_ms: int, grace_s: float | None) -> JobStopPolicy:
-    """Create the lease policy for work that starts now and needs `grace_s` seconds to stop.
+    """Create the policy that stops a job before the lease expires, allowing it `grace_s` seconds to exit.
 
     Raises:
-        UsageError: the grace leaves no room for a renewal that is late.
+        UsageError: `grace_s` is negative or above half of the lease, leaving no time for a late renewal.
     """
     if grace_s is not None and not 0 <= grace_s <= lease_ms / 2000:
         raise UsageError(

@@ -20,7 +20,7 @@ DEFAULT_TIMEOUT_S = 1.0
 
 
 class AgentClientBase:
-    """The socket path and request timeout of a client. No connection is kept between requests."""
+    """Base class of the agent's clients, holding the socket path and request timeout but no connection."""
 
     def __init__(
         self, socket_path: str | os.PathLike[str] | None = None, timeout: float = DEFAULT_TIMEOUT_S
@@ -59,7 +59,7 @@ class ReadOnlyAgentClient(AgentClientBase):
         return self._get_json(election_path(election), self._deadline_ns())
 
     def history(self) -> dict[str, object]:
-        """Return past leaderships and this node's incidents as two lists, newest first.
+        """Return two lists, newest first: past leaderships, and this node's freezes and clock jumps.
 
         Raises:
             AgentUnreachable: the agent did not respond in time.

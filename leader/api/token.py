@@ -11,15 +11,15 @@ from leader.protocol.snapshot import LeadershipStatus
 
 @dataclass(frozen=True, slots=True)
 class FencingToken:
-    """An election and the term in which this node led it."""
+    """An election's name and term (increasing leadership number), used to reject work of a former leader."""
 
     election: str
     term: int
 
     def invalid_reason(self, response: LeadershipStatus, for_s: float = 0) -> str:
-        """Explain why this token is not valid for another `for_s` seconds.
+        """Return why this node cannot count on leading in this token's term for another `for_s` seconds.
 
-        Return an empty string if it is.
+        Return an empty string if the agent's `response` confirms that it can.
         """
         description = f"{self.election} with term {self.term}"
         if not response.leader:
@@ -40,7 +40,10 @@ class FencingToken:
         return ""
 
     def may_resume(self, response: LeadershipStatus) -> bool:
-        """Return whether a "not leader" response may come from a restarted agent yet to resume its lease."""
+        """Return whether a "not leader" response may be temporary, because no other node has taken over.
+
+        A restarted agent responds this way until it has recovered its lease.
+        """
         return not response.leader and response.term <= self.term and response.holder in ("", response.node)
 
 
@@ -68,7 +71,10 @@ def resolve_token(
 
 
 def drain_exemption(environ: Mapping[str, str], election: str) -> dict[str, int | str]:
-    """Return the request fields that identify the calling job, so that its step-down does not wait for it."""
+    """Return the fields that identify the calling job in a step-down request.
+
+    Without them, a job that runs `leader step-down --drain` would wait for itself to finish.
+    """
     text = environ.get("LEADER_TERM", "")
     if environ.get("LEADER_ELECTION") != election or not (text.isascii() and text.isdecimal()):
         return {}

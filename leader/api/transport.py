@@ -100,7 +100,10 @@ def parse_complete_response(response: bytes) -> tuple[int, bytes]:
 
 @dataclass(frozen=True, slots=True)
 class LeadershipResponse:
-    """The agent's leadership state and its expiry time, counted from when the request was sent."""
+    """The agent's response to "does this node lead?", with the time at which the lease expires.
+
+    The expiry is counted from when the request was sent, so a slow response cannot extend it.
+    """
 
     leadership: LeadershipStatus
     until_ns: int
@@ -112,7 +115,7 @@ class LeadershipResponse:
 
     @property
     def is_expired(self) -> bool:
-        """Whether the reported lease has already expired, as after waiting for an agent's restart."""
+        """Whether the reported lease has already expired, for example because the response was delayed."""
         return self.leadership.leader and self.until_ns <= now_ns()
 
     def confirms(self, term: int) -> bool:
@@ -179,7 +182,7 @@ def check_query_response(status: int, content: dict[str, Any], socket_path: str)
 
 
 def check_control_response(status: int, content: dict[str, Any], socket_path: str) -> dict[str, Any]:
-    """Return the content of a control request's response, or raise the error that it reports.
+    """Return the agent's response to an operator request, such as a pause, or raise the error in it.
 
     Raises:
         Refused: the agent rejected the request.

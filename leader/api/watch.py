@@ -20,7 +20,7 @@ FAILED = "monitoring the lease failed"
 
 
 class HeldLeadership:
-    """The election, term and deadline of the leadership under which a block runs."""
+    """A leadership that this node holds during `run_while_leader`: its election, term and lease deadline."""
 
     def __init__(self, won: LeadershipResponse, vigil: JobStopPolicy) -> None:
         """Wrap the agent's response (`won`) and the policy that tracks its lease (`vigil`).
@@ -86,7 +86,7 @@ OnLoss = Callable[[str], object]
 
 
 class Leading(HeldLeadership):
-    """The leadership that a block of `run_while_leader` works under."""
+    """The handle that `Client.run_while_leader` yields: term, lease deadline and a `lost` event."""
 
     def __init__(self, won: LeadershipResponse, vigil: JobStopPolicy) -> None:
         super().__init__(won, vigil)
@@ -94,8 +94,8 @@ class Leading(HeldLeadership):
         """Set when the work must stop, because the deadline is near or the agent is handing over."""
 
 
-class LeaseMonitor:
-    """Context manager that monitors a lease in a thread and notifies the block when it is lost."""
+class LeadershipLossNotifier:
+    """Context manager that notifies the enclosed code, from a thread, when this node loses the leadership."""
 
     def __init__(
         self,

@@ -69,7 +69,7 @@ def serve(config: str, node: str, socket: str, log_style: str, *, dev: bool) -> 
 
 
 def runtime_paths(socket: str) -> AgentPaths:
-    """Return the socket and file paths of a regular agent."""
+    """Return the socket and directory paths of an agent that runs without `--dev`."""
     root = os.geteuid() == 0
     runtime = agent_runtime_directory(os.environ, root=root)
     state = agent_state_directory(os.environ, root=root)
@@ -78,9 +78,9 @@ def runtime_paths(socket: str) -> AgentPaths:
 
 
 def run_dev(node: str, socket: str) -> int:
-    """Run `leader agent --dev` against local Redis servers and return its exit code.
+    """Run `leader agent --dev` with local trial Redis servers, and return its exit code.
 
-    An agent without a `node` name uses the default socket; a named one gets its own.
+    Without a `node` name the agent listens on the default socket; a named agent gets its own.
     """
     from leader.instances.dev import join_dev_quorum  # noqa: PLC0415 - servers of one's own, to try things
 
@@ -103,7 +103,10 @@ def run_dev(node: str, socket: str) -> int:
 
 
 def dev_paths(node_directory: Path, socket: str, *, first: bool) -> AgentPaths:
-    """Return a development agent's paths; an unnamed agent uses the clients' default socket."""
+    """Return the socket and directories for `leader agent --dev`.
+
+    Unless a socket is specified, the `first` agent uses the default one and others use `node_directory`.
+    """
     found = Path(default_socket())
     if socket or os.environ.get("LEADER_SOCKET"):
         found = Path(agent_socket(os.environ, root=False, option=socket or None))

@@ -39,7 +39,7 @@ def explain_durations(command: Any) -> None:  # noqa: ANN401 - typer's own kind 
 
 
 def command_path(command: object, arguments: list[str]) -> list[str]:
-    """Return the leading arguments that name a command, which some typer errors omit."""
+    """Return the subcommand part of the arguments, such as `job run`, which some typer errors omit."""
     subcommands = getattr(command, "commands", {})
     return (
         [arguments[0], *command_path(subcommands[arguments[0]], arguments[1:])]

@@ -104,7 +104,10 @@ def write_example(path: Path, *, force: bool) -> None:
 
 
 def _check_against_agent(config: Config) -> None:
-    """Raise ConfigurationError if the agent would refuse to reload this file, which SIGHUP cannot report."""
+    """Raise ConfigurationError if the running agent would refuse to reload this configuration.
+
+    A reload is triggered by SIGHUP, which cannot return an error to the user.
+    """
     try:
         running = fetch_running_quorum()
     except (AgentUnreachable, ConfigurationError):
@@ -150,9 +153,10 @@ def as_service_user(path: str | None) -> Iterator[None]:
 
 
 def _service_user(path: str | None) -> pwd.struct_passwd | None:
-    """Return the agent's service account if root should read the configuration as that user, else None.
+    """Return the agent's service account if root should check the configuration as that user, else None.
 
-    Paths from environment variables apply to this call only, such as a credential that only root can read.
+    The account is the owner of the state directory. It is not used for a non-default `path` or with
+    environment overrides, which the service does not see and which may name files that only root can read.
     """
     if os.geteuid() != 0 or configuration_path(path, os.environ) != configuration_path(None, {}):
         return None

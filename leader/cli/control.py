@@ -94,20 +94,20 @@ def step_down(
 
 
 def print_running_jobs(agent: Client, election: str) -> None:
-    """Print the running jobs that `leader step-down --drain` waits for."""
+    """Print the running jobs that `leader step-down --drain` is waiting for."""
     running = "all other jobs" if drain_exemption(os.environ, election) else agent.work(election)
     if running:
         print(f"waiting for {running} to end; Ctrl-C cancels and changes nothing", file=sys.stderr)
 
 
 def print_due_line(agent: Client, election: str) -> None:
-    """Print the location of any `is-leader` crontab line that is due now and so delays a step-down."""
+    """Print the cron job, if any, that delays a step-down because it is about to call `leader is-leader`."""
     if location := fetch_document(agent, election_path(election, "/work")).get("due_line"):
         print(f"waiting a few seconds, because {printable(location)} is due now", file=sys.stderr)
 
 
 def print_new_leader(agent: Client, election: str, before: str) -> None:
-    """Wait briefly for a leader other than the node `before`, and print its name."""
+    """Wait briefly for a node to replace the previous leader, `before`, and print its name."""
     retry = LeadershipWaitState(SUCCESSOR_TIMEOUT_S)
     while (pause_s := retry.retry_delay_s()) is not None:
         try:

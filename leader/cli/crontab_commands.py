@@ -11,7 +11,7 @@ MAX_CRONTAB_BYTES = 2 * 1024 * 1024
 
 
 def read_commands(report: JobStatusReport) -> dict[JobCrontabLineView, str]:
-    """Read the shell commands of the reported jobs from the local crontabs that the user may read."""
+    """Read the shell command of each reported job from the local crontabs, skipping unreadable files."""
     root = os.environ.get(CRON_ROOT_VARIABLE, "")
     if root == NO_CRON_ROOT:
         return {}
@@ -30,7 +30,10 @@ def _read_lines(path: str) -> list[str]:
 
 
 def _command(line: JobCrontabLineView, lines: Sequence[str]) -> str:
-    """Extract the command of `line` from a crontab's `lines`; return "" if its schedule no longer matches."""
+    """Extract a job's shell command from `lines`, the content of its crontab.
+
+    Return "" if the crontab line no longer has the schedule that the agent reported.
+    """
     schedule = line.schedule.split()
     text = lines[line.number - 1] if 0 < line.number <= len(lines) else ""
     words = text.replace("\t", " ").strip().removeprefix("-").split(maxsplit=len(schedule))

@@ -52,7 +52,7 @@ def check_crontabs(paths: Iterable[str], config: Config | None, socket: str) -> 
 
 
 def check_installed_crontabs(paths: Iterable[str], config: Config | None, socket: str) -> list[DoctorFinding]:
-    """Check this machine's crontabs and its cron daemon; a file that cannot be checked is a finding."""
+    """Check this machine's crontabs and cron daemon. An unreadable file is reported instead of raising."""
     is_stopped = CronDaemonMonitor().is_running() is False and not has_unknown_scheduler()
     host = replace(doctor_host(config, socket), is_cron_stopped=is_stopped)
     findings = []
@@ -73,7 +73,7 @@ def check_installed_crontabs(paths: Iterable[str], config: Config | None, socket
 
 
 def doctor_host(config: Config | None = None, socket: str = "") -> CronHostEnvironment:
-    """Describe this machine for the crontab rules, including its agent and shell syntax checks."""
+    """Collect the facts about this machine and its agent that `leader doctor` needs to check crontabs."""
     path, default_path = choose_client_socket(os.environ, socket), choose_client_socket({})
     pid, uid = listener_credentials(path)
     is_alone = path == default_path or listener_credentials(default_path) == (0, 0)
@@ -107,7 +107,7 @@ def shell_syntax_error(shell: str, line: str) -> str:
 
 
 def resolve_any_call(command: str, arguments: Sequence[str]) -> LeaderCommandArguments:
-    """Parse the arguments of any `leader` command, including those that typer parses."""
+    """Parse the arguments of a `leader` subcommand found in a crontab, using that subcommand's own parser."""
     return resolve_call(command, arguments, _parse_with_typer)
 
 

@@ -141,7 +141,7 @@ def doctor(
 
 
 def is_node(config: str, socket: str) -> bool:
-    """Return whether this machine has a configuration or an agent to check crontabs against."""
+    """Return whether this machine belongs to a cluster, that is, has a configuration file or an agent."""
     has_file = bool(config) or may_exist(configuration_path(None, os.environ))
     has_variables = any(os.environ.get(name) for name in ("LEADER_CONFIG", *VARIABLES))
     return (
@@ -207,7 +207,7 @@ async def check_cluster(config: Config, timeout_ms: int) -> tuple[list[DoctorFin
 
 
 def collect_cluster_facts(config: Config, results: Sequence[RedisProbeResult]) -> nodes.ClusterDiagnosticData:
-    """Collect facts about the other nodes from the Redis servers' registries."""
+    """Collect the details that the other nodes have published about themselves on the Redis servers."""
     addresses = {instance.name: instance.canonical_name for instance in config.quorum.all_instances}
     return nodes.ClusterDiagnosticData(
         node=config.node.name,
@@ -233,9 +233,9 @@ def _observations(sample: Iterable[RawNodeRegistryEntry]) -> list[nodes.Observed
 
 
 def check_published_inventories(socket: str, timeout_ms: int) -> list[DoctorFinding]:
-    """Fetch all nodes' crontab scan results from the agent and check them.
+    """Fetch every node's list of cron jobs from the agent, and return the problems found in those lists.
 
-    Return no findings if the agent is unreachable or too old, because other checks report that.
+    Return nothing if the agent is unreachable or too old; other checks report that.
     """
     path, deadline_ns = choose_client_socket(os.environ, socket), now_ns() + timeout_ms * MILLISECOND_NS
     try:

@@ -41,9 +41,10 @@ _TIMEX_BYTES = 512
 
 
 def collect_host_facts(agent_socket: str, agent_pid: int, watchdog: str = "") -> HostDiagnosticData:
-    """Collect facts about this machine; `watchdog` is the configured device.
+    """Collect the facts about this machine that `leader doctor` checks.
 
-    If no agent is running, the open file limit is that of this process.
+    `watchdog` is the path of the watchdog device. The open file limit is read from the agent's process, or
+    from this process if no agent is running.
     """
     return HostDiagnosticData(
         clock_source=read_system_file(_CLOCK_SOURCE) or None,

@@ -158,7 +158,7 @@ def _print_result(result: JobChangeResult, message: str) -> None:
 
 
 def _has_generated_name(status: JobStatus) -> bool:
-    """Return whether a job's name looks auto-generated and is not known to be set in its crontab line."""
+    """Return whether a job's name looks automatically generated and is not set explicitly in its crontab."""
     if not GENERATED_NAME.fullmatch(status.job) or any(
         line.guard == CronGuardCommand.ONCE for line in status.lines
     ):

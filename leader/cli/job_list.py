@@ -15,7 +15,7 @@ from leader.protocol.snapshot import ClusterStatusView
 from leader.sanitize import MAX_NAME_LENGTH, printable
 from leader.tui.decode import read_job
 from leader.tui.formatting import cell
-from leader.tui.job_list import JobSummary, report_from_views, summarize_jobs
+from leader.tui.job_list import JobStatusPresenter, report_from_views, summarize_jobs
 from leader.tui.jobs import (
     BLANK,
     CrontabCommands,
@@ -54,7 +54,7 @@ def show_jobs(agent: ReadOnlyAgentClient, name: str, *, as_json: bool) -> None:
 
 
 def job_section(agent: ReadOnlyAgentClient, view: ClusterStatusView) -> list[OutputPart]:
-    """Build the job table of `leader status`; if a request fails, use the latest runs in `view`."""
+    """Build the jobs section of `leader status`, falling back to the runs in `view` if a request fails."""
     try:
         report = _fetch_report(agent)
     except AgentUnreachable:
@@ -66,7 +66,7 @@ def job_section(agent: ReadOnlyAgentClient, view: ClusterStatusView) -> list[Out
 
 
 def _fetch_report(agent: ReadOnlyAgentClient, name: str = "") -> JobStatusReport:
-    """Request the status of all jobs or of one, also from an older agent.
+    """Fetch the status of all jobs, or of the job `name`, with a fallback for older agent versions.
 
     Raises:
         Refused: there is no such job.
@@ -87,7 +87,7 @@ def _no_runs_error(name: str) -> Refused:
     return Refused(f"no run of job {name!r} is known: `leader jobs` lists the known ones")
 
 
-def _listing(jobs: Sequence[JobSummary], commands: CrontabCommands) -> Iterator[OutputPart]:
+def _listing(jobs: Sequence[JobStatusPresenter], commands: CrontabCommands) -> Iterator[OutputPart]:
     if not jobs:
         yield cell("no jobs yet: guard a crontab line with leader-once, leader once or leader is-leader")
         return
@@ -96,7 +96,7 @@ def _listing(jobs: Sequence[JobSummary], commands: CrontabCommands) -> Iterator[
         yield from (BLANK, *notes)
 
 
-def _details(jobs: Sequence[JobSummary], commands: CrontabCommands) -> Iterator[OutputPart]:
+def _details(jobs: Sequence[JobStatusPresenter], commands: CrontabCommands) -> Iterator[OutputPart]:
     for index, job in enumerate(jobs):
         if index:
             yield BLANK

@@ -26,7 +26,7 @@ RESULT_VERBS: dict[str, str] = {
 
 
 def run_job(agent: Client, name: str, election: str | None, location: str) -> int:
-    """Run a job manually and return the exit code.
+    """Run a job's crontab line now and return the exit code. `location` selects one of several lines.
 
     Raises:
         LeaderError: the job is unknown or ambiguous, or this user cannot run it on this node.
@@ -87,7 +87,7 @@ def _require_leadership(agent: Client, job: JobStatus, command: str) -> None:
 
 
 def _runnable_lines(job: JobStatus, node: str, socket: str) -> list[LocalJobCrontabLine]:
-    """Return the job's local crontab lines that use the agent at `socket` and that the user may run."""
+    """Return the job's local crontab lines that this user may run and that use the agent at `socket`."""
     listed = [line for line in job.lines if node in line.nodes]
     if not listed:
         nodes = ", ".join(sorted({other for line in job.lines for other in line.nodes}))
@@ -113,9 +113,10 @@ def _runnable_lines(job: JobStatus, node: str, socket: str) -> list[LocalJobCron
 
 
 def _select_line(lines: list[LocalJobCrontabLine], location: str) -> LocalJobCrontabLine:
-    """Choose the crontab line to run manually, by its `location` (FILE:LINE).
+    """Choose the crontab line to run manually: the one at `location` (`--line`), or else the first.
 
-    Without a location, all lines must be equal apart from their schedules, and must run no other job.
+    Raises:
+        UsageError: `location` matches no line, or is needed because the lines differ or also run other jobs.
     """
     first, by_location = lines[0], {local.guard.location: local for local in lines}
     if location in by_location:
@@ -132,16 +133,16 @@ def _select_line(lines: list[LocalJobCrontabLine], location: str) -> LocalJobCro
 
 
 def _effect(local: LocalJobCrontabLine) -> object:
-    """Return a crontab line's user, command and variables, to compare lines regardless of schedule."""
+    """Return a crontab line's user, command and environment, to compare lines regardless of schedule."""
     entry = local.line.entry
     return local.guard.user, entry.line[entry.start : entry.end], entry.settings
 
 
 def _report_result(agent: Client, before: JobStatus, line_code: int) -> int:
-    """Print the result that the agent recorded for a manual run, and return the exit code.
+    """Print the result of a manual job run as the agent recorded it, and return the exit code.
 
-    The crontab line, which exited with `line_code`, may hide the job's messages and exit code.
-    `before` is the job's status before the run.
+    The crontab line's own exit code, `line_code`, may hide a failure, as with `job >/dev/null || true`.
+    `before` is the job's status before the run, and is used to identify the new run.
     """
     try:
         jobs = [job for job in fetch_job_status(agent, before.job).jobs if job.election == before.election]

@@ -98,7 +98,7 @@ def report_errors(arguments: list[str], messages: Sequence[str], code: int) -> i
 
 
 def describe_unexpected_error(error: Exception) -> str:
-    """Describe an unexpected exception; a full disk for the output is not reported as a bug."""
+    """Return the message for an unexpected exception, calling it a bug unless the cause is a full disk."""
     if isinstance(error, OSError) and error.errno == errno.ENOSPC:
         discard_output()
         return f"the output cannot be written: {error.strerror}"

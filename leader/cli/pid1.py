@@ -22,7 +22,10 @@ AWAITED_SIGNALS = FORWARDED_SIGNALS | {signal.SIGCHLD}
 
 
 def fork_under_init() -> None:
-    """Fork and return in the child; the parent forwards signals and exits with the child's status."""
+    """Fork so that the parent acts as a container's init process (PID 1); return only in the child.
+
+    The parent forwards signals and exits with the child's status.
+    """
     before = signal.pthread_sigmask(signal.SIG_BLOCK, AWAITED_SIGNALS)
     child = os.fork()
     if child == 0:

@@ -19,9 +19,10 @@ NOT_FOUND = 404
 def fetch_problems(
     agent: ReadOnlyAgentClient, view: ClusterStatusView | None = None, *, refresh: bool = False
 ) -> ProblemReport:
-    """Request the cluster's current problems, or derive them from the status if the agent is too old.
+    """Fetch the cluster's current problems, such as failing jobs, from the agent.
 
-    With `refresh`, the agent first reads the Redis servers, unless that exceeds the timeout.
+    If the agent is too old to list them, derive them from its status (`view`, if given). With `refresh`, the
+    agent first rereads the Redis servers, unless that exceeds the timeout.
     """
     for query in ("?refresh", "") if refresh else ("",):
         with suppress(AgentUnreachable, KeyError, TypeError):

@@ -18,7 +18,7 @@ from leader.instances.problems import RedisProblem
 from leader.protocol.calls import HeartbeatReply, QuorumConfiguration
 from leader.reconfigure.change import QuorumChangeExecutor
 from leader.reconfigure.cluster_state import read_cluster_state
-from leader.reconfigure.machine import LocalReconfigurableMachine, ReconfigurableMachine, read_config_file
+from leader.reconfigure.machine import LocalQuorumChangeHost, QuorumChangeHost, read_config_file
 from leader.reconfigure.plan import QuorumChangePlan, make_plan
 from leader.reconfigure.preflight import join_files
 from leader.reconfigure.ssh import connect, serve_requests
@@ -82,7 +82,7 @@ def quorum(  # noqa: PLR0913 - one for each option
         )
     path = configuration_path(config, os.environ)
     if serve:
-        serve_requests(LocalReconfigurableMachine(path))
+        serve_requests(LocalQuorumChangeHost(path))
     elif is_change:
         plan = make_plan(read_config_file(path), addresses or (), lease)
         if token:
@@ -97,10 +97,13 @@ def quorum(  # noqa: PLR0913 - one for each option
 def run_change(
     plan: QuorumChangePlan, destinations: Sequence[str], forget: Sequence[str], *, abort: bool
 ) -> None:
-    """Connect to `destinations` by SSH and apply a change of Redis servers or lease; `abort` undoes it."""
+    """Change the cluster's Redis servers or lease as planned, or undo that change if `abort` is set.
+
+    The change is applied to this machine and, over SSH, to those in `destinations`.
+    """
     with ExitStack() as stack:
         remote = [stack.enter_context(connect(destination)) for destination in destinations]
-        machines: list[ReconfigurableMachine] = [LocalReconfigurableMachine(plan.old.config.source), *remote]
+        machines: list[QuorumChangeHost] = [LocalQuorumChangeHost(plan.old.config.source), *remote]
         change = QuorumChangeExecutor(plan, machines, stack.enter_context(ProgressDisplay()))
         if abort:
             change.abort(forget)
@@ -109,7 +112,10 @@ def run_change(
 
 
 def show_all(config: Config) -> int:
-    """Print each Redis server's and node's configuration version; return 0 if a change may proceed."""
+    """Print the configuration version (generation) of each Redis server and each node.
+
+    Return exit code 0 if the cluster is ready to move to the next version, else 1.
+    """
     state = read_cluster_state(config)
     own = config.configuration()
     print(f"generation {own.generation}: {config.quorum.changes or 'no change is under way'}")
@@ -132,10 +138,10 @@ def show_all(config: Config) -> int:
 
 
 def purge_all(config: Config, *, force: bool) -> int:
-    """Remove the cluster's keys from every Redis server; return 0 if that succeeded on all.
+    """Delete the cluster's keys from every Redis server; return exit code 0 on success, else 1.
 
     Raises:
-        Refused: agents were recently active and `force` is not set.
+        Refused: agents were running a moment ago, and `force` is not set.
     """
     state = read_cluster_state(config)
     running = sorted(state.recently_seen(config.configuration().watched_lease_ms) & state.generations.keys())

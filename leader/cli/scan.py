@@ -31,7 +31,7 @@ MAX_MEMORY_BYTES = 512 * 2**20
 
 
 def main() -> None:
-    """Read the agent's JSON request from standard input, scan the crontabs and send back the result."""
+    """Read the agent's request from the socket on standard input, scan the crontabs and send the result."""
     signal.alarm(SCAN_TIMEOUT_S)  # also if the agent is killed meanwhile
     if resource.getrlimit(resource.RLIMIT_DATA)[0] == resource.RLIM_INFINITY:
         resource.setrlimit(resource.RLIMIT_DATA, (MAX_MEMORY_BYTES, MAX_MEMORY_BYTES))
@@ -44,7 +44,7 @@ def main() -> None:
 
 
 def scan(root: Path, request: CrontabScanSettings) -> str:
-    """Scan the crontabs below `root` and return the reply."""
+    """Find the jobs in the crontabs below `root`, and return the result serialized for the agent."""
     host = replace(
         local_host(),
         resolve_call=resolve_any_call,

@@ -85,7 +85,10 @@ def setup(
 
 
 def activate(previous: Config | None, before: files.SetupFiles, *, join: bool, rotate: bool) -> None:
-    """Put the written files into effect. `previous` and `before` are the earlier configuration and files."""
+    """Start or reload the services with the files that `leader setup` wrote, and print the next steps.
+
+    `previous` is the configuration before this setup, and `before` holds the old file contents.
+    """
     config = load_local_config()
     has_new_secrets = previous is not None and (
         rotate or files.read_existing().get(files.CERTIFICATE) != before.get(files.CERTIFICATE)
@@ -114,7 +117,7 @@ def activate(previous: Config | None, before: files.SetupFiles, *, join: bool, r
 
 
 def check_usage(addresses: list[str], *, token: bool, join: bool, observer: bool, rotate: bool) -> None:
-    """Reject arguments that do not go together, without repeating a secret."""
+    """Reject conflicting `leader setup` arguments, keeping secrets out of the error message."""
     if (join and addresses) or find_token("".join(addresses)):
         raise UsageError(
             "run `leader setup --join` without an argument, and paste the token at its prompt or pipe it in: "
@@ -129,7 +132,7 @@ def check_usage(addresses: list[str], *, token: bool, join: bool, observer: bool
 
 
 def has_had_leader(config: Config) -> bool:
-    """Return whether this machine's saved state shows that its cluster ever elected a leader."""
+    """Return whether the state saved on this machine shows that the cluster ever elected a leader."""
     terms = TermStore(Path(agent_state_directory(os.environ, root=True)), config.cluster)
     return any(map(terms.highest, config.elections))
 
@@ -150,7 +153,7 @@ def start_services(config: Config, previous: Config | None, *, reload: bool, has
 
 
 def print_supervisor_steps(config: Config, *, is_member: bool, has_new_secrets: bool) -> None:
-    """Name the commands to run on a machine without the systemd units."""
+    """Print the commands for running the services by hand on a machine without the systemd units."""
     if not has_new_secrets:  # otherwise the old server still has the port
         check_local_server(config)
     commands = "`leader redis` and `leader agent`" if find_local_server(config) else "`leader agent`"

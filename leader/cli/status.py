@@ -23,7 +23,7 @@ View = TypeVar("View")
 
 
 def main(arguments: list[str]) -> int | None:
-    """Run the command and return its exit code, or None if typer must print its help.
+    """Run `leader status`, `jobs`, `history` or `health`; return the exit code, or None for `--help`.
 
     Raises:
         UsageError: The arguments are invalid.
@@ -75,7 +75,10 @@ def show_status(agent: ReadOnlyAgentClient, election: str, *, as_json: bool) -> 
 
 
 def show_history(agent: ReadOnlyAgentClient, election: str, limit: str, *, as_json: bool) -> None:
-    """Show up to `limit` recent leaderships, this node's incidents, and runs that may have been lost."""
+    """Print this node's history: past leaders, incidents such as freezes, and job runs with unknown outcome.
+
+    `limit` is the maximum number of entries, as given on the command line.
+    """
     from leader.protocol.uncertain_runs import PossiblyMissedRunsReport  # noqa: PLC0415 - only needed here
     from leader.tui.history import history_report  # noqa: PLC0415 - only needed here
 
@@ -124,7 +127,7 @@ def fetch_status(agent: ReadOnlyAgentClient) -> ClusterStatusView:
 def decode_response(
     agent: ReadOnlyAgentClient, document: Mapping[str, Any], read: Callable[[Mapping[str, Any]], View]
 ) -> View:
-    """Convert an agent's JSON response to a typed object with the function `read`.
+    """Convert the agent's JSON response `document` to a typed object with the parser `read`.
 
     Raises:
         AgentUnreachable: The response is incompatible with this version.
@@ -141,9 +144,10 @@ def decode_response(
 def wait_for_leaders(
     agent: ReadOnlyAgentClient, view: ClusterStatusView, election: str = ""
 ) -> ClusterStatusView:
-    """Poll the status until the selected elections have leaders, so that a hand-over raises no alert.
+    """Poll the agent until `election` (default: every election) has a leader, and return the last status.
 
-    Return the latest status after at most the timeout or one lease, or at once without a majority.
+    Waiting avoids a false alert during a normal leader change. It lasts at most the client's timeout or
+    one lease duration, and ends at once if no majority of the Redis servers is available.
     """
     timeout_s = min(agent.timeout, view.lease_ms / SECOND_MS) if view.tolerates >= 0 else 0
     deadline = now_ns() + int(timeout_s * SECOND_NS)

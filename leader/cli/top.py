@@ -56,11 +56,14 @@ def top(socket: SocketOption = "", timeout: TimeoutOption = "1s") -> None:
 
 
 class UnsupportedApiRouteError(AgentRejectedRequestError):
-    """Raised when the agent's version is too old to support the requested API route."""
+    """The agent runs an older version that lacks the requested HTTP endpoint."""
 
 
 class DashboardSocketClient:
-    """An asynchronous client for the agent's Unix socket, so that requests never block the screen."""
+    """The client through which the `leader top` dashboard queries the agent's Unix socket.
+
+    It is asynchronous, so that requests never block the screen.
+    """
 
     def __init__(self, socket_path: str, timeout_s: float) -> None:
         self._path = socket_path
@@ -79,13 +82,13 @@ class DashboardSocketClient:
         return await self._request("/v1/jobs")
 
     async def job_status(self, job: str = "") -> Mapping[str, Any] | None:
-        """Request the status of all jobs, or of one with its runs; return None for an older agent."""
+        """Fetch the status of all jobs, or of `job` and its runs; return None if the agent is too old."""
         with suppress(UnsupportedApiRouteError):
             return await self._request(f"/v1/job-status/{quote(job)}" if job else "/v1/job-status")
         return None
 
     async def problems(self) -> Mapping[str, Any] | None:
-        """Request the cluster's current problems; return None if the agent is too old to report them."""
+        """Fetch the cluster's current problems; return None if the agent is too old to report them."""
         with suppress(UnsupportedApiRouteError):
             return await self._request("/v1/problems")
         return None
@@ -130,7 +133,10 @@ class DashboardSocketClient:
         return await self._request("/v1/resume", {})
 
     async def _request(self, target: str, payload: Mapping[str, object] | None = None) -> Mapping[str, Any]:
-        """Send a query or, with a payload, a control request, which has a longer timeout."""
+        """Send an HTTP request for the path `target` to the agent.
+
+        A request with a `payload` changes something, such as pausing the node, and gets a longer timeout.
+        """
         deadline_ns = now_ns() + int((self._timeout_s if payload is None else CONTROL_TIMEOUT_S) * SECOND_NS)
         body = None if payload is None else json.dumps(payload).encode()
         try:

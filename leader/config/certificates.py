@@ -56,7 +56,10 @@ def client_context(ca_file: str, cert_file: str, key_file: str, pinned_file: str
 
 
 def _pin(context: ssl.SSLContext, path: str) -> None:
-    """Accept only the loaded certificate. Reject a CA certificate, which would admit many servers."""
+    """Make the TLS context trust only the server certificate at `path` (certificate pinning).
+
+    A CA certificate is rejected, because it would admit every server that the CA has signed.
+    """
     if context.cert_store_stats() != {"x509": 1, "x509_ca": 0, "crl": 0}:
         rule = "must hold the certificate of a server alone, made with basicConstraints=CA:FALSE"
         raise TlsFileError("pinned_file", path, rule)

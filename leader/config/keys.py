@@ -9,10 +9,11 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class ConfigKeyDoc:
-    """The documentation of one configuration key.
+    """The documentation of one configuration key, also used to generate the example file.
 
-    `default` is TOML or prose, and empty if the key is required. A new file shows `example` or the
-    default, commented out unless `is_on`. The environment variable `variable` overrides the file.
+    `default` is a TOML value or a description, and empty for a required key. The example file shows
+    `example`, or else the default. That line is commented out unless `is_on` is set. `variable` names
+    the environment variable that overrides the key.
     """
 
     name: str
@@ -26,9 +27,10 @@ class ConfigKeyDoc:
 
 @dataclass(frozen=True, slots=True)
 class ConfigSectionDoc:
-    """The documentation of one TOML table. `name` is empty for the top level.
+    """The documentation of one section of the configuration file; `name` is empty for the top level.
 
-    A new file includes the table if `is_shown`, commented out unless `is_on`.
+    The generated example file includes the section if `is_shown` is set. The section is commented out
+    there unless `is_on` is set.
     """
 
     name: str

@@ -199,7 +199,10 @@ def _read_text(path: str) -> str:
 
 
 def _syntax_error(error: tomllib.TOMLDecodeError, text: str) -> str:
-    """Format a TOML error with its position first, naming any Unicode lookalike of a space or quote."""
+    """Format a TOML syntax error for the user, starting with its position in the file.
+
+    The message points out Unicode characters that only look like a plain space or quote.
+    """
     reason, _, position = str(error).removesuffix(")").rpartition(" (at ")
     message = f"{position}: {reason[:1].lower()}{reason[1:]}"
     if match := re.fullmatch(r"line (\d+), column (\d+)", position):

@@ -64,9 +64,9 @@ class RedisServerConfig:
 
 @dataclass(frozen=True, slots=True)
 class PreviousQuorumConfig:
-    """The Redis servers and lease duration that applied before an ongoing configuration change.
+    """The old Redis server list and lease duration, kept while the cluster migrates to new ones.
 
-    A server that is also in the current list is represented by the same object.
+    A server that is in both the old and the new list is represented by one shared object.
     """
 
     instances: tuple[RedisServerConfig, ...]
@@ -102,18 +102,24 @@ class QuorumConfig:
         return tuple(dict.fromkeys((*self.instances, *before)))
 
     def voters(self) -> JointQuorum:
-        """Return the Redis server lists that each need a majority: the current one and any previous one."""
+        """Return the Redis servers that vote in elections.
+
+        While the server list is being changed, a leader needs a majority of both the old and the new list.
+        """
         lists = [self.instances, *([self.previous.instances] if self.previous else [])]
         return JointQuorum(tuple(tuple(instance.name for instance in instances) for instances in lists))
 
     @property
     def held_lease_ms(self) -> int:
-        """The lease duration that a leader may rely on: while it changes, the shorter of old and new."""
+        """The lease duration that a leader may rely on.
+
+        While this setting is being changed, it is the shorter of the old and the new duration.
+        """
         return min(self.lease_ms, self.previous.lease_ms if self.previous else self.lease_ms)
 
     @property
     def changes(self) -> str:
-        """A description of the ongoing quorum change, or an empty string."""
+        """A summary of the ongoing reconfiguration, such as `with redis4, lease 10s to 20s`; else empty."""
         if self.previous is None:
             return ""
         before = {instance.name for instance in self.previous.instances}
@@ -189,10 +195,10 @@ class WatchdogMode(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class WatchdogConfig:
-    """Settings for the device that resets this machine if its agent hangs while leading.
+    """Settings for the watchdog device, which reboots this machine if its agent hangs while leading.
 
-    A leader that cannot renew steps down `margin_ms` before the reset. `timeout_s` is the device's
-    timeout.
+    `timeout_s` is the device's timeout. A leader that cannot renew its lease steps down `margin_ms`
+    before the reboot would happen.
     """
 
     mode: WatchdogMode = WatchdogMode.OFF
@@ -201,9 +207,10 @@ class WatchdogConfig:
     timeout_s: int = 0
 
     def reserve_ms(self, lease_ms: int) -> int:
-        """Return how much earlier than usual a leader must stop if it cannot renew its lease.
+        """Return how many milliseconds earlier a leader must stop when the watchdog is enabled.
 
-        This leaves time for the watchdog to reset the machine before the lease expires.
+        Normally a leader stops after 90% of an unrenewed lease (rule R3 in DESIGN.md). Stopping earlier
+        leaves the watchdog time to reboot a hung leader before the lease expires.
         """
         if self.mode is WatchdogMode.OFF:
             return 0
@@ -250,7 +257,7 @@ class Config:
     jobs: JobsConfig = field(default_factory=JobsConfig)
 
     def configuration(self) -> QuorumConfiguration:
-        """Return the settings that must match among all agents on the quorum (rule R10 in DESIGN.md)."""
+        """Return the settings that all nodes of the cluster must agree on (rule R10 in DESIGN.md)."""
         quorum, before = self.quorum, self.quorum.previous
         return QuorumConfiguration(
             quorum.generation,

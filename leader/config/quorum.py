@@ -77,7 +77,10 @@ def _previous(
     lease_ms: int,
     login: RedisLogin,
 ) -> PreviousQuorumConfig | None:
-    """Parse [quorum.previous], if present. Omitted keys default to the current values."""
+    """Parse [quorum.previous], the old servers and lease duration during a reconfiguration, if present.
+
+    Omitted keys default to the current values.
+    """
     before = table.table("previous")
     if "previous" not in table:
         return None
@@ -104,9 +107,9 @@ def _reuse_current(
     key: str,
     diagnostics: ConfigDiagnostics,
 ) -> RedisServerConfig:
-    """Return the entry in `current` for the same Redis server as `instance`, or else `instance`.
+    """Return the entry of `current` that is the same Redis server as `instance`, else `instance` itself.
 
-    A server in both the old and the new list thus has one name and one connection.
+    A server in both the old and the new server list thus has one name and one connection.
     """
     for other in current:
         if other.canonical == instance.canonical:

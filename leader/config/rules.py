@@ -35,7 +35,10 @@ def text(value: object) -> str:
 
 
 def describe_current_user() -> str:
-    """Describe the effective user for permission errors, since agent and administrator may differ."""
+    """Describe the user that this process runs as, for permission error messages.
+
+    The agent may run as a different user than the administrator who reads the message.
+    """
     user = os.geteuid()
     try:
         return f"user {pwd.getpwuid(user).pw_name}"
@@ -51,7 +54,7 @@ def absolute_path(value: object) -> str:
 
 
 def _quotes_hint(value: object) -> str:
-    """Return the end of an error message for a number or boolean that was written as a string."""
+    """Return a hint for the error message if a number or boolean was mistakenly written in quotes."""
     is_quoted = isinstance(value, str) and (
         value in ("true", "false") or value.replace(".", "", 1).isdecimal()
     )

@@ -144,7 +144,7 @@ def _table(config: Config, table: str, values: Mapping[str, object]) -> Iterator
 
 
 def _entries(config: Config, table: str, values: Mapping[str, object]) -> Iterator[str]:
-    """Yield a line for each key whose value is not None."""
+    """Yield a TOML `key = value` line for each item of `values` that is not None."""
     for key, value in values.items():
         if value is not None:
             line = f"{key} = {_toml(value)}"

@@ -73,7 +73,7 @@ def _closest_match(word: str, candidates: Iterable[str]) -> str:
 
 
 def redact(key: str, value: object) -> object:
-    """Redact possible passwords from a misplaced value, for use in an error message."""
+    """Hide possible passwords in a configuration value, so that an error message can quote it."""
     name = key.lower()
     if any(word in name for word in _SECRETS) or _closest_match(name, _SECRETS):
         return REDACTED
@@ -150,7 +150,7 @@ class TomlTableReader:
                 self._diagnostics.add_value_error(self.key(key), value, f"no such key; {self._advice(key)}")
 
     def _advice(self, key: str) -> str:
-        """Suggest the right section for a key, else a similar key, else all valid keys."""
+        """Return a hint for an unknown key: the section it belongs in, a similar key, or all valid keys."""
         for section in SECTIONS:
             if section.name and any(key == known.name for known in section.keys):
                 return f"it belongs under [{section.name}]"

@@ -11,7 +11,10 @@ SEARCH_S = 380 * DAY_S
 
 
 def skipped_minutes(now_s: int) -> range:
-    """Return the minutes of the day that the next start of daylight saving time skips, if any."""
+    """Return the minutes after midnight that the clock skips when daylight saving time next begins.
+
+    For example, a jump from 02:00 to 03:00 gives `range(120, 180)`. Without such a jump, it is empty.
+    """
     for day_s in range(now_s, now_s + SEARCH_S, DAY_S):
         before, after = _utc_offset_s(day_s), _utc_offset_s(day_s + DAY_S)
         if after > before:

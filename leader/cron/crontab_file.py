@@ -47,13 +47,13 @@ def _mentions_leader(path: Path) -> bool:
 
 
 def is_backup(path: str, cron: CronDialect) -> bool:
-    """Return whether cron ignores a file name that marks a backup or a deliberately disabled file."""
+    """Return whether the file is named like a backup or a disabled crontab, and cron therefore ignores it."""
     name = Path(path).name
     return not cron.files.fullmatch(name) and BACKUP_NAME.search(name) is not None
 
 
 def read_crontab(path: str) -> tuple[bytes, os.stat_result | None]:
-    """Return a crontab's bytes and `stat` result; the latter is None for standard input (`-`).
+    """Return a crontab's content and its `stat` result, which is None for standard input (`-`).
 
     Raises:
         UsageError: the file is unreadable or too large.
@@ -74,9 +74,10 @@ def read_crontab(path: str) -> tuple[bytes, os.stat_result | None]:
 
 
 def decode_crontab(content: bytes) -> str:
-    """Return the text that the author intended, without a byte-order mark and with LF line endings.
+    """Decode a crontab, removing any byte-order mark and converting line endings to LF.
 
-    Invalid UTF-8 is preserved, so a line gets the same job name as in `leader-once`.
+    Invalid UTF-8 is preserved, because job names are derived from a line's bytes and must match the
+    names computed when cron runs the line.
     """
     if content.startswith(UTF16_MARKS):
         content = content.decode("utf-16", errors="replace").encode()
@@ -97,7 +98,7 @@ def load_crontab(
     elections: Collection[str] = (),
     status: os.stat_result | None = None,
 ) -> ParsedCrontab:
-    """Parse a crontab as a system, per-user or anacron file, judging by its path `name` and its text."""
+    """Parse a crontab, inferring from its path `name` or its entries whether it has a user column."""
     if name.endswith("anacrontab"):
         host = replace(host, cron=ANACRON)
     has_users = _has_users(name, text, host)

@@ -141,7 +141,7 @@ def _identify(program: Path) -> CronDialect | None:
 
 
 def uses_lsb_names(options: Path) -> bool:
-    """Return whether this options file passes -l to Debian's cron."""
+    """Return whether Debian's cron is configured with -l, which changes the file names valid in cron.d."""
     try:
         return LSB_OPTION.search(read_limited(options, MAX_OPTIONS_BYTES)) is not None
     except OSError:
@@ -259,7 +259,7 @@ def shortest_period_ms(schedule: CronSchedule | None) -> int | None:
 
 
 def schedules_overlap(schedule: CronSchedule | None, other: CronSchedule | None, gap_ms: int) -> bool:
-    """Return whether two schedules can fire less than `gap_ms` apart on the same day."""
+    """Return whether two cron schedules can fire less than `gap_ms` apart on the same day."""
     if schedule is None or other is None or schedule.is_random or other.is_random:
         return False
     is_any_day = schedule.matches_either_day or other.matches_either_day

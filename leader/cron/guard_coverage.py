@@ -32,7 +32,10 @@ FILTERS = {"logger", "systemd-cat", "tee", "cat", "ts", "grep", "egrep", "sed", 
 
 @dataclass(frozen=True)
 class PartlyGuardedCommandList:
-    """A shell command list in which a leadership check, such as `is-leader`, misses later commands."""
+    """A leadership check in a crontab line that fails to protect a later command.
+
+    For example, in `leader is-leader && a; b`, the command `b` runs on every node.
+    """
 
     script: ParsedShellLine
     call: ParsedLeaderCommand
@@ -48,7 +51,10 @@ class PartlyGuardedCommandList:
 
 
 def find_incomplete_guards(script: ParsedShellLine) -> Iterator[PartlyGuardedCommandList]:
-    """Yield each leadership check that is followed by a command that still runs on every node."""
+    """Yield the leadership checks that leave a later command running on every node.
+
+    An example is `leader is-leader && a; b`, where `b` is unprotected.
+    """
     on_leader, on_follower = _ShellSimulator(is_leader=True), _ShellSimulator(is_leader=False)
     on_leader.script(script)
     on_follower.script(script)
@@ -65,9 +71,9 @@ def _in_script(script: ParsedShellLine, executed: set[int]) -> Iterator[PartlyGu
 def _in_command_list(
     script: ParsedShellLine, commands: ShellCommandList, executed: set[int]
 ) -> Iterator[PartlyGuardedCommandList]:
-    """Yield, per command list, the first leadership check that lets a later command run on every node.
+    """Yield the first leadership check in `commands` that leaves a later command running on every node.
 
-    `executed` holds the `id()` of each command that may run on both the leader and the other nodes.
+    Nested command lists, such as the body of an `if`, are searched in the same way.
     """
     pipelines = commands.pipelines
     for compound in (
@@ -108,9 +114,9 @@ def _in_command_list(
 def _guards(
     script: ParsedShellLine, pipeline: ShellPipeline
 ) -> Iterator[tuple[ParsedLeaderCommand, list[SimpleShellCommand]]]:
-    """Yield a pipeline's leadership guards, such as `leader once`, with the commands reading their output.
+    """Yield the leadership checks in a pipeline, each with the commands that read its output.
 
-    A leadership check followed by `||` is inverted on purpose, so it is skipped.
+    A check followed by `||` deliberately selects the non-leaders, so it is skipped.
     """
     for index, part in enumerate(pipeline.parts):
         call = script.calls.get(id(part))
@@ -122,7 +128,7 @@ def _guards(
 def _has_unguarded_effect(
     script: ParsedShellLine, simple: SimpleShellCommand, executed: set[int], *, is_piped: bool = False
 ) -> bool:
-    """Return whether a command runs on all nodes and has an effect."""
+    """Return whether the command `simple` has side effects and runs regardless of leadership."""
     programs = [word for word in simple.words if "=" not in word.text]
     if id(simple) not in executed or id(simple) in script.calls or not programs:
         return False
@@ -150,7 +156,10 @@ class _ShellSimulator:
         self.executed: set[int] = set()
 
     def script(self, script: ParsedShellLine) -> frozenset[int]:
-        """Simulate a line in its own shell, so that `exit` ends only this line."""
+        """Simulate a script as a separate shell process, and return its possible exit codes.
+
+        An `exit` in the script therefore does not end the enclosing script.
+        """
         return self._command_list(script, script.tree) or EITHER
 
     def _command_list(self, script: ParsedShellLine, commands: ShellCommandList) -> frozenset[int]:

@@ -45,7 +45,10 @@ MAX_DEPTH = 8
 
 @dataclass(frozen=True)
 class LeaderCommandArguments:
-    """The parsed arguments of a `leader` subcommand, excluding the job command that it runs."""
+    """The parsed arguments of a `leader` command in a crontab: names, options and any usage error.
+
+    The job's own command, which follows `--`, is not included.
+    """
 
     names: tuple[str, ...] = ()
     """The job or election name, including an implied default election."""
@@ -95,14 +98,14 @@ class ParsedLeaderCommand:
 
     @property
     def election(self) -> str:
-        """The name of the election that the call uses."""
+        """The name of the election that this `leader` command refers to."""
         if self.name == "once":
             return self.parsed.values.get("--election", "default")
         return (*self.parsed.names, "default")[0]
 
     @property
     def gap_ms(self) -> int:
-        """The minimum time between two runs (--gap); 0 if absent or dependent on shell expansion."""
+        """The minimum time between two runs of the job (--gap); 0 if absent or set by shell expansion."""
         try:
             return parse_duration_ms(self.parsed.values.get("--gap", ""))
         except ValueError:
@@ -110,7 +113,7 @@ class ParsedLeaderCommand:
 
     @property
     def own_arguments(self) -> tuple[ShellToken, ...]:
-        """The arguments before `--`."""
+        """The arguments meant for `leader` itself, which are those before `--`."""
         return self.arguments[: self._dashes_index]
 
     @property
@@ -143,7 +146,7 @@ class ParsedLeaderCommand:
 
 @dataclass
 class ParsedShellLine:
-    """A parsed shell line with its `leader` calls and nested shell lines."""
+    """A parsed shell command line, with the `leader` commands and nested `-c '...'` scripts in it."""
 
     text: SourceMappedText
     tree: ShellCommandList
@@ -173,14 +176,16 @@ class ParsedShellLine:
             yield from inner.all_scripts()
 
     def all_unparsed(self) -> Iterator[tuple[str, str]]:
-        """Yield the shell name and text of every nested line that could not be parsed."""
+        """Yield the shell name and text of every nested script (`sh -c '...'`) that could not be parsed."""
         yield from self.unparsed
         for inner in self.nested.values():
             yield from inner.all_unparsed()
 
 
 def parse_script(text: SourceMappedText, resolve: CallResolver, *, is_dash: bool) -> ParsedShellLine:
-    """Parse a shell line, including its `leader` calls and nested lines.
+    """Parse a shell command line, finding the `leader` commands and nested `-c '...'` scripts in it.
+
+    `resolve` parses the arguments of each `leader` command.
 
     Raises:
         ShellSyntaxError: the line cannot be parsed.
@@ -238,7 +243,10 @@ def _parse_nested(script: ParsedShellLine, resolve: CallResolver, *, is_dash: bo
 
 
 def _find_call(words: list[ShellToken], end: int, resolve: CallResolver) -> ParsedLeaderCommand | None:
-    """Find a `leader` call; an unknown subcommand counts only if `leader` is clearly the program."""
+    """Find `leader SUBCOMMAND` among the words of a shell command, or return None.
+
+    An unknown subcommand matches only if `leader` is the program being run, not another one's argument.
+    """
     candidates = [index for index, word in enumerate(words[:-1]) if program_name(word) == "leader"]
     program = next((index for index, word in enumerate(words) if "=" not in word.text), 0)
     index = next(
@@ -262,7 +270,7 @@ def _find_call(words: list[ShellToken], end: int, resolve: CallResolver) -> Pars
 
 
 def _shell_line_argument(words: list[ShellToken], call: ParsedLeaderCommand | None) -> ShellToken | None:
-    """Return the word that a shell or `leader once` receives as its -c script, or None."""
+    """Return the script in a command such as `sh -c 'SCRIPT'`, or None if the command has none."""
     if call:
         words = list(call.own_arguments) if call.name == "once" else []
         return next((line for word, line in pairwise(words) if word.text == "-c"), None)

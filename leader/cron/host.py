@@ -26,7 +26,7 @@ DIRECTORIES = tuple(directory.lstrip("/") for directory in (CRON_D, *CRON_SPOOLS
 
 
 def local_host() -> CronHostEnvironment:
-    """Detect this machine's cron implementation, shell and `leader` path for parsing its crontabs."""
+    """Collect the facts about this machine that crontab parsing needs, such as its cron implementation."""
     sibling = Path(sys.executable).with_name("leader")
     program = shutil.which("leader") or (str(sibling) if sibling.exists() else "")
     sh_is_dash = Path("/bin/sh").resolve().name == "dash"
@@ -36,9 +36,10 @@ def local_host() -> CronHostEnvironment:
 
 
 def may_claim_jobs(user: str, users: Collection[str], group: str, agent_uid: int) -> bool:
-    """Return whether a user may run jobs with `leader once`.
+    """Return whether `user` is permitted to run jobs with `leader once`.
 
-    Root, the agent's user, `users` and the members of `group` may. An unknown user counts as allowed.
+    Root, the agent's user, the listed `users` and members of `group` are permitted. A user who does not
+    exist on this machine is assumed to be.
     """
     if user in users or not _is_user(user):
         return True

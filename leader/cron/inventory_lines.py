@@ -18,7 +18,7 @@ from leader.sanitize import is_valid_name
 
 
 class UnresolvableCronLineError(Exception):
-    """The job, election or agent socket of a crontab line cannot be known without running it."""
+    """A crontab line checks leadership, but its job, election or agent socket is known only at run time."""
 
 
 @dataclass(frozen=True)
@@ -34,10 +34,12 @@ class _CronLineGuardSettings:
 def inventory_lines(
     crontab: ParsedCrontab, line: CrontabLine, machine_zone: TimeZone
 ) -> Iterator[tuple[str, GuardedCrontabLine]]:
-    """Yield the agent socket and a description of each valid leadership guard in a crontab line.
+    """Describe each valid leadership check in a crontab line, for this node's list of cron jobs.
+
+    Yield pairs of the agent socket that the check connects to and the description.
 
     Raises:
-        UnresolvableCronLineError: a guard depends on shell expansion, or on syntax that is not parsed.
+        UnresolvableCronLineError: a check depends on shell expansion or on unsupported shell syntax.
     """
     entry, cron, user = line.entry, crontab.host.cron, line.entry.user or crontab.owner
     zone_name = entry.settings.get("CRON_TZ") if cron.supports_time_zone else None
@@ -97,7 +99,10 @@ def _mask(values: Iterable[int]) -> int:
 
 
 def _guards(line: CrontabLine, user: str, cron: CronDialect) -> Iterator[_CronLineGuardSettings]:
-    """Yield the settings of a crontab line's leadership guards, skipping those with a usage error."""
+    """Yield the leadership checks in a crontab line, skipping those with invalid arguments.
+
+    An invalid check fails before it contacts the agent.
+    """
     if line.job is not None:
         if line.job.error:
             return
@@ -131,6 +136,9 @@ def _assignments(script: ParsedShellLine) -> dict[str, str]:
 
 
 def _is_first_command(script: ParsedShellLine, call: ParsedLeaderCommand) -> bool:
-    """Return whether the line starts with this call, without a wrapper such as `flock` that may skip it."""
+    """Return whether the script starts directly with the `leader` command `call`.
+
+    A command behind a wrapper such as `flock` does not count, because the wrapper may skip it.
+    """
     is_first = script.calls.get(id(script.tree.pipelines[0].parts[0])) is call
     return is_first and all(ASSIGNMENT.match(word.raw) for word in call.before)

@@ -31,7 +31,7 @@ CRONTAB_TIMEOUT_S = 10
 
 @dataclass(frozen=True)
 class LocalJobCrontabLine:
-    """A job's parsed crontab line on this machine, with the socket of the agent that it contacts."""
+    """A line in this machine's crontabs that runs a job, with the agent socket that the line uses."""
 
     line: CrontabLine
     guard: GuardedCrontabLine
@@ -40,7 +40,7 @@ class LocalJobCrontabLine:
 
 
 def job_line_text(job: JobStatus, node: str) -> str:
-    """Return the job's first crontab line on this node for display, or "" if none can be read."""
+    """Return the first crontab line that runs `job` on this node, for display; "" if none is readable."""
     for file in dict.fromkeys(line.file for line in job.lines if node in line.nodes):
         with contextlib.suppress(Refused):
             for local in read_job_lines(file, job):
@@ -49,7 +49,7 @@ def job_line_text(job: JobStatus, node: str) -> str:
 
 
 def read_job_lines(file: str, job: JobStatus) -> list[LocalJobCrontabLine]:
-    """Read a crontab from disk and return the lines that run the job.
+    """Read the crontab `file` and return the lines that run `job`.
 
     Raises:
         Refused: the file is unreadable, or cron would not load it.

@@ -34,9 +34,10 @@ PAM_VARIABLE = re.compile(r"""^[ \t]*(?:export )?(\w+)=(["']?)([^#\n]*?)\2(?:#.*
 
 
 def run_line(local: LocalJobCrontabLine) -> int:
-    """Run a job's crontab line as cron would, and return its exit code.
+    """Run a crontab line now, as cron would, and return its exit code.
 
-    It gets a session of its own and only pipes, so another user's code cannot reach the caller's terminal.
+    The command runs in a new session, connected only through pipes, so that another user's code cannot
+    reach the caller's terminal.
 
     Raises:
         Refused: the line's user does not exist, its shell cannot be started, or its output was lost.
@@ -77,9 +78,9 @@ def run_line(local: LocalJobCrontabLine) -> int:
 
 
 def split_command(local: LocalJobCrontabLine) -> tuple[str, str]:
-    """Split a crontab line into its shell command and the standard input that follows a `%`.
+    """Split a crontab line into its command and its standard input, which is the text after `%`.
 
-    `--manual` is added to each `leader once`, so that the run does not count as a scheduled one.
+    `--manual` is added to each `leader once` in the command, to mark the run as started by hand.
     """
     entry, cron = local.line.entry, local.cron
     calls = [(script, call) for script, call in local.line.calls if call.name == "once"]
@@ -98,7 +99,7 @@ def split_command(local: LocalJobCrontabLine) -> tuple[str, str]:
 
 
 def cron_environment(local: LocalJobCrontabLine, account: pwd.struct_passwd) -> dict[str, str]:
-    """Return the environment in which cron runs a crontab line; nothing is inherited from the caller."""
+    """Build the environment that cron would give a crontab line, inheriting nothing from this process."""
     cron, settings = local.cron, local.line.entry.settings
     defaults = {"SHELL": SHELL, "PATH": cron.path, "HOME": account.pw_dir}
     identity = dict.fromkeys(
@@ -132,7 +133,7 @@ def _translate(text: str, replacements: dict[str, str]) -> str:
 
 
 def _encode(text: str) -> bytes:
-    """Encode crontab text back to its original bytes, regardless of the locale."""
+    """Encode crontab text back to its original bytes, regardless of the current locale."""
     return text.encode(errors="surrogateescape")
 
 

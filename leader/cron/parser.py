@@ -129,7 +129,7 @@ class CrontabLine:
 
     @cached_property
     def calls(self) -> list[tuple[ParsedShellLine, ParsedLeaderCommand]]:
-        """The `leader` calls in the line, including those quoted after -c."""
+        """The `leader` commands in this line, including those nested in `sh -c '...'`."""
         return list(self.script.all_calls()) if self.script else []
 
     @property
@@ -139,26 +139,32 @@ class CrontabLine:
 
     @property
     def interpreter(self) -> str:
-        """The name of the shell that interprets the line; `leader-once` delegates to one."""
+        """The name of the shell that executes this line.
+
+        If SHELL is the `leader-once` wrapper, this is the real shell that the wrapper starts.
+        """
         if self.shell != ONCE_SHELL:
             return self.shell
         return self.job.shell.rpartition("/")[2] if self.job and self.job.shell else "sh"
 
     @cached_property
     def incomplete_guards(self) -> list[PartlyGuardedCommandList]:
-        """The leadership checks that are followed by a command that still runs on every node."""
+        """The leadership checks in this line that leave a later command running on every node."""
         return list(find_incomplete_guards(self.script)) if self.script and self.shell != ONCE_SHELL else []
 
     @cached_property
     def is_guarded(self) -> bool:
-        """Whether the line has a leadership guard, even a broken one."""
+        """Whether the line tries to restrict its command to the leader, even if it does so incorrectly."""
         names = {call.name for _, call in self.calls if call.name in GUARDS or not call.is_known}
         is_intended = self.shell == ONCE_SHELL or MENTIONS_GUARD.search(self.entry.line, self.entry.start)
         return bool(names or is_intended or (not self.script and MENTIONS_LEADER.search(self.entry.line)))
 
     @cached_property
     def once_jobs(self) -> list[LeaderCommandArguments]:
-        """The arguments of the valid jobs that `leader-once` or `leader once` runs for this line."""
+        """The name and options of each job that this line runs through `leader once` or `leader-once`.
+
+        Jobs with invalid arguments are omitted.
+        """
         jobs = [self.job] if self.job else [call.parsed for _, call in self.calls if call.name == "once"]
         return [job for job in jobs if not job.error]
 
@@ -200,12 +206,12 @@ class ParsedCrontab:
 
     @cached_property
     def crontab(self) -> CrontabContents:
-        """The entries, variables and invalid lines, as this machine's cron parses them."""
+        """The file's content, split into scheduled entries, variable assignments and invalid lines."""
         return parse_crontab(self.text, self.host.cron, has_users=self.has_users)
 
     @cached_property
     def lines(self) -> list[CrontabLine]:
-        """All crontab lines that schedule a command, each with that command parsed."""
+        """All lines that schedule a command, each with its parsed shell command."""
         return [self._line(entry) for entry in self.crontab.entries]
 
     @cached_property
@@ -215,7 +221,7 @@ class ParsedCrontab:
 
     @cached_property
     def guarded(self) -> list[CrontabLine]:
-        """The entries that have a leadership guard, even a broken one."""
+        """The entries that try to restrict their command to the leader, even if they do so incorrectly."""
         return [line for line in self.lines if line.is_guarded]
 
     def path(self, entry: CronEntry) -> str:
@@ -277,16 +283,20 @@ class ParsedCrontab:
 
 
 def _as_argument(text: str) -> str:
-    """Return crontab text as a program receives it in the current locale: cut at NUL, and decoded again."""
+    """Convert crontab text to the string that a program would receive as a command-line argument.
+
+    The text is cut at the first NUL byte and decoded in the current locale.
+    """
     return os.fsdecode(text.partition("\0")[0].encode(errors="surrogateescape"))
 
 
 def _shell_text(
     entry: CronEntry, cron: CronDialect
 ) -> tuple[SourceMappedText, tuple[TextEdit, ...], tuple[int, ...]]:
-    """Return a crontab entry's command as its author meant it, and the mistakes found in it.
+    """Extract the shell command of a crontab entry, correcting likely typing mistakes.
 
-    The mistakes are edits that replace pasted typographic characters, and the offsets of unescaped % signs.
+    Return the corrected command, the edits that replace pasted characters such as curly quotes, and the
+    offsets of the % signs that should have been escaped.
     """
     line, start, end = entry.line, entry.start, entry.end
     percents = list(PERCENT.finditer(line, start, end)) if cron.percent_ends_command else []
@@ -323,7 +333,7 @@ def _is_literal_percent(before: str, after: str) -> bool:
 
 
 def _character_fixes(line: str, start: int, end: int) -> Iterable[TextEdit]:
-    """Yield a fix for each unquoted typographic character or HTML entity."""
+    """Yield edits that replace unquoted curly quotes, HTML entities and the like with plain ASCII."""
     if not PASTED_CHARACTER.search(line, start, end):
         return
     plain = QUOTED.sub(lambda quoted: " " * len(quoted.group()), line[:end])

@@ -43,9 +43,9 @@ def resolve_call(
 
 
 def resolve_line(line: str, settings: Mapping[str, str], user: str = "") -> LeaderCommandArguments | None:
-    """Return the job name and options of a crontab command that runs under SHELL=leader-once.
+    """Return the job name and options that the `leader-once` wrapper shell derives for a crontab command.
 
-    Return None if the command calls `leader once` itself. `settings` holds the crontab's variables.
+    Return None if the command already runs `leader once` itself. `settings` are the crontab's variables.
     """
     encoded = os.fsencode(line)
     if is_once_call(encoded):

@@ -43,9 +43,9 @@ class _ScanCpuLimitError(Exception):
 
 @dataclass
 class CrontabScanner:
-    """A single-use scanner for the crontab lines below `root` that use the agent at `host.socket`.
+    """A scanner that finds the leader-only jobs in the crontabs below `root`.
 
-    It must run on the main thread, because its CPU time limit uses a signal.
+    It lists only jobs that use the agent at `host.socket`, and it must run on the main thread.
     """
 
     root: Path
@@ -61,7 +61,7 @@ class CrontabScanner:
     _findings: list[CrontabIssue] = field(default_factory=list)
 
     def scan(self) -> CrontabInventory:
-        """Read all crontabs and return the lines that depend on leadership, with any problems found."""
+        """Read all crontabs and return the leader-only jobs and the problems found in them."""
         names = list(self._crontab_names())
         self._scan_files([name for name in names if self._is_privileged(name)], MAX_CPU_S)
         for line in self._lines[MAX_LINES:][:1]:
@@ -152,9 +152,10 @@ class CrontabScanner:
         ]
 
     def _resolve(self, crontab: ParsedCrontab) -> tuple[list[GuardedCrontabLine], list[int], set[int]]:
-        """Group a crontab's leader-only lines by the agent that they contact.
+        """Group a crontab's leader-only lines by the agent that they connect to.
 
-        Return this agent's lines, the line numbers that cannot be analysed, and those of other agents.
+        Return the lines that use this agent, the line numbers that could not be analyzed, and the line
+        numbers that use another agent on this machine.
         """
         lines, unresolved, of_other_agents = [], [], set()
         own_socket = os.path.realpath(self.host.socket)

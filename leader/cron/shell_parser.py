@@ -161,7 +161,7 @@ def _tokenize(text: str, *, is_dash: bool) -> Iterator[ShellToken]:
 
 
 def _segment_end(text: str, offset: int, depth: int) -> int:
-    """Return the end of the quoted, expanded or plain part of a shell word that starts at `offset`."""
+    """Return the end of the quoted string, `$` expansion or plain text that starts at `offset`."""
     if depth > MAX_DEPTH:
         raise ShellSyntaxError("it is nested too deeply")
     character, prefix = text[offset], text[offset : offset + 2]

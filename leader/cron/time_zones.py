@@ -24,7 +24,10 @@ ZONE_NAME = re.compile(r"[\w<][\w+,:<>/-]*(?:\.\d[\w+,:/-]*)*", re.ASCII)
 
 
 def machine_zone(root: Path, variable: str) -> TimeZone:
-    """Return cron's time zone: its `TZ` variable, else the one in its options file, else the machine's."""
+    """Return the time zone in which cron evaluates schedules.
+
+    `variable` is the cron daemon's `TZ`. If it is empty, use /etc/default/cron, then /etc/localtime.
+    """
     with contextlib.suppress(OSError):
         if option := TZ_OPTION.search(read_limited(root / "etc/default/cron", MAX_OPTIONS_BYTES)):
             variable = variable or os.fsdecode(option[1])
@@ -35,15 +38,15 @@ def machine_zone(root: Path, variable: str) -> TimeZone:
 
 
 def named_zone(name: str) -> TimeZone | None:
-    """Return the zone that `CRON_TZ` names, or None if the value is not a name."""
+    """Return the time zone for a `CRON_TZ` value such as `Europe/Paris`; None if it is not a zone name."""
     return _expand(name, name) if ZONE_NAME.fullmatch(name) else None
 
 
 @cache
 def _expand(variable: str, name: str) -> TimeZone:
-    """Build the time zone for the `TZ` value `variable`, with its UTC offset changes.
+    """Build the table of UTC offset changes for the time zone whose `TZ` value is `variable`.
 
-    It covers last year to the year after next, in whole years so that all nodes get the same result.
+    It covers whole years, from last year to the year after next, so that all nodes get the same table.
     """
     year = time.gmtime(clock.wall_ms() // 1000).tm_year
     start, end = (calendar.timegm((each, 1, 1, 0, 0, 0)) for each in (year - 1, year + 3))

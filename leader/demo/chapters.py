@@ -58,7 +58,7 @@ class DemoChapter:
 
 
 def elect_first_leader(cluster: DemoCluster) -> Sequence[DemoMeasurement]:
-    """Start three agents and check that one becomes leader after one lease."""
+    """Start three agents and check that one becomes leader once the lease duration has passed."""
     cluster.start_agents()
     cluster.wait_until("a response from every agent", cluster.all_agents_respond, START_TIMEOUT_MS)
     started = clock.now_ns()
@@ -73,7 +73,10 @@ def elect_first_leader(cluster: DemoCluster) -> Sequence[DemoMeasurement]:
 
 
 def run_without_faults(cluster: DemoCluster) -> Sequence[DemoMeasurement]:
-    """Check that, without faults, each scheduled run and a multi-command crontab line run exactly once."""
+    """Check that a healthy cluster executes each scheduled run exactly once.
+
+    Also check this for a crontab line that consists of several commands.
+    """
     leader = cluster.wait_for_leader()
     runs = check_ticks(cluster, leader, first=cluster.crontab.started, ticks=ORDINARY_TICKS)
     cluster.log(f"{runs} ticks of `leader is-leader && job` on every node: each ran once, on {leader.node}")
@@ -89,7 +92,10 @@ def run_without_faults(cluster: DemoCluster) -> Sequence[DemoMeasurement]:
 
 
 def kill_leader(cluster: DemoCluster) -> Sequence[DemoMeasurement]:
-    """Kill the leader's agent and check for fail-over within a lease, a heartbeat and a round trip."""
+    """Kill the leader's agent and check that another node takes over in time.
+
+    The time limit is the lease duration plus one heartbeat interval and one network round trip.
+    """
     leader = cluster.wait_for_leader()
     cluster.nodes[leader.node].kill()
     killed = clock.now_ns()
@@ -105,8 +111,8 @@ def kill_leader(cluster: DemoCluster) -> Sequence[DemoMeasurement]:
 def hand_over(cluster: DemoCluster) -> Sequence[DemoMeasurement]:
     """Send SIGTERM to the leader's agent and check that another node takes over immediately.
 
-    The signal is sent between two scheduled runs, because a planned hand-over can invalidate a positive
-    result of `is-leader`.
+    The signal is sent between two scheduled runs. Otherwise leadership could move just after
+    `leader is-leader` has allowed a job to start.
     """
     leader = cluster.wait_for_leader()
     node = cluster.nodes[leader.node]
@@ -128,7 +134,7 @@ def hand_over(cluster: DemoCluster) -> Sequence[DemoMeasurement]:
 
 
 def fail_one_server(cluster: DemoCluster, name: str, fault: str) -> Sequence[DemoMeasurement]:
-    """Inject a fault into one Redis server; check that it recovers with no leader change or missed run."""
+    """Make one Redis server fail, and check that it recovers with no leader change or missed job run."""
     leader = cluster.wait_for_leader()
     first = cluster.crontab.started
     same_leader = cluster.same_leader_check(leader)
@@ -191,7 +197,7 @@ def kill_majority(cluster: DemoCluster) -> Sequence[DemoMeasurement]:
 
 
 def restore_majority(cluster: DemoCluster) -> Sequence[DemoMeasurement]:
-    """Restart the killed servers without data and check that there is a leader after one lease."""
+    """Restart the killed Redis servers empty, and check that a node leads after one lease duration."""
     started = clock.now_ns()
     cluster.heal()
     cluster.log("the three are back, with no data: they vote after one lease")
@@ -247,7 +253,9 @@ def check_no_leader(cluster: DemoCluster) -> None:
 
 
 def check_ticks(cluster: DemoCluster, leader: ObservedLeader, first: int, ticks: int) -> int:
-    """Wait for `ticks` scheduled runs from run number `first`, check them, and return how many finished.
+    """Verify that scheduled runs (ticks) execute only on the leader, and return how many were verified.
+
+    Wait until at least `ticks` runs have finished, counting from run number `first`.
 
     Raises:
         DemoCheckError: A scheduled run did not execute exactly once, on the leader.

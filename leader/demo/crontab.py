@@ -21,9 +21,9 @@ RECENT_TICKS = 60
 
 @dataclass(frozen=True, slots=True)
 class DemoRunTotals:
-    """The demo's totals of scheduled runs (`ticks`) and actual executions (`runs`).
+    """Counts of the demo's scheduled runs (ticks) and of their actual executions.
 
-    `duplicates` counts the scheduled runs that executed more than once; `missed` those that never did.
+    `duplicates` counts the runs that executed more than once, and `missed` those that never executed.
     """
 
     ticks: int
@@ -34,13 +34,13 @@ class DemoRunTotals:
 
 @dataclass(slots=True)
 class DemoJobRunLog:
-    """A log of the nodes that executed each scheduled run of the demo job, numbered from 0."""
+    """A log of which nodes executed each scheduled run (tick) of the demo job; runs are numbered from 0."""
 
     _nodes: dict[int, list[str]] = field(default_factory=dict)
     _runs: Counter[str] = field(default_factory=Counter)
 
     def add(self, lines: Iterable[str]) -> None:
-        """Record the demo job's output lines, each a node name and the number of a scheduled run."""
+        """Record executions from the demo job's output; each line holds a node name and a run number."""
         for line in lines:
             node, tick = line.split()
             self._nodes.setdefault(int(tick), []).append(node)
@@ -55,7 +55,7 @@ class DemoJobRunLog:
         return self._runs[node]
 
     def count(self, ticks: Iterable[int]) -> DemoRunTotals:
-        """Count the executions, duplicates and misses among the scheduled runs numbered in `ticks`."""
+        """Count the executions, duplicates and misses of the scheduled runs whose numbers are in `ticks`."""
         run_counts = [len(self.nodes(tick)) for tick in ticks]
         return DemoRunTotals(
             ticks=len(run_counts),
@@ -76,13 +76,13 @@ TICK_MARGIN_NS = MIN_GAP_NS // 2
 
 
 def script_command(program: str, *fallback_args: str) -> list[str]:
-    """Return the command for an installed script, or else for Python with the fallback arguments."""
+    """Return the command line that starts `program`, or `python *fallback_args` if it is not installed."""
     script = Path(sys.executable).with_name(program)
     return [str(script)] if script.is_file() else [sys.executable, *fallback_args]
 
 
 class DemoCronScheduler:
-    """A cron substitute that periodically starts the demo job on every node, from a background thread."""
+    """The demo's substitute for cron: a thread that starts the job on every node at a fixed interval."""
 
     def __init__(self, nodes: Sequence[DemoNode], file: Path) -> None:
         file.touch()
@@ -102,7 +102,7 @@ class DemoCronScheduler:
 
     @property
     def started(self) -> int:
-        """The count of scheduled runs started, which is also the index of the next one."""
+        """The number of scheduled runs started so far, which is also the index of the next one."""
         return self._started
 
     @property
@@ -121,12 +121,12 @@ class DemoCronScheduler:
             return self._tally
 
     def count(self) -> DemoRunTotals:
-        """Count the executions, duplicates and misses among all finished scheduled runs."""
+        """Count the executions, duplicates and misses of all finished scheduled runs."""
         finished = self._finished
         return self.tally().count(range(finished))
 
     def is_between_ticks(self) -> bool:
-        """Return whether no job is running and the next scheduled run is not imminent."""
+        """Return whether no job is running or about to start."""
         return self._finished == self._started and self._next_ns - clock.now_ns() > TICK_MARGIN_NS
 
     def start(self, group: int) -> None:
@@ -142,13 +142,13 @@ class DemoCronScheduler:
             self._thread.join()
 
     def start_compound_line(self) -> list[subprocess.Popen[bytes]]:
-        """Start a sample multi-command crontab line under `leader-once` on all nodes at the same time."""
+        """Start a sample crontab line with several commands on all nodes at once, through `leader-once`."""
         shell = script_command("leader-once", "-c", "from leader.__main__ import shell; shell()")
         variables = {"PLACE": str(self._file.parent)}
         return [self._start([*shell, "-c", COMPOUND_LINE], node, variables) for node in self._nodes]
 
     def compound_line_nodes(self) -> list[str]:
-        """Return the node that ran each command of the demo's multi-command crontab line."""
+        """Return the node that executed each command of the demo's multi-command crontab line."""
         file = self._file.with_name("line")
         return file.read_text().split() if file.exists() else []
 

@@ -36,7 +36,7 @@ class DemoResults:
 
 
 def run_chapter(cluster: DemoCluster, chapter: DemoChapter, outcome: DemoResults) -> bool:
-    """Run one demo scenario, add its results to `outcome` and return whether its checks passed."""
+    """Run one step of the demo, record its results in `outcome` and return whether its checks passed."""
     try:
         outcome.measurements += chapter.run(cluster)
     except DemoCheckError as failure:
@@ -49,7 +49,7 @@ def run_chapter(cluster: DemoCluster, chapter: DemoChapter, outcome: DemoResults
 
 
 def result_rows(outcome: DemoResults, count: DemoRunTotals) -> list[DemoResultRow]:
-    """Build the rows of the demo's result table: measurements, failures and counts of scheduled runs."""
+    """Build the rows of the demo's result table: measured times, failures and counts of job runs."""
     lines = [
         _slowest_row(label, measurements)
         for label, measurements in _group_by_label(outcome.measurements).items()
@@ -104,7 +104,7 @@ class DemoEventLog:
 
 
 class DemoChapterRunner:
-    """A context manager that repeats the demo's chapters (fault scenarios) on a background thread."""
+    """A context manager that repeatedly runs the demo's steps (chapters) on a background thread."""
 
     def __init__(self, cluster: DemoCluster, events: DemoEventLog) -> None:
         self.outcome = DemoResults()
@@ -194,7 +194,10 @@ def _node_line(node: DemoNode, status: dict[str, Any] | None, runs: int) -> Demo
 
 
 def _instance_line(name: str, state: str, statuses: StatusByNode) -> DemoRedisServerState:
-    """Describe a server as the leader sees it or, without a leader, as any responding agent does."""
+    """Describe a Redis server's state for the demo display.
+
+    Use the status reported by the leader or, if there is no leader, by any responding node.
+    """
     responding = [status for status in statuses.values() if status]
     responding.sort(key=lambda status: status["elections"][0]["remaining_ms"], reverse=True)
     if not responding or state != UP:

@@ -16,7 +16,7 @@ from leader import clock
 from leader.clock import MILLISECOND_NS
 from leader.demo.crontab import DemoCronScheduler
 from leader.demo.nodes import DemoNode, render_config
-from leader.instances.embedded import LocalRedisServers, OwnedProcessGroup
+from leader.instances.embedded import KillOnExitProcessGroup, LocalRedisServers
 
 LEASE_MS = 2000
 NODES = ("node-1", "node-2", "node-3")
@@ -32,7 +32,7 @@ T = TypeVar("T")
 
 
 class DemoCheckError(Exception):
-    """Raised when a chapter's check fails; the message describes the actual outcome."""
+    """The cluster did not behave as a step of the demo expects; the message describes the actual outcome."""
 
 
 class DemoStoppedError(Exception):
@@ -48,7 +48,7 @@ class ObservedLeader:
 
 
 def no_check() -> None:
-    """Do nothing; this is the default `invariant` callback of `DemoCluster.wait_until`."""
+    """Do nothing; this is the default for the `invariant` callback of `DemoCluster.wait_until`."""
 
 
 def elapsed_ms(since_ns: int) -> int:
@@ -57,7 +57,10 @@ def elapsed_ms(since_ns: int) -> int:
 
 
 class DemoCluster:
-    """The demo's Redis servers, agents and scheduler. Entering the context starts only the servers."""
+    """The local cluster that the demo runs on: Redis servers, agents and a job scheduler.
+
+    Entering the context starts only the Redis servers. The demo's first step starts the rest.
+    """
 
     def __init__(self, directory: Path, log: Callable[[str], None]) -> None:
         """Prepare the cluster in `directory`; `log` receives the progress messages.
@@ -72,7 +75,7 @@ class DemoCluster:
         self.nodes = {
             name: DemoNode(name, directory / name, render_config(name, urls, LEASE_MS)) for name in NODES
         }
-        self._group = OwnedProcessGroup()
+        self._group = KillOnExitProcessGroup()
         self._stack = ExitStack()
         self._stopping = threading.Event()
         self.crontab = DemoCronScheduler(list(self.nodes.values()), directory / "ticks")
@@ -93,7 +96,7 @@ class DemoCluster:
         self._stack.close()
 
     def cancel_waits(self) -> None:
-        """Make current and future `wait_until` calls raise DemoStoppedError instead of waiting."""
+        """Make current and future `wait_until` calls raise `DemoStoppedError`, so that the demo can exit."""
         self._stopping.set()
 
     # Waiting.
@@ -251,19 +254,19 @@ class DemoCluster:
         return status
 
     def is_fault_detected(self, name: str, leader: ObservedLeader) -> bool:
-        """Return whether the leader noticed that Redis server `name` is unresponsive or lost its data."""
+        """Return whether the leader has noticed that Redis server `name` is unresponsive or lost its data."""
         vote, instance = self._vote_and_instance(name, leader)
         return bool(instance["problem"]) or vote["state"] == "fresh"
 
     def has_lost_record(self, name: str, leader: ObservedLeader) -> bool:
-        """Return whether the leader saw that Redis server `name` lost its lease record.
+        """Return whether the leader has noticed that Redis server `name` lost its election data.
 
-        Such a server cannot vote for one lease duration.
+        No node can acquire the lease on such a server until one lease duration has passed.
         """
         return bool(self._vote_and_instance(name, leader)[0]["state"] == "fresh")
 
     def votes_for(self, name: str, leader: ObservedLeader) -> bool:
-        """Return whether Redis server `name` responds and granted the leader's latest lease request."""
+        """Return whether Redis server `name` responds and accepted the leader's latest lease request."""
         vote, instance = self._vote_and_instance(name, leader)
         return bool(vote["granted"] and vote["state"] == "held" and not instance["problem"])
 

@@ -78,7 +78,10 @@ def check_executable(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
 
 
 def _is_missing(program: ShellToken, line: CrontabLine, crontab: ParsedCrontab) -> bool:
-    """Return whether a program is certainly missing, allowing for expansion and PATH changes."""
+    """Return whether cron will certainly fail to find `program`.
+
+    Return False if shell expansion or a change of PATH in the line makes this uncertain.
+    """
     is_relative = "/" in program.text and not program.text.startswith("/")
     if program.is_expanded or is_relative or not line.keeps_path:
         return False
@@ -108,7 +111,7 @@ def check_subcommand(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
 
 
 def check_arguments(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
-    """Report calls with options or names that `leader` rejects."""
+    """Report `leader` commands in the crontab that have invalid options, job names or election names."""
     alternative = _suggest_once_shell(crontab)
     for line in crontab.calling:
         for script, call in line.calls:
@@ -131,7 +134,7 @@ def check_arguments(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
 def _insert_dashes(
     script: ParsedShellLine, call: ParsedLeaderCommand, crontab: ParsedCrontab
 ) -> tuple[TextEdit, ...]:
-    """Suggest inserting `--` at the first position that makes the call valid."""
+    """Suggest where to insert the missing `--` between the arguments of `leader` and the job's command."""
     words = [word.text for word in call.own_arguments]
     for index, word in enumerate(call.own_arguments):
         is_name = word.text[:1] == "-" or word.text in crontab.elections
@@ -144,7 +147,7 @@ def _insert_dashes(
 
 
 def check_once_line(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
-    """Report crontab lines under SHELL=leader-once that have invalid LEADER_ variables."""
+    """Report crontab lines that the `leader-once` wrapper shell refuses because of an invalid variable."""
     for line in crontab.lines:
         error = line.job.error if line.job else ""
         if line.job and line.job.shell and not crontab.host.has_program(line.job.shell, ""):
@@ -177,7 +180,7 @@ def check_run_timeout(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
 
 
 def check_guard_coverage(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
-    """Report commands that follow a leadership check in a crontab line but still run on every node."""
+    """Report commands that run on every node despite a leadership check earlier in their crontab line."""
     alternative = _suggest_once_shell(crontab)
     for number, guard in (
         (line.entry.number, guard) for line in crontab.calling for guard in line.incomplete_guards
@@ -206,7 +209,10 @@ def check_guard_coverage(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
 
 
 def _suggest_once_shell(crontab: ParsedCrontab) -> str:
-    """Suggest SHELL=leader-once if several lines have commands that `leader once` does not cover."""
+    """Suggest SHELL=leader-once, which restricts whole crontab lines to the leader.
+
+    The suggestion is made if `leader once` protects only some of the commands in several lines.
+    """
     count = sum(
         any(guard.call.name == "once" for guard in line.incomplete_guards)
         or any(call.name == "once" and call.parsed.needs_shell for _, call in line.calls)
@@ -219,7 +225,10 @@ def _suggest_once_shell(crontab: ParsedCrontab) -> str:
 
 
 def _join_to_guard(guard: PartlyGuardedCommandList) -> tuple[TextEdit, ...]:
-    """Return edits that make later commands depend on the leadership check, using `&&` and braces."""
+    """Return edits that make the rest of a crontab line conditional on its leadership check.
+
+    The commands are attached with `&&`, and grouped in braces if needed.
+    """
     text, pipeline = guard.script.text, guard.pipeline
     if guard.operator == "|":
         return (_replace_with_and(text, pipeline.pipes[0], "|"),)
@@ -238,7 +247,10 @@ def _join_to_guard(guard: PartlyGuardedCommandList) -> tuple[TextEdit, ...]:
 
 
 def _ends_at_bash_redirect(guard: PartlyGuardedCommandList) -> bool:
-    """Return whether a leadership check loses its effect at `&>`, which dash reads as `&` and `>`."""
+    """Return whether bash's `&>` is the reason why a leadership check misses the commands after it.
+
+    The dash shell reads `&>` as `&`, which ends the command, followed by a redirection.
+    """
     return guard.script.text.text.startswith("&>", guard.pipeline.start)
 
 
@@ -249,7 +261,10 @@ def _replace_with_and(text: SourceMappedText, index: int, old: str) -> TextEdit:
 def _wrap_in_shell(
     script: ParsedShellLine, call: ParsedLeaderCommand, *, pipefail: bool = False
 ) -> tuple[TextEdit, ...]:
-    """Return edits that quote the commands after a `leader` call as one -c script, so it runs them all."""
+    """Return edits that make the `leader` command `call` also protect the commands after it.
+
+    The edits quote those commands as one shell script, which `leader` then runs.
+    """
     if script.quote == "'":
         return ()
     if not call.dashes or not call.wrapped_command:
@@ -274,7 +289,7 @@ def _wrap_in_shell(
 
 
 def _extend_quotes(text: SourceMappedText, call: ParsedLeaderCommand) -> tuple[TextEdit, ...]:
-    """Return edits that extend the single-quoted -c argument to the end of the command list."""
+    """Return edits that move trailing commands into the quoted script: `-c 'a'; b` becomes `-c 'a; b'`."""
     option, line = call.own_arguments[-2:] if len(call.own_arguments) > 1 else (call.program, call.program)
     if option.text != "-c" or not re.fullmatch("'[^']+'", line.raw):
         return ()

@@ -16,7 +16,7 @@ PORTABLE_FIELD = re.compile(r"[\w*,/-]*")
 
 
 def check_daemon(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
-    """Report a crontab with leader-only jobs on a machine whose cron daemon is not running."""
+    """Report that the cron daemon is not running although the crontab has leader-only jobs."""
     if crontab.host.is_cron_stopped and crontab.guarded and crontab.host.cron not in (ANACRON, SYSTEMD):
         summary, impact = "no cron daemon is running", "its jobs run nowhere while this node leads"
         remedy = "install and start cron: systemctl enable --now cron (or crond)"

@@ -70,7 +70,10 @@ def check_job_names(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
 
 
 def check_duplicate_jobs(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
-    """Report crontab lines that run under one job name at the same time, except copies in another file."""
+    """Report crontab lines that use the same job name at the same time, so that only one of them runs.
+
+    An exact copy of a line in another file is not reported.
+    """
     index: JobIndex = {} if crontab.host.jobs is None else crontab.host.jobs
     for line in crontab.lines:
         entry = replace(line.entry, user=line.entry.user or crontab.owner)
@@ -99,9 +102,10 @@ def _is_copy(entry: CronEntry, other: CronEntry) -> bool:
 
 
 def _jobs(line: CrontabLine, user: str) -> Iterator[tuple[tuple[str, ...], int, tuple[TextEdit, ...]]]:
-    """Yield, per job in a crontab line, its key, the minimum time between runs, and edits to rename it.
+    """Yield the data needed to detect duplicate job names, for each job in a crontab line.
 
-    The user is part of a generated name only: all users share an explicit name.
+    Each item holds a comparison key, the minimum milliseconds between two runs, and edits that would
+    rename the job. The key includes `user` only for generated names: all users share an explicit name.
     """
     if line.job:
         if not line.job.error:
@@ -117,7 +121,7 @@ def _jobs(line: CrontabLine, user: str) -> Iterator[tuple[tuple[str, ...], int, 
 
 
 def check_unguarded(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
-    """Report crontab entries that have no leadership check and therefore run on every node."""
+    """Report entries that run on every node in a crontab that also has leader-only entries."""
     others = [line for line in crontab.lines if not line.is_guarded]
     if not others:
         return

@@ -13,7 +13,10 @@ USUAL_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 @dataclass(frozen=True)
 class CrontabProblem:
-    """A problem in a crontab line (0 for the whole file), with a fix as text, edits or both."""
+    """A problem found in a crontab, with a suggested fix as advice, text edits or both.
+
+    Line number 0 means that the problem concerns the whole file.
+    """
 
     severity: FindingSeverity
     code: str

@@ -14,7 +14,7 @@ REMEDIES = {
 
 
 def check_cron_readiness(entries: Iterable[NodeRegistryEntry]) -> Iterator[DoctorFinding]:
-    """Report the live nodes whose cron daemon or crontabs would not run the cluster's jobs."""
+    """Report live nodes that cannot run the cluster's cron jobs, for example because cron is stopped."""
     for entry in entries:
         for fault in cron_faults(entry.node, entry.readiness or {}):
             remedy = REMEDIES[fault.state].format(node=fault.node)

@@ -67,7 +67,10 @@ def _piped_programs(commands: ShellCommandList) -> Iterator[str]:
 
 
 def _enable_pipefail(line: CrontabLine) -> tuple[TextEdit, ...]:
-    """Return an edit that inserts `set -o pipefail` after the variables that must start a crontab command."""
+    """Return an edit that turns on the shell's `pipefail` option in a crontab line.
+
+    It is inserted after any leading variable assignments, which must stay at the start of the line.
+    """
     settings = LEADING_SETTINGS.match(line.entry.line, line.entry.start)
     if settings is None or "LEADER_" in line.entry.line[settings.end() :]:
         return ()
@@ -76,7 +79,10 @@ def _enable_pipefail(line: CrontabLine) -> tuple[TextEdit, ...]:
 
 
 def check_conditions(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
-    """Report `TEST && job`, which fails whenever the test is false, as a date test regularly is."""
+    """Report lines of the form `TEST && job`, which count as failed runs whenever the test is false.
+
+    A test of the date, for example, is regularly false without anything being wrong.
+    """
     for line in crontab.guarded:
         for script in _recorded_scripts(line):
             tests = list(_final_tests(script.tree))
@@ -92,7 +98,10 @@ def check_conditions(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
 
 
 def _exit_if_false(script: ParsedShellLine, test: SimpleShellCommand) -> tuple[TextEdit, ...]:
-    """Return edits that make a false test exit with 0, without hiding the failure of an earlier command."""
+    """Return edits that make a job exit successfully when its precondition `test` is false.
+
+    The failure of an earlier command still makes the job fail.
+    """
     text, first = script.text, script.tree.pipelines[0]
     if first.parts[0] is test:
         return (text.replace_range(first.start, first.start + len("&&"), "|| exit 0;"),)
@@ -103,7 +112,7 @@ def _exit_if_false(script: ParsedShellLine, test: SimpleShellCommand) -> tuple[T
 
 
 def _final_tests(commands: ShellCommandList) -> Iterator[SimpleShellCommand]:
-    """Yield the tests that are joined to the last command by nothing but &&."""
+    """Yield the test commands that the last command depends on, such as `[ -f x ]` in `[ -f x ] && job`."""
     for pipeline in takewhile(lambda pipeline: pipeline.operator == "&&", reversed(commands.pipelines[:-1])):
         match pipeline.parts:
             case [SimpleShellCommand() as command] if (
@@ -113,7 +122,7 @@ def _final_tests(commands: ShellCommandList) -> Iterator[SimpleShellCommand]:
 
 
 def _recorded_scripts(line: CrontabLine) -> Iterator[ParsedShellLine]:
-    """Yield the scripts that run inside a job whose exit code is recorded."""
+    """Yield the shell scripts of a crontab line that run as part of a job whose result `leader` records."""
     if line.script and line.job:
         yield from line.script.all_scripts()
     elif line.script:

@@ -30,7 +30,10 @@ QUOTED_OR_ESCAPED = re.compile(r"""(?P<double>"(?:[^"\\]|\\.)*+")|'[^']*'|\\."""
 
 
 def check_shell(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
-    """Report a SHELL that does not exist, or a leader-once SHELL that will not run every line below it."""
+    """Report a SHELL= setting that names a missing program.
+
+    Also report SHELL=leader-once if this cron implementation does not apply SHELL to every line.
+    """
     host = crontab.host
     for setting in crontab.crontab.settings:
         if setting.name != "SHELL":
@@ -115,7 +118,7 @@ def _keep_shell_remedy(crontab: ParsedCrontab, setting: CrontabVariable) -> str:
 
 
 def check_bash_syntax(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
-    """Report bash-only syntax in leader-only cron jobs that the dash shell runs."""
+    """Report bash-only syntax in leader-only jobs that will be executed by the dash shell."""
     for line in crontab.guarded:
         for script, shell in _scripts_with_shells(line):
             syntax = next(_bash_syntax(script), "") if crontab.host.is_dash(shell) else ""
@@ -137,7 +140,10 @@ def _bash_remedy(crontab: ParsedCrontab, line: CrontabLine) -> str:
 
 
 def _scripts_with_shells(line: CrontabLine) -> Iterator[tuple[ParsedShellLine, str]]:
-    """Yield the line and its nested lines, each with the name of its shell; empty if that is unknown."""
+    """Yield a crontab line's script and its nested `-c` scripts, each with the shell that executes it.
+
+    The shell's name is empty if it is unknown.
+    """
     if line.script:
         yield line.script, line.interpreter
         for script in line.script.all_scripts():

@@ -35,7 +35,7 @@ def check_reboot_jobs(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
 
 
 def check_random_minutes(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
-    """Report leader-only jobs that a randomized schedule may start at a different minute on each node."""
+    """Report leader-only jobs whose randomized schedule may pick a different minute on each node."""
     for line in crontab.guarded:
         is_random = "~" in line.entry.line[: line.entry.user_at]
         has_random_delay = (
@@ -57,7 +57,7 @@ def check_random_minutes(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
 
 
 def check_random_sleep(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
-    """Report a random sleep before a leadership check, which makes nodes check at different times."""
+    """Report crontab lines that sleep for a random time before they check for leadership."""
     for line in crontab.calling:
         guards = [
             script.text.offsets[call.program.start] for script, call in line.calls if call.name in GUARDS
@@ -71,7 +71,10 @@ def check_random_sleep(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
 
 
 def check_summer_time(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
-    """Report runs of one job that cron starts together when summer time begins."""
+    """Report jobs that lose runs when daylight saving time begins.
+
+    Cron starts all runs of the skipped hour at once, and `leader once` treats them as a single run.
+    """
     skipped = crontab.host.skipped_minutes
     for line in crontab.guarded if skipped and crontab.host.cron.catches_up_summer_time else ():
         is_fixed_time = not any(field.startswith(("*", "@")) for field in line.entry.line.split()[:2])
@@ -86,7 +89,10 @@ def check_summer_time(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
 
 
 def check_overlap(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
-    """Report jobs that allow overlapping runs although this cron skips a job that is still running."""
+    """Report jobs that allow overlapping runs although this cron skips a job that is still running.
+
+    The other nodes would report the skipped run as missed.
+    """
     cron = crontab.host.cron
     lines = [
         line
@@ -104,7 +110,10 @@ def check_overlap(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
 
 
 def check_gap(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
-    """Report a `leader once --gap` (minimum time between runs) that is not below the schedule's period."""
+    """Report jobs whose minimum time between runs (`leader once --gap`) could suppress scheduled runs.
+
+    This happens if that time is at least as long as the interval of the cron schedule.
+    """
     for line in crontab.calling:
         period_ms = shortest_period_ms(line.entry.schedule)
         for script, call in line.calls:

@@ -62,7 +62,10 @@ def check_variables(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
 
 
 def check_once_variables(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
-    """Report leader-once variables that never reach it or that belong on a single line."""
+    """Report LEADER_* variables that have no effect when set on a crontab line of their own.
+
+    LEADER_JOB must precede the command that it names, and some crons do not pass variables to jobs.
+    """
     cron = crontab.host.cron
     is_used = any(line.shell == ONCE_SHELL for line in crontab.lines)
     for setting in crontab.crontab.settings:
@@ -79,7 +82,7 @@ def check_once_variables(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
 
 
 def check_variable_position(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
-    """Report leader-once variables that are not at the start of their line."""
+    """Report job settings such as `LEADER_JOB=x` that are not at the start of the crontab command."""
     for line in crontab.lines:
         misplaced = _late_setting(line.script) if line.script and line.shell == ONCE_SHELL else None
         if line.script and misplaced:
@@ -96,7 +99,10 @@ def check_variable_position(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
 
 
 def _late_setting(script: ParsedShellLine) -> tuple[ShellToken, ShellToken] | None:
-    """Find a `leader-once` variable assigned after the first command; return it and the next word."""
+    """Find the first job setting that follows a command, as in `cd /app && LEADER_JOB=x backup`.
+
+    Return the assignment and the word after it, or None.
+    """
     has_command = False
     for simple, _ in simple_commands(script.tree):
         for word, following in pairwise(simple.words):
@@ -109,7 +115,7 @@ def _late_setting(script: ParsedShellLine) -> tuple[ShellToken, ShellToken] | No
 
 
 def check_variable_names(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
-    """Report unknown LEADER_ variables and near misses, unless the crontab itself reads them."""
+    """Report unknown or misspelled LEADER_* variable names, unless the crontab's own commands use them."""
     known = KNOWN_VARIABLES | set(VARIABLE_REFERENCE.findall(crontab.text))
     names = [(setting.number, setting.name) for setting in crontab.crontab.settings]
     names += [(line.entry.number, name) for line in crontab.guarded for name in line.assignments]
@@ -124,7 +130,7 @@ def check_variable_names(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
 
 
 def check_variables_without_shell(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
-    """Report variables that only `leader-once` reads, set for crontab lines that do not use it."""
+    """Report variables that only the `leader-once` wrapper shell reads, set for jobs that do not use it."""
     others = [line for line in crontab.calling if not line.job and ONCE_SHELL not in line.entry.line]
     names = [(line.entry.number, name) for line in others for name in line.assignments]
     if others and ONCE_SHELL not in crontab.text:

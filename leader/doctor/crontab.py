@@ -59,9 +59,9 @@ def check_text(
 
 
 def critical_problems(crontab: ParsedCrontab, content: bytes = b"") -> list[tuple[int, str]]:
-    """Return the line number (0 for the whole file) and code of each critical problem.
+    """Return the line number (0 for the whole file) and error code of each critical problem in a crontab.
 
-    Unlike findings, these quote no command, so they may leave the machine. `content` is the undecoded file.
+    The result contains no command text, so it is safe to share with other nodes. `content` is the raw file.
     """
     problems = (
         _problems(crontab, content)
@@ -74,7 +74,10 @@ def critical_problems(crontab: ParsedCrontab, content: bytes = b"") -> list[tupl
 
 
 def _problems(crontab: ParsedCrontab, content: bytes = b"") -> list[CrontabProblem]:
-    """Return each kind of problem at most once per line; most rules skip files that do not use `leader`."""
+    """Run the lint rules on a crontab, and return each kind of problem at most once per line.
+
+    Most rules skip files that do not use `leader`.
+    """
     rules = RULES if crontab.uses_leader else (cron_job_rules.check_unguarded,)
     problems = list(check_encoding(content, crontab.host.cron, crontab.name))
     for rule in rules:
@@ -97,7 +100,10 @@ def _to_findings(crontab: ParsedCrontab, problems: list[CrontabProblem]) -> list
 
 
 def _to_finding(name: str, problem: CrontabProblem, line: str, edits: list[TextEdit]) -> DoctorFinding:
-    """Convert a problem to a finding; the suggested line includes the fixes for all its problems."""
+    """Convert a problem in the crontab `name` to an entry of the `leader doctor` report.
+
+    The entry suggests a corrected `line`, built from `edits`, which fix all problems of that line.
+    """
     location = f"{name}:{problem.number}" if problem.number else name
     remedy = problem.remedy
     if problem.edits:

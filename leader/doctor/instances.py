@@ -26,7 +26,10 @@ JUMP_MS = 250
 
 
 def check_clocks(probes: Sequence[RedisProbeResult]) -> Iterator[DoctorFinding]:
-    """Report wall clocks that differ or jumped; blame the local clock if it differs from most."""
+    """Report Redis servers whose clocks differ from the others or jumped during the check.
+
+    If this machine's clock differs from that of most servers, report this machine.
+    """
     skews = {probe.name: probe.clocks[-1].ahead_ms for probe in probes if probe.clocks}
     typical = int(median(skews.values())) if skews else 0
     if abs(typical) > MAX_SKEW_MS:
@@ -90,7 +93,10 @@ class QuorumProbeResults:
 
 
 def min_lease_ms(probe: RedisProbeResult) -> int:
-    """Return the minimum lease that allows for a new connection and twice the slowest heartbeat."""
+    """Return the shortest lease duration that suits a Redis server's measured latency.
+
+    It allows for opening a new connection plus twice the slowest lease renewal.
+    """
     slowest_ns = max(probe.connect_ns, 2 * max(probe.heartbeats_ns, default=0))
     return ceil(TIMEOUTS_PER_LEASE * slowest_ns / NS_PER_MS)
 
@@ -249,7 +255,7 @@ def _persistence(probe: RedisProbeResult, quorum: QuorumProbeResults) -> Iterato
 
 
 def _replicas_and_clients(probe: RedisProbeResult) -> Iterator[DoctorFinding]:
-    """Report a Redis server that has replicas or is close to its client limit."""
+    """Warn if a Redis server has replicas or is close to its client connection limit."""
     replicas = _number(probe, "connected_slaves")
     if replicas:
         yield DoctorFinding(

@@ -33,7 +33,10 @@ SCAN_ERRORS: Mapping[str, tuple[str, str]] = {
 
 
 def check_inventories(document: Mapping[str, Any]) -> list[DoctorFinding]:
-    """Check the crontab scan results of all nodes, reporting nodes with identical results together."""
+    """Check the crontab scan results that the nodes have published.
+
+    Nodes with identical results are reported together.
+    """
     inventories, findings = document["inventories"], []
     uses_cron = any(inventory["lines"] for inventory in inventories.values())
     for digest, inventory in inventories.items():
@@ -45,9 +48,9 @@ def check_inventories(document: Mapping[str, Any]) -> list[DoctorFinding]:
 
 
 def _incomplete(nodes: str, issue: CrontabIssue, *, uses_cron: bool) -> DoctorFinding:
-    """Build the finding for an error during the crontab scan on `nodes`.
+    """Report that the crontabs on `nodes` could not be scanned completely.
 
-    It is a warning if the error names a line or the cluster is known to use cron, else informational.
+    This is a warning if the cluster uses cron or the error names a line, and informational otherwise.
     """
     cause, remedy = SCAN_ERRORS.get(issue.code, (issue.code + " at {location}", "run leader doctor there"))
     return DoctorFinding(
@@ -60,7 +63,10 @@ def _incomplete(nodes: str, issue: CrontabIssue, *, uses_cron: bool) -> DoctorFi
 
 
 def _check_users(nodes: str, inventory: Mapping[str, Any]) -> Iterator[DoctorFinding]:
-    """Report the first `is-leader` crontab line of each user who lacks permission for `leader once`."""
+    """Report users who run `leader is-leader` from cron but are missing from the [jobs] users setting.
+
+    A planned leader change does not wait for their jobs. Only each user's first crontab line is reported.
+    """
     lines = [
         line
         for line in inventory["lines"]
@@ -77,7 +83,7 @@ def _check_users(nodes: str, inventory: Mapping[str, Any]) -> Iterator[DoctorFin
 
 
 def _check_time_zones(document: Mapping[str, Any]) -> Iterator[DoctorFinding]:
-    """Report differing time zones among the nodes that have leader-only cron jobs."""
+    """Report nodes that have leader-only cron jobs but disagree on local time because of their time zones."""
     groups: dict[int, list[str]] = {}
     for node in document["nodes"]:
         inventory = document["inventories"].get(node["inventory"])

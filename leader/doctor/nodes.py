@@ -16,7 +16,7 @@ LIVE_LEASES = 3
 
 @dataclass(frozen=True, slots=True)
 class ObservedNodeRegistryEntry:
-    """A node's registry entry on one Redis server, with its age."""
+    """The status that a node registered on one Redis server, with the age of that entry."""
 
     entry: NodeRegistryEntry
     age_ms: int
@@ -24,10 +24,10 @@ class ObservedNodeRegistryEntry:
 
 @dataclass(frozen=True, slots=True)
 class ClusterDiagnosticData:
-    """The facts needed to compare this node with the other nodes.
+    """The data that `leader doctor` collects about the cluster to compare this node with the others.
 
-    `processes` maps each Redis address to the server process that this node reaches there (empty if none).
-    `registry_samples` holds successive readings of each server's registry.
+    `processes` maps each Redis address to the ID of the server process reached there (empty if none).
+    `registry_samples` holds successive readings of the list of nodes registered on each server.
     """
 
     node: str
@@ -44,7 +44,7 @@ class ClusterDiagnosticData:
     """The addresses in this node's list whose host name does not resolve."""
 
     def latest(self) -> dict[str, ObservedNodeRegistryEntry]:
-        """Return each node's most recent registration on any Redis server, by node name."""
+        """Return the most recent status that each node has registered in Redis."""
         by_node: dict[str, ObservedNodeRegistryEntry] = {}
         for observation in (
             observation
@@ -57,7 +57,7 @@ class ClusterDiagnosticData:
         return dict(sorted(by_node.items()))
 
     def live(self) -> dict[str, ObservedNodeRegistryEntry]:
-        """Return the latest registration in Redis of each recently seen node, by node name."""
+        """Return the most recent status registered in Redis by each node that is still running."""
         max_ms = LIVE_LEASES * self.lease_ms
         return {
             node: observation for node, observation in self.latest().items() if observation.age_ms <= max_ms
@@ -65,9 +65,9 @@ class ClusterDiagnosticData:
 
 
 def find_misspelt_hosts(facts: ClusterDiagnosticData) -> dict[str, list[str]]:
-    """Find likely corrections for the Redis host names that this node cannot resolve.
+    """Find likely correct spellings for the Redis host names that this node cannot resolve.
 
-    Return, for each other live node, the Redis addresses that it lists and this node does not.
+    Return, by name of each other live node, the Redis addresses that it uses and this node does not.
     """
     by_node = {}
     for node, observation in facts.live().items():
@@ -136,7 +136,10 @@ def _clock_skew(facts: ClusterDiagnosticData) -> Iterator[DoctorFinding]:
 
 
 def _duplicate_names(node: str, facts: ClusterDiagnosticData) -> Iterator[DoctorFinding]:
-    """Report two agents with one node name: their registrations alternate, unlike after a restart."""
+    """Report two running agents that use the same node name.
+
+    They keep overwriting each other's registration in Redis, whereas a restart replaces it only once.
+    """
     for samples in facts.registry_samples:
         seen = [s.entry.incarnation for sample in samples for s in sample if s.entry.node == node]
         sequence = [incarnation for incarnation, _ in groupby(seen)]
@@ -178,7 +181,10 @@ def _unknown(node: str) -> DoctorFinding:
 
 
 def _servers(entry: NodeRegistryEntry, facts: ClusterDiagnosticData) -> Iterator[DoctorFinding]:
-    """Report a node whose quorum configuration version or Redis servers differ from this node's."""
+    """Report differences between another node's Redis setup and this node's.
+
+    Compare the configuration version, the server addresses and the Redis process behind each address.
+    """
     unlisted = sorted(set(entry.processes) - set(facts.processes))
     if entry.generation != facts.generation:
         yield _other_generation(entry, facts)

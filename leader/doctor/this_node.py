@@ -127,12 +127,12 @@ def _leaderless(view: ClusterStatusView) -> Iterator[DoctorFinding]:
 
 
 def _jobs(view: ClusterStatusView) -> Iterator[DoctorFinding]:
-    """Warn if the number of tracked jobs has reached its limit, so that each new job evicts another."""
+    """Report that the maximum number of tracked jobs is reached, so that each new job evicts another."""
     if len(view.jobs) >= MAX_JOBS:
         yield DoctorFinding(
             FindingSeverity.WARNING,
             "agent-jobs",
-            f"{len(view.jobs)} jobs of `leader once` exist, and only {MAX_JOBS} of them are remembered",
+            f"{len(view.jobs)} jobs of `leader once` exist, and Redis stores the claims of only {MAX_JOBS}",
             "a job whose last start is forgotten may repeat a scheduled run when a node calls late",
             "guard some of them by `leader is-leader`, or give them a cluster of their own",
         )
@@ -168,7 +168,7 @@ def _ineligibility(view: ClusterStatusView) -> Iterator[DoctorFinding]:
 
 
 def _incidents(history: LeadershipHistoryView | None) -> Iterator[DoctorFinding]:
-    """Report this machine's freezes and clock jumps in the last hour."""
+    """Report disruptions of this machine in the last hour, such as freezes, suspends and clock jumps."""
     for incident in history.incidents if history else ():
         if incident.ms_ago <= RECENT_MS:
             yield DoctorFinding(

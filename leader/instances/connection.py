@@ -42,7 +42,7 @@ _NO_HANDSHAKE: dict[str, Any] = {"protocol": 2, "driver_info": None, "health_che
 """Turn off HELLO, CLIENT SETINFO and the like, which the minimal ACL does not allow, and extra PINGs."""
 
 
-class _SizeLimitedStream(asyncio.StreamReader):
+class _SizeLimitedReplyStream(asyncio.StreamReader):
     """A stream that rejects oversized replies before the parser sees them.
 
     hiredis allocates an array as soon as it reads the length, so a broken server could exhaust memory.
@@ -57,7 +57,10 @@ class _SizeLimitedStream(asyncio.StreamReader):
         self._tail = b"\n"
 
     def feed_data(self, data: Any) -> None:  # noqa: ANN401  any bytes-like object
-        """Buffer data and copy its first bytes, because a connection reset makes the buffer unreadable."""
+        """Buffer received data, and keep a copy of the first bytes in `prefix`.
+
+        The copy preserves a Redis error reply if a connection reset makes the buffer unreadable.
+        """
         self.prefix += data[: _PREFIX_BYTES - len(self.prefix)]
         super().feed_data(data)
 
@@ -79,7 +82,7 @@ class _StrictReplyParser(DefaultParser):  # type: ignore[misc,valid-type]
 
     @classmethod
     def parse_error(cls, response: str) -> ResponseError:
-        """Wrap an error reply with its code, which redis-py would strip."""
+        """Convert a Redis error reply to an exception, keeping the error code that redis-py would strip."""
         return ResponseError(response)
 
     def on_disconnect(self) -> None:
@@ -93,7 +96,7 @@ class _StrictReplyParser(DefaultParser):  # type: ignore[misc,valid-type]
 
 
 class _RotatingCredentialProvider(redis.CredentialProvider):
-    """Reads the password file on every connect."""
+    """Supplies the Redis login, re-reading the password file on every connect so that it can be rotated."""
 
     def __init__(self, credentials: RedisCredentials) -> None:
         self._credentials = credentials
@@ -119,7 +122,11 @@ class RedisConnection(Connection):
         step_timeout_s: float,
         max_bytes: int = MAX_REPLY_BYTES,
     ) -> None:
-        """Prepare to connect. `step_timeout_s` limits the DNS lookup and each address but the last."""
+        """Store the connection settings without connecting.
+
+        `step_timeout_s` is the timeout for the DNS lookup, and for trying one IP address before moving on
+        to the next. `max_bytes` is the maximum size of a reply.
+        """
         super().__init__(
             host=endpoint.address.host,
             port=endpoint.address.port,
@@ -139,7 +146,7 @@ class RedisConnection(Connection):
         self._endpoint = endpoint
         self._resolver = resolver
         self._step_timeout_s = step_timeout_s
-        self._stream = _SizeLimitedStream(max_bytes)
+        self._stream = _SizeLimitedReplyStream(max_bytes)
         self._is_aborted = False
 
     async def open(self) -> None:
@@ -168,7 +175,10 @@ class RedisConnection(Connection):
         return replies
 
     def pack_command(self, *args: Any) -> list[bytes]:  # noqa: ANN401  strings, bytes and numbers
-        """Encode a command without redis-py's costly checks of each argument. Its name must be one word."""
+        """Encode a Redis command for sending, skipping redis-py's slow argument checks.
+
+        The first argument must be a single word: pass `"SCRIPT", "LOAD"`, not `"SCRIPT LOAD"`.
+        """
         encoded: Any = [arg.encode(errors="replace") if isinstance(arg, str) else arg for arg in args]
         return [hiredis.pack_command(tuple(encoded))]
 
@@ -198,13 +208,16 @@ class RedisConnection(Connection):
         self.transport = self._reader = self._writer = None
 
     async def disconnect(self, *args: Any, **kwargs: Any) -> None:  # noqa: ANN401  passed through
-        """Abort when redis-py closes the connection, because it would keep sending buffered commands."""
+        """Close the connection at once and discard unsent commands, which redis-py would still send."""
         self.abort()
         await super().disconnect(*args, **kwargs)
 
     @contextlib.contextmanager
     def _translate_errors(self) -> Iterator[None]:
-        """Raise only `RedisError`, and prefer a server's error reply to the disconnect that follows it."""
+        """Convert parsing errors in the `with` block to `RedisError`.
+
+        If the server sent an error reply and then disconnected, raise that reply as the error.
+        """
         try:
             yield
         except (TypeError, ValueError, OverflowError, AttributeError) as error:
@@ -239,7 +252,7 @@ class RedisConnection(Connection):
 
     def _new_protocol(self) -> asyncio.Protocol:
         """Create a protocol with a new stream, since a failed TLS handshake may have closed the old one."""
-        self._stream = _SizeLimitedStream(self._stream.max_bytes)
+        self._stream = _SizeLimitedReplyStream(self._stream.max_bytes)
         return asyncio.StreamReaderProtocol(self._stream)
 
     async def _connect_by_name(self) -> asyncio.Transport:

@@ -47,11 +47,14 @@ class DevRedisServersHandle:
         self._connection = connection
 
     def fileno(self) -> int:
-        """Return the descriptor that keeps the quorum running. If inheritable, it survives an exec."""
+        """Return the file descriptor that keeps the development Redis servers running while it is open.
+
+        Make it inheritable to keep them running across an exec.
+        """
         return self._connection.fileno()
 
     def close(self) -> None:
-        """Release the handle. The servers stop if it was the last one."""
+        """Release this handle. The development Redis servers stop when no handle is left."""
         self._connection.close()
 
 
@@ -75,7 +78,9 @@ def join_dev_quorum(directory: Path, count: int = DEFAULT_COUNT) -> DevRedisServ
 
 @contextlib.contextmanager
 def locked(directory: Path) -> Iterator[None]:
-    """Create and lock the directory, so that no other process joins or stops the quorum.
+    """Create and lock the development Redis servers' directory for the duration of a `with` block.
+
+    The lock keeps other processes from attaching to the servers or stopping them.
 
     Raises:
         RedisServerUnusableError: the directory cannot be created or used.
@@ -141,7 +146,10 @@ def _connect(directory: Path) -> socket.socket | None:
 
 
 def _start(directory: Path, count: int) -> socket.socket:
-    """Start the supervisor and connect. It inherits a listening socket, so there is no need to wait."""
+    """Start the process that supervises `count` development Redis servers, and connect to it.
+
+    That process inherits a socket that is already listening, so connecting need not wait for its startup.
+    """
     program = find_server()
     _clean(directory)
     with contextlib.closing(_listen(directory)) as listener, (directory / _LOG_NAME).open("wb") as log:
@@ -166,7 +174,7 @@ def _start(directory: Path, count: int) -> socket.socket:
 
 
 def _clean(directory: Path) -> None:
-    """Remove files left by a killed supervisor, whose servers died with it."""
+    """Delete the files that development Redis servers left behind when their supervisor was killed."""
     for path in directory.iterdir():
         if path.is_dir():
             shutil.rmtree(path, ignore_errors=True)
@@ -217,7 +225,7 @@ def _startup_error(directory: Path) -> str:
 
 
 def supervise() -> None:
-    """Run the servers until the last agent disconnects, then remove their files."""
+    """Run the development Redis servers until the last agent disconnects, then delete their files."""
     directory, count, program, descriptor = sys.argv[1:]
     signal.signal(signal.SIGTERM, _exit_on_signal)
     listener = socket.socket(fileno=int(descriptor))
@@ -257,12 +265,18 @@ class _DevAgentConnectionTracker:
             self._poll(None if self._agents else _RETRY_INTERVAL_S)
 
     def remove_directory(self) -> None:
-        """Delete the directory under the lock that `serve` acquired, which is held until exit."""
+        """Delete the development Redis servers' directory, if this process holds its lock.
+
+        `serve` acquires that lock before it returns, and the lock is held until the process exits.
+        """
         if self._lock is not None and os.path.samestat(os.fstat(self._lock), self._lock_file):
             shutil.rmtree(self._directory, ignore_errors=True)
 
     def _should_exit(self) -> bool:
-        """Check that no agent is connected or connecting, and if so keep the lock to exclude new ones."""
+        """Return whether the development Redis servers can stop, as no agent is connected or connecting.
+
+        If so, their directory stays locked, so that no new agent connects during the shutdown.
+        """
         try:
             self._lock = try_lock(self._directory)
         except FileNotFoundError:

@@ -26,7 +26,7 @@ from leader.instances.executable import find_server, server_name
 _WATCHER = ("/bin/sh", "-c", "trap '' HUP INT TERM; read -r _; kill -KILL 0")
 
 
-class OwnedProcessGroup:
+class KillOnExitProcessGroup:
     """A process group that is killed on `close` or when this process exits."""
 
     def __init__(self) -> None:
@@ -34,7 +34,7 @@ class OwnedProcessGroup:
 
     @property
     def id(self) -> int:
-        """The process group ID. The first access starts the watcher, which leads the group."""
+        """The process group ID. The first access creates the group by starting its watchdog process."""
         if self._watcher is None:
             self._watcher = subprocess.Popen(
                 _WATCHER,
@@ -87,7 +87,7 @@ class LocalRedisServers:
         """
         self._program = program or find_server()
         self._saves = save
-        self._owner = OwnedProcessGroup()
+        self._owner = KillOnExitProcessGroup()
         ports = [0] * count if transport == "unix" else _free_ports(count)
         self._servers = [
             _RedisProcess(directory / str(number), port, options)
@@ -255,7 +255,10 @@ class _RedisProcess:
         return self.directory / "log"
 
     def _is_ready(self) -> bool:
-        """Check that the server replies, even with NOAUTH. Its log rules out another server on the port."""
+        """Return whether this Redis server accepts commands. An authentication error counts as ready.
+
+        The server's log is checked too, since the reply could come from another server on the same port.
+        """
         if _READY not in self._read_log()[self._log_offset :]:
             return False
         try:

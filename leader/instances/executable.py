@@ -20,9 +20,9 @@ _ALIASES = ("redis-check-rdb", "valkey-check-rdb")
 
 
 def find_system_server(search_path: str | None = None) -> Path | None:
-    """Return the first server on `search_path` (default: PATH) that is not too old, if any.
+    """Return the first Redis or Valkey executable of a supported version on `search_path`, or None.
 
-    Run it with `server_name` as argv[0].
+    `search_path` defaults to PATH. Run the executable with the result of `server_name` as argv[0].
     """
     directories = os.get_exec_path(None if search_path is None else {"PATH": search_path})
     for name in (*_SERVERS, *_ALIASES):
@@ -33,7 +33,10 @@ def find_system_server(search_path: str | None = None) -> Path | None:
 
 
 def _is_too_old(program: Path) -> bool:
-    """Return whether the server reports a version below the minimum. Other faults show when it starts."""
+    """Return whether a Redis executable reports a version below the supported minimum.
+
+    A broken executable is not detected here; it fails when the server is started.
+    """
     try:
         output = subprocess.run(  # noqa: S603
             [server_name(program), "--version"],
@@ -50,12 +53,17 @@ def _is_too_old(program: Path) -> bool:
 
 
 def server_name(program: Path) -> str:
-    """Return the argv[0] that makes the executable act as a server rather than as a file checker."""
+    """Return the argv[0] with which to start a Redis executable as a server.
+
+    Redis chooses its mode by that name: as `redis-check-rdb`, the same binary only checks a file.
+    """
     return program.name.replace("-check-rdb", "-server")
 
 
 def find_server(environ: Mapping[str, str] | None = None) -> Path:
-    """Return `LEADER_TEST_SERVER`, else the system's server, else that of the `embedded` extra.
+    """Return the path of a Redis server executable.
+
+    Try `$LEADER_TEST_SERVER`, then PATH, then the binary installed by this package's `embedded` extra.
 
     Raises:
         RedisServerUnusableError: no server is installed.

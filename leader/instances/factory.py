@@ -7,7 +7,7 @@ from leader.instances.endpoint import RedisCredentials
 from leader.instances.instance import RedisServerClient
 from leader.instances.probe import RedisProbe
 from leader.instances.registry import NodeRegistryPayloadCache
-from leader.instances.wire import RedisClientIdentity
+from leader.instances.wire import ClusterRedisKeyspace
 
 
 def make_instances(config: Config) -> list[RedisServerClient]:
@@ -30,12 +30,14 @@ def make_instances(config: Config) -> list[RedisServerClient]:
 
 
 def make_probes(config: Config) -> list[RedisProbe]:
-    """Create a probe for each Redis server, with the same identity as this node's agent."""
+    """Create a diagnostic probe for each Redis server, using this node's name and credentials."""
     return [
         RedisProbe(
             instance.name,
             instance.url,
-            caller=RedisClientIdentity(config.cluster, config.node.name, instance.db, config.configuration()),
+            caller=ClusterRedisKeyspace(
+                config.cluster, config.node.name, instance.db, config.configuration()
+            ),
             credentials=_credentials(instance, config.quorum),
             elections=tuple(config.elections),
         )

@@ -17,7 +17,10 @@ def inventory_keys(cluster: str) -> tuple[str, str]:
 
 
 class RedisCrontabStore:
-    """The inventories on one server. Methods raise RedisError, or ValueError for a malformed reply."""
+    """Stores each node's list of cron jobs (its crontab inventory) on one Redis server.
+
+    Methods raise RedisError, or ValueError for a malformed reply.
+    """
 
     def __init__(self, cluster: str) -> None:
         self.published = ""
@@ -47,7 +50,10 @@ class RedisCrontabStore:
         self.published = digest
 
     async def fetch(self, digest: str, connection: RedisConnection) -> str | None:
-        """Return the inventory with this digest. Delete a corrupt one, so that its node writes it again."""
+        """Return the serialized list of cron jobs with this content hash, or None if missing or corrupt.
+
+        A corrupt value is deleted, so that the node that published it writes it again.
+        """
         text = await connection.execute("HGET", self._key, digest)
         if isinstance(text, str) and digest_of(text) == digest:
             return text

@@ -81,7 +81,7 @@ def decode_inventory(text: str) -> CrontabInventory | None:
 
 
 def read_cron_status(values: Mapping[str, Any] | None) -> NodeCronStatus | None:
-    """Parse the cron status of a registration, or return None if it is absent or malformed."""
+    """Parse the cron status in a node's registry entry, or return None if it is absent or malformed."""
     if values is None:
         return None
     try:

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from functools import lru_cache
 
 from leader.instances.wire import (
-    RedisClientIdentity,
+    ClusterRedisKeyspace,
     parse_signed,
     parse_timestamp_ms,
     parse_unsigned,
@@ -39,9 +39,12 @@ _NO_RUN = ("", "", "", "", "0", "0", "0", "0", "0")
 
 
 def encode(
-    caller: RedisClientIdentity, calls: Sequence[JobRunsRedisRequest], sent_ms: int
+    caller: ClusterRedisKeyspace, calls: Sequence[JobRunsRedisRequest], sent_ms: int
 ) -> tuple[list[str], list[str]]:
-    """Build KEYS and ARGV for the jobs script. `sent_ms` is the server's estimated time, 0 if unknown."""
+    """Build KEYS and ARGV for the Redis Lua script that claims job runs and records their results.
+
+    `sent_ms` is the estimated current time on the Redis server, or 0 if unknown.
+    """
     claims = [call.operation for call in calls if isinstance(call.operation, ClaimScheduledRun)]
     elections = list(dict.fromkeys(claim.run.election for claim in claims))
     keys = [caller.jobs_key, *(caller.record_key(election) for election in elections)]

@@ -22,7 +22,7 @@ MAX_NUMBER = 2**53
 
 
 @dataclass(frozen=True, slots=True)
-class PublishedLeadershipEnd:
+class PublishedLeadershipEndCause:
     """The cause of a leadership's end, as published by the former leader."""
 
     election: str
@@ -31,7 +31,7 @@ class PublishedLeadershipEnd:
     reason: str
 
 
-def trim_ends(ends: Sequence[PublishedLeadershipEnd]) -> tuple[PublishedLeadershipEnd, ...]:
+def trim_ends(ends: Sequence[PublishedLeadershipEndCause]) -> tuple[PublishedLeadershipEndCause, ...]:
     """Keep the newest (last) ended leaderships that fit into a node's registry entry.
 
     Other nodes ignore an oversized entry.
@@ -40,12 +40,15 @@ def trim_ends(ends: Sequence[PublishedLeadershipEnd]) -> tuple[PublishedLeadersh
     return tuple(ends[len(ends) - sum(length < MAX_ENDS_CHARS for length in lengths) :])
 
 
-def read_ends(values: Iterable[Mapping[str, object]]) -> tuple[PublishedLeadershipEnd, ...]:
-    """Parse a node's ended leaderships. Raise KeyError, ValueError or TypeError if they are malformed."""
+def read_ends(values: Iterable[Mapping[str, object]]) -> tuple[PublishedLeadershipEndCause, ...]:
+    """Parse a node's published list of the reasons why it recently stopped being leader.
+
+    Raise KeyError, ValueError or TypeError if an item is malformed.
+    """
     return tuple(map(_read_end, values))
 
 
-def _read_end(value: Mapping[str, object]) -> PublishedLeadershipEnd:
+def _read_end(value: Mapping[str, object]) -> PublishedLeadershipEndCause:
     election, term = str(value["election"]), int(str(value["term"]))
     if not is_valid_name(election) or not 0 <= term <= MAX_NUMBER:
         raise ValueError("no leadership")
@@ -53,7 +56,7 @@ def _read_end(value: Mapping[str, object]) -> PublishedLeadershipEnd:
         printable(str(value["cause"]), MAX_CAUSE_CHARS),
         printable(str(value["reason"]), MAX_REASON_CHARS),
     )
-    return PublishedLeadershipEnd(election, term, cause, reason)
+    return PublishedLeadershipEndCause(election, term, cause, reason)
 
 
 MAX_PRIORITY = 10_000
@@ -91,7 +94,7 @@ class NodeRegistryEntry:
     priorities: Mapping[str, int] = field(default_factory=dict)
     roles: Mapping[str, str] = field(default_factory=dict)
     processes: Mapping[str, str] = field(default_factory=dict)
-    ended: tuple[PublishedLeadershipEnd, ...] = ()
+    ended: tuple[PublishedLeadershipEndCause, ...] = ()
     ahead_s: int | None = None
     leaves: bool = False
     readiness: Mapping[str, CronReadinessReport] | None = None
@@ -155,7 +158,10 @@ def _sanitize(value: object) -> str:
 
 
 def _priority(value: object) -> int:
-    """Validate a priority against the configurable range, so that no node can outrank all others."""
+    """Check that a node's published election priority is in the range that the configuration allows.
+
+    Otherwise an invalid entry could outrank every correctly configured node.
+    """
     if not isinstance(value, int) or not 0 <= value <= MAX_PRIORITY:
         raise ValueError("no priority")
     return value

@@ -28,7 +28,7 @@ from leader.instances.problems import (
 )
 from leader.instances.registry import other_clusters, read_index, wall_ms
 from leader.instances.resolver import CachingDnsResolver
-from leader.instances.wire import RedisClientIdentity, require_strings
+from leader.instances.wire import ClusterRedisKeyspace, require_strings
 from leader.protocol.calls import QuorumConfiguration, RawNodeRegistryEntry
 from leader.sanitize import printable
 
@@ -57,7 +57,7 @@ class MissingAclPermissions:
 
 
 async def find_missing_permissions(
-    connection: RedisConnection, caller: RedisClientIdentity, elections: list[str]
+    connection: RedisConnection, caller: ClusterRedisKeyspace, elections: list[str]
 ) -> MissingAclPermissions:
     """Find the permissions that the user lacks. The connection ends up subscribed and cannot be reused.
 
@@ -77,11 +77,11 @@ async def find_missing_permissions(
     return MissingAclPermissions(tuple(dict.fromkeys(commands)), keys, channels)
 
 
-def _no_op_commands(caller: RedisClientIdentity, elections: list[str]) -> list[tuple[str, ...]]:
-    """List each permission with a command that requires it but changes nothing.
+def _no_op_commands(caller: ClusterRedisKeyspace, elections: list[str]) -> list[tuple[str, ...]]:
+    """List each required Redis ACL permission with a command that tests it without changing data.
 
-    HSET with a missing value is rejected after the permission check. No node has an empty name, and the
-    deleted key and the PUBLISH channel are unused. SUBSCRIBE comes last and tests the real channels.
+    The commands are harmless because they use an unused key, channel or node name, or omit an argument,
+    which Redis notices only after checking permissions. SUBSCRIBE comes last and tests the real channels.
     """
     keys = [*caller.keys(elections), caller.jobs_key]
     return [
@@ -144,10 +144,11 @@ class RedisClockOffset:
 
 @dataclass(slots=True)
 class RedisProbeResult:
-    """The facts collected about one Redis server. With a `problem` it cannot vote, and most are missing.
+    """The diagnostics collected from one Redis server.
 
-    `connect_ns` is the time from connecting to the first reply; `heartbeats_ns` are later round trips.
-    `registry_samples` are successive registry snapshots. `certificate_expiry_ms` is Unix time.
+    If `problem` is set, the server cannot vote in elections and most other fields are empty.
+    `connect_ns` is the time from connecting to the first reply; `heartbeats_ns` are later round-trip times.
+    `registry_samples` are successive snapshots of the node registry. `certificate_expiry_ms` is Unix time.
     """
 
     name: str
@@ -177,7 +178,7 @@ class RedisProbe:
         name: str,
         url: str,
         *,
-        caller: RedisClientIdentity,
+        caller: ClusterRedisKeyspace,
         credentials: RedisCredentials,
         elections: Sequence[str],
     ) -> None:
@@ -241,7 +242,7 @@ class RedisProbe:
         found.clocks += (sample,)
 
     async def _collect_info(self, connection: RedisConnection) -> None:
-        """Collect INFO, other clusters and the certificate's expiry date."""
+        """Record the server's INFO output, its TLS certificate expiry and the other clusters that use it."""
         if connection.certificate_expiry:
             self._result.certificate_expiry_ms = int(
                 ssl.cert_time_to_seconds(connection.certificate_expiry) * 1000
@@ -260,7 +261,11 @@ class RedisProbe:
         self._result.missing = await find_missing_permissions(connection, self._caller, self._elections)
 
     async def _try_to_write(self, connection: RedisConnection) -> None:
-        """Test writes harmlessly: a server reports memory and disk errors before it checks arguments."""
+        """Check that the Redis server accepts writes, directly and from scripts, without changing data.
+
+        The direct write is deliberately malformed: Redis reports memory and disk errors before it checks
+        the arguments.
+        """
         try:
             await connection.execute("HSET", self._caller.jobs_key, "field", "value", "odd")
         except ResponseError as error:
@@ -281,7 +286,10 @@ class RedisProbe:
                     self._record_problem(f"LEADERKEY wrongtype {key}", {RedisProblemKind.KEY})
 
     def _record_problem(self, text: str, kinds: set[RedisProblemKind]) -> None:
-        """Record an error reply as the problem, if it is the first and is one of `kinds`."""
+        """Store the Redis error reply `text` in the probe's result if its category is in `kinds`.
+
+        An earlier problem is never overwritten.
+        """
         problem = explain_error_reply(self._error_context, text)
         if problem.kind in kinds and self._result.problem is None:
             self._result.problem = problem
@@ -303,7 +311,7 @@ class RedisProbe:
             connection.abort()
 
     async def _watch(self) -> None:
-        """Sample latency and the registry for slightly longer than one heartbeat interval."""
+        """Sample the Redis server's latency and its list of nodes for just over one heartbeat interval."""
         if self._result.problem:
             return
         watching = asyncio.create_task(self._run_check(self._sample_registry, self._watch_s))

@@ -18,7 +18,7 @@ from leader.instances.connection import MAX_MESSAGE_BYTES, RedisConnection
 from leader.instances.endpoint import RedisEndpoint
 from leader.instances.problems import RedisErrorContext, RedisProblem, explain_error_reply
 from leader.instances.resolver import CachingDnsResolver
-from leader.instances.wire import RedisClientIdentity, decode_announcement, decode_notice
+from leader.instances.wire import ClusterRedisKeyspace, decode_announcement, decode_notice
 from leader.protocol.calls import HandoverAnnouncement, PublishedLeaseRecord
 from leader.protocol.runs import RunRecord
 
@@ -52,7 +52,9 @@ class PubSubDispatcher:
         self._resume_timer: asyncio.TimerHandle | None = None
 
     async def run(self) -> None:
-        """Dispatch messages, pausing after each time slice because buffered reads never yield.
+        """Pass each Pub/Sub message to its channel's handler until the connection ends.
+
+        Pause regularly, since reading a backlog of buffered messages would otherwise block the event loop.
 
         Raises:
             RedisError: the connection ended.
@@ -120,7 +122,7 @@ class PubSubListener:
         endpoint: RedisEndpoint,
         resolver: CachingDnsResolver,
         context: RedisErrorContext,
-        caller: RedisClientIdentity,
+        caller: ClusterRedisKeyspace,
     ) -> None:
         self.malformed = 0
         self.problem: RedisProblem | None = None
@@ -195,7 +197,10 @@ class PubSubListener:
         self.malformed += 1
 
     def _record_refusal(self, error: Exception) -> None:
-        """Record a refusal by the server. Network failures are already reported by heartbeats."""
+        """Record the error as a problem if the Redis server refused the subscription.
+
+        Network errors are ignored here, because the heartbeat requests already report them.
+        """
         if isinstance(error, ResponseError):
             found = explain_error_reply(self._error_context, str(error))
             self.problem = RedisProblem(found.kind, found.message, votes=True)

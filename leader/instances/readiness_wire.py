@@ -11,7 +11,10 @@ OTHER_ELECTIONS = "*"
 
 
 def encode_readiness(reports: Mapping[str, CronReadinessReport] | None) -> dict[str, list[object]] | None:
-    """Encode the reports by election. The most common one is written once, to keep the entry small."""
+    """Serialize a node's reports, one per election, on whether its cron can start jobs.
+
+    The most common report is written only once, to keep the node's registry entry small.
+    """
     if reports is None:
         return None
     common = CronReadinessReport() if not reports else Counter(reports.values()).most_common(1)[0][0]
@@ -25,7 +28,10 @@ def encode_readiness(reports: Mapping[str, CronReadinessReport] | None) -> dict[
 def decode_readiness(
     values: Mapping[str, Any] | None, elections: Iterable[str]
 ) -> dict[str, CronReadinessReport] | None:
-    """Decode the report for each of a node's elections; return None for an older agent, which has none."""
+    """Parse a node's reports, one per election, on whether its cron can start jobs.
+
+    Return None if the node runs an older version that publishes no such reports.
+    """
     if values is None:
         return None
     common = _decode_report(values.get(OTHER_ELECTIONS, []))
@@ -33,7 +39,10 @@ def decode_readiness(
 
 
 def _decode_report(fields: list[Any]) -> CronReadinessReport:
-    """Decode one report. One that is malformed, or from a newer version, counts as unknown."""
+    """Parse one report on whether a node's cron can start jobs.
+
+    A report that is malformed or in a newer format gives the state `unknown`.
+    """
     try:
         state, ranks_last, blocker, term, *_ = fields
         if isinstance(term, int) and 0 <= term <= MAX_TERM:

@@ -47,8 +47,11 @@ _MAX_DIGITS = len(str(MAX_TERM))
 
 
 @dataclass(frozen=True, slots=True)
-class RedisClientIdentity:
-    """A node's identity on one Redis server, and the key and channel names derived from it."""
+class ClusterRedisKeyspace:
+    """The Redis key and channel names of one cluster.
+
+    It also holds the node name and quorum configuration that are sent with requests.
+    """
 
     cluster: str
     node: str
@@ -62,7 +65,10 @@ class RedisClientIdentity:
 
     @property
     def channel(self) -> str:
-        """The channel for record changes. It includes the database number, because Pub/Sub is global."""
+        """The Pub/Sub channel that announces lease changes.
+
+        Its name includes the database number, because all databases of a Redis server share their channels.
+        """
         return f"leader:{self.cluster}:{self.database}"
 
     def keys(self, elections: Iterable[str]) -> list[str]:
@@ -81,7 +87,7 @@ class RedisClientIdentity:
 
     @property
     def about_key(self) -> str:
-        """The key of the nodes' registration payloads."""
+        """The key of the Redis hash in which each node publishes its status as JSON."""
         return f"leader:{self.cluster}:about"
 
     def record_key(self, election: str) -> str:
@@ -90,22 +96,22 @@ class RedisClientIdentity:
 
     @property
     def jobs_key(self) -> str:
-        """The key of all jobs' runs."""
+        """The key of the Redis hash that stores the recent runs of all jobs."""
         return f"leader:{self.cluster}:jobs"
 
     @property
     def shared_record_keys(self) -> tuple[str, str]:
-        """The keys of the shared records' stamps and values."""
+        """The two Redis keys for replicated data such as job histories: one for versions, one for values."""
         return f"leader:{self.cluster}:record-stamps", f"leader:{self.cluster}:records"
 
     @property
     def shared_record_channel(self) -> str:
-        """The channel for changes of shared records."""
+        """The Pub/Sub channel that announces changes to replicated data, such as job histories."""
         return f"{self.channel}:records"
 
     @property
     def successors_channel(self) -> str:
-        """The channel for successor announcements."""
+        """The Pub/Sub channel on which a leader announces the node that should lead next."""
         return f"{self.channel}:heirs"
 
     @property
@@ -115,7 +121,7 @@ class RedisClientIdentity:
 
 
 @dataclass(frozen=True, slots=True)
-class RefusedHeartbeat:
+class RefusedHeartbeatReply:
     """A heartbeat that the server did not execute, with the reason why it cannot vote."""
 
     eligibility: str
@@ -123,14 +129,17 @@ class RefusedHeartbeat:
 
 @dataclass(frozen=True, slots=True)
 class AcceptedHeartbeatReply:
-    """The reply to an executed heartbeat. `publish_error` is set if notices could not be published."""
+    """A Redis server's reply to a heartbeat that it accepted and executed.
+
+    `publish_error` is set if the server could not announce the lease changes over Pub/Sub.
+    """
 
     reply: HeartbeatReply
     publish_error: str = ""
 
 
 def encode(
-    caller: RedisClientIdentity, calls: Sequence[LeaseRequest], registration: str
+    caller: ClusterRedisKeyspace, calls: Sequence[LeaseRequest], registration: str
 ) -> tuple[list[str], list[str]]:
     """Build KEYS and ARGV for the heartbeat script."""
     elections = list(dict.fromkeys(call.election for call in calls))
@@ -153,14 +162,20 @@ def encode(
 
 
 def registration_digest(registration: str) -> str:
-    """Hash a registration so that readers can cache it. Return "" for a removal or no change."""
+    """Hash a node's registry entry, so that other nodes can tell whether their cached copy is current.
+
+    Return "" for the special values "" (keep the stored entry) and "-" (remove it).
+    """
     if registration in ("", REMOVE_REGISTRATION):
         return ""
     return hashlib.blake2b(registration.encode(), digest_size=_DIGEST_BYTES).hexdigest()
 
 
 def _encode_previous(own: QuorumConfiguration) -> str:
-    """Encode the fingerprint and lease from before a quorum change; empty if none is in progress."""
+    """Encode the previous Redis server list's hash and lease duration as `hash:milliseconds`.
+
+    Return "" unless the cluster is migrating to a new server list or lease duration.
+    """
     return f"{own.previous}:{own.previous_lease_ms}" if own.previous else ""
 
 
@@ -191,7 +206,7 @@ def _encode_operation(call: LeaseRequest) -> tuple[str, str, str, int, str]:
     assert_never(call.operation)
 
 
-def decode(reply: object, calls: Sequence[LeaseRequest]) -> AcceptedHeartbeatReply | RefusedHeartbeat:
+def decode(reply: object, calls: Sequence[LeaseRequest]) -> AcceptedHeartbeatReply | RefusedHeartbeatReply:
     """Decode the heartbeat script's reply.
 
     Raises:
@@ -202,7 +217,7 @@ def decode(reply: object, calls: Sequence[LeaseRequest]) -> AcceptedHeartbeatRep
         raise ValueError(f"a reply of {len(parts)} parts")
     eligibility = require_printable(require_string(parts[1]))
     if eligibility != "ok":
-        return RefusedHeartbeat(eligibility)
+        return RefusedHeartbeatReply(eligibility)
     configuration, configured_by = _decode_configuration(tuple(require_strings(parts[4])))
     answers = _decode_answers(require_list(parts[5]), calls)
     return AcceptedHeartbeatReply(
@@ -235,7 +250,11 @@ def decode_announcement(values: object) -> HandoverAnnouncement:
 
 
 def _decode_answers(values: list[object], calls: Sequence[LeaseRequest]) -> tuple[LeaseOperationResult, ...]:
-    """Decode one result per call, checking that each grant echoes its call's nonce (rule R8 in DESIGN.md)."""
+    """Decode a Redis server's result for each lease request in `calls`.
+
+    A granted lease must carry its request's nonce, so that a stale reply cannot count as a vote (rule R8 in
+    DESIGN.md).
+    """
     if len(values) != len(calls):
         raise ValueError(f"{len(values)} answers to {len(calls)} calls")
     answers = tuple(_decode_answer(require_strings(value)) for value in values)
@@ -344,7 +363,10 @@ def require_printable(value: str) -> str:
 
 
 def require_process_id(value: str) -> str:
-    """Validate a server process identity, or raise ValueError. Votes are counted per process."""
+    """Return the string if it is a well-formed ID of a Redis server process, or raise ValueError.
+
+    Elections use this ID to count each server's vote only once.
+    """
     if not value:
         raise ValueError("no process")
     return require_printable(value)

@@ -52,10 +52,10 @@ def suggest_fix(error: OSError) -> str:
 
 
 def parse_term(text: str) -> int:
-    """Parse a decimal term, ignoring surrounding whitespace.
+    """Parse an election term number (the fencing token), ignoring surrounding whitespace.
 
     Raises:
-        ValueError: the text is not a valid term.
+        ValueError: the text is not a valid decimal term.
     """
     digits = text.strip()
     if not (text.isascii() and digits.isdecimal() and len(digits) < MAX_TERM_LENGTH):
@@ -87,12 +87,12 @@ class FencingTokenFile:
             ) from None
 
     def admit(self, term: int) -> None:
-        """Durably record `term`, unless the file has a higher one.
+        """Write the fencing token `term` to disk, or reject it as stale if the file has a higher one.
 
-        An equal term is synced too, since its writer may have been killed before syncing.
+        If the file already has this token, sync it anyway: its writer may have been killed before syncing.
 
         Raises:
-            Refused: the file has a higher term or cannot be written; it keeps its content.
+            Refused: the file has a higher token or cannot be written; it keeps its content.
         """
         seen = self.read_term()
         if term < seen:
@@ -171,7 +171,7 @@ class FencingTokenFile:
             os.close(directory)
 
     def _replace(self, term: int) -> None:
-        """Atomically replace the file with an already locked one that contains `term`."""
+        """Atomically replace the file with a new one that contains `term`, locking the new file first."""
         directory, name = os.path.split(self.path)
         new = os.path.join(directory, f".{name}.fence-new")
         with contextlib.suppress(FileNotFoundError):
@@ -282,7 +282,9 @@ def main(arguments: list[str]) -> int | None:
 
 
 def run(args: ParsedArguments) -> int:
-    """Lock the file, record the term and exec the command; return an exit code on failure.
+    """Run `leader fence`: lock the token file, record this leader's fencing token and exec the command.
+
+    Return an exit code only if the command was not started.
 
     Raises:
         UsageError: the arguments or LEADER_TERM are invalid.

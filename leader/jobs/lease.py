@@ -59,10 +59,10 @@ class JobLeadershipClient:
         return self.term
 
     def open_guard(self, deadline_ns: int) -> HandoverGuardConnection:
-        """Register the job with the agent by opening a guard connection.
+        """Open the connection that registers this job with the agent, which can then ask the job to stop.
 
         Raises:
-            AgentUnreachable: the agent times out or accepts no more guards.
+            AgentUnreachable: the agent times out or accepts no more such connections.
         """
         self.guard = HandoverGuardConnection(
             self.path, self.election, deadline_ns, for_claimed_run=self._for_claimed_run
@@ -76,7 +76,10 @@ class JobLeadershipClient:
             self.guard = None
 
     def create_policy(self, lease_ms: int, grace_ms: int | None = None) -> JobStopPolicy:
-        """Create the policy for a job starting now; SIGTERM comes `grace_ms` before the deadline."""
+        """Create the policy that stops a job, starting now, before this node's leader lease expires.
+
+        `lease_ms` is the lease duration. The job gets SIGTERM `grace_ms` before the lease would expire.
+        """
         lease_ns = lease_ms * MILLISECOND_NS
         grace_ns = None if grace_ms is None else grace_ms * MILLISECOND_NS
         margin_ns = max(lease_ns // 40, MIN_MARGIN_NS)

@@ -117,7 +117,10 @@ def _sha256(data: bytes) -> bytes:
 
 
 def split_commands(line: bytes) -> list[list[str]]:
-    """Split a line into simple commands, as Latin-1 words without quotes or redirections."""
+    """Split a shell line into its commands, each a list of words: `a -x | b` has `a -x` and `b`.
+
+    Quotes and redirections are removed, and the bytes are decoded as Latin-1.
+    """
     commands: list[list[str]] = [[]]
     is_target = False
     for token, is_operator in _tokens(line.decode("latin-1")):
@@ -176,7 +179,7 @@ def _read_word_part(text: str, index: int, *, is_quoted: bool = False) -> tuple[
 
 
 def _skip_substitution(text: str, index: int, end: str) -> int:
-    """Return the index after the `end` delimiter of a possibly nested substitution."""
+    """Return the index after the closing `end` of a possibly nested shell substitution like `$(...)`."""
     while index < len(text) and text[index] != end:
         index = (
             _skip_substitution(text, index + 1, ")")

@@ -146,7 +146,7 @@ def skip_reason(job: str, response: Headers, options: OnceCommandOptions) -> str
 
 
 def explain_wait(call: JobInvocation, program: str) -> None:
-    """Explain to an interactive user that the call will wait because this node does not lead."""
+    """Tell a user at a terminal that `leader once` is about to wait, if this node is not the leader."""
     try:
         status, headers, _ = request_leadership(call.path, call.election, now_ns() + REQUEST_TIMEOUT_NS)
     except LeadershipUnknownError:
@@ -255,7 +255,11 @@ def start_relay() -> "JobOutputRelay | None":
 def create_policy(
     call: JobInvocation, term: int, options: OnceCommandOptions
 ) -> "tuple[JobStopPolicy, JobLeadershipClient | None] | None":
-    """Return the job's stop policy and optional lease, or None if the required lease is lost."""
+    """Return the policy that decides when to stop a job, and a client for checking leadership.
+
+    The client is None without `--stop-on-loss`. With that option, return None instead of the pair if this
+    node is no longer the leader in `term`.
+    """
     if not options.stops_on_loss:
         policy, lease = (
             JobStopPolicy(

@@ -113,7 +113,10 @@ class _ForwardedOutputPipe:
         return size
 
     def _splice(self, size: int) -> int:
-        """Move up to `size` bytes without copying them; errors are left to the write that follows."""
+        """Forward up to `size` bytes with the zero-copy `splice` system call, and return the number moved.
+
+        Errors are ignored, because the caller forwards the rest with a normal write, which reports them.
+        """
         moved = 0
         with contextlib.suppress(OSError, AttributeError):
             while self._can_splice and moved < size:
@@ -149,7 +152,7 @@ def _relay(streams: list[_ForwardedOutputPipe], request: int, response: int) -> 
 
 
 def _run_detached(function: Callable[[], None]) -> None:
-    """Run a function in an orphan that survives the signals that stop a job or its service."""
+    """Run a function in a detached background process that ignores SIGINT, SIGTERM, SIGHUP and SIGQUIT."""
     previous = signal.signal(signal.SIGCHLD, signal.SIG_DFL)  # if it is ignored, the exit code is lost
     try:
         if (child := os.fork()) == 0:
@@ -185,7 +188,7 @@ def _replace_output(stdout: int, stderr: int) -> None:
 
 
 def _close_all_except(kept: set[int]) -> None:
-    """Close the inherited descriptors, such as the lock of `flock`."""
+    """Close all file descriptors except `kept`, so that this process holds no inherited lock or pipe."""
     first = 0
     for descriptor in (*sorted(kept), os.sysconf("SC_OPEN_MAX")):
         if first < descriptor:

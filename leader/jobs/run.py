@@ -37,7 +37,9 @@ def main(arguments: list[str]) -> int | None:
 
 
 def run(args: ParsedArguments) -> int:
-    """Wait for leadership and run the command; with `--forever`, repeat after each loss.
+    """Wait until this node is the leader, then run the command.
+
+    With `--forever`, wait and run it again each time leadership is lost.
 
     Raises:
         LeaderError: the arguments are invalid or the election does not exist.
@@ -71,10 +73,12 @@ def run(args: ParsedArguments) -> int:
 
 
 def check_grace(args: ParsedArguments, grace_ms: int | None, guard: HandoverGuardConnection) -> None:
-    """Check that the grace period allows for a late renewal, or every job would stop at once.
+    """Validate `--grace`, the time before the lease expires at which the job gets SIGTERM.
+
+    With too large a value, even a slightly late lease renewal would stop the job.
 
     Raises:
-        UsageError: the grace period exceeds half of the lease.
+        UsageError: `grace_ms` exceeds half of the lease duration.
     """
     if grace_ms is not None and grace_ms > guard.lease_ms // 2:
         guard.close()

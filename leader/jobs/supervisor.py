@@ -77,7 +77,7 @@ def _remaining_ms(until_ns: int) -> int:
 
 
 class ForegroundJobRunner:
-    """The process that the caller sees: it forwards signals to a job and monitors its supervisor."""
+    """Runs a job in the foreground: starts and monitors its supervisor process, and forwards signals."""
 
     def __init__(
         self,
@@ -87,9 +87,11 @@ class ForegroundJobRunner:
         lease: "JobLeadershipClient | None" = None,
         run_connection: "JobRunLivenessConnection | None" = None,
     ) -> None:
-        """Prepare to run a job for as long as `policy` allows, optionally under a lease.
+        """Prepare to run a job until it exits or `policy` stops it.
 
-        `program` prefixes messages, `ignored` signals stay ignored, and `run_connection` is kept alive.
+        `program` is the prefix of error messages, and `ignored` lists the signals that stay ignored. Pass
+        `lease` if the job must stop when leadership is lost. `run_connection` is a connection to the agent
+        that is kept open while the job runs.
         """
         self._program = program
         self._policy = policy
@@ -185,7 +187,10 @@ class ForegroundJobRunner:
         return self._result
 
     def _poll(self, poll: "select.poll", timeout_ms: int) -> list[tuple[int, int]]:
-        """Poll for events, waking early when the run's connection to the agent needs attention."""
+        """Wait up to `timeout_ms` for events on `poll`, while keeping the connection to the agent open.
+
+        Return early if that connection becomes readable or is due for a reconnect.
+        """
         if self._run_connection is None:
             return poll.poll(timeout_ms)
         descriptor = self._run_connection.maintain()
@@ -250,7 +255,11 @@ class JobSupervisor:
         self._wakeup_pipe: tuple[int, int] = (-1, -1)
 
     def run(self, command: JobCommand, ignored: frozenset[int], *, control: int, report: int) -> "NoReturn":
-        """Run the job, then exit; `control` closes when the parent dies, `report` carries status lines."""
+        """Start the job, supervise it until it ends, and exit this process.
+
+        `control` is a pipe that closes when the parent process dies, which kills the job. `report` is the
+        pipe for status messages to the parent. The job keeps ignoring the signals in `ignored`.
+        """
         self._report = report
         os.set_blocking(report, False)
         os.setpgid(0, 0)
@@ -306,7 +315,10 @@ class JobSupervisor:
                 self._kill()
 
     def _wait(self, control: int, until_ns: int) -> None:
-        """Wait for a child, the parent or the agent, until `until_ns` at the latest."""
+        """Wait for and handle a child's exit, the parent's death or a message from the agent.
+
+        Return by `until_ns` at the latest. `control` is the pipe that closes when the parent process dies.
+        """
         guard = self._lease.guard if self._lease else None
         poll = select.poll()
         for descriptor in (control, self._wakeup_pipe[0], *((guard.fileno(),) if guard else ())):

@@ -32,7 +32,7 @@ CONFIGURATION = """\
 
 
 def reference(tree: CliCommandSpec) -> dict[str, str]:
-    """Return the reference page, keyed by its file name."""
+    """Render the Markdown reference of all commands, as a mapping from its file name to its text."""
     parts = [
         INTRODUCTION,
         _table_of_commands(tree),

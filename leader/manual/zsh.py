@@ -77,7 +77,7 @@ def _leaf(command: CliCommandSpec, indent: str) -> Iterator[str]:
 
 
 def _option(option: CliOptionSpec) -> str:
-    """Render an option's `_arguments` spec: mutually exclusive names, help and value."""
+    """Render one command-line option in the syntax of zsh's `_arguments` completion function."""
     text = f"[{_plain(option.help)}]"
     if option.metavar:
         text += f":{option.metavar.lower()}:{_action(completion_source(option.metavar))}"

@@ -90,7 +90,10 @@ class AlertTables:
 
 
 class AlertEngine:
-    """The alert state machine of one node. `uptime_ms` is always the time since its machine booted."""
+    """Raises and resolves alerts on one node, and decides which notifications that node sends.
+
+    In all methods, `uptime_ms` is the time since the machine booted.
+    """
 
     def __init__(self, tables: AlertTables, receivers: Collection[str]) -> None:
         self._tables = tables
@@ -101,7 +104,10 @@ class AlertEngine:
         self._checked_minute = 0
 
     def report(self, state: ClusterState, uptime_ms: int) -> ProblemReport:
-        """Return the problems to display."""
+        """Return the cluster's current problems for display.
+
+        Problems that are normal during a deploy or reboot are listed only if they persist.
+        """
         problems = (
             problem
             for problem in find_problems(state)
@@ -151,7 +157,10 @@ class AlertEngine:
         return due_notifications(alerts, receiver, state.now_ms)
 
     def record_delivery(self, receiver: str, notifications: Iterable[Notification], now_ms: int) -> None:
-        """Record a delivered message. Its alerts may have changed meanwhile."""
+        """Mark notifications as delivered to `receiver`, so that they are not sent again.
+
+        Each alert is read again first, because it may have changed during the delivery.
+        """
         for sent, _, is_final in notifications:
             alert = self._tables.alerts.get(alert_key(sent.problem)) or sent
             delivery = AlertDeliveryRecord(sent.episode, sent.problem.run, is_final, now_ms)
@@ -247,7 +256,7 @@ class AlertEngine:
 
 
 def alert_key(problem: Problem) -> str:
-    """Return the key of a problem's record."""
+    """Return the hash under which a problem's alert is stored; it is the same if the problem recurs."""
     return hashlib.blake2b(ascii("\0".join(problem.key)).encode(), digest_size=12).hexdigest()
 
 
@@ -285,7 +294,10 @@ def _choose_outage_senders(nodes: Collection[str]) -> tuple[str, ...]:
 
 
 def _find_resolution(state: ClusterState, problem: Problem) -> AlertResolution | None:
-    """Return why a problem is no longer found, or None if this node merely cannot see it."""
+    """Return how a problem that is no longer detected was resolved: recovered, cleared or removed.
+
+    Return None if the problem may still exist, for example because the affected node is offline.
+    """
     if problem.job:
         job = state.jobs.get((problem.job, problem.election))
         if job is None or state.is_removed(job):

@@ -46,7 +46,7 @@ class LeaseRecordVersion:
 
 @dataclass(frozen=True, slots=True)
 class LeaseHolder:
-    """The unique identity of one leadership: node, agent incarnation and term."""
+    """The owner of a leader lease: node name, ID of the agent process (`incarnation`) and election term."""
 
     node: str
     incarnation: str
@@ -89,17 +89,20 @@ class LeaseRecord:
 
 @dataclass(frozen=True, slots=True)
 class ObserveLease:
-    """Read the lease record, first resetting it to `fresh` if it is missing or from another Redis process."""
+    """A request to read an election's lease record from a Redis server.
+
+    A record that is missing, or was written by another Redis process, is first reset to the state `fresh`.
+    """
 
 
 @dataclass(frozen=True, slots=True)
 class TakeLease:
-    """Assign the lease record to `holder` if it still has the expected version.
+    """A compare-and-set request that gives the lease to `holder` if its record has the `expected` version.
 
-    - `released`: the record was not watched for a lease, so it must still be `released`.
-    - `incumbent`: a leader extends its lease to another instance. Its term may be lower than the stored one,
-      and a different configuration is overwritten if the record is `fresh`.
-    - `updates_configuration`: overwrite the older configuration of a lagging instance.
+    - `released`: succeed only if the last leader released the lease, as the caller did not await its expiry.
+    - `incumbent`: the caller already leads and wants one more Redis server's vote. Its term may be lower than
+      the stored one, and it overwrites a different configuration if the record is `fresh`.
+    - `updates_configuration`: overwrite the outdated configuration that the Redis server stores.
     """
 
     expected: LeaseRecordVersion
@@ -112,7 +115,7 @@ class TakeLease:
 
 @dataclass(frozen=True, slots=True)
 class RenewLease:
-    """Write a new version of the lease record if `holder` still holds it."""
+    """A request to extend the lease on one Redis server, granted only if `holder` still owns it."""
 
     holder: LeaseHolder
     lease_ms: int
@@ -120,7 +123,10 @@ class RenewLease:
 
 @dataclass(frozen=True, slots=True)
 class ResumeLease:
-    """Transfer the lease record to a restarted agent's incarnation if `holder` still holds it."""
+    """A request to keep a lease across an agent restart, granted only if `holder` still owns it.
+
+    `holder` identifies the old agent process, and `incarnation` is the ID of the new one.
+    """
 
     holder: LeaseHolder
     incarnation: str
@@ -140,9 +146,9 @@ LeaseOperation = ObserveLease | TakeLease | RenewLease | ResumeLease | ReleaseLe
 
 @dataclass(frozen=True, slots=True)
 class LeaseRequest:
-    """One operation on an election's lease record, with a nonce that is never reused.
+    """A request to read or change one election's lease on a Redis server, identified by a unique nonce.
 
-    The script raises the stored term to `known_term`, the highest that the agent has seen.
+    `known_term` is the highest election term that the sender has seen; the server raises its own to match.
     """
 
     election: str
@@ -152,7 +158,7 @@ class LeaseRequest:
 
 
 class LeaseVerdict(StrEnum):
-    """The outcome of a lease operation; all but the first two are refusals."""
+    """A Redis server's decision on a lease request: `OBSERVED`, `GRANTED`, or a reason for refusal."""
 
     OBSERVED = "observed"
     GRANTED = "granted"
@@ -196,7 +202,10 @@ class QuorumConfiguration:
         return max(self.lease_ms, self.previous_lease_ms)
 
     def is_adjacent_to(self, other: "QuorumConfiguration") -> bool:
-        """Return whether two configurations are consecutive steps of a change, and so compatible."""
+        """Return whether either configuration directly follows the other in a rolling reconfiguration.
+
+        Nodes that are one such step apart can safely take part in the same election.
+        """
         return self.follows(other) or other.follows(self)
 
     def follows(self, earlier: "QuorumConfiguration") -> bool:
@@ -233,10 +242,10 @@ class RawNodeRegistryEntry:
 
 @dataclass(frozen=True, slots=True)
 class HeartbeatReply:
-    """A Redis server's reply to one call of the heartbeat script.
+    """A Redis server's reply to a node's heartbeat, with one result for each lease request.
 
-    `process` is its `run_id` and `master_replid`, and `wall_ms` its Unix time. `configuration` belongs to
-    `configured_by`, the last leader that renewed there.
+    `process` identifies the server as `run_id:master_replid`, and `wall_ms` is its Unix time.
+    `configuration` was stored by the node `configured_by`, the last leader to renew its lease there.
     """
 
     process: str

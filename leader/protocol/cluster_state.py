@@ -6,7 +6,7 @@ from datetime import datetime
 from functools import cached_property
 
 from leader.protocol.cron_readiness import NodeCronReadinessFault
-from leader.protocol.inventory import GuardedCrontabLine, NodeCrontabInventory
+from leader.protocol.inventory import GuardedCrontabLine, NodeCronSnapshot
 from leader.protocol.job_history import JobHistory
 from leader.protocol.job_status import JobDisableRecord
 from leader.protocol.runs import JobKey
@@ -27,7 +27,7 @@ class ClusterState:
     incidents: Sequence[StallOrClockJumpView] = ()
     leaderships: Callable[[], Sequence[LeadershipPeriodView]] = tuple
     """The past leaderships, newest first. They are costly to list and rarely needed."""
-    inventories: Mapping[str, NodeCrontabInventory] = field(default_factory=dict)
+    inventories: Mapping[str, NodeCronSnapshot] = field(default_factory=dict)
     """Those of all registered nodes, alive or not."""
     disables: Mapping[JobKey, JobDisableRecord] = field(default_factory=dict)
     cron_faults: Sequence[NodeCronReadinessFault] = ()
@@ -41,7 +41,7 @@ class ClusterState:
     """Whether the shared records have been read from a majority since the agent started."""
 
     @cached_property
-    def live_inventories(self) -> list[NodeCrontabInventory]:
+    def live_inventories(self) -> list[NodeCronSnapshot]:
         """The crontab inventories of the live nodes, by name."""
         return [self.inventories[name] for name in sorted(self.inventories) if name in self.alive]
 
@@ -58,12 +58,16 @@ class ClusterState:
         return {(line.job, line.election): line for node in distinct for line in reversed(node.lines())}
 
     def is_removed(self, job: JobHistory) -> bool:
-        """Return whether a job has left every crontab, or was never in one and has expired."""
+        """Return whether a job no longer exists.
+
+        A cron job is removed once it is known to be in no node's crontab. A job that was started outside cron
+        is removed when its history expires.
+        """
         if job.key in self.lines:
             return False
         return self.are_inventories_known if job.was_in_crontab else job.is_expired(self.now_ms)
 
-    def candidates(self, election: str) -> list[NodeCrontabInventory]:
+    def candidates(self, election: str) -> list[NodeCronSnapshot]:
         """Return the crontab inventories of the live nodes that may lead an election."""
         names = {node.name for node in self.view.nodes if node.priority.get(election)}
         return [node for node in self.live_inventories if node.node in names]
@@ -73,7 +77,7 @@ class ClusterState:
         return next((entry.leader for entry in self.view.elections if entry.election == election), "")
 
     def leadership_at(self, election: str, at_ms: int) -> LeadershipPeriodView | None:
-        """Return the leadership of that time, if this node has recorded one."""
+        """Return the record of the node that led `election` at Unix time `at_ms`, or None if unknown."""
         for entry in self.leaderships():
             if entry.election == election and parse_utc(entry.began) <= at_ms:
                 return entry if not entry.ended or at_ms <= parse_utc(entry.ended) else None

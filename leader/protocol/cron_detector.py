@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 from leader.protocol.cron_readiness import CronReadiness
 from leader.protocol.events import NS_PER_MS, Instant
-from leader.protocol.inventory import CronGuardCommand, NodeCrontabInventory
+from leader.protocol.inventory import CronGuardCommand, NodeCronSnapshot
 from leader.protocol.schedule import HOUR_MS, MINUTE_MS
 
 CALL_TIMEOUT_MS = 15_000
@@ -34,12 +34,12 @@ class SavedCronObservations:
 
 
 class CronReadinessDetector:
-    """Determine this node's cron state for one election. Call `observe` every few seconds."""
+    """Detects whether this node's cron can start one election's jobs. Call `observe` every few seconds."""
 
     def __init__(self, election: str, evidence: SavedCronObservations, now: Instant) -> None:
         self.evidence = evidence
         self._election = election
-        self._node = NodeCrontabInventory("")
+        self._node = NodeCronSnapshot("")
         self._known_jobs: set[str] = set()
         self._observed_at, self._observed_wall_ms = now, 0
         self._expects_calls_after = now
@@ -48,7 +48,11 @@ class CronReadinessDetector:
         self._checked_minute_ms = 0
 
     def on_call(self, job: str, now: Instant, *, leads: bool) -> None:
-        """Record a non-manual call of `leader once`; `leads` is whether this node is the leader."""
+        """Record that a scheduler or script invoked `leader once` for `job`.
+
+        For a job in a crontab, this shows that cron works. Any other job is remembered as started outside
+        cron, if this node is the leader (`leads`).
+        """
         self._expects_calls_after = now + CLOCK_TOLERANCE_NS
         if job in self._known_jobs:
             self.evidence.silent_at = None
@@ -64,15 +68,18 @@ class CronReadinessDetector:
         self._running_at = now
 
     def on_cron_restarted(self, now: Instant) -> None:
-        """Record a new cron process, which skips the minute in which it starts."""
+        """Record that the cron daemon restarted, so that no job is expected from it until the next minute."""
         self._expects_calls_after = max(self._expects_calls_after, now)
 
     def has_external_jobs(self, now: Instant) -> bool:
-        """Return whether this node recently ran a job that a timer or a script called."""
+        """Return whether this node recently ran a job from outside its crontabs, such as a systemd timer."""
         return any(now - at < EXTERNAL_JOB_TTL_NS for at in self.evidence.external_jobs.values())
 
-    def observe(self, node: NodeCrontabInventory, now: Instant, wall_ms: int) -> CronReadiness:
-        """Return the current state, given this node's crontab inventory and wall clock."""
+    def observe(self, node: NodeCronSnapshot, now: Instant, wall_ms: int) -> CronReadiness:
+        """Return whether cron can start jobs on this node or, if not, the reason.
+
+        `node` has the latest crontab scan and cron daemon status. `wall_ms` is the Unix time at `now`.
+        """
         if node.inventory is not self._node.inventory:
             self._record_jobs({line.job for line in node.lines(self._election)})
         self._node = node
@@ -98,7 +105,10 @@ class CronReadinessDetector:
             del self.evidence.external_jobs[job]
 
     def _check_last_minute(self, now: Instant, wall_ms: int) -> None:
-        """Mark cron as silent if a job was certainly due and cron called none within the timeout."""
+        """Record a cron failure if a job was due at the last full minute but cron started none.
+
+        A minute is checked only after `CALL_TIMEOUT_MS`, since cron may start jobs slightly late.
+        """
         minute_ms = (wall_ms - CALL_TIMEOUT_MS) // MINUTE_MS * MINUTE_MS
         due_at = now - (wall_ms - minute_ms) * NS_PER_MS
         if minute_ms == self._checked_minute_ms or due_at <= self._expects_calls_after:
@@ -118,7 +128,7 @@ def next_call_timeout(now: Instant, wall_ms: int) -> Instant:
     return now + (MINUTE_MS - (wall_ms - CALL_TIMEOUT_MS) % MINUTE_MS) * NS_PER_MS
 
 
-def _inventory_state(node: NodeCrontabInventory, election: str) -> CronReadiness:
+def _inventory_state(node: NodeCronSnapshot, election: str) -> CronReadiness:
     match node.has_lines(election), node.status.cron_running:
         case False, _:
             return CronReadiness.NO_LINES

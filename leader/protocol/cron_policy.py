@@ -27,7 +27,7 @@ RANK_HOLD_NS = 30_000 * NS_PER_MS
 
 @dataclass(slots=True)
 class SavedCronHandoverState:
-    """The policy's state that survives a restart of the agent."""
+    """Past decisions on moving leadership away from a broken cron, saved across agent restarts."""
 
     pinned_term: int = 0
     """The term for which an operator chose this node although it was not ready."""
@@ -68,7 +68,7 @@ class CronHandoverPolicy:
         self._update_rank(now)
 
     def update_candidates(self, candidates: tuple[CandidateNode, ...], now: Instant) -> None:
-        """Record the other nodes' reports."""
+        """Record which other candidates for leader have a working cron, and update this node's rank."""
         self._candidates = candidates
         self._ready = [c for c in candidates if c.cron and c.cron.state is CronReadiness.READY]
         self.successors.update_candidates(self._ready, now)
@@ -78,7 +78,7 @@ class CronHandoverPolicy:
         self._update_rank(now)
 
     def on_chosen(self, now: Instant) -> None:
-        """Record that an operator has just named this node as the successor."""
+        """Record that an operator chose this node as the next leader, to lead even if its cron is broken."""
         self._chosen_at = now
 
     # Rule 1.
@@ -107,11 +107,14 @@ class CronHandoverPolicy:
         return other.state is CronReadiness.SILENT and self._observed.state is not CronReadiness.SILENT
 
     def _has_fault(self) -> bool:
-        """Return whether this node has a cron fault in an election that is known to have cron jobs."""
+        """Return whether the election has cron jobs and this node's cron cannot start them."""
         return self._observed.state.is_fault and self._has_cron_jobs()
 
     def fault_of(self, node: str) -> CronReadiness | None:
-        """Return another node's state if it has a cron fault and the election has cron jobs."""
+        """Return the reason why another node's cron cannot start the election's jobs.
+
+        Return None if no fault is known, or if the election has no cron jobs.
+        """
         report = next((other.cron for other in self._candidates if other.node == node), None)
         return report.state if report and report.state.is_fault and self._has_cron_jobs() else None
 
@@ -134,7 +137,10 @@ class CronHandoverPolicy:
         return max(led_since, self._fault_since) + GRACE_NS
 
     def begin_handover(self, term: int, led_since: Instant, now: Instant) -> str | None:
-        """Return the node to hand over to now, if any, and record the attempt."""
+        """Start moving leadership away from this node because its cron is broken; return the successor.
+
+        Return None if the hand-over is not due or is blocked. This node has led `term` since `led_since`.
+        """
         if not self._is_due(led_since, now) or self._blocker(term, led_since, now):
             return None
         successor = self._successor(led_since, now)
@@ -146,7 +152,10 @@ class CronHandoverPolicy:
         return successor
 
     def report(self, term: int, led_since: Instant, now: Instant) -> CronReadinessReport:
-        """Return this node's report for the registry. `term` is that of its leadership, or 0."""
+        """Build the report that tells the other nodes whether this node's cron can start jobs.
+
+        `term` is the election term that this node has led since `led_since`, or 0 if it is not the leader.
+        """
         return CronReadinessReport(
             self._observed.state,
             self.ranks_last(now),
@@ -173,7 +182,10 @@ class CronHandoverPolicy:
         return next((blocker for blocker, applies in conditions.items() if applies), None)
 
     def _successor(self, led_since: Instant, now: Instant) -> str | None:
-        """Choose a successor. After a failed attempt, this node must first lead for the backoff delay."""
+        """Choose a node with a working cron as the next leader, or return None.
+
+        After a failed hand-over, none is chosen until a backoff delay has passed since `led_since`.
+        """
         if self.successors.is_backing_off:
             return self.successors.choose(self._ready, led_since, now)
         return self.successors.best_stable(self._ready, now)

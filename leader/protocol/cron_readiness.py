@@ -23,16 +23,16 @@ class CronReadiness(StrEnum):
 
     @property
     def is_fault(self) -> bool:
-        """Whether the node is known not to be cron-ready."""
+        """Whether the node's cron is known to be unable to start the election's jobs."""
         return self in _CAUSES
 
     @property
     def has_lines(self) -> bool:
-        """Whether the node is known to have a guarded line for the election."""
+        """Whether the node's crontabs are known to contain a job of the election."""
         return self not in (CronReadiness.UNKNOWN, CronReadiness.NO_LINES)
 
     def describe(self, node: str, election: str) -> str:
-        """Describe a fault, naming the node."""
+        """Return the message for this fault, such as "cron is not running on web1"."""
         return _CAUSES[self].format(node=node, election=election)
 
 
@@ -44,7 +44,7 @@ _CAUSES = {
 
 
 class HandoverBlockReason(StrEnum):
-    """The reason why a leader that has a cron fault keeps leading."""
+    """The reason why a leader does not hand over leadership although its cron cannot start jobs."""
 
     OPERATOR = "operator"
     HOOKS = "hooks"
@@ -68,7 +68,7 @@ _BLOCKERS = {
 
 @dataclass(frozen=True, slots=True)
 class CronReadinessReport:
-    """A node's cron readiness in one election, as published in the registry."""
+    """A node's report to the other nodes on whether its cron can start one election's jobs."""
 
     state: CronReadiness = CronReadiness.UNKNOWN
     ranks_last: bool = False
@@ -100,7 +100,10 @@ class NodeCronReadinessFault:
 
 
 def cron_faults(node: str, reports: Mapping[str, CronReadinessReport]) -> list[NodeCronReadinessFault]:
-    """Return a node's faults from its reports by election, leaving out elections without cron jobs."""
+    """Return one fault for each election that has cron jobs which this node's cron cannot start.
+
+    `reports` maps election names to the cron status that the node published.
+    """
     return [
         NodeCronReadinessFault(election, node, report.state, report.blocker)
         for election, report in reports.items()
@@ -109,7 +112,7 @@ def cron_faults(node: str, reports: Mapping[str, CronReadinessReport]) -> list[N
 
 
 def describe_cron_faults(node: str, reports: Mapping[str, CronReadinessReport]) -> str:
-    """Summarize a node's most urgent faults in one line, or return "" if it has none."""
+    """Summarize in one line why a node's cron cannot start jobs, most urgent first; "" without faults."""
     faults = sorted(cron_faults(node, reports), key=lambda fault: fault.blocker is None)
     return "; ".join(list(dict.fromkeys(fault.message for fault in faults))[:MAX_DESCRIBED_FAULTS])
 

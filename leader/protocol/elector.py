@@ -183,20 +183,23 @@ class Elector:
         return (self.tenure.deadline or now) - now
 
     def cron_report(self, now: Instant) -> CronReadinessReport:
-        """Return this node's cron readiness, for the registry."""
+        """Return the report that tells other nodes whether this node's cron can start the jobs."""
         return self.cron_policy.report(self._leading_term(now), self.role_since, now)
 
     def cron_handover_at(self, now: Instant) -> Instant | None:
-        """Return when this leader should hand over because its cron cannot start jobs, or None."""
+        """Return the earliest time at which this leader may step down because its cron cannot start jobs.
+
+        Return None if this node does not lead or no such hand-over is pending.
+        """
         return self.cron_policy.handover_at(self.role_since) if self.leads(now) else None
 
     def _leading_term(self, now: Instant) -> int:
         return self.tenure.holder.term if self.tenure is not None and self.tenure.leads(now) else 0
 
     def disk_fails(self, now: Instant) -> bool:
-        """Return whether writing the election term to disk failed or takes over a heartbeat interval.
+        """Return whether writing the term number to disk has failed or is taking over a heartbeat interval.
 
-        The node cannot claim the lease until the term is saved (rule R9 in DESIGN.md).
+        A node cannot run for leader until that write succeeds (rule R9 in DESIGN.md).
         """
         tenure = self.tenure
         waits = (
@@ -222,9 +225,9 @@ class Elector:
         return self._successor_selector(now).best() if to is None else self._successor_selector(now).named(to)
 
     def has_ready_successor(self, since: Instant, watch_ns: int, now: Instant) -> bool:
-        """Return whether another node could take over as leader now.
+        """Return whether another node could take over as leader right now.
 
-        It must have been seen at or after `since`, and have been running for at least `watch_ns`.
+        That node must have been seen alive at or after `since`, and have been running for `watch_ns`.
         """
         return any(candidate.seen_at >= since for candidate in self._successor_selector(now).ready(watch_ns))
 
@@ -353,7 +356,7 @@ class Elector:
             self._save_term(self.quorum_tracker.known_term, urgent=False)
 
     def _report_block(self, now: Instant) -> None:
-        """Notify the agent when a misconfiguration starts or stops blocking lease claims.
+        """Notify the agent when a misconfiguration starts or stops barring this node from leadership.
 
         See rules R7 and R10 in DESIGN.md.
         """
@@ -392,10 +395,10 @@ class Elector:
                 self._on_released(tracker, event.record, now)
 
     def _on_released(self, tracker: ServerLeaseTracker, record: LeaseRecord, now: Instant) -> None:
-        """Handle the news that the lease was released on one Redis server.
+        """React to the news that the previous leader has released its lease on one Redis server.
 
-        If this node is claiming the lease, request that server's vote. Otherwise, if it is the named
-        successor, save the next term in advance.
+        If this node is already collecting votes, it asks that server too. Otherwise, if it was named as the
+        successor, it saves its next term number in advance.
         """
         tenure = self.tenure
         if tenure is not None and tenure.stage is TenureStage.CLAIMING:
@@ -414,7 +417,7 @@ class Elector:
         reply: LeaseReplyReceived,
         now: Instant,
     ) -> None:
-        """Count a Redis server's reply as a vote for or against this node's lease, if it is either."""
+        """Count a Redis server's reply as a vote for or against this node's lease, where applicable."""
         if tenure.counts_as_vote(pending.operation):
             if reply.result.verdict is LeaseVerdict.GRANTED:
                 tenure.grant(tracker.name, reply.process, pending.sent_at)
@@ -431,7 +434,7 @@ class Elector:
             tracker.due = now
 
     def _resend_lost_release(self, tracker: ServerLeaseTracker, now: Instant) -> None:
-        """Resend the release if a Redis server still shows a lease that this process has given up."""
+        """Send the release again if a Redis server still shows a lease that this process has given up."""
         record = tracker.record
         if record is None or record.state is not LeaseState.HELD or record.holder is None:
             return
@@ -454,7 +457,7 @@ class Elector:
         self._effects.append(SendLeaseRequest(tracker.name, call))
 
     def _send_heartbeat(self, tracker: ServerLeaseTracker, now: Instant) -> None:
-        """Send the call that is due at one Redis server and schedule the next (rule R3 in DESIGN.md)."""
+        """Send one Redis server its periodic lease request, such as a renewal, and schedule the next one."""
         tenure = self.tenure
         operation = ObserveLease() if tenure is None else tenure.due_operation(tracker, now)
         tracker.due = self._next_heartbeat(now)
@@ -465,14 +468,14 @@ class Elector:
     # Claiming (rules R1, R2, R9).
 
     def may_contend(self, now: Instant) -> bool:
-        """Return whether this node would try to become leader if the lease were free."""
+        """Return whether this node would run for leader if the lease were free."""
         return self.allowed and self.settings.priority > 0 and self.quorum_tracker.claim_block(now) is None
 
     def _next_claim(self, now: Instant) -> Instant | None:
-        """Return the earliest time at which this node may claim the lease, or None if it cannot.
+        """Return the earliest time at which this node may try to acquire the lease, or None if it cannot.
 
-        Once the lease is free, this includes a delay that lets preferred candidates go first. `_block_reason`
-        must be up to date.
+        Once the lease is free, the result includes the delay that lets better candidates go first. The
+        caller must have refreshed `_block_reason`.
         """
         is_able = self.allowed and self.settings.priority > 0 and self._block_reason is None
         opens = self.quorum_tracker.opens_at() if is_able else None
@@ -504,17 +507,17 @@ class Elector:
             self._save_term(term, urgent=True)
 
     def _new_tenure(self, term: int, stage: TenureStage, now: Instant) -> LeaseTenure:
-        """Create the state for a new attempt to claim or resume the lease."""
+        """Create the object that tracks this process's attempt to acquire or resume the lease in `term`."""
         settings = self.settings
         holder = LeaseHolder(settings.node, settings.incarnation, term)
         reserve_ns = settings.reserve_ms * NS_PER_MS
         return LeaseTenure(holder, stage, now, settings.quorum, settings.configuration, reserve_ns=reserve_ns)
 
     def _presave_term(self, now: Instant) -> None:
-        """Save the next term early, so that an expected hand-over need not wait for the disk.
+        """Write the next term number to disk early, so that an expected takeover need not wait for the disk.
 
-        No claim has used this term, since it exceeds all known terms. Like any claimed term it must be near
-        the Redis servers' clocks, because this node will remember it (rules R2, R9 in DESIGN.md).
+        The number is unused, since it exceeds all known terms. Terms are derived from the Redis servers'
+        clocks and never decrease, so a majority must have reported the time first (DESIGN.md, R2 and R9).
         """
         term = self.quorum_tracker.next_term()
         is_free = self.tenure is None and self.may_contend(now) and term <= MAX_TERM
@@ -536,9 +539,9 @@ class Elector:
             self._request_votes(tenure, now)
 
     def _request_votes(self, tenure: LeaseTenure, now: Instant) -> None:
-        """Ask the Redis servers for the lease, or drop the attempt if it is no longer possible.
+        """Ask the Redis servers for the lease, now that the new term number is on disk.
 
-        The attempt's term must already be on disk.
+        Give up if the term is outdated, the lease is no longer free, or this node may no longer lead.
         """
         term = tenure.holder.term
         takeable = self.quorum_tracker.takeable(now)
@@ -563,7 +566,10 @@ class Elector:
             self._backoff_until = now + self.heartbeat_ns
 
     def _resolve_stage(self, tenure: LeaseTenure, now: Instant) -> None:
-        """Become leader or give up, depending on the votes so far; finish a timed-out hand-over."""
+        """Become leader if a majority has granted the lease, or give up if the attempt has failed.
+
+        During a hand-over, stop waiting for the jobs to exit once the lease has expired.
+        """
         end = self._stage_deadline(tenure)
         if tenure.stage is TenureStage.YIELDING:
             if end is not None and now >= end:
@@ -608,7 +614,7 @@ class Elector:
             self._yield(self._eligibility.reason, self._eligibility.cause, now)
 
     def _abandon_attempt(self, tenure: LeaseTenure, now: Instant) -> None:
-        """Abandon a failed attempt: release wherever it may have been granted, and back off."""
+        """Give up a failed attempt to acquire the lease, release any votes won, and delay the retry."""
         counts = len(tenure.grants), len(tenure.refused), len(tenure.unknown)
         self._effects.append(LeaseClaimFailed(tenure.holder.term, *counts))
         max_backoff_ns = successors.max_backoff_ns(
@@ -624,10 +630,9 @@ class Elector:
     # Giving up a lease: stop leading, erase the holder, drop the grants, then release (rule R4).
 
     def _on_eligibility(self, event: EligibilityChanged, now: Instant) -> None:
-        """Record whether this node may lead, and hand over if it may not.
+        """Record whether this node may lead, and step down if it leads but no longer may.
 
-        An attempt to resume the lease after a restart finishes first, because the lease's owner is unknown
-        until then.
+        A node that is resuming its lease after a restart first waits to learn whether it still owns it.
         """
         self._eligibility = event
         self.reason = event.reason
@@ -642,9 +647,9 @@ class Elector:
             self._yield(event.reason, event.cause, now, event.successor)
 
     def _on_cron_observed(self, event: CronReadinessObserved, now: Instant) -> None:
-        """Hand over leadership if this node's cron cannot start the jobs.
+        """Hand leadership to another node if the local cron cannot start the jobs.
 
-        There is no cooldown, so this node can lead again if the successor does not take over.
+        This node remains a candidate, in case the successor fails to take over.
         """
         term = self._leading_term(now)
         self.cron_policy.observe(event, term, now)
@@ -661,9 +666,9 @@ class Elector:
             self._preemption.update_candidates(candidates, now)
 
     def _preempt_if_due(self, preemption: PreemptionPolicy, now: Instant) -> None:
-        """Hand over leadership to a higher-priority node that has been eligible for long enough.
+        """Hand leadership to a higher-priority node once that node has been eligible for long enough.
 
-        There is no cooldown, so this node can lead again if the successor does not take over.
+        This node remains a candidate, in case the successor fails to take over.
         """
         if preemption.has_pending_attempt:
             preemption.evaluate_attempt(self.quorum_tracker.current_holder(now), now)
@@ -678,7 +683,10 @@ class Elector:
     def _yield(
         self, reason: str, cause: LeadershipEndCause, now: Instant, successor: str | None = None
     ) -> None:
-        """Start a hand-over if this node leads; jobs are stopped first, within the deadline."""
+        """Stop leading and tell the running jobs to stop; do nothing if this node is not the leader.
+
+        The lease is released later, when the jobs have exited or the lease has expired.
+        """
         tenure = self.tenure
         if tenure is None or tenure.stage is not TenureStage.LEADING:
             return
@@ -689,9 +697,9 @@ class Elector:
         self._effects.append(StopLeaderJobs(tenure.holder.term))
 
     def _await_previous_deadline(self, tenure: LeaseTenure, now: Instant) -> None:
-        """Delay releasing the lease until that of the previous agent process has certainly expired.
+        """Delay releasing a lease that could not be resumed after a restart until it must have expired.
 
-        Its jobs may run until then (rule R4 in DESIGN.md).
+        Jobs started before the restart may run until then (rule R4 in DESIGN.md).
         """
         tenure.yield_until = tenure.began + validity_ns(tenure.lease_ms)
         tenure.enter(TenureStage.YIELDING, now)
@@ -709,7 +717,7 @@ class Elector:
             self._erase_holder(tenure, now)
 
     def _erase_holder(self, tenure: LeaseTenure, now: Instant) -> None:
-        """Remove the lease from the file used to resume it after a restart, and then release it."""
+        """Delete the lease from disk, so that a restart cannot resume it, and then release it in Redis."""
         tenure.enter(TenureStage.ERASING, now)
         if tenure.persisted:
             self._effects.append(SaveLeaseHolder(()))
@@ -735,9 +743,9 @@ class Elector:
                     tracker.due = now
 
     def _on_holder_not_saved(self, now: Instant) -> None:
-        """Handle a failed write of the file used to resume leases after a restart.
+        """Handle a failure to update the file from which a restarted agent resumes its lease.
 
-        A lease that the file may still list is left to expire instead of being released.
+        The file may still list a lease that is being given up, so that lease must expire, not be released.
         """
         tenure = self.tenure
         if tenure is not None and tenure.stage is TenureStage.LEADING:

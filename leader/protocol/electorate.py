@@ -82,7 +82,10 @@ class ElectionStateTracker:
         return min(max(self._own_wall_ms, self._majority_ms()) + TEN_YEARS_MS, MAX_TERM - 1)
 
     def record_candidates(self, candidates: tuple[CandidateNode, ...], now: Instant) -> None:
-        """Store the registry and detect instance names that lead to different servers (rule R7)."""
+        """Store the other candidates, and check that they reach the same Redis servers as this node.
+
+        A server name that leads to different servers on different nodes is a conflict (DESIGN.md, R7).
+        """
         self.candidates = candidates
         self._higher_ranked = {}
         self.first_seen = {(c.node, c.incarnation): self._first_seen_at(c) for c in candidates}
@@ -100,7 +103,7 @@ class ElectionStateTracker:
     def _sees_another(self, name: str, process: str) -> bool:
         """Return whether this node reaches a different Redis server than `process` under `name`.
 
-        An unresponsive server does not count, since it may have restarted.
+        An unresponsive server does not count, because it may simply have restarted.
         """
         tracker = self.trackers.get(name)
         return tracker is not None and not tracker.unresponsive and tracker.server != run_id_of(process)
@@ -108,16 +111,16 @@ class ElectionStateTracker:
     # The state of the election.
 
     def median_ms(self) -> int:
-        """Return the lower median of the Redis servers' wall clocks.
+        """Return the median of the Unix times that the Redis servers have reported.
 
         While the server list is being changed, use the later of the old and new lists' medians.
         """
         return max(lower_median(self._clocks(names)) for names in self.quorum.lists)
 
     def _majority_ms(self) -> int:
-        """Return the median of the Redis servers' clocks, or 0 until a majority has replied.
+        """Return the median Unix time of the Redis servers, or 0 until a majority has reported its time.
 
-        This keeps one wrong clock from deciding the result.
+        Requiring a majority keeps a single wrong clock from deciding the result.
         """
         medians = [
             lower_median(clocks)
@@ -127,7 +130,7 @@ class ElectionStateTracker:
         return max(medians, default=0)
 
     def knows_clocks(self) -> bool:
-        """Return whether a majority of Redis servers has reported the time, to outvote a wrong clock."""
+        """Return whether a majority of the Redis servers has reported its time, to outvote a wrong clock."""
         return (
             self.quorum.spare_votes(name for name, tracker in self.trackers.items() if tracker.wall_ms) >= 0
         )
@@ -136,17 +139,17 @@ class ElectionStateTracker:
         return [wall_ms for name in names if (wall_ms := self.trackers[name].wall_ms)]
 
     def next_term(self) -> int:
-        """Return the next election term: above all known terms, and at least the Redis time in ms.
+        """Return the number for the next leadership term (rule R2 in DESIGN.md).
 
-        See rule R2 in DESIGN.md.
+        It exceeds all known terms and is at least the Redis servers' median Unix time in milliseconds.
         """
         return max(self.known_term + 1, self.median_ms())
 
     def accepts_configuration(self, now: Instant) -> bool:
-        """Return whether no Redis server refuses this configuration, or a majority stores it (rule R10).
+        """Return whether the Redis servers accept this node's quorum settings (rule R10 in DESIGN.md).
 
-        A Redis server with an older generation merely lags, if a majority of some list has moved on and no
-        live node still runs such a generation.
+        They do if no server stores conflicting settings, or if a majority stores this node's. Servers with
+        outdated settings are ignored once a majority has moved on and no live node is that far behind.
         """
         if (
             not self._refusing
@@ -170,10 +173,10 @@ class ElectionStateTracker:
         return [name for name, tracker in self.trackers.items() if tracker.configuration_match in matches]
 
     def ambiguous_instances(self, now: Instant) -> list[str]:
-        """Return the server names under which nodes have reached different Redis servers for a lease.
+        """Return the Redis server names that lead to different servers on different nodes (DESIGN.md, R7).
 
-        Only voting servers count (rule R7 in DESIGN.md). One in a restart loop also looks different to each
-        node, but never votes.
+        The mismatch must have lasted one lease period. Newly started servers are left out: one in a restart
+        loop also looks different to each node, but never gets a vote.
         """
         if not self.conflicts:
             return []
@@ -181,7 +184,7 @@ class ElectionStateTracker:
         return sorted(name for name in lasting if not self.trackers[name].is_new(self.watch_ms, now))
 
     def claim_block(self, now: Instant) -> LeaseClaimsBlocked | None:
-        """Return the condition that blocks this node's lease claims, if any."""
+        """Return the misconfiguration that bars this node from running for leader, if any."""
         if not self.accepts_configuration(now):
             refusing = self.trackers[self._refusing[0]]
             return LeaseClaimsBlocked(
@@ -191,7 +194,7 @@ class ElectionStateTracker:
         return LeaseClaimsBlocked(LeaseClaimBlockReason.TWO_SERVERS, ambiguous[0]) if ambiguous else None
 
     def takeable(self, now: Instant) -> list[ServerLeaseTracker]:
-        """Return the responsive Redis servers whose lease record may be taken now (rule R1 in DESIGN.md)."""
+        """Return the responsive Redis servers on which the lease is free now (rule R1 in DESIGN.md)."""
         return [
             tracker
             for tracker in self.trackers.values()
@@ -199,10 +202,7 @@ class ElectionStateTracker:
         ]
 
     def opens_at(self) -> Instant | None:
-        """Return when the lease is free on a majority of Redis servers, or None if too few reply.
-
-        See rule R2 in DESIGN.md.
-        """
+        """Return when the lease becomes free on a majority of Redis servers, or None if too few respond."""
         moments = {
             tracker.name: (tracker.server, at)
             for tracker in self.trackers.values()
@@ -218,10 +218,10 @@ class ElectionStateTracker:
         )
 
     def current_holder(self, now: Instant) -> LeaseHolder | None:
-        """Return the lease holder that a majority of the last seen records names, if any.
+        """Return the lease holder according to a majority of the Redis servers, or None.
 
-        Records unchanged for longer than their lease are ignored. During a quorum change, a majority of one
-        list suffices for a holder of an adjacent step; if two qualify, the newer wins.
+        Expired leases are ignored. While the server list is being changed, a majority of either the old or
+        the new list is enough. If two holders qualify, the one with the higher term wins.
         """
         leading = [
             holder
@@ -231,7 +231,7 @@ class ElectionStateTracker:
         return max(leading, key=lambda holder: holder.term, default=None)
 
     def may_have_unseen_holder(self, now: Instant) -> bool:
-        """Return whether some node could hold a majority if the unresponsive servers voted for it."""
+        """Return whether a leader may exist unnoticed, with votes from Redis servers that do not respond."""
         silent = [tracker.name for tracker in self.trackers.values() if tracker.unresponsive]
         return any(
             self.quorum.has_any_majority([*silent, *names])
@@ -247,7 +247,7 @@ class ElectionStateTracker:
         return named
 
     def successors(self) -> set[str]:
-        """Return the successors named by the newest release, ignoring stale older releases."""
+        """Return the nodes that the most recent leader named as its successor when releasing the lease."""
         released = [
             (record.holder.term, record.successor)
             for tracker in self.trackers.values()
@@ -259,11 +259,11 @@ class ElectionStateTracker:
     def claim_delay_ns(
         self, election: str, node: str, priority: int, opens: Instant, *, ranks_last: bool = False
     ) -> int:
-        """Return how long a node waits to claim a lease that becomes free at `opens`.
+        """Return how long `node` lets better candidates go first after the lease becomes free at `opens`.
 
-        Each preferred candidate adds a short delay. A tenth of a lease is added if another node is the named
-        successor. Another tenth is added for `ranks_last` (a cron fault), since the short delay would not
-        lose the race reliably.
+        A successor named by the last leader does not wait. Others wait briefly per better candidate, plus a
+        tenth of the lease if a successor was named. A node whose cron cannot start jobs (`ranks_last`) adds
+        another tenth, so that it reliably loses the race.
         """
         successors = self.successors()
         if node in successors:
@@ -290,10 +290,10 @@ class ElectionStateTracker:
         return wait + (self.lease_ns // 10 if successors else self._head_start_ns(rivals(), opens))
 
     def _head_start_ns(self, rivals: Iterable[CandidateNode], opens: Instant) -> int:
-        """Return the extra wait for better-ranked nodes that started later, at most one heartbeat.
+        """Return the extra time to wait at cluster startup for better candidates that started later.
 
-        It applies only if no record has changed since startup, as in a cold start, where the first node would
-        otherwise win every election. A failover has already waited a full lease.
+        Without it, the first node to start would win every election. It is at most one heartbeat interval,
+        and 0 in a failover, where all nodes have already waited a full lease period.
         """
         began, heartbeat_ns = opens - self.lease_ns, self.lease_ns // 3
         if not self._began <= began <= self._began + heartbeat_ns:

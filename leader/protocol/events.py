@@ -24,7 +24,10 @@ NS_PER_MS = 1_000_000
 
 @dataclass(frozen=True, slots=True)
 class LeaseReplyReceived:
-    """A Redis server replied to a call. `own_wall_ms` is local time, used only for plausibility checks."""
+    """The event that a Redis server has replied to a lease request.
+
+    `own_wall_ms` is this node's Unix time, used only to detect implausibly high term numbers.
+    """
 
     instance: str
     nonce: str
@@ -38,7 +41,7 @@ class LeaseReplyReceived:
 
 @dataclass(frozen=True, slots=True)
 class LeaseRequestUnanswered:
-    """A call got no usable reply; it may have been executed, or may still be."""
+    """The event that a Redis request got no usable reply. The server may have executed it, or still may."""
 
     instance: str
     nonce: str
@@ -46,7 +49,7 @@ class LeaseRequestUnanswered:
 
 @dataclass(frozen=True, slots=True)
 class LeaseRecordPublished:
-    """A Redis server published a lease record."""
+    """The event that a Redis server has announced a change of the lease over Pub/Sub."""
 
     instance: str
     record: LeaseRecord
@@ -78,14 +81,14 @@ class TermNotSaved:
 
 @dataclass(frozen=True, slots=True)
 class LeaseHolderSaved:
-    """The file used to resume leases after a restart was written and now lists these lease holders."""
+    """The event that the leases which a restarted agent may resume (`holders`) were written to disk."""
 
     holders: tuple[LeaseHolder, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class LeaseHolderSaveFailed:
-    """The file used to resume leases after a restart could not be written and may be outdated."""
+    """The event that saving the lease holder to disk failed, so the file may still have its old content."""
 
 
 class LeadershipEndCause(StrEnum):
@@ -141,7 +144,7 @@ class CandidateNode:
 
     @property
     def ranks_last(self) -> bool:
-        """Whether the node ranks last because it has a cron fault."""
+        """Whether the node is the last choice for leader, because its cron cannot start the jobs."""
         return self.cron is not None and self.cron.ranks_last
 
 
@@ -175,9 +178,9 @@ class StepDownRequested:
 
 @dataclass(frozen=True, slots=True)
 class CronReadinessObserved:
-    """The local node's current cron state, and the work that a hand-over would disturb.
+    """The event that reports whether the local cron can start jobs, and any work a hand-over would disturb.
 
-    Only this event starts a hand-over to a cron-ready node, so that decision never rests on old facts.
+    A leader with a broken cron steps down only on this event, so that it never acts on outdated facts.
     """
 
     state: CronReadiness
@@ -188,14 +191,14 @@ class CronReadinessObserved:
 
 @dataclass(frozen=True, slots=True)
 class OperatorChoseThisNode:
-    """An operator named this node as the successor although it has a cron fault."""
+    """The event that an operator chose this node as the next leader, although its cron cannot start jobs."""
 
 
 @dataclass(frozen=True, slots=True)
 class PreemptionDeferred:
-    """No hand-over to a higher-priority node may start in this period, as an `is-leader` job is due.
+    """The event that postpones hand-overs to higher-priority nodes from `start` until `end`.
 
-    The period replaces any earlier one.
+    A cron job guarded by `leader is-leader` is due in that period. Each event replaces the previous period.
     """
 
     start: Instant
@@ -277,7 +280,7 @@ class LeadershipEnded:
 
 @dataclass(frozen=True, slots=True)
 class LeaseClaimFailed:
-    """A lease claim did not reach a majority; it is released everywhere and tried again later."""
+    """The notification that an attempt to become leader got no majority and will be retried later."""
 
     term: int
     granted: int

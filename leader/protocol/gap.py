@@ -13,16 +13,16 @@ MAX_OUTPUT_BYTES = 8192
 
 
 def max_wait_ms(gap_ms: int) -> int:
-    """Return how long `leader once` may wait for a leader without risking a duplicate run.
+    """Return the longest time that `leader once` may wait for a leader to start its job.
 
-    `gap_ms` is the minimum time between two runs of the job.
+    This stays below `gap_ms`, the minimum time between two runs, or a scheduled run could start twice.
     """
     return max(0, gap_ms - MAX_CLOCK_LAG_MS)
 
 
 def default_wait_ms(gap_ms: int, lease_ms: int) -> int:
-    """Return how long `leader once` waits for a leader by default.
+    """Return how long `leader once` waits by default for a leader to start its job.
 
-    This is two leases, capped at 15 s below `gap_ms` (the minimum time between two runs), and never negative.
+    This is two lease periods, but at most `gap_ms` (the minimum time between two runs) minus 15 s.
     """
     return max(0, min(2 * lease_ms, gap_ms - MAX_CLOCK_LAG_MS * 3 // 2))

@@ -8,7 +8,7 @@ such a line is due. `leader once` needs no wait, because its claim survives the 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
-from leader.protocol.inventory import CronGuardCommand, GuardedCrontabLine, NodeCrontabInventory
+from leader.protocol.inventory import CronGuardCommand, GuardedCrontabLine, NodeCronSnapshot
 from leader.protocol.schedule import MINUTE_MS
 
 BEFORE_DUE_MS = 3_000
@@ -19,7 +19,10 @@ AFTER_DUE_MS = 5_000
 
 @dataclass(frozen=True, slots=True)
 class HandoverBlackoutWindow:
-    """The seconds around a scheduled `is-leader` job during which planned hand-overs are postponed."""
+    """The seconds around a cron job's start time during which planned leader changes are postponed.
+
+    It protects jobs guarded by `leader is-leader`, which could otherwise run twice or not at all.
+    """
 
     line: GuardedCrontabLine
     start_ms: int
@@ -30,21 +33,27 @@ class HandoverBlackoutWindow:
         return self.start_ms <= now_ms < self.end_ms
 
 
-def is_leader_lines(node: NodeCrontabInventory, election: str | None = None) -> list[GuardedCrontabLine]:
-    """Return the `is-leader` crontab lines of users who may claim jobs, for one election or for all."""
+def is_leader_lines(node: NodeCronSnapshot, election: str | None = None) -> list[GuardedCrontabLine]:
+    """Return a node's crontab lines that use `leader is-leader`, for one election or for all.
+
+    Lines of users who are not authorized to run cluster jobs are left out.
+    """
     return [line for line in node.lines(election) if line.guard == CronGuardCommand.IS_LEADER]
 
 
 def window_minute_ms(now_ms: int) -> int:
-    """Return the start of the earliest minute whose hand-over blackout has not ended yet."""
+    """Return the next full minute as a Unix time, or the current one during its first few seconds.
+
+    In those seconds cron may still be starting jobs, so leader changes must wait.
+    """
     return ((now_ms - AFTER_DUE_MS) // MINUTE_MS + 1) * MINUTE_MS
 
 
-def due_windows(node: NodeCrontabInventory, now_ms: int) -> dict[str, HandoverBlackoutWindow]:
-    """Return, by election, the current or next minute's hand-over blackout for `is-leader` jobs.
+def due_windows(node: NodeCronSnapshot, now_ms: int) -> dict[str, HandoverBlackoutWindow]:
+    """Return, by election, the current or next minute's period in which leadership should not move.
 
-    A needless wait is harmless, so jobs count even if they may not run. There is no blackout if cron is
-    stopped, since only a successor could start the run.
+    There is one if a crontab line that uses `leader is-leader` may be due then; a needless wait is harmless.
+    There is none if cron is not running here, since only a successor could still start the job.
     """
     if node.status.cron_running is False:
         return {}
@@ -57,9 +66,9 @@ def due_windows(node: NodeCrontabInventory, now_ms: int) -> dict[str, HandoverBl
 
 
 class DrainingJobRuns:
-    """The job runs that a leader waits for before stepping down: those running when the drain began.
+    """The `leader once` jobs that must finish before a node is drained: those running when the drain began.
 
-    Later runs still start, or they would be lost. Waiting for them too could take forever.
+    Jobs that are due later still start, or they would be lost. Waiting for them too could take forever.
     """
 
     def __init__(self, nonces: Iterable[str]) -> None:

@@ -88,7 +88,7 @@ class ServerLeaseTracker:
 
     @property
     def server(self) -> str:
-        """The run id of the Redis server, by which votes are counted (rule R7 in DESIGN.md)."""
+        """The Redis server's `run_id`, which keeps a server with two names from voting twice."""
         return run_id_of(self.process)
 
     def on_send(self, nonce: str, operation: LeaseOperation, now: Instant) -> None:
@@ -175,7 +175,10 @@ class ServerLeaseTracker:
             self.max_lease_ms = max(self.max_lease_ms, configuration.watched_lease_ms)
 
     def takeable_at(self, lease_ms: int) -> Instant | None:
-        """Return when the lease record may be taken (rule R1), or None if it is unknown or implausible."""
+        """Return when the lease on this Redis server becomes free (rule R1 in DESIGN.md).
+
+        Return None if the lease has not been read yet or its term number is implausibly high.
+        """
         if self.record is None or not self.plausible:
             return None
         if self.record.state is LeaseState.RELEASED:
@@ -183,20 +186,20 @@ class ServerLeaseTracker:
         return self.unchanged_since + max(self.max_lease_ms, lease_ms) * NS_PER_MS
 
     def is_takeable(self, lease_ms: int, now: Instant) -> bool:
-        """Return whether an agent with this lease duration may take the record now."""
+        """Return whether the lease on this Redis server is free now, given a lease duration of `lease_ms`."""
         moment = self.takeable_at(lease_ms)
         return moment is not None and moment <= now
 
     def is_new(self, lease_ms: int, now: Instant) -> bool:
-        """Return whether the lease record was created so recently that the server cannot vote yet.
+        """Return whether this Redis server's lease record was created too recently for the server to vote.
 
-        It must first stay unchanged for a full lease (rule R1 in DESIGN.md).
+        The server may have lost a lease that is still valid in a restart (rule R1 in DESIGN.md).
         """
         record = self.record
         return record is not None and record.state is LeaseState.FRESH and not self.is_takeable(lease_ms, now)
 
     def is_held(self, now: Instant) -> bool:
-        """Return whether the record is held and was renewed within its lease."""
+        """Return whether some node holds an unexpired lease on this Redis server."""
         record = self.record
         if record is None or record.state is not LeaseState.HELD:
             return False

@@ -29,7 +29,7 @@ class CronGuardCommand(StrEnum):
 
 
 class IncompleteScanReason(StrEnum):
-    """The reason why a crontab inventory is incomplete."""
+    """The reason why a scan of the crontabs may have missed some lines."""
 
     UNREADABLE = "unreadable"
     TOO_LARGE = "too-large"
@@ -41,10 +41,9 @@ class IncompleteScanReason(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class CrontabScanSettings:
-    """The agent's settings for a crontab scan.
+    """The parameters for scanning the crontabs for jobs that use this agent.
 
-    `socket` and `elections` select the relevant crontab lines. `users`, `group` and `agent_uid` determine
-    which users may claim jobs.
+    `users`, `group` and `agent_uid` determine which users are authorized to run cluster jobs.
     """
 
     socket: str
@@ -56,9 +55,9 @@ class CrontabScanSettings:
 
 @dataclass(frozen=True, slots=True)
 class GuardedCrontabLine:
-    """A crontab line's call of `leader-once`, `leader once` or `leader is-leader`.
+    """A crontab line that is restricted to one node by `leader once`, `leader-once` or `leader is-leader`.
 
-    An `is-leader` call gets the job name that `leader-once` would give it.
+    An `is-leader` line has no job name of its own, so it gets the one that `leader-once` would derive.
     """
 
     job: str
@@ -122,7 +121,7 @@ class CrontabInventory:
 
     @property
     def is_complete(self) -> bool:
-        """Whether all crontabs were scanned without errors, so that no job can be missing."""
+        """Whether the crontabs were scanned without errors, so that no job can have been overlooked."""
         return not self.scan_errors
 
     @property
@@ -132,13 +131,13 @@ class CrontabInventory:
 
     @cached_property
     def elections(self) -> frozenset[str]:
-        """The elections that have a crontab line of a user who may claim jobs."""
+        """The names of the elections used in the crontab lines of authorized users."""
         return frozenset(line.election for line in self.lines if line.may_claim)
 
 
 @dataclass(frozen=True, slots=True)
 class NodeCronStatus:
-    """The part of a node's registration that describes its cron. Times are by its wall clock."""
+    """The status of a node's cron daemon and crontabs, as published to other nodes. Times use its clock."""
 
     digest: str = ""
     """The digest of its inventory; empty before the first scan."""
@@ -154,7 +153,7 @@ class NodeCronStatus:
 
 
 @dataclass(frozen=True, slots=True)
-class NodeCrontabInventory:
+class NodeCronSnapshot:
     """A node's cron status and crontab inventory. The inventory is None if the node has published none."""
 
     node: str
@@ -165,11 +164,11 @@ class NodeCrontabInventory:
 
     @property
     def is_known(self) -> bool:
-        """Whether the node's crontab scan is complete and up to date, so decisions may rely on it."""
+        """Whether the scan of this node's crontabs is complete and up to date, and so can be relied on."""
         return self.inventory is not None and self.inventory.is_complete and not self.status.is_stale
 
     def lines(self, election: str | None = None) -> list[GuardedCrontabLine]:
-        """Return the crontab lines of users who may claim jobs, for one election or for all."""
+        """Return the crontab lines of users authorized to run cluster jobs, for one election or for all."""
         lines = self.inventory.lines if self.inventory else ()
         return [line for line in lines if line.may_claim and election in (None, line.election)]
 
@@ -182,9 +181,10 @@ class NodeCrontabInventory:
     def surely_due_times(
         self, line: GuardedCrontabLine, after_ms: int, until_ms: int, *, is_running: bool = False
     ) -> Iterator[int]:
-        """Yield the times in (`after_ms`, `until_ms`] at which a working cron must run a crontab line.
+        """Yield the times in (`after_ms`, `until_ms`] at which a working cron is certain to run `line`.
 
-        `is_running` means that an earlier run of the line may still have been running on this node.
+        Doubtful times are left out, such as those near a clock change. Pass `is_running` if the previous run
+        may still have been active, since some cron daemons then skip the line.
         """
         if self.inventory is None or not (self.is_known and line.may_claim and line.is_predictable):
             return
@@ -196,15 +196,15 @@ class NodeCrontabInventory:
             if all(abs(due_ms - at) > CLOCK_CHANGE_MARGIN_MS for at, _ in line.zone.changes):
                 yield due_ms
 
-    def updated(self, status: NodeCronStatus, inventory: CrontabInventory) -> "NodeCrontabInventory":
-        """Return the node's next state, in which unchanged crontab lines keep their installation times."""
+    def updated(self, status: NodeCronStatus, inventory: CrontabInventory) -> "NodeCronSnapshot":
+        """Return a copy with a new cron status and crontab scan; unchanged lines keep their install times."""
         if inventory is self.inventory and status.changed_ms == self.status.changed_ms:
-            return NodeCrontabInventory(self.node, status, inventory, self.installed_ms)
+            return NodeCronSnapshot(self.node, status, inventory, self.installed_ms)
         current = {(line.key, line.zone.name) for line in inventory.lines}
         kept = [
             line for line in self.lines() if line.is_predictable and (line.key, line.zone.name) in current
         ]
-        return NodeCrontabInventory(
+        return NodeCronSnapshot(
             self.node, status, inventory, {line.key: self._installed_ms(line) for line in kept}
         )
 

@@ -26,7 +26,10 @@ JOB_EXPIRY_MS = 35 * 24 * 3_600_000
 
 
 class JobHistoryEntry(NamedTuple):
-    """One call of a job. The order of the fields is a stored format."""
+    """One entry in a job's history: a started, skipped or missed run.
+
+    Entries are stored by field position, so the fields must not be reordered.
+    """
 
     nonce: str
     state: str
@@ -57,7 +60,7 @@ class JobHistoryEntry(NamedTuple):
 
     @property
     def ended_ms(self) -> int:
-        """The run's end time for sorting: its start time (`order_ms`) plus its duration."""
+        """The end time used for sorting: the run's sort timestamp (`order_ms`) plus its duration."""
         return self.order_ms + self.duration_ms
 
     @property
@@ -67,7 +70,7 @@ class JobHistoryEntry(NamedTuple):
 
     @property
     def is_scheduled_start(self) -> bool:
-        """Whether the run was started on schedule, rather than missed, skipped or started manually."""
+        """Whether the run was started on schedule, as opposed to manual, skipped or missed."""
         return self.state != RunState.MISSED and self.state not in SKIP_STATES and not self.is_manual
 
     def merge(self, other: "JobHistoryEntry") -> "JobHistoryEntry":
@@ -81,7 +84,7 @@ class JobHistoryEntry(NamedTuple):
         )
 
     def is_same_tick(self, other: "JobHistoryEntry") -> bool:
-        """Return whether both are calls for the same scheduled run."""
+        """Return whether both entries are close enough in time to belong to the same scheduled run."""
         gap_ms = max(self.gap_ms, other.gap_ms)
         if gap_ms < 0 or (gap_ms > DEFAULT_GAP_MS and {self.state, other.state} & {*SKIP_STATES}):
             gap_ms = DEFAULT_GAP_MS  # a skipped call does not use up a long gap
@@ -113,7 +116,7 @@ class JobHistory:
 
     @property
     def last_start(self) -> JobHistoryEntry | None:
-        """The newest run that was started on schedule, if any."""
+        """The newest run that was started on schedule, ignoring manual, skipped and missed runs."""
         return next((run for run in self.runs if run.is_scheduled_start), None)
 
     @cached_property
@@ -123,7 +126,7 @@ class JobHistory:
 
     @cached_property
     def failures(self) -> tuple[JobHistoryEntry, ...]:
-        """The unsuccessful runs that were not cleared, including those that a success has resolved."""
+        """The unsuccessful runs that no operator has dismissed, even if the job has succeeded since."""
         return tuple(r for r in self.runs if r.state in FAILURE_STATES and r.ended_ms > self.cleared_ms)
 
     @cached_property
@@ -135,13 +138,13 @@ class JobHistory:
 
     @property
     def skips_in_a_row(self) -> int:
-        """The number of consecutive runs skipped because an earlier run was still running."""
+        """The number of consecutive recent runs that were skipped because the job was still running."""
         ignored = RunState.MISSED, DISABLED
         return next((run.streak for run in self.runs if run.state not in ignored), 0)
 
     @property
     def was_in_crontab(self) -> bool:
-        """Whether the latest scheduled call came from a crontab line in the inventory."""
+        """Whether the job's latest scheduled run came from a line that the crontab scan had found."""
         return next((run.in_crontab for run in self.runs if run.gap_ms >= 0 and not run.is_manual), False)
 
     def is_expired(self, now_ms: int) -> bool:
@@ -153,9 +156,9 @@ class JobHistory:
         return next((run for run in self.runs if run.nonce == nonce), None)
 
     def next_order_ms(self, tick_ms: int, now_ms: int) -> int:
-        """Return the sort time of a new run that was called at `tick_ms`.
+        """Return the sort timestamp for a new run, normally its invocation time `tick_ms`.
 
-        If a wrong clock left entries dated in the future, the new run sorts after them.
+        If a wrong clock has left entries dated in the future, return a time after them.
         """
         latest_ms = max((self.cleared_ms, self.trimmed_ms, *(run.ended_ms for run in self.runs)))
         return max(tick_ms, latest_ms + 1) if latest_ms > now_ms else tick_ms
@@ -165,7 +168,10 @@ class JobHistory:
         return self.merge(JobHistory(self.key, tuple(runs)))
 
     def with_skip(self, run: JobHistoryEntry) -> "JobHistory":
-        """Add a skipped call. Skips are numbered, so that nodes that record the same one count it once."""
+        """Return the history with a skipped run added.
+
+        Skips get sequential IDs, so that a skip which several nodes record is counted once.
+        """
         number = self.skipped_total + 1
         streak = self.skips_in_a_row + 1 if run.state == SKIPPED else 0
         skip = run._replace(nonce=f"skip-{number}", streak=streak)
@@ -207,7 +213,7 @@ def _start_order(run: JobHistoryEntry) -> tuple[int, str]:
 
 
 def _without_false_misses(runs: Iterable[JobHistoryEntry]) -> tuple[JobHistoryEntry, ...]:
-    """Sort runs newest first, dropping each missed run whose scheduled time has another entry."""
+    """Return the runs newest first, without "missed" entries for runs that already have another entry."""
     ordered = sorted(runs, key=_start_order)
     kept = [run for run in ordered if run.state != RunState.MISSED]
     for run in ordered:
@@ -217,7 +223,10 @@ def _without_false_misses(runs: Iterable[JobHistoryEntry]) -> tuple[JobHistoryEn
 
 
 def _trim(history: JobHistory) -> JobHistory:
-    """Drop old runs. Skipped calls have their own limit, so that they never displace a result."""
+    """Return the history without its oldest runs.
+
+    Skipped runs are limited separately, so that they never push out completed runs.
+    """
     if len(history.runs) <= MAX_STORED_RUNS:
         return history
     skips = [run for run in history.runs if run.state in SKIP_STATES]

@@ -43,7 +43,7 @@ def failure_problem(state: ClusterState, job: JobHistory, run: JobHistoryEntry) 
 
 
 def _describe_miss(state: ClusterState, job: JobHistory, run: JobHistoryEntry) -> str:
-    """Return a phrase that names the leader at the time of a missed run and the cause, if known."""
+    """Explain a missed run: which node was the leader and why the job did not start, as far as known."""
     election = job.key[1]
     leadership = state.leadership_at(election, run.tick_ms)
     if leadership is None:

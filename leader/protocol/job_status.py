@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import Any, TypeVar
 
-from leader.protocol.inventory import GuardedCrontabLine, NodeCrontabInventory
+from leader.protocol.inventory import GuardedCrontabLine, NodeCronSnapshot
 from leader.protocol.job_history import END_STATES, JobHistory, JobHistoryEntry
 from leader.protocol.runs import MAX_STORED_RUNS, JobKey, RunState
 
@@ -25,13 +25,13 @@ class JobDisableRecord:
     node: str
 
     def applies_at(self, wall_ms: int) -> bool:
-        """Return whether the order has not expired at that time."""
+        """Return whether the job is still disabled at the Unix time `wall_ms`."""
         return self.until_ms is None or wall_ms < self.until_ms
 
 
 @dataclass(frozen=True, slots=True)
 class JobRunStatus:
-    """One call of a job. `duration_ms` and `code` are None unless it reported a result."""
+    """One run of a job, for display. `duration_ms` and the exit `code` are None if it reported no result."""
 
     id: str
     state: str
@@ -84,7 +84,7 @@ class JobStatus:
 
 @dataclass(frozen=True, slots=True)
 class JobStatusReport:
-    """The jobs as one node sees them, and the problems with storing them."""
+    """The status of all jobs as one node sees it, plus any errors in storing job data."""
 
     node: str
     now_ms: int
@@ -171,9 +171,9 @@ def job_status(history: JobHistory, alive: Collection[str], *, with_runs: bool) 
 
 
 def lines_by_job(
-    nodes: Iterable[NodeCrontabInventory], now_ms: int
+    nodes: Iterable[NodeCronSnapshot], now_ms: int
 ) -> dict[JobKey, tuple[JobCrontabLineView, ...]]:
-    """Return each job's distinct crontab lines, in the order of the nodes."""
+    """Group the crontab lines of all nodes by job, listing a line that several nodes share only once."""
     by_inventory: dict[object, tuple[tuple[GuardedCrontabLine, ...], list[str]]] = {}
     for node in nodes:
         if node.inventory is not None:

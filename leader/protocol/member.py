@@ -42,9 +42,9 @@ class ElectionWithdrawn:
 
 @dataclass(frozen=True, slots=True)
 class RunLeadershipHooks:
-    """An instruction to run the `on_gained` or `on_lost` hooks; `event` is `gained` or `lost`.
+    """An instruction to run the operator's `on_gained` or `on_lost` commands after a leadership change.
 
-    The agent must also save `hook_term`.
+    `event` is `gained` or `lost`. The agent also saves `hook_term`, so that it survives a restart.
     """
 
     event: str
@@ -53,7 +53,7 @@ class RunLeadershipHooks:
 
     @property
     def hook_term(self) -> int:
-        """The term to save as still needing an `on_lost` hook: `term` for a `gained` event, else 0."""
+        """The leadership term that will still need an `on_lost` hook: `term` if gained, 0 if lost."""
         return self.term if self.event == "gained" else 0
 
 
@@ -62,7 +62,7 @@ MemberEffect = ElectorEffect | RunLeadershipHooks
 
 
 class NodeElectionCoordinator:
-    """Coordinate one node's elections with its leadership hooks and graceful step-downs.
+    """The state machine for one node's participation in all elections, including its leadership hooks.
 
     `hook_terms` maps each election with hooks to the term for which `on_gained` has run and `on_lost` has
     not, or 0. It persists across restarts.
@@ -93,7 +93,7 @@ class NodeElectionCoordinator:
     # Events and effects.
 
     def start(self, election: str, now: Instant) -> list[MemberEffect]:
-        """Return the first effects of one election."""
+        """Start taking part in an election, and return the initial actions for the agent to carry out."""
         return [*self.electors[election].start(now), *self._next_hooks(election)]
 
     def handle(self, election: str, event: MemberEvent, now: Instant) -> list[MemberEffect]:
@@ -120,10 +120,10 @@ class NodeElectionCoordinator:
         return [*effects, *self._next_hooks(election)]
 
     def _next_hooks(self, election: str) -> list[MemberEffect]:
-        """Return the effects that run `on_gained` or `on_lost`, if leadership changed since they ran.
+        """Return the actions that run `on_gained` or `on_lost` if leadership has changed since the last hook.
 
-        A leadership resumed after a restart runs no hooks. The saved lease is erased before `on_lost` runs,
-        so that a restart cannot resume it, unless a newer lease has replaced it.
+        Resuming a lease after a restart is not a change. A lost lease is deleted from disk before `on_lost`
+        runs, so that a restart cannot resume it, unless a newer lease has already replaced it there.
         """
         elector, hook_term = self.electors[election], self._hook_terms.get(election)
         if hook_term is None or election in self._running_hooks or elector.is_resuming:
@@ -145,11 +145,11 @@ class NodeElectionCoordinator:
     # Drains.
 
     def begin_drain(self, election: str) -> None:
-        """Block new `leader run` commands in this election until the matching `end_drain` call."""
+        """Stop starting `leader run` commands in this election until the matching `end_drain` call."""
         self._drains[election] += 1
 
     def end_drain(self, election: str) -> None:
-        """Undo one `begin_drain` call; new `leader run` commands may start once none is left."""
+        """Undo one `begin_drain` call; `leader run` commands may start again when none is left."""
         self._drains[election] -= 1
 
     def is_draining(self, election: str) -> bool:

@@ -14,7 +14,7 @@ from leader.protocol.inventory import (
     CLOCK_CHANGE_MARGIN_MS,
     CronGuardCommand,
     GuardedCrontabLine,
-    NodeCrontabInventory,
+    NodeCronSnapshot,
 )
 from leader.protocol.job_history import JOB_EXPIRY_MS, SKIP_STATES, JobHistory, JobHistoryEntry
 from leader.protocol.runs import MAX_STORED_RUNS, JobKey, RunState
@@ -29,7 +29,7 @@ SEARCH_SPANS_MS = (10 * MINUTE_MS, HOUR_MS, DAY_MS, JOB_EXPIRY_MS, YEAR_MS)
 
 
 class DueRun(NamedTuple):
-    """A run that was surely due on some node."""
+    """A job and a time at which cron should definitely have started it on some node."""
 
     job: str
     due_ms: int
@@ -38,7 +38,8 @@ class DueRun(NamedTuple):
 class MissedRunCheckpoint(NamedTuple):
     """The progress of the search for missed runs in one election.
 
-    `deferred` lists runs to check again, because a crontab change may still be reaching the nodes.
+    Runs due up to `checked_ms` have been checked. Those in `deferred` will be checked again, because a
+    crontab change may not have reached all nodes yet.
     """
 
     checked_ms: int
@@ -76,11 +77,14 @@ Sources = dict[str, GuardedCrontabLine]
 
 
 def _surely_due(
-    nodes: Sequence[NodeCrontabInventory], election: str, after_ms: int, until_ms: int
+    nodes: Sequence[NodeCronSnapshot], election: str, after_ms: int, until_ms: int
 ) -> dict[DueRun, Sources]:
     @cache
     def search_start(schedule: Schedule, zone: TimeZone) -> int | None:
-        """Return the time just before the last runs that a history can hold, or None if none was due."""
+        """Return the time from which to look for missed runs, or None if the schedule had no run due.
+
+        The search goes back only as many runs as a job's history can store.
+        """
         times: list[int] = []
         for span_ms in SEARCH_SPANS_MS:
             times = list(schedule.due_times(zone, max(after_ms, until_ms - span_ms), until_ms))
@@ -101,8 +105,8 @@ def _surely_due(
     return due
 
 
-def _find_sources(nodes: Sequence[NodeCrontabInventory], election: str, run: DueRun) -> Sources:
-    """Return the crontab lines that still schedule a deferred run, however recently they were installed."""
+def _find_sources(nodes: Sequence[NodeCronSnapshot], election: str, run: DueRun) -> Sources:
+    """Return, by node, the current crontab line that schedules `run`, even if it was added only later."""
     return {
         node.node: line
         for node in nodes
@@ -112,9 +116,9 @@ def _find_sources(nodes: Sequence[NodeCrontabInventory], election: str, run: Due
 
 
 def _is_call_for(call: JobHistoryEntry, line: GuardedCrontabLine, due_ms: int) -> bool:
-    """Return whether a recorded call of a job counts as its run scheduled for `due_ms`.
+    """Return whether the history entry `call` covers the run that `line` scheduled for `due_ms`.
 
-    A call shortly before that time counts too, since it suppresses the scheduled run.
+    An entry from slightly earlier also counts, since it would have suppressed that run as a duplicate.
     """
     if call.is_manual or not -max(call.gap_ms, DEFAULT_GAP_MS) < call.tick_ms - due_ms < CALL_TIMEOUT_MS:
         return False
@@ -122,9 +126,10 @@ def _is_call_for(call: JobHistoryEntry, line: GuardedCrontabLine, due_ms: int) -
 
 
 def _is_accounted_for(state: ClusterState, run: DueRun, sources: Sources) -> bool:
-    """Return whether a due run must not be reported as missed.
+    """Return whether there is a reason not to report a scheduled run as missed.
 
-    That is the case if the job was called or disabled, or if its history may lack the call.
+    The reasons are: the history has the run, the job was disabled, the history no longer reaches back that
+    far, or the run may have been skipped without a record.
     """
     line = next(iter(sources.values()))
     key = run.job, line.election
@@ -141,18 +146,21 @@ def _is_accounted_for(state: ClusterState, run: DueRun, sources: Sources) -> boo
 
 
 def _may_skip_silently(state: ClusterState, call: JobHistoryEntry, due_ms: int) -> bool:
-    """Return whether `call` was still running at `due_ms` on a node that records no skipped runs.
+    """Return whether the run due at `due_ms` may have been skipped without leaving a record.
 
-    Some cron daemons and older agents skip an overlapping run without a trace.
+    Some cron daemons and older agents do that while an earlier run (`call`) is still active.
     """
     if call.tick_ms > due_ms or (call.state != RunState.RUNNING and call.ended_ms < due_ms):
         return False
-    inventory = state.inventories.get(call.node, NodeCrontabInventory(call.node)).inventory
+    inventory = state.inventories.get(call.node, NodeCronSnapshot(call.node)).inventory
     return inventory is None or inventory.skips_running_lines
 
 
 def _has_other_version_run(state: ClusterState, run: DueRun, sources: Sources) -> bool:
-    """Return whether a node without the line ran the job on another schedule, or under another name."""
+    """Return whether a node with a different crontab ran the job at another time or under another name.
+
+    `sources` holds, by node, the crontab lines that scheduled the seemingly missed `run`.
+    """
     name, line = next(iter(sources.items()))
     others = {node for node in state.inventories if node not in sources and state.inventories[node].is_known}
     shared_jobs = {other.job for other in state.inventories[name].lines(line.election)} - {run.job}
@@ -180,12 +188,12 @@ def _leader_has_other_lines(state: ClusterState, run: DueRun, sources: Sources) 
 
 
 def is_false_miss(
-    key: JobKey, called_ms: int, own: NodeCrontabInventory, leader: NodeCrontabInventory | None
+    key: JobKey, called_ms: int, own: NodeCronSnapshot, leader: NodeCronSnapshot | None
 ) -> bool:
-    """Return whether a job call that no leader ran should be ignored instead of reported as missed.
+    """Return whether it is harmless that the leader did not run a job that was invoked on this follower.
 
-    That applies to manual calls, and while a crontab change is reaching the nodes. If the run was due after
-    all, `check_schedule` reports it.
+    It is if the job was invoked outside its schedule, or if a crontab change has not reached both nodes yet.
+    If the run was really due, `check_schedule` still reports it.
     """
     job, election = key
     lines = [line for line in own.lines(election) if line.job == job]
@@ -206,7 +214,7 @@ def is_false_miss(
     return any(line.key not in settled for line in lines)
 
 
-def _is_surely_not_due(node: NodeCrontabInventory, line: GuardedCrontabLine, called_ms: int) -> bool:
+def _is_surely_not_due(node: NodeCronSnapshot, line: GuardedCrontabLine, called_ms: int) -> bool:
     clock_changes = [node.status.clock_stepped_ms, *(at for at, _ in line.zone.changes)]
     if any(at is not None and abs(called_ms - at) <= CLOCK_CHANGE_MARGIN_MS for at in clock_changes):
         return False

@@ -44,7 +44,7 @@ class AlertDeliveryRecord(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Alert:
-    """A problem that was raised, and its deliveries by receiver."""
+    """An alert about one problem, with the last notification that each receiver got about it."""
 
     problem: Problem
     raised_ms: int
@@ -73,7 +73,10 @@ class Alert:
         return Alert(problem, now_ms, self.episode + 1, is_flapping, deliveries=self.deliveries)
 
     def delivered(self, receiver: str, delivery: AlertDeliveryRecord, receivers: Collection[str]) -> "Alert":
-        """Return the alert after a delivery to one of the sender's receivers."""
+        """Return a copy of the alert that records a notification sent to `receiver`.
+
+        The alert is closed once all `receivers` have had their final notification.
+        """
         others = [item for item in self.deliveries.items() if item[0] != receiver]
         deliveries = dict([*others[1 - MAX_DELIVERIES :], (receiver, delivery)])
         done = {name for name, last in deliveries.items() if last.is_final and last.episode == self.episode}
@@ -81,7 +84,7 @@ class Alert:
 
 
 class Notification(NamedTuple):
-    """One alert within a message: it announces a problem, its resolution, or both."""
+    """A notification that a problem has begun, has ended, or both. One message can carry several."""
 
     alert: Alert
     reports_problem: bool
@@ -89,7 +92,10 @@ class Notification(NamedTuple):
 
 
 def due_notifications(alerts: Iterable[Alert], receiver: str, now_ms: int) -> list[Notification]:
-    """Return a receiver's next message. A first alert waits a minute for others to join it."""
+    """Return the notifications to send to `receiver` now, as one message.
+
+    A new alert is held back for a minute, so that related alerts can be batched with it.
+    """
     pending = [entry for alert in alerts if (entry := _pending_notification(alert, receiver, now_ms))]
     if any(e.alert.episode > 1 or has_elapsed(BATCH_MINUTES, e.alert.raised_ms, now_ms) for e in pending):
         return sorted(pending, key=lambda entry: (entry.is_final, entry.alert.problem.key[2:]))
@@ -110,5 +116,8 @@ def _pending_notification(alert: Alert, receiver: str, now_ms: int) -> Notificat
 
 
 def may_retry(failures: int, failed_ms: int, now_ms: int) -> bool:
-    """Return whether the backoff after consecutive failed deliveries is over: 1, 2, 4 to 60 minutes."""
+    """Return whether a notification that last failed to send at `failed_ms` may be retried now.
+
+    The delay starts at one minute and doubles with each consecutive failure, up to an hour.
+    """
     return not failures or has_elapsed(min(2 ** (failures - 1), MAX_BACKOFF_MINUTES), failed_ms, now_ms)

@@ -6,7 +6,7 @@ They have no memory: `alert_engine.py` measures how long a problem has lasted.
 from collections.abc import Iterable, Iterator, Sequence
 
 from leader.protocol.cluster_state import ClusterState
-from leader.protocol.inventory import CrontabIssue, NodeCrontabInventory
+from leader.protocol.inventory import CrontabIssue, NodeCronSnapshot
 from leader.protocol.job_history import JobHistory, JobHistoryEntry
 from leader.protocol.job_problems import WARNING_WINDOW_MS, job_problems
 from leader.protocol.problems import CRITICAL, FAILURE_KINDS, Problem, ProblemKind, ProblemReport, list_names
@@ -25,7 +25,7 @@ def find_problems(state: ClusterState) -> list[Problem]:
 def report_from_status(
     view: ClusterStatusView, jobs: Iterable[JobView], incidents: Sequence[StallOrClockJumpView], now_ms: int
 ) -> ProblemReport:
-    """Apply the rules to the documents of an agent that is too old to list its problems."""
+    """Derive a problem report from the status of an agent whose version cannot list problems itself."""
     histories, unexplained = {}, []
     for job in jobs:
         times = ((run, now_ms - run.ms_ago) for run in job.runs)
@@ -107,9 +107,9 @@ def _crontabs(state: ClusterState) -> Iterator[Problem]:
 
 
 def _drift(state: ClusterState) -> Iterator[Problem]:
-    """Yield a problem when candidate nodes differ in crontabs, time zones or `[jobs]` settings.
+    """Yield a problem wherever the candidate nodes differ in their crontab lines or `[jobs]` settings.
 
-    Having no job at all for an election is not a difference: that node is just the last choice for leader.
+    A node with no crontab line at all for an election is not reported: it is just the last choice for leader.
     """
     settings: dict[str, set[str]] = {}
     for election in (entry.election for entry in state.view.elections):
@@ -125,8 +125,8 @@ def _drift(state: ClusterState) -> Iterator[Problem]:
         yield Problem(ProblemKind.DRIFT, message, subject="settings", command="leader config show")
 
 
-def _describe_drift(nodes: Sequence[NodeCrontabInventory], election: str, now_ms: int) -> str:
-    by_inventory: dict[int, list[NodeCrontabInventory]] = {}
+def _describe_drift(nodes: Sequence[NodeCronSnapshot], election: str, now_ms: int) -> str:
+    by_inventory: dict[int, list[NodeCronSnapshot]] = {}
     for node in nodes:
         by_inventory.setdefault(id(node.inventory), []).append(node)
     if len(by_inventory) <= 1:

@@ -47,7 +47,10 @@ EVENT_KINDS = (ProblemKind.UNCERTAIN_RUNS, ProblemKind.NO_JOBS)
 
 @dataclass(frozen=True, slots=True)
 class Problem:
-    """One problem; `manual/schemas/problems.json` describes the fields. Unused ones are empty."""
+    """A fault that needs an operator's attention, such as a failed job.
+
+    `manual/schemas/problems.json` describes the fields. Those that do not apply are empty.
+    """
 
     kind: str
     message: str
@@ -64,7 +67,7 @@ class Problem:
 
     @property
     def key(self) -> tuple[str, ...]:
-        """The identity of the problem over time. All failures of a job are one problem."""
+        """The deduplication key for alerts. For example, all failures of one job share a key."""
         kind = ProblemKind.FAILED if self.kind in FAILURE_KINDS else self.kind
         return str(kind), self.election, self.job, self.node, self.subject
 

@@ -34,10 +34,7 @@ class LeaseGrant:
 
 
 def votes(grants: Mapping[str, LeaseGrant]) -> list[Instant]:
-    """Return when each Redis server's latest lease grant was requested, newest first.
-
-    A server that is listed under several names counts once.
-    """
+    """Return when each granted lease request was sent, newest first, counting each Redis server once."""
     newest: dict[str, Instant] = {}
     for grant in grants.values():
         newest[grant.server] = max(grant.sent_at, newest.get(grant.server, grant.sent_at))
@@ -45,9 +42,10 @@ def votes(grants: Mapping[str, LeaseGrant]) -> list[Instant]:
 
 
 def deadline(grants: Mapping[str, LeaseGrant], needed: int, lease_ms: int) -> Instant | None:
-    """Return until when `needed` Redis servers' lease grants are all valid, or None with too few.
+    """Return when leadership expires, or None if fewer than `needed` Redis servers granted the lease.
 
-    A grant is valid for 90 % of `lease_ms` from when its request was sent (rule R3 in DESIGN.md).
+    Each grant is valid for 90 % of `lease_ms` from when its request was sent. Leadership lasts as long as
+    `needed` grants are valid (rule R3 in DESIGN.md).
     """
     sent = votes(grants)
     if len(sent) < needed:
@@ -69,10 +67,9 @@ def nth_earliest(moments: Iterable[tuple[str, Instant]], needed: int) -> Instant
 
 @dataclass(frozen=True, slots=True)
 class JointQuorum:
-    """The lists of Redis servers that must each give a majority.
+    """The voting Redis servers; while the server list is changed, both old and new need a majority.
 
-    There is normally one. While the servers are being changed, both the old and new lists count, so the
-    majorities of consecutive configurations always overlap.
+    Nodes that are one step apart in the change thus share a list, and so cannot both win an election.
     """
 
     lists: tuple[tuple[str, ...], ...]
@@ -88,21 +85,24 @@ class JointQuorum:
             yield {name: vote for name, vote in votes.items() if name in names}, majority(len(names))
 
     def has_majority(self, servers: Mapping[str, str]) -> bool:
-        """Return whether these Redis servers form a majority of every server list.
+        """Return whether these Redis servers form a majority, of both the old and new list during a change.
 
-        `servers` maps names to Redis run ids; names with the same id count once (rule R7 in DESIGN.md).
+        `servers` maps names to server IDs, so that a server with two names counts once (DESIGN.md, R7).
         """
         return all(len(set(members.values())) >= needed for members, needed in self._by_list(servers))
 
     def deadline(self, grants: Mapping[str, LeaseGrant], lease_ms: int) -> Instant | None:
-        """Return the earliest lease deadline of all lists, or None if one lacks a majority."""
+        """Return when the lease granted by a majority of Redis servers expires, or None without a majority.
+
+        While the server list is being changed, both lists need a majority and the earlier expiry applies.
+        """
         ends = [deadline(members, needed, lease_ms) for members, needed in self._by_list(grants)]
         return None if None in ends else min(end for end in ends if end is not None)
 
     def majority_ready_at(self, moments: Mapping[str, tuple[str, Instant]]) -> Instant | None:
-        """Return when a majority of every Redis server list is ready, or None with too few servers.
+        """Return the earliest time at which a majority of Redis servers can vote, or None if too few can.
 
-        `moments` maps each server's name to its run id and the time at which it is ready.
+        `moments` maps each server's name to its ID and the time from which it can vote.
         """
         ready = [nth_earliest(members.values(), needed) for members, needed in self._by_list(moments)]
         return None if None in ready else max(moment for moment in ready if moment is not None)
@@ -113,9 +113,9 @@ class JointQuorum:
         return min(len(given.intersection(members)) - majority(len(members)) for members in self.lists)
 
     def has_any_majority(self, names: Iterable[str]) -> bool:
-        """Return whether the named Redis servers form a majority of at least one server list.
+        """Return whether the named Redis servers are a majority of the current or the previous server list.
 
-        During a quorum change, that may suffice for a node on the previous or next configuration.
+        That is enough to elect a node that uses only one of the two lists.
         """
         given = set(names)
         return any(len(given.intersection(members)) >= majority(len(members)) for members in self.lists)

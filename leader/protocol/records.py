@@ -38,10 +38,10 @@ class ReplicatedTableSchema(Generic[Value]):
 
 
 class SharedRecord(NamedTuple):
-    """One version of a record. `path` is `table/key` and `text` is JSON.
+    """One version of a key-value record shared by all nodes. `path` is `table/key` and `text` is JSON.
 
-    `stamp` consists of the version, a checksum that also breaks ties, and 1 if the record is pinned. It has a
-    fixed number of digits, so the greater string is the newer record.
+    `stamp` orders the versions: it has a fixed length, and the greater string is newer. It consists of the
+    version number, a checksum that also breaks ties, and 1 if the record is pinned (evicted last).
     """
 
     path: str
@@ -50,7 +50,7 @@ class SharedRecord(NamedTuple):
 
     @classmethod
     def create(cls, path: str, version: int, text: str, *, pinned: bool) -> "SharedRecord":
-        """Build a record, encoding its version, checksum and pinned flag in the `stamp` field."""
+        """Build a record and compute its checksum. A `pinned` record is evicted last when space runs out."""
         checksum = int.from_bytes(hashlib.blake2b(f"{path} {text}".encode(), digest_size=4).digest())
         version = min(version, 10**VERSION_DIGITS - 1)
         return cls(path, f"{version:0{VERSION_DIGITS}}{checksum:0{CHECKSUM_DIGITS}}{pinned:d}", text)
@@ -81,7 +81,7 @@ class SharedRecord(NamedTuple):
 
 
 def is_stamp(text: str) -> bool:
-    """Return whether a string has the fixed number of digits of a shared record's version stamp."""
+    """Return whether a string is a well-formed version stamp of a `SharedRecord`."""
     return len(text) == STAMP_DIGITS and text.isascii() and text.isdecimal()
 
 

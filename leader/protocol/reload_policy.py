@@ -26,7 +26,7 @@ class ActiveQuorumConfig:
 
 
 def is_legal_step(current: QuorumConfiguration, new: QuorumConfiguration) -> bool:
-    """Return whether `new` is the same configuration, the next step of a change or the previous one."""
+    """Return whether `new` equals `current` or is one step before or after it in a quorum change."""
     return new == current or new.is_adjacent_to(current)
 
 

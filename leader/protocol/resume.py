@@ -52,7 +52,7 @@ class TermWriteTracker:
 
 @dataclass(frozen=True, slots=True)
 class LeaseResumeScope:
-    """The boot, machine, directory and configuration that must match to resume a saved lease.
+    """The boot, machine, directory and configuration that must match for a saved lease to be resumed.
 
     `directory` is the device and inode of the runtime directory, so a copy does not match.
     """
@@ -70,9 +70,10 @@ def encode_holder_file(
     holders: Mapping[str, tuple[LeaseHolder, ...]],
     hook_terms: Mapping[str, int] | None = None,
 ) -> str:
-    """Serialize the file that lets a restarted agent resume its leases.
+    """Serialize the file from which a restarted agent resumes its leases.
 
-    `hook_terms` has, by election, the term for which the `on_gained` hook has run and `on_lost` has not.
+    `scope` identifies the machine, boot and configuration. `hook_terms` has, by election, the term for which
+    the `on_gained` hook has run and `on_lost` has not.
     """
     named = {election: [str(holder) for holder in ours] for election, ours in holders.items() if ours}
     hooks = {"hooks": dict(hook_terms)} if hook_terms else {}
@@ -81,15 +82,15 @@ def encode_holder_file(
 
 @lru_cache(maxsize=1)
 def _scope_dict(scope: LeaseResumeScope) -> dict[str, object]:
-    """Convert the scope to a dict, cached because this runs during time-critical hand-overs."""
+    """Convert `scope` to a dict. The result is cached, because time spent here delays a leader change."""
     return asdict(scope)
 
 
 def resumable_holders(text: str, scope: LeaseResumeScope) -> dict[str, tuple[LeaseHolder, ...]]:
-    """Return the lease holders to resume by election, or none if the file's scope does not match.
+    """Parse the saved lease file and return, by election, the leases that a restarted agent may resume.
 
-    Only the newest term of an election counts; its holders are incarnations of one leadership. Without a boot
-    id nothing is resumed, since the file could predate the boot.
+    Only each election's newest term counts. Nothing is returned if the file is from another machine, boot or
+    configuration than `scope`, or if the boot ID is unknown, since the file could then predate a reboot.
     """
     if not scope.boot:
         return {}
@@ -112,10 +113,10 @@ def _newest(holders: tuple[LeaseHolder, ...], node: str) -> tuple[LeaseHolder, .
 
 
 def read_hook_terms(text: str, scope: LeaseResumeScope, elections: Iterable[str]) -> dict[str, int]:
-    """Return, by election, the saved term for which `on_gained` has run and `on_lost` has not, or 0.
+    """Return, by election, the term for which the `on_gained` hook has run and `on_lost` has not, or 0.
 
-    This state survives configuration changes but not reboots. An election without an entry had no hooks yet,
-    so its held term is used.
+    `text` is the saved lease file. Its entries survive configuration changes but not reboots. An election
+    without an entry had no hooks yet, so the term of its saved lease is used.
     """
     found = dict.fromkeys(elections, 0)
     try:

@@ -46,7 +46,7 @@ class RunState(StrEnum):
 
     @property
     def is_start(self) -> bool:
-        """Whether the job may have been started, so that this scheduled run must not start again."""
+        """Whether the job may have been started, so that the same scheduled run must not start again."""
         return self is not RunState.MISSED
 
     @property
@@ -67,9 +67,8 @@ _RANKS = {RunState.MISSED: 0, RunState.RUNNING: 1, RunState.INTERRUPTED: 2}
 class RunRecord:
     """One scheduled run of a job, as stored on a Redis server.
 
-    `tick_ms` is the Unix time at which `leader once` was called on `node`, and distinguishes scheduled runs.
-    `age_ms` is the time since then on the Redis server's clock. `duration_ms` and `code` are 0 until the run
-    ends.
+    `tick_ms` is the Unix time at which `leader once` was invoked on `node`. `age_ms` is the time since then
+    by the server's clock. `duration_ms` and the exit `code` are 0 until the run ends.
     """
 
     job: str
@@ -91,10 +90,10 @@ class ReadRuns:
 
 @dataclass(frozen=True, slots=True)
 class ClaimScheduledRun:
-    """The Redis operation by which the leader claims one scheduled run of a job.
+    """The Redis operation with which the leader reserves a scheduled run, so that it starts only once.
 
-    `cleared` lists the nonces of started runs known not to conflict; a server that stores any other started
-    run refuses. Missed runs within `gap_ms` of this one no longer count as missed.
+    `cleared` lists the IDs of the job's started runs that are known not to be duplicates. A server that
+    stores any other started run refuses. Runs marked as missed within `gap_ms` no longer count as missed.
     """
 
     holder: LeaseHolder
@@ -105,7 +104,10 @@ class ClaimScheduledRun:
 
 @dataclass(frozen=True, slots=True)
 class ReportRunOutcome:
-    """Store a run's outcome; a missed run is stored only if none started within `gap_ms`."""
+    """The Redis operation that stores a run's outcome.
+
+    The outcome "missed" is stored only if no run of the job started within `gap_ms` of it.
+    """
 
     run: RunRecord
     gap_ms: int = 0
@@ -116,14 +118,14 @@ TickOperation = ReadRuns | ClaimScheduledRun | ReportRunOutcome
 
 @dataclass(frozen=True, slots=True)
 class JobRunsRedisRequest:
-    """A request to a Redis server to read, claim or report runs of one job."""
+    """A Redis request to read, claim or report the scheduled runs of one job."""
 
     job: str
     operation: TickOperation
 
 
 class RunOperationVerdict(StrEnum):
-    """The outcome of an operation on a job's runs at one Redis server."""
+    """A Redis server's status code for a request to read, claim or report a job's scheduled runs."""
 
     SEEN = "seen"
     """The read or write was performed."""
@@ -139,7 +141,7 @@ class RunOperationVerdict(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class RunOperationResult:
-    """The verdict on one call and the job's resulting runs, newest first."""
+    """The result of one Redis operation on a job's runs: a status code and the stored runs, newest first."""
 
     verdict: RunOperationVerdict
     runs: tuple[RunRecord, ...]
@@ -147,7 +149,7 @@ class RunOperationResult:
 
 @dataclass(frozen=True, slots=True)
 class JobsLuaScriptReply:
-    """A Redis server's reply to one call of the jobs script."""
+    """A Redis server's reply to a batch of operations on job runs, with one result per operation."""
 
     process: str
     results: tuple[RunOperationResult, ...]
@@ -158,7 +160,7 @@ class JobsLuaScriptReply:
 
 @dataclass(slots=True)
 class CachedRun:
-    """The latest known state of a run, and its call time on this host's clock."""
+    """A cached job run: its latest known state, and when it was invoked by this host's clock."""
 
     run: RunRecord
     since: Instant
@@ -222,9 +224,9 @@ class RunCache:
             del self._jobs[min(self._jobs, key=lambda job: max(r.since for r in self._jobs[job].values()))]
 
     def forget_missed(self, stored: Iterable[str], only: str = "") -> None:
-        """Drop cached missed runs whose nonces are not in `stored`; `only` limits this to one job.
+        """Drop the cached "missed" runs whose IDs are not among those still `stored` in Redis.
 
-        Redis servers delete a missed run when it turns out to have started.
+        Redis deletes such an entry when the job starts after all. `only` limits this to one job name.
         """
         nonces = set(stored)
         for job, runs in tuple(self._jobs.items()):
@@ -255,18 +257,18 @@ class RunCache:
         return self._jobs.get((run.job, run.election), {}).get(run.nonce)
 
     def orphaned_runs(self, node: str, held: Container[str], before: Instant) -> list[CachedRun]:
-        """Return a node's unfinished runs from before `before` that have no connected client.
+        """Return the runs on `node` that are marked as running but have lost their `leader once` process.
 
-        `held` contains the nonces of the runs that have one.
+        `held` has the IDs of runs whose process is still connected. Only runs older than `before` count.
         """
         ours = (known for known in self.all() if known.run.node == node and known.run.nonce not in held)
         return [known for known in ours if known.run.state is RunState.RUNNING and known.since < before]
 
     def runs_to_rewrite(self, node: str, stored: Iterable[RunRecord]) -> list[CachedRun]:
-        """Return this node's runs that are missing or outdated among a Redis server's `stored` runs.
+        """Return the runs of `node` that must be written again to a Redis server that has lost data.
 
-        Rewriting them preserves each job's newest starts, and the results of older runs, when a Redis server
-        loses data. A claim that may not have won is left out, since copying it would make it look won.
+        These are each job's latest runs if `stored` lacks them, and any run whose stored state is outdated.
+        A run that may never have won a majority is left out, since copying it would give it one.
         """
         ranks = {run.nonce: run.state.rank for run in stored}
         newest = {known.run.nonce for job in self._jobs for known in self._newest_starts(job)}
@@ -280,9 +282,9 @@ class RunCache:
         ]
 
     def _newest_starts(self, job: JobKey) -> list[CachedRun]:
-        """Return the started runs that belong to a job's latest scheduled time.
+        """Return all recorded attempts to start the job's most recent scheduled run.
 
-        Times come from the calling nodes, because a Redis server's clock may be set back.
+        The nodes' timestamps decide which run that is, because a Redis server's clock may be set back.
         """
         starts = [known for known in self._jobs[job].values() if known.run.state.is_start]
         newest_ms = max((known.run.tick_ms for known in starts), default=0)

@@ -51,7 +51,7 @@ class LeadershipStatus:
 
 @dataclass(frozen=True, slots=True)
 class ServerLeaseView:
-    """One Redis server's lease record for an election, as last seen by this node."""
+    """One Redis server's vote in an election (the lease that it stores), for status output."""
 
     instance: str
     state: str

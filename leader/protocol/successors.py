@@ -20,7 +20,11 @@ MAX_RANK_WAIT_NS = 1000 * NS_PER_MS
 
 @lru_cache(maxsize=4096)
 def rank_key(election: str, node: str, priority: int, *, ranks_last: bool = False) -> tuple[bool, int, bytes]:
-    """Return a candidate's sort key: cron readiness, then priority, then a hash of election and node."""
+    """Return the key that sorts candidates for leader, best first.
+
+    Nodes whose cron cannot start jobs (`ranks_last`) come last. Otherwise the higher priority wins, and a
+    hash of the election and node names breaks ties.
+    """
     return (ranks_last, -priority, sha256(f"{election}\0{node}".encode()).digest())
 
 
@@ -55,17 +59,17 @@ def best_candidate(election: str, rivals: Iterable[CandidateNode]) -> str | None
 
 
 def step_ns(round_trip_ns: int) -> int:
-    """Return how long to delay a lease claim per preferred rival: four round trips, at least 10 ms."""
+    """Return how long a candidate waits per better-ranked node: four Redis round trips, at least 10 ms."""
     return max(4 * round_trip_ns, MIN_STEP_NS)
 
 
 def rank_wait_ns(rank: int, round_trip_ns: int, lease_ns: int) -> int:
-    """Return how long a node with `rank` preferred rivals waits before claiming a free lease."""
+    """Return how long a node waits before requesting a free lease, given `rank` better candidates."""
     return min(MAX_RANK_WAIT_NS, lease_ns // 10, rank * step_ns(round_trip_ns))
 
 
 def max_rank(round_trip_ns: int) -> int:
-    """Return the rank beyond which the lease claim delay stops growing."""
+    """Return the number of better candidates at which a node's wait to run for leader reaches its cap."""
     return MAX_RANK_WAIT_NS // step_ns(round_trip_ns) + 1
 
 
@@ -104,9 +108,10 @@ class SuccessorSelector:
         )
 
     def ready(self, watch_ns: int) -> list[CandidateNode]:
-        """Return the eligible nodes that have been running for `watch_ns` and could lead now.
+        """Return the nodes that could take over now: those eligible and running for at least `watch_ns`.
 
-        Nodes about to restart are excluded, unless all are; then they restart in order of name.
+        Nodes about to restart are left out. If all are about to, those whose names sort after this node's
+        are returned, so that the nodes restart in order of name.
         """
         ready = [
             candidate
@@ -118,7 +123,7 @@ class SuccessorSelector:
         ]
 
     def _eligible(self) -> list[CandidateNode]:
-        """Return the nodes that can lead; those that are not cron-ready only if there are no others."""
+        """Return the nodes that can lead, leaving out those whose cron cannot start jobs if others exist."""
         eligible = [candidate for candidate in self.candidates if not self.ineligibility_reason(candidate)]
         return [candidate for candidate in eligible if not candidate.ranks_last] or eligible
 
@@ -167,7 +172,7 @@ MAX_DOUBLINGS = 10
 
 @dataclass(frozen=True, slots=True)
 class EligibilityStreak:
-    """The period during which one incarnation of a node has been continuously eligible to lead."""
+    """The period during which a node has been eligible to lead without interruption or restart."""
 
     incarnation: str
     since: Instant
@@ -216,7 +221,10 @@ class PreemptionPolicy:
         return self._attempt is not None
 
     def update_candidates(self, candidates: Iterable[CandidateNode], now: Instant) -> None:
-        """Update the eligibility streaks; a node that is absent or unseen for a lease starts over."""
+        """Track how long each higher-priority node has been continuously eligible to lead.
+
+        A node's count restarts if it is missing from `candidates` or was not seen for one lease period.
+        """
         self._streaks = {c.node: self._streak(c, now) for c in self._better(candidates, now)}
 
     def _better(self, candidates: Iterable[CandidateNode], now: Instant) -> list[CandidateNode]:
@@ -241,7 +249,7 @@ class PreemptionPolicy:
         return self.best_stable((c for c in candidates if c.seen_at >= led_since), now)
 
     def best_stable(self, candidates: Iterable[CandidateNode], now: Instant) -> str | None:
-        """Return the best of the nodes that have been eligible for the whole delay, if any."""
+        """Return the best higher-priority node that has been eligible for `current_delay_ns`, if any."""
         stable = [c for c in self._better(candidates, now) if self._is_stable(c.node, now)]
         return best_candidate(self._election, stable)
 
@@ -253,10 +261,10 @@ class PreemptionPolicy:
         self._attempt = PreemptionAttempt(successor, term, now)
 
     def evaluate_attempt(self, holder: LeaseHolder | None, now: Instant) -> None:
-        """Record whether the last hand-over succeeded, given the current lease holder.
+        """Judge the last hand-over to a higher-priority node, given the current lease `holder`.
 
-        It failed if another node leads, and succeeded once the successor has outlasted the preemption delay
-        and one lease. Redis may briefly name a successor that never learned that it won.
+        It failed if a different node took over. It succeeded once `current_delay_ns` has passed and the
+        successor has led for a full lease period. Any shorter, Redis might name a node unaware that it won.
         """
         attempt = self._attempt
         if attempt is None or holder is None or holder.term <= attempt.term:

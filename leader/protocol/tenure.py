@@ -76,10 +76,7 @@ class LeaseTenure:
         return self.configuration.held_lease_ms
 
     def enter(self, stage: TenureStage, now: Instant) -> None:
-        """Move to a stage, discarding the servers' votes unless it is claiming, resuming or leading.
-
-        See rule R4 in DESIGN.md.
-        """
+        """Move to `stage`, and discard the votes unless the lease is being acquired, resumed or held."""
         self.stage = stage
         self.began = now
         if stage not in COLLECTING:
@@ -87,7 +84,10 @@ class LeaseTenure:
         self.update_deadline()
 
     def grant(self, instance: str, process: str, sent_at: Instant) -> None:
-        """Count a vote, by the time its request was sent (rules R3, R8 in DESIGN.md)."""
+        """Record that a Redis server granted the lease, which counts from `sent_at`, the time of the request.
+
+        See rules R3 and R8 in DESIGN.md.
+        """
         newest = self.grants.get(instance)
         if newest is None or sent_at > newest.sent_at:
             self.grants[instance] = LeaseGrant(run_id_of(process), sent_at)
@@ -96,11 +96,10 @@ class LeaseTenure:
         self.update_deadline()
 
     def update_deadline(self) -> None:
-        """Recompute the deadline from the grants (rule R3 in DESIGN.md); it is cached because reads dominate.
+        """Recompute the cached lease expiry time from the Redis servers' votes (rule R3 in DESIGN.md).
 
-        A leader's deadline never moves back. A newer vote can count for less than the one it replaces, if an
-        instance name now leads to another listed server. But clients already have the old deadline, and the
-        records granted for it cannot be taken any sooner.
+        A leader's expiry time never moves earlier, even if two votes turn out to come from the same server.
+        Clients already rely on the old time, and no other node can acquire the lease before it.
         """
         moment = self.quorum.deadline(self.grants, self.lease_ms)
         valid_until = None if moment is None else moment - self.reserve_ns
@@ -109,7 +108,10 @@ class LeaseTenure:
         self.deadline = valid_until
 
     def counts_as_vote(self, operation: LeaseOperation) -> bool:
-        """Return whether a grant of this operation counts as a vote in the current stage (rule R4)."""
+        """Return whether a Redis server's approval of `operation` would be a vote for this lease.
+
+        No vote counts once the node has begun to give the lease up (rule R4 in DESIGN.md).
+        """
         if self.stage not in COLLECTING:
             return False
         match operation:
@@ -123,16 +125,13 @@ class LeaseTenure:
                 assert_never(operation)
 
     def can_resume(self, tracker: ServerLeaseTracker) -> bool:
-        """Return whether a Redis server shows this node's lease from before a restart, ready to resume.
-
-        See rule R5 in DESIGN.md.
-        """
+        """Return whether a Redis server still has the lease that this agent is resuming after a restart."""
         return self.stage is TenureStage.RESUMING and any(
             tracker.is_held_by(ancestor) for ancestor in self.ancestors
         )
 
     def is_named_by(self, tracker: ServerLeaseTracker) -> bool:
-        """Return whether a Redis server shows this lease, or a resumable one from before a restart."""
+        """Return whether a Redis server shows this lease as held, by this process or the one it resumes."""
         return self.stage in COLLECTING and (tracker.is_held_by(self.holder) or self.can_resume(tracker))
 
     def due_operation(self, tracker: ServerLeaseTracker, now: Instant) -> LeaseOperation:
@@ -155,7 +154,10 @@ class LeaseTenure:
         return ObserveLease()
 
     def take(self, tracker: ServerLeaseTracker, *, incumbent: bool) -> TakeLease:
-        """Build the compare-and-set operation that takes the Redis server's last seen lease record."""
+        """Build a request that acquires the lease on one Redis server if it is unchanged since last read.
+
+        `incumbent` means that this node already leads and is only adding that server's vote.
+        """
         record = tracker.record
         assert record is not None
         released = record.state is LeaseState.RELEASED
@@ -168,10 +170,10 @@ class LeaseTenure:
         return self.stage is TenureStage.LEADING and moment is not None and now < moment
 
     def publishable_deadline(self, now: Instant) -> Instant | None:
-        """Return the lease expiry time that clients may rely on without asking the agent, or None.
+        """Return the lease expiry time that clients may rely on without asking again, or None.
 
-        Only a lease saved to disk qualifies, since the saved copy is erased before an early release (rules
-        R4, R5 in DESIGN.md).
+        Only a lease saved on disk qualifies, because it is erased there before any early release (rules R4
+        and R5 in DESIGN.md).
         """
         return self.deadline if self.persisted and self.leads(now) else None
 

@@ -36,7 +36,7 @@ from leader.protocol.runs import (
 
 @dataclass(slots=True)
 class JobClaimVoteTally:
-    """Count the Redis servers' votes on one claim of a scheduled run."""
+    """Count the Redis servers' votes on this node's request to start one scheduled run of a job."""
 
     nonce: str
     quorum: JointQuorum
@@ -69,9 +69,10 @@ class JobClaimVoteTally:
         return bool(self._granted or self._already_stored)
 
     def is_won(self, *, leads: bool) -> bool:
-        """Return whether a majority stores the claim; new grants count only if the claimant `leads`.
+        """Return whether a majority of Redis servers has reserved the scheduled run for this request.
 
-        A claim that a majority already stored was won earlier, and only the response was lost.
+        New votes count only while this node `leads`. A reservation that a majority had already stored counts
+        regardless: it succeeded earlier, and only the response was lost.
         """
         stored = self._already_stored
         return self.quorum.has_majority(stored | self._granted) and (
@@ -80,7 +81,7 @@ class JobClaimVoteTally:
 
 
 class JobClaimDecision(StrEnum):
-    """The decision on whether one call of `leader once` runs its job."""
+    """The answer to a `leader once` process: start the job, or the reason not to."""
 
     YOURS = "yours"
     """Start the job."""
@@ -96,7 +97,7 @@ class JobClaimDecision(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class JobClaimRequest:
-    """A request by `leader once` to claim one scheduled run; `tick_ms` is the caller's Unix time."""
+    """A `leader once` process's request to start a scheduled run; `tick_ms` is when it was invoked."""
 
     job: str
     nonce: str
@@ -146,10 +147,11 @@ class JobClaimClusterState:
 
 
 class ScheduledRunClaimer:
-    """Decide whether one call of `leader once` runs its job, claiming the scheduled run if this node leads.
+    """The state machine that decides whether one `leader once` process may start its job.
 
-    The driver calls `step` after each event and at `wake_at`, sends the returned requests, and answers each
-    with `on_reply` or `on_timeout`. It updates the agent's shared `RunCache` first.
+    On the leader, it reserves the scheduled run on a majority of Redis servers. The agent calls `step` after
+    each event and at `wake_at`, and sends the returned requests. It adds each reply to the shared `RunCache`
+    and then calls `on_reply`, or calls `on_timeout` if there is none.
     """
 
     def __init__(
@@ -199,7 +201,10 @@ class ScheduledRunClaimer:
     # Inputs.
 
     def on_reply(self, instance: str, process: str, result: RunOperationResult, now: Instant) -> None:
-        """Process a reply whose runs are already in the cache."""
+        """Count a Redis server's reply and schedule the next request to that server.
+
+        The caller must first add the job runs in `result` to the `RunCache`.
+        """
         operation, self._replied[instance] = self._pending.pop(instance, (None, now))
         for run in result.runs:
             if run.nonce == self.request.nonce:
@@ -225,7 +230,7 @@ class ScheduledRunClaimer:
         self._due[instance] = max(now, self._due[instance])
 
     def on_published(self, run: RunRecord, now: Instant) -> None:
-        """Query the Redis servers immediately if a newly published run may belong to the same tick."""
+        """Query Redis at once if a run announced over Pub/Sub may be the one that this request is for."""
         if run.nonce == self.request.nonce:
             self.term = max(self.term, run.term)
             return
@@ -240,14 +245,14 @@ class ScheduledRunClaimer:
     # Other starts.
 
     def _starts(self) -> tuple[CachedRun, ...]:
-        """Return this job's cached runs that other calls of `leader once` may have started."""
+        """Return the cached runs of this job that other `leader once` processes may have started."""
         runs = self._cache.runs_of(*self.request.job_key)
         return tuple(k for k in runs if k.run.state.is_start and k.run.nonce != self.request.nonce)
 
     def _is_same_tick(self, known: CachedRun) -> bool:
-        """Return whether a cached run is the same scheduled run as this call, and may not be rerun.
+        """Return whether starting the job now would duplicate the `known` run.
 
-        Two calls are the same scheduled run if they are less than the request's `gap_ms` apart.
+        It would if both were invoked less than `request.gap_ms` apart, unless `known` may be retried.
         """
         by_callers = self.called_at - (self.request.tick_ms - known.run.tick_ms) * NS_PER_MS
         since = min(by_callers, known.first_seen_at)
@@ -255,9 +260,10 @@ class ScheduledRunClaimer:
         return is_near and known.run.nonce not in self._rerunnable
 
     def _conflicting_start(self) -> RunRecord | None:
-        """Return another caller's run for the same scheduled time, once a Redis majority has replied.
+        """Return the record showing that another process has started this scheduled run, if any.
 
-        A run known only from Pub/Sub counts after a later read, which may reveal its outcome.
+        A majority of Redis servers must have been read first. For a run known only from Pub/Sub, that read
+        must be newer than the message, since it may reveal the run's outcome.
         """
         for known in self._starts():
             if self._is_same_tick(known) and self.has_read_majority(
@@ -267,14 +273,14 @@ class ScheduledRunClaimer:
         return None
 
     def _cleared_nonces(self) -> set[str]:
-        """Return the nonces of the job's started runs that do not prevent this run from starting."""
+        """Return the IDs of this job's other started runs that the requested run would not duplicate."""
         cleared = {known.run.nonce for known in self._starts() if not self._is_same_tick(known)}
         return cleared | self._evicted
 
     # Decisions.
 
     def step(self, context: JobClaimClusterState, now: Instant) -> list[PerServerRunOperation]:
-        """Reach a decision if possible; otherwise return the requests to send now."""
+        """Decide whether the job may start, if possible; otherwise return the Redis requests to send now."""
         if self.decision is None and context.holder != self._holder:
             self._restart_claim(context.holder, now)
         self.decision = self.decision or self._decide(context, now)
@@ -287,14 +293,14 @@ class ScheduledRunClaimer:
         ]
 
     def reject(self, decision: JobClaimDecision, conflicting_run: RunRecord | None = None) -> None:
-        """Decide against starting the job, for a reason that only the driver knows."""
+        """Refuse to start the job for a reason that the caller found, such as the job being disabled."""
         self.decision, self.conflicting_run = decision, conflicting_run
 
     def report(self, now: Instant) -> ReportRunOutcome | None:
-        """Return the report to store for a call that did not start its job, if one is needed.
+        """Return the Redis operation that records why the job was not started, or None if none is needed.
 
-        A partly written claim that did not win is reported as interrupted, unless the conflicting run
-        definitely started or will itself be reported as interrupted.
+        A run that no node reserved is recorded as missed. A run that this node reserved on too few servers
+        is recorded as interrupted, or as taken if another process won it.
         """
         seen = self._cache.find(self.request.run(RunState.RUNNING))
         is_written = self._tally.is_written or (seen is not None and seen.run.state.is_start)
@@ -309,9 +315,9 @@ class ScheduledRunClaimer:
         return ReportRunOutcome(self.request.run(state, self.term, self._age_ms(now)), self.request.gap_ms)
 
     def _is_run_by_another(self) -> bool:
-        """Return whether another caller won the claim for this scheduled run.
+        """Return whether another `leader once` process has definitely won the right to start this run.
 
-        If two claims block each other, neither wins and both are reported as interrupted.
+        If two processes split the votes, neither has won, and both are recorded as interrupted.
         """
         start = self._conflicting_start()
         if self.decision is not JobClaimDecision.TAKEN or start is None:
@@ -328,7 +334,10 @@ class ScheduledRunClaimer:
             self._due[instance] = now
 
     def _decide(self, context: JobClaimClusterState, now: Instant) -> JobClaimDecision | None:
-        """Return the decision if one is possible now, and set `conflicting_run`."""
+        """Decide whether the job may start, or return None if it is too early to tell.
+
+        Any other run that prevents the start is stored in `conflicting_run`.
+        """
         if self.request.reruns_interrupted:
             self._mark_rerunnable(context)
         start = self._conflicting_start()
@@ -359,10 +368,10 @@ class ScheduledRunClaimer:
             self._rerunnable.add(start.nonce)
 
     def _overlapping_run(self, context: JobClaimClusterState) -> RunRecord | None:
-        """Return an unfinished run on a possibly live node, if overlap is not allowed.
+        """Return an earlier run of the job that may still be active, if overlapping runs are forbidden.
 
-        A Redis server must have shown the run. If all lost it, its result may be lost too, and a live node
-        would rewrite it.
+        A run that no Redis server reports is ignored: its result may have been lost with it, and a node that
+        was still running it would have stored it again.
         """
         if self.request.overlaps or not self.has_read_majority():
             return None
@@ -383,10 +392,10 @@ class ScheduledRunClaimer:
     def _build_request(
         self, instance: str, context: JobClaimClusterState, now: Instant
     ) -> PerServerRunOperation:
-        """Build a request that claims the run if this node leads, or else reads the job's runs.
+        """Build the next request for a Redis server: the leader reserves the run, and followers only read.
 
-        If runs may not overlap, the leader also reads first. The next attempt is delayed, so that an
-        immediate failure does not cause a busy loop.
+        If overlapping runs are forbidden, the leader also reads first. The following request is delayed, so
+        that an immediate failure does not cause a busy loop.
         """
         operation: TickOperation = ReadRuns()
         if context.holder is not None and (self.request.overlaps or self.has_read_majority()):

@@ -10,7 +10,7 @@ from dataclasses import dataclass, fields, replace
 from typing import Any, Self
 
 from leader.protocol.handover import is_leader_lines
-from leader.protocol.inventory import NodeCrontabInventory
+from leader.protocol.inventory import NodeCronSnapshot
 
 MAX_CALL_DELAY_MS = 2_500
 """How far into the minute cron may call a guard. Debian's cron wakes between one and two seconds into it."""
@@ -39,7 +39,7 @@ class LeaderlessPeriod:
 
 @dataclass(frozen=True, slots=True)
 class PossiblyMissedRun:
-    """A crontab line and the first time at which it was due in a leaderless period."""
+    """A scheduled run that may not have happened, because it was due while the cluster had no leader."""
 
     job: str
     location: str
@@ -48,7 +48,7 @@ class PossiblyMissedRun:
 
 @dataclass(frozen=True, slots=True)
 class PossiblyMissedRunsReport:
-    """The crontab lines that were due in one leaderless period, for display. Times are in ISO 8601."""
+    """A report of the jobs that may not have run during one period without a leader. Times are ISO 8601."""
 
     election: str
     since: str
@@ -83,9 +83,10 @@ class LeaderlessPeriodTracker:
         self._was_disconnected = True
 
     def on_leading(self, term: int, at_ms: int, *, was_down: bool = False) -> LeaderlessPeriod | None:
-        """Record that this node leads, and return the leaderless period that just ended, if any.
+        """Record that this node leads, and return the leaderless period that has just ended, if any.
 
-        `was_down` means that it resumed its term after a crash, during which `is-leader` had no answer.
+        `was_down` means that the agent resumed its term after a crash. The downtime counts as leaderless,
+        because `leader is-leader` got no answer.
         """
         last = self.last
         self._advance(LastKnownLeader(term, self._node, at_ms))
@@ -94,7 +95,7 @@ class LeaderlessPeriodTracker:
         return LeaderlessPeriod(last.until_ms, at_ms, last.node, self._node, term)
 
     def on_other_leader(self, term: int, node: str, renewed_ms: int) -> LeaderlessPeriod | None:
-        """Record that another node leads, and return the leaderless period that just ended, if any."""
+        """Record that another node leads, and return the leaderless period that has just ended, if any."""
         last, is_observed = self.last, not (self._is_restored or self._was_disconnected)
         if last is not None and term <= last.term:
             self.on_renewal(term, renewed_ms)
@@ -105,10 +106,10 @@ class LeaderlessPeriodTracker:
         return LeaderlessPeriod(min(last.until_ms, renewed_ms), renewed_ms, last.node, node, term)
 
     def on_renewal(self, term: int, at_ms: int) -> None:
-        """Record that another node appears to have renewed its lease at `at_ms`.
+        """Record another node's lease renewal as evidence that it was still the leader at `at_ms`.
 
-        After a silence only a second change proves a leader: the first may be a dead leader's record that
-        was read for the first time, or a request that a hung server executed late.
+        After a long silence two renewals are required. The first could be a dead leader's old record, or a
+        request that a hung Redis server executed late.
         """
         last = self.last
         if last is None or last.term != term or last.has_ended or at_ms <= last.until_ms:
@@ -121,10 +122,10 @@ class LeaderlessPeriodTracker:
         self._advance(replace(last, until_ms=at_ms))
 
     def on_end(self, term: int, at_ms: int) -> None:
-        """Note that a term was released or lost.
+        """Record that the leadership of `term` has ended, which starts a leaderless period.
 
-        A leader stops renewing when it stops answering yes, and releases only after its jobs and hooks (rule
-        R4 in DESIGN.md). So it led until its next renewal was overdue, at most.
+        The end is dated at most half a lease period after the last renewal. The release at `at_ms` can be
+        much later, because a former leader first waits for its jobs and hooks (rule R4 in DESIGN.md).
         """
         last = self.last
         if last is None or last.term != term or last.has_ended:
@@ -136,7 +137,10 @@ class LeaderlessPeriodTracker:
         self.last = replace(last, until_ms=at_ms, has_ended=True)
 
     def on_released_at_start(self, term: int, node: str, at_ms: int) -> None:
-        """Record a lease found already released at startup, assuming it lasted as late as `at_ms`."""
+        """Record that `node` had already released the lease when this agent started.
+
+        The real release time is unknown, so `at_ms`, the time of the observation, is used instead.
+        """
         self.on_end(term, at_ms)
         if self.last is not None and term > self.last.term and node != self._node:
             self._advance(LastKnownLeader(term, node, at_ms, has_ended=True))
@@ -147,9 +151,9 @@ class LeaderlessPeriodTracker:
 
 
 def find_uncertain_runs(
-    node: NodeCrontabInventory, election: str, since_ms: int, until_ms: int
+    node: NodeCronSnapshot, election: str, since_ms: int, until_ms: int
 ) -> list[PossiblyMissedRun]:
-    """Return the `is-leader` crontab lines that cron may have called in a period, earliest first."""
+    """Return the jobs guarded by `leader is-leader` that were due in a leaderless period, earliest first."""
     runs = []
     for line in is_leader_lines(node, election):
         due_ms = next(node.surely_due_times(line, since_ms - MAX_CALL_DELAY_MS, until_ms), None)

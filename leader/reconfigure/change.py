@@ -26,7 +26,7 @@ from leader.protocol.gap import DEFAULT_GAP_MS
 from leader.reconfigure import preflight
 from leader.reconfigure.cluster_state import STILL_RUNNING_LEASES, NodeAndRedisSnapshot, read_cluster_state
 from leader.reconfigure.job_copy import copy_jobs
-from leader.reconfigure.machine import ReconfigurableMachine
+from leader.reconfigure.machine import QuorumChangeHost
 from leader.reconfigure.plan import ParsedConfigFile, QuorumChangePlan
 from leader.reconfigure.preflight import PreflightCheckedMachine
 
@@ -38,7 +38,7 @@ STEP_TIMEOUT_LEASES = 8
 
 
 class QuorumChangeReporter(Protocol):
-    """The interface for showing the progress of a quorum change to the user."""
+    """The interface for showing the user the progress of `leader quorum`."""
 
     def announce(self, message: str) -> None:
         """Report a stage or a result."""
@@ -48,12 +48,15 @@ class QuorumChangeReporter(Protocol):
 
 
 class QuorumChangeExecutor:
-    """Executor of a planned change of Redis servers or lease duration. The first machine is the local one."""
+    """Change a running cluster's Redis server list or lease duration, following a `QuorumChangePlan`.
+
+    The first of the `machines` to update must be the local one.
+    """
 
     def __init__(
         self,
         plan: QuorumChangePlan,
-        machines: Sequence[ReconfigurableMachine],
+        machines: Sequence[QuorumChangeHost],
         progress: QuorumChangeReporter,
     ) -> None:
         self._plan = plan
@@ -63,10 +66,10 @@ class QuorumChangeExecutor:
         self._watched_lease_ms = plan.joint.config.configuration().watched_lease_ms
 
     def run(self, forget: Sequence[str]) -> None:
-        """Move the cluster to the planned configuration, without waiting for the dead nodes in `forget`.
+        """Move all nodes to the new quorum settings. `forget` names dead nodes to remove, not to wait for.
 
         Raises:
-            LeaderError: the change is not complete; the cluster keeps working at its current step.
+            LeaderError: the change is not complete; the cluster keeps working in the meantime.
         """
         plan = self._plan
         machines = self._inspect(self._machines, plan.joint)
@@ -88,10 +91,10 @@ class QuorumChangeExecutor:
         self._finish(plan.new, machines)
 
     def abort(self, forget: Sequence[str]) -> None:
-        """Restore the cluster's previous configuration, without waiting for the dead nodes in `forget`.
+        """Roll all nodes back to the old quorum settings. `forget` names dead nodes to remove.
 
         Raises:
-            LeaderError: it is too late, or some node has not returned yet.
+            LeaderError: the final step has already begun, or some node has not rolled back yet.
         """
         old = self._plan.old
         machines = self._inspect((machine for machine in self._machines if machine.is_configured()), old)
@@ -110,13 +113,13 @@ class QuorumChangeExecutor:
     # Checks.
 
     def _inspect(
-        self, machines: Iterable[ReconfigurableMachine], file: ParsedConfigFile
+        self, machines: Iterable[QuorumChangeHost], file: ParsedConfigFile
     ) -> list[PreflightCheckedMachine]:
         self._progress.show_wait("checking the machines and the Redis servers")
         return [preflight.inspect_machine(machine, file) for machine in machines]
 
     def _has_begun(self, file: ParsedConfigFile, state: NodeAndRedisSnapshot) -> bool:
-        """Return whether a node runs the configuration version in `file`, and none is over one behind."""
+        """Return whether some node already uses the settings in `file`, and none lags by over one version."""
         generations = state.generations.values()
         return file.generation in generations and min(generations) >= file.generation - 1
 
@@ -182,18 +185,18 @@ class QuorumChangeExecutor:
             copy_jobs(old.config, self._plan.new.config)
 
     def _blockers(self, file: ParsedConfigFile) -> list[str]:
-        """Return the reasons why the cluster cannot yet advance beyond the configuration in `file`.
+        """Return the reasons why the cluster cannot yet move on from the settings in `file`.
 
-        The list is empty once a node runs the next configuration.
+        The list is empty if some node has already moved on.
         """
         state = read_cluster_state(file.config)
         following = self._plan.joint if file is self._plan.old else self._plan.new
         return [] if self._has_begun(following, state) else state.blockers()
 
     def _start_new_servers(self, machines: Sequence[PreflightCheckedMachine]) -> None:
-        """Start the added Redis servers and check that all machines reach them.
+        """Start the Redis servers that are being added, and wait until every machine can reach them.
 
-        On failure, restore the configuration files that no agent has loaded yet.
+        On failure, stop them and restore the old configuration, unless an agent already uses the new one.
         """
         joint, added = self._plan.joint, [server.name for server in self._plan.added_servers]
         hosts = [machine for machine in machines if machine.report["server"] in added]
@@ -219,7 +222,11 @@ class QuorumChangeExecutor:
             raise
 
     def _switch(self, file: ParsedConfigFile, machines: Sequence[PreflightCheckedMachine]) -> None:
-        """Apply the quorum settings in `file` to the machines, and require all other nodes to run them."""
+        """Apply the quorum settings in `file` to `machines`, and wait until their agents use them.
+
+        Raises:
+            Refused: the wait timed out, or other nodes of the cluster still have to be updated.
+        """
         # New agents start first, so that a leader that was alone has a successor to wait for.
         for machine in sorted(machines, key=lambda machine: machine.configuration is not None):
             self._progress.show_wait(f"updating {machine.node}")
@@ -259,7 +266,10 @@ class QuorumChangeExecutor:
             )
 
     def _wait(self, blockers: Callable[[], list[str]], timeout_ms: int = 0) -> None:
-        """Poll until `blockers` returns no reason to wait. The default timeout covers one rollout step."""
+        """Poll until `blockers` returns no more reasons to wait, and raise `Refused` on timeout.
+
+        The default timeout allows for an agent restart and a new election.
+        """
         timeout_ms = (
             timeout_ms or START_TIMEOUT_MS + DEFAULT_GAP_MS + STEP_TIMEOUT_LEASES * self._watched_lease_ms
         )

@@ -26,7 +26,7 @@ STILL_RUNNING_LEASES = 3
 
 @dataclass(frozen=True, slots=True)
 class NodeAndRedisSnapshot:
-    """The node registry, and the reply or error of each Redis server that `config` lists."""
+    """A snapshot of the cluster for a quorum change: its nodes, and each Redis server's reply or error."""
 
     config: Config
     registry: NodeRegistry
@@ -40,7 +40,7 @@ class NodeAndRedisSnapshot:
 
     @property
     def generations(self) -> dict[str, int]:
-        """The configuration version (generation) of each registered node, dead or alive."""
+        """The version number of the quorum settings that each registered node uses, including dead nodes."""
         return {node: entry.generation for node, (_, entry) in sorted(self.registry.nodes().items())}
 
     def recently_seen(self, lease_ms: int) -> frozenset[str]:
@@ -110,9 +110,9 @@ def _remedy(theirs: int, ours: int) -> str:
 def _old_claim_blockers(
     own: QuorumConfiguration, voters: JointQuorum, nodes: Mapping[str, NodeRegistryEntry], wall_ms: int
 ) -> list[str]:
-    """Return a reason to wait if a job claim or a lease may be stored only on the old Redis servers.
+    """Return a reason to keep the old Redis servers while only they may know of a recent job run or lease.
 
-    They were written there until the last node switched, and a killed leader's jobs run until its deadline.
+    Nodes wrote only to them until they switched lists, and a killed leader's jobs run until its lease ends.
     """
     if len({frozenset(names) for names in voters.lists}) == 1 or not nodes:
         return []

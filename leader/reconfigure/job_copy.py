@@ -18,13 +18,13 @@ from leader.protocol.runs import JobRunsRedisRequest, ReadRuns, ReportRunOutcome
 
 
 def copy_jobs(old: Config, new: Config) -> None:
-    """Copy the job run history from a majority of the old Redis servers to a majority of the new ones.
+    """Copy the records of job runs from the old Redis servers to the new ones.
 
-    Unfinished runs younger than the default gap are left alone: they were written to both lists, and their
-    claims may be undecided.
+    Unfinished runs from the last `DEFAULT_GAP_MS` are not copied. They were already written to both sets of
+    servers, and the vote on starting them may still be open.
 
     Raises:
-        Refused: either list has no majority.
+        Refused: no majority of the old or of the new servers responds.
     """
     cache = RunCache()
     cutoff = now_ns() - DEFAULT_GAP_MS * MILLISECOND_NS

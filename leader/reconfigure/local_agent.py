@@ -41,12 +41,14 @@ def fetch_running_quorum() -> ActiveQuorumConfig | None:
 
 
 def is_agents_file(running: ActiveQuorumConfig, config: Config) -> bool:
-    """Return whether a reload would read the file that `config` came from."""
+    """Return whether `config` was loaded from the configuration file that the running agent uses."""
     return Path(running.source).resolve() == Path(config.source).resolve()
 
 
 def reload_agent() -> None:
-    """Send SIGHUP to the process behind the socket, which works under any supervisor.
+    """Make the local agent reload its configuration by sending it SIGHUP.
+
+    The process is found through its Unix socket, so this works under any service manager.
 
     Raises:
         Refused: the signal cannot be sent.

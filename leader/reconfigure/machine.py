@@ -27,10 +27,10 @@ from leader.setup.services import REDIS, has_systemd_units, is_active, start_age
 
 
 class MachinePreflightReport(TypedDict):
-    """A machine's state before a quorum change, and its problems in reaching the proposed Redis servers.
+    """The result of checking one machine before a quorum change, including its access to the Redis servers.
 
     `configuration` has the fields of the agent's `QuorumConfiguration`, and is None if no agent runs.
-    `server` names the listed server at this machine's address, if any. `problems` is by server name.
+    `server` names the Redis server hosted on this machine, if any. `problems` maps server names to errors.
     """
 
     cluster: str
@@ -40,25 +40,31 @@ class MachinePreflightReport(TypedDict):
     problems: dict[str, str]
 
 
-class ReconfigurableMachine(Protocol):
-    """The interface for changing a local or remote machine's quorum. Methods may raise `LeaderError`."""
+class QuorumChangeHost(Protocol):
+    """The interface to a local or remote host for changing its quorum settings.
+
+    Each method may raise a `LeaderError`.
+    """
 
     def is_configured(self) -> bool:
         """Return whether the machine has a configuration file."""
 
     def inspect(self, step: QuorumStep, join_files: files.SetupFiles | None) -> MachinePreflightReport:
-        """Validate the quorum settings in `step` and probe their Redis servers, changing nothing.
+        """Validate the quorum settings in `step` and test access to their Redis servers, changing nothing.
 
-        A machine without a configuration needs `join_files`, the cluster's configuration and secrets.
+        A machine that is not configured yet needs `join_files`, the cluster's configuration and secrets.
         """
 
     def install(self, step: QuorumStep) -> None:
-        """Save the quorum settings in `step`, and start the machine's Redis server if they list it."""
+        """Write the quorum settings in `step` to the machine's configuration file.
+
+        If they list a Redis server on this machine, start that server too.
+        """
 
     def activate(self) -> None:
-        """Start or reload the agent so that it uses the saved quorum settings.
+        """Start or reload the machine's agent, so that it uses the quorum settings in its configuration file.
 
-        A leader first waits for a successor, so it may switch after this method returns.
+        The switch may happen after this returns, because a leader first waits for a successor.
         """
 
     def stop_retired_server(self) -> bool:
@@ -81,7 +87,7 @@ def read_config_file(path: str) -> ParsedConfigFile:
     return ParsedConfigFile(Path(path).read_text(encoding="utf-8-sig"), config)
 
 
-class LocalReconfigurableMachine:
+class LocalQuorumChangeHost:
     """The machine that this process runs on, as the target of a quorum change."""
 
     def __init__(self, path: str) -> None:
@@ -95,9 +101,9 @@ class LocalReconfigurableMachine:
         return may_exist(self._path)
 
     def inspect(self, step: QuorumStep, join_files: files.SetupFiles | None) -> MachinePreflightReport:
-        """Validate the quorum settings in `step` and probe their Redis servers, changing nothing.
+        """Validate the quorum settings in `step` and test access to their Redis servers, changing nothing.
 
-        A machine without a configuration needs `join_files`, the cluster's configuration and secrets.
+        A machine that is not configured yet needs `join_files`, the cluster's configuration and secrets.
         """
         if join_files and not self.is_configured():
             files.check_conflicts(join_files)
@@ -109,7 +115,10 @@ class LocalReconfigurableMachine:
         return _report(current.with_step(step).config)
 
     def install(self, step: QuorumStep) -> None:
-        """Save the quorum settings in `step`, and start the machine's Redis server if they list it."""
+        """Write the quorum settings in `step` to the machine's configuration file.
+
+        If they list a Redis server on this machine, start that server too.
+        """
         if not self.is_configured():
             files.write(self._join_files)
             files.grant_service_access()
@@ -131,9 +140,9 @@ class LocalReconfigurableMachine:
             start_server(new.config, server)
 
     def activate(self) -> None:
-        """Start or reload the agent so that it uses the saved quorum settings.
+        """Start or reload the machine's agent, so that it uses the quorum settings in its configuration file.
 
-        A leader first waits for a successor, so it may switch after this method returns.
+        The switch may happen after this returns, because a leader first waits for a successor.
         """
         running = fetch_running_quorum()
         if running is None:
@@ -169,7 +178,7 @@ def _report(config: Config) -> MachinePreflightReport:
 
 
 def _managed_server(config: Config) -> str:
-    """Return the name of the listed server that the packaged service runs on this machine, if any."""
+    """Return the name of the configured Redis server that leader's systemd unit runs here, or ""."""
     server = find_local_server(config) if has_systemd_units() else None
     return server[0].name if server else ""
 

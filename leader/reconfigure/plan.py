@@ -21,7 +21,7 @@ from leader.setup.redis_server import runs_servers
 
 @dataclass(frozen=True, slots=True)
 class ParsedConfigFile:
-    """The text of a valid configuration file, and the `Config` parsed from it."""
+    """A valid configuration file, both as text and parsed."""
 
     text: str
     config: Config
@@ -37,7 +37,7 @@ class ParsedConfigFile:
         return self.config.quorum.generation
 
     def with_step(self, step: QuorumStep, source: str = "") -> "ParsedConfigFile":
-        """Return a copy with the quorum settings in `step`; `source` replaces its path in error messages.
+        """Return a copy with the quorum settings in `step`; `source` replaces the path in error messages.
 
         Raises:
             ConfigurationError: the result is invalid.
@@ -51,9 +51,9 @@ class ParsedConfigFile:
 
 @dataclass(frozen=True, slots=True)
 class QuorumChangePlan:
-    """The local configuration file before, during and after a quorum change.
+    """The plan for changing the Redis servers or the lease: the configuration before, during and after.
 
-    All three are equal if the file already has the final settings.
+    All three are equal if the local file already has the requested settings.
     """
 
     old: ParsedConfigFile
@@ -62,9 +62,9 @@ class QuorumChangePlan:
 
     @property
     def has_joint_step(self) -> bool:
-        """Whether the plan has a transitional step in which both the old and the new settings apply.
+        """Whether the plan has a transition phase in which nodes use both the old and the new settings.
 
-        Without one, the other nodes only need to catch up with the local configuration file.
+        Without one, other nodes only need to catch up with the local configuration.
         """
         return self.joint.config.quorum.previous is not None
 
@@ -118,7 +118,7 @@ def make_plan(
 def _changed_values(
     current: ParsedConfigFile, addresses: Sequence[str], lease: str | None
 ) -> dict[str, object]:
-    """Return the requested TOML values whose meaning differs from the file's."""
+    """Return the TOML values for the requested Redis servers and lease, omitting those that are unchanged."""
     changed: dict[str, object] = {}
     if addresses:
         instances = _server_list(current, addresses)
@@ -134,7 +134,7 @@ def _changed_values(
 
 
 def _server_list(current: ParsedConfigFile, addresses: Sequence[str]) -> list[str] | dict[str, str]:
-    """Build the `quorum.instances` setting. A retained Redis server keeps its URL, name and position."""
+    """Build the `quorum.instances` setting from `addresses`; existing servers keep URL, name and order."""
     listed, servers = current.step["instances"], current.config.quorum.instances
     urls = listed.values() if isinstance(listed, Mapping) else listed
     known = {server.canonical: (server.name, url) for server, url in zip(servers, urls, strict=True)}

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from leader.errors import Refused
 from leader.protocol.calls import QuorumConfiguration, run_id_of
 from leader.reconfigure.cluster_state import NodeAndRedisSnapshot
-from leader.reconfigure.machine import MachinePreflightReport, ReconfigurableMachine
+from leader.reconfigure.machine import MachinePreflightReport, QuorumChangeHost
 from leader.reconfigure.plan import ParsedConfigFile, QuorumChangePlan
 from leader.setup import files
 from leader.setup.cluster import shared_files
@@ -16,9 +16,9 @@ from leader.setup.redis_server import runs_servers
 
 @dataclass(frozen=True, slots=True)
 class PreflightCheckedMachine:
-    """A machine and the report of its preflight check for a quorum change."""
+    """A machine together with the result of inspecting it before a quorum change."""
 
-    machine: ReconfigurableMachine
+    machine: QuorumChangeHost
     report: MachinePreflightReport
 
     @property
@@ -34,18 +34,21 @@ class PreflightCheckedMachine:
 
     @property
     def generation(self) -> int:
-        """The version number of the agent's quorum configuration, or 0 if no agent was running."""
+        """The version number of the quorum settings that the machine's agent used, or 0 if no agent ran."""
         return self.configuration.generation if self.configuration else 0
 
 
 def join_files(file: ParsedConfigFile) -> files.SetupFiles:
-    """Return the configuration and secrets for a new machine, with the quorum settings of `file`."""
+    """Return the configuration and secret files that a new machine needs to join the cluster in `file`."""
     shared = shared_files()
     return {**shared, files.CONFIGURATION: write_step(shared[files.CONFIGURATION], file.step)}
 
 
-def inspect_machine(machine: ReconfigurableMachine, file: ParsedConfigFile) -> PreflightCheckedMachine:
-    """Check that a machine can use the quorum settings in `file`. Only a new machine is sent the secrets."""
+def inspect_machine(machine: QuorumChangeHost, file: ParsedConfigFile) -> PreflightCheckedMachine:
+    """Check that a machine can use the quorum settings in `file`, and return its current state.
+
+    The cluster's secrets are sent only to a machine that is not configured yet.
+    """
     report = machine.inspect(file.step, None if machine.is_configured() else join_files(file))
     if report["cluster"] != file.config.cluster:
         raise Refused(
@@ -65,7 +68,7 @@ def check_majority(file: ParsedConfigFile, machines: Sequence[PreflightCheckedMa
 
 
 def check_local_file(plan: QuorumChangePlan, local: PreflightCheckedMachine) -> None:
-    """Check that the plan does not start from a manual edit that the local agent would not reload."""
+    """Check that the local configuration file has no manual edit that the agent would refuse to load."""
     running = local.configuration
     if running and running not in plan.configurations and not plan.configurations[0].follows(running):
         raise Refused(
@@ -77,7 +80,7 @@ def check_local_file(plan: QuorumChangePlan, local: PreflightCheckedMachine) -> 
 def check_no_other_change(
     plan: QuorumChangePlan, machines: Sequence[PreflightCheckedMachine], state: NodeAndRedisSnapshot
 ) -> None:
-    """Check that no node or Redis server has a configuration from a different quorum change."""
+    """Check that no node or Redis server is in the middle of a quorum change other than `plan`."""
     configurations = {f"node {machine.node}": machine.configuration for machine in machines}
     configurations |= {f"Redis server {name}": reply.configuration for name, reply in state.replies.items()}
     added = {f"Redis server {server.name}" for server in plan.added_servers}
@@ -101,7 +104,7 @@ def check_no_other_change(
 def check_new_servers(
     plan: QuorumChangePlan, machines: Sequence[PreflightCheckedMachine], state: NodeAndRedisSnapshot
 ) -> None:
-    """Check that each new server is a distinct one that answers, or that one of the machines can start it."""
+    """Check that each added Redis server responds and is no duplicate, or can be started on `machines`."""
     startable = {machine.report["server"] for machine in machines}
     processes = {name: run_id_of(reply.process) for name, reply in state.replies.items()}
     for server in plan.added_servers:

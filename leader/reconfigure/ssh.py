@@ -15,7 +15,7 @@ from contextlib import contextmanager, suppress
 from typing import IO, Any, cast
 
 from leader.errors import LeaderError, Refused, UsageError
-from leader.reconfigure.machine import MachinePreflightReport, ReconfigurableMachine
+from leader.reconfigure.machine import MachinePreflightReport, QuorumChangeHost
 from leader.setup.files import SetupFiles
 from leader.setup.quorum_edit import QuorumStep
 
@@ -27,7 +27,7 @@ OPERATIONS = ("is_configured", "inspect", "install", "activate", "stop_retired_s
 SSH_FAILED = 255
 
 
-def serve_requests(machine: ReconfigurableMachine) -> None:
+def serve_requests(machine: QuorumChangeHost) -> None:
     """Execute the requests on standard input until it closes.
 
     Raises:
@@ -48,7 +48,7 @@ def serve_requests(machine: ReconfigurableMachine) -> None:
         sys.stdout.flush()
 
 
-class SshReconfigurableMachine:
+class SshQuorumChangeHost:
     """A remote machine whose quorum settings are changed over an ssh connection."""
 
     def __init__(self, destination: str, process: subprocess.Popen[bytes], errors: IO[bytes]) -> None:
@@ -61,15 +61,24 @@ class SshReconfigurableMachine:
         return bool(self._request("is_configured"))
 
     def inspect(self, step: QuorumStep, join_files: SetupFiles | None) -> MachinePreflightReport:
-        """Validate the quorum settings in `step` and probe their Redis servers, changing nothing."""
+        """Validate the quorum settings in `step` and test access to their Redis servers, changing nothing.
+
+        A machine that is not configured yet needs `join_files`, the cluster's configuration and secrets.
+        """
         return cast("MachinePreflightReport", self._request("inspect", step, join_files))
 
     def install(self, step: QuorumStep) -> None:
-        """Save the quorum settings in `step`, and start the machine's Redis server if they list it."""
+        """Write the quorum settings in `step` to the machine's configuration file.
+
+        If they list a Redis server on this machine, start that server too.
+        """
         self._request("install", step)
 
     def activate(self) -> None:
-        """Start or reload the remote agent so that it uses the saved quorum settings."""
+        """Start or reload the machine's agent, so that it uses the quorum settings in its configuration file.
+
+        The switch may happen after this returns, because a leader first waits for a successor.
+        """
         self._request("activate")
 
     def stop_retired_server(self) -> bool:
@@ -106,7 +115,7 @@ class SshReconfigurableMachine:
 
 
 @contextmanager
-def connect(destination: str) -> Iterator[SshReconfigurableMachine]:
+def connect(destination: str) -> Iterator[SshQuorumChangeHost]:
     """Connect to a machine over ssh, waiting for the login so that prompts of several logins do not mix.
 
     Raises:
@@ -125,7 +134,7 @@ def connect(destination: str) -> Iterator[SshReconfigurableMachine]:
             raise Refused("ssh is not installed: install the OpenSSH client, or leave out --ssh") from None
         with process:
             try:
-                machine = SshReconfigurableMachine(destination, process, errors)
+                machine = SshQuorumChangeHost(destination, process, errors)
                 machine.is_configured()
                 yield machine
             finally:

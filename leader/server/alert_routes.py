@@ -8,9 +8,9 @@ TEST_PATH = "/v1/test-alert"
 
 
 def problems(source: ApiBackendInterface, query: str) -> HttpResponse:
-    """Respond with the cluster problems that this node detects.
+    """Answer an API request for the cluster's current problems, such as failed jobs.
 
-    `?refresh` first reads the job runs from Redis, in case Pub/Sub did not deliver them.
+    With `?refresh`, first read the job runs from Redis, in case a Pub/Sub message was lost.
     """
 
     async def produce() -> HttpResponse:
@@ -21,7 +21,10 @@ def problems(source: ApiBackendInterface, query: str) -> HttpResponse:
 
 
 def route_test_alert(source: ApiBackendInterface, request: HttpRequest, path: str) -> HttpResponse | None:
-    """Authorize a test notification and defer its delivery; return None for other paths."""
+    """Handle an API request to send a test alert; return None if `path` is another endpoint.
+
+    The caller's permission is checked at once, and the alert is sent asynchronously.
+    """
     if path != TEST_PATH:
         return None
     if request.method != "POST":

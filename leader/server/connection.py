@@ -20,8 +20,8 @@ from leader.server.peers import PeerCredentials, read_peer_credentials
 from leader.server.source import EventListener, Unsubscribe
 
 
-class HttpListenerInterface(Protocol):
-    """The listener interface that a connection uses."""
+class HttpConnectionCallbacks(Protocol):
+    """The callbacks through which an HTTP connection gets responses and reports its state to the server."""
 
     limits: HttpServerLimits
     turns: FairRequestScheduler
@@ -41,9 +41,9 @@ class HttpListenerInterface(Protocol):
         """Return the response to a request."""
 
     def may_defer(self, connection: "HttpConnection") -> bool:
-        """Reserve a slot for a deferred response and mark the connection busy.
+        """Reserve capacity for a request that is answered later; return False if too many are waiting.
 
-        Return False if none is free.
+        On success, the connection no longer counts as idle.
         """
 
     def may_stream(self, connection: "HttpConnection") -> bool:
@@ -55,13 +55,13 @@ class HttpListenerInterface(Protocol):
     def start_stream(
         self, connection: "HttpConnection", subscribe: Callable[[EventListener], Unsubscribe]
     ) -> None:
-        """Subscribe a streaming connection to its events and mark it busy."""
+        """Start sending the events from `subscribe` to a connection, and exempt it from the idle timeout."""
 
 
 class HttpConnection(asyncio.BufferedProtocol):
     """The server side of one HTTP connection; `client_id` identifies the user or address behind it."""
 
-    def __init__(self, host: HttpListenerInterface, client_id: ClientId = None) -> None:
+    def __init__(self, host: HttpConnectionCallbacks, client_id: ClientId = None) -> None:
         self.client_id = client_id
         self._owner = host
         self._limits = host.limits
@@ -120,7 +120,10 @@ class HttpConnection(asyncio.BufferedProtocol):
 
     @property
     def _max_unprocessed_bytes(self) -> int:
-        """The limit on unprocessed input, which is lower for buffered than for discarded bytes."""
+        """The maximum number of bytes that the client may send without the server processing them.
+
+        The limit is higher while input is being discarded, which uses no memory.
+        """
         limits = self._limits
         return limits.discard_bytes if self._discards else limits.header_bytes + limits.body_bytes
 
@@ -168,7 +171,10 @@ class HttpConnection(asyncio.BufferedProtocol):
         return self.streams and not self.buffered_bytes
 
     def finish(self, last: bytes) -> None:
-        """End a stream with a final line, which the client can read until the idle timeout."""
+        """Send `last` as the final line of a streaming response, then close the connection.
+
+        The client has until the idle timeout to read the remaining data.
+        """
         self._write(h11.Data(last))
         self._write(h11.EndOfMessage())
         self.streams = False
@@ -176,7 +182,7 @@ class HttpConnection(asyncio.BufferedProtocol):
         self.close()
 
     def retire(self) -> None:
-        """Close the connection as soon as it has had at least one response."""
+        """Close the connection for shutdown: now if it has served a request, else after the first one."""
         self._is_draining = True
         if self._has_responded:
             self.close()
@@ -207,7 +213,7 @@ class HttpConnection(asyncio.BufferedProtocol):
         return True
 
     def _advance(self) -> None:
-        """Process a limited number of HTTP events within the time budget, and queue the rest."""
+        """Process a batch of the received HTTP input, leaving the rest for a later event loop iteration."""
         try:
             for _ in range(self._limits.steps):
                 if not self._owner.turns.has_budget():
@@ -227,7 +233,7 @@ class HttpConnection(asyncio.BufferedProtocol):
         return not (self._is_paused or self._discards or self._transport.is_closing())
 
     def _step(self) -> bool:
-        """Process one HTTP event; return whether more may be available."""
+        """Handle the HTTP parser's next event, such as a body chunk; return whether more may be ready."""
         match self._http.next_event():
             case h11.Request() as request:
                 self._begin(request)
@@ -285,7 +291,10 @@ class HttpConnection(asyncio.BufferedProtocol):
             self._http.start_next_cycle()
 
     def _defer(self, response: Awaitable[HttpResponse]) -> None:
-        """Send a response once it is ready, reading meanwhile only to detect a disconnect."""
+        """Await `response` in the background and then send it.
+
+        Until then, the socket is read only to detect that the client has disconnected.
+        """
         self._is_paused = True
         self._deferred = asyncio.ensure_future(response)
         self._deferred.add_done_callback(self._send_deferred)

@@ -26,7 +26,10 @@ ControlHandler = Callable[[ApiBackendInterface, JsonRequestBody, PeerCredentials
 def route_control_request(
     source: ApiBackendInterface, request: HttpRequest, parts: list[str]
 ) -> HttpResponse | None:
-    """Authorize and validate a control request, and defer its execution; return None for other paths."""
+    """Route a request to step down, pause, resume or forget a node; return None for other paths.
+
+    Permissions and the body are checked at once; the action itself runs asynchronously.
+    """
     handler = _find_handler(parts)
     if handler is None:
         return None
@@ -122,7 +125,7 @@ def resume(source: ApiBackendInterface, _body: JsonRequestBody, peer: PeerCreden
 def forget(
     node: str, source: ApiBackendInterface, _body: JsonRequestBody, peer: PeerCredentials
 ) -> HttpResponse:
-    """Drop a node from the registry."""
+    """Remove a departed node from the cluster's list of known nodes."""
     name = validate_name(node, "node")
 
     async def action() -> object:

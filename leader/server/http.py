@@ -19,9 +19,10 @@ READ_METHODS = ("GET", "HEAD", "OPTIONS")
 
 @dataclass(frozen=True, slots=True)
 class HttpRequest:
-    """A complete HTTP request; `peer` is None if the kernel provides no credentials.
+    """A fully received HTTP request.
 
-    `has_origin` is true if it has an Origin header, which browsers send on behalf of web pages.
+    `peer` identifies the client process, if the kernel reports it. `has_origin` is true if the request has
+    an Origin header, which browsers send on behalf of web pages.
     """
 
     method: str
@@ -33,10 +34,10 @@ class HttpRequest:
 
 @dataclass(frozen=True, slots=True)
 class HttpResponse:
-    """An HTTP response: immediate, streaming or deferred.
+    """An HTTP response, which is sent at once unless one of two callbacks is set.
 
-    With `subscribe`, the body continues line by line until either side closes. With `produce`, the result of
-    that callback is sent instead of this response.
+    `subscribe` makes it a stream that sends one line per event until either side closes. `produce` makes
+    it a placeholder: the server awaits that callback and sends the result instead.
     """
 
     status: int
@@ -93,7 +94,7 @@ def _field_names(model: type) -> tuple[str, ...]:
 
 
 def split_path(target: str) -> list[str]:
-    """Split a request target into decoded path segments, dropping the query and any proxy-style origin."""
+    """Split a request URL into decoded path segments, ignoring any scheme, host and query string."""
     path = target.partition("?")[0]
     if path.startswith("http://"):
         path = "/" + path.removeprefix("http://").partition("/")[2]

@@ -2,12 +2,12 @@
 
 from collections.abc import Mapping
 
-from leader.protocol.inventory import CrontabInventory, NodeCrontabInventory
+from leader.protocol.inventory import CrontabInventory, NodeCronSnapshot
 from leader.protocol.schedule import TimeZone
 
 
 def inventory_document(
-    own_node: str, nodes: Mapping[str, NodeCrontabInventory], now_ms: int
+    own_node: str, nodes: Mapping[str, NodeCronSnapshot], now_ms: int
 ) -> dict[str, object]:
     """Build the JSON document that lists each node's leader-managed crontab lines (its inventory).
 

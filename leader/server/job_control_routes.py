@@ -38,7 +38,10 @@ def job_status(source: ApiBackendInterface, job: str = "") -> HttpResponse:
 def route_job_control_request(
     source: ApiBackendInterface, request: HttpRequest, parts: list[str]
 ) -> HttpResponse | None:
-    """Authorize an operator's request about a job and defer its execution; return None for other paths."""
+    """Route an operator's request about a job, such as disabling it; return None for other paths.
+
+    Permissions are checked at once; the action itself runs asynchronously.
+    """
     match parts:
         case ["", "v1", "jobs", job, action] if job and action in ACTIONS:
             path, peer = "/".join(parts), request.peer
@@ -68,7 +71,10 @@ def route_job_control_request(
 async def _execute(
     operations: JobControlInterface, action: JobAction, name: str, data: bytes, peer: PeerCredentials
 ) -> HttpResponse:
-    """Apply an action to the job with this name, in the requested election or in all."""
+    """Apply an operator's action, such as disabling, to the job called `name`.
+
+    Several elections can have a job of that name. All are affected unless the request body `data` picks one.
+    """
     body = JsonRequestBody(data)
     election = body.name("election", "") if body.has("election") else None
     await operations.wait_synced()
@@ -83,7 +89,7 @@ async def _execute(
 
 
 def _no_such_job(operations: JobControlInterface, name: str) -> HttpResponse:
-    """Build a 404 response with the closest names; those that contain the given one come first."""
+    """Build a 404 response for an unknown job that suggests similar job names, substring matches first."""
     from difflib import get_close_matches  # noqa: PLC0415 - rarely needed, and an agent stays small
 
     name = name[: MAX_NAME_LENGTH + 1]

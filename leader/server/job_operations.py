@@ -10,9 +10,10 @@ from leader.server.peers import PeerCredentials
 
 
 class JobControlInterface(Protocol):
-    """Job status and operator actions. A rejected request raises `Refused` and changes nothing.
+    """The interface through which the HTTP API reads job status and disables, enables or starts jobs.
 
-    Callers of changes are already authorized. A change returns a warning if it was not fully stored.
+    The caller checks permissions before any change. A rejected change raises `Refused` and has no effect.
+    A change that was not fully stored returns a warning.
     """
 
     async def wait_synced(self) -> None:
@@ -30,10 +31,13 @@ class JobControlInterface(Protocol):
         """Let the jobs run on schedule again."""
 
     async def clear(self, jobs: Sequence[JobStatus], peer: PeerCredentials) -> str:
-        """Dismiss the jobs' failures so far."""
+        """Acknowledge the jobs' past failures, so that they are no longer reported as problems."""
 
     async def start_manual_run(self, request: JobClaimRequest) -> RunRecord:
-        """Record a manual run and return it, or return the run that it would overlap."""
+        """Record the start of a manually triggered job run, and return its record.
+
+        If a run in progress prevents the start, return that run's record instead.
+        """
 
     def store_output(self, run: RunRecord, data: bytes, peer: PeerCredentials, *, truncated: bool) -> None:
         """Keep the output of a failed run, if the configuration allows it."""

@@ -139,7 +139,7 @@ def _parse_claim(
 
 
 def _rounded(wait_ms: int) -> int:
-    """Round waits of 1 s or more to 0.1 s, hiding the milliseconds spent before the request."""
+    """Round a timeout of 1 s or more to the nearest 100 ms, so that a message shows 4,987 ms as 5 s."""
     return round(wait_ms, -2) if wait_ms >= clock.SECOND_MS else wait_ms
 
 
@@ -189,7 +189,10 @@ def _conflict_response(request: JobClaimRequest, decision: str, other: RunRecord
 
 
 def _claim_response(request: JobClaimRequest, claim: str, **details: str | int) -> HttpResponse:
-    """Build a claim response, with the decision and its details in both the body and the headers."""
+    """Build the response that tells a client whether it may run a job.
+
+    The decision (`claim`) and its details appear in both the JSON body and the headers.
+    """
     content = {
         "claim": claim,
         "job": request.job,

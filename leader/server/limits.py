@@ -21,17 +21,20 @@ IPV6_HOST_BITS = 64
 
 @dataclass(frozen=True, slots=True)
 class HttpServerLimits:
-    """Resource limits per listening socket and per connection.
+    """The HTTP server's limits on connections, memory and processing time, per listening socket.
 
-    `evictable_ms` is the idle time after which a connection may be evicted from a full server. `waiting`
-    limits deferred responses, such as claims. Of those slots and of `streams`, one unprivileged client may
-    use 1/`guests`, and all of them together 1/`all_guests`.
-
-    `turn_ms` is the time budget for accepting and processing in one event loop iteration. `steps` is the
-    number of HTTP events processed for one connection before others get a turn.
-
-    `read_bytes` limits one read, `sent_bytes` the kernel's send buffer per connection, `unread_bytes` the
-    write buffers of all connections together, and `discard_bytes` the ignored input per connection.
+    Attributes:
+        streams: Maximum number of open streaming responses.
+        waiting: Maximum number of requests that await a response.
+        guests: One unprivileged client may use 1/`guests` of `streams` and of `waiting`.
+        all_guests: All unprivileged clients together may use 1/`all_guests` of each.
+        turn_ms: Time for accepting and processing requests in one event loop iteration.
+        steps: HTTP parser events handled for one connection before the next one is served.
+        evictable_ms: Idle time after which a full server may close a connection to make room.
+        read_bytes: Maximum size of one socket read.
+        sent_bytes: Size of the kernel's send buffer per connection.
+        unread_bytes: Maximum total size of all connections' write buffers.
+        discard_bytes: Maximum ignored input per connection.
     """
 
     connections: int = 2000
@@ -68,7 +71,10 @@ def identify_client(client: socket.socket, address: object) -> ClientId:
 
 
 class ConnectionSlotsByClient(Generic[Member]):
-    """Occupied slots with their start times, grouped by client and ordered oldest first."""
+    """A set of connections grouped by client, for enforcing quotas and choosing a connection to close.
+
+    Each connection is stored with the time it was added, oldest first.
+    """
 
     def __init__(self) -> None:
         self._by_client: dict[ClientId, dict[Member, float]] = {}
@@ -88,7 +94,7 @@ class ConnectionSlotsByClient(Generic[Member]):
         self._size += 1
 
     def discard(self, client_id: ClientId, member: Member) -> None:
-        """Free the slot of `member`, if it has one."""
+        """Remove the connection `member` from its client's entries, if present."""
         members = self._by_client.get(client_id, {})
         if members.pop(member, None) is not None:
             self._size -= 1
@@ -96,7 +102,10 @@ class ConnectionSlotsByClient(Generic[Member]):
                 del self._by_client[client_id]
 
     def eviction_candidate(self) -> tuple[Member, float] | None:
-        """Return the oldest entry of the client with the most slots, or None if there are no entries."""
+        """Return the oldest connection, with its timestamp, of the client with the most connections.
+
+        Return None if there are no connections.
+        """
         largest = max(self._by_client.values(), key=len, default=None)
         return None if largest is None else next(iter(largest.items()))
 
@@ -130,7 +139,7 @@ class FairRequestScheduler:
         self.has_budget()
 
     def _begin(self) -> None:
-        """Reset the time budget and run queued work first."""
+        """Start a new time budget and run queued callbacks, round-robin by client, until it is spent."""
         self._until_ns = None
         while self._waiting and self.has_budget():
             client_id, queue = next(iter(self._waiting.items()))

@@ -47,7 +47,7 @@ class SocketAwaitingRequest:
         self._owner.promote(self)
 
     def retire(self) -> None:
-        """Stay open during shutdown, so that the client can still send its request."""
+        """Ignore the start of the server's shutdown, so that the client can still send its request."""
 
     def close(self) -> None:
         """Close the socket; there is no response to flush."""
@@ -111,15 +111,15 @@ class HttpListener:
         self._stopped = False
 
     def start(self) -> None:
-        """Start accepting. The socket must already listen, and the caller must close it."""
+        """Start accepting connections. The caller supplies a listening socket and closes it later."""
         self._listening.settimeout(0)
         self._accept_again()
 
     async def stop(self) -> None:
-        """Stop accepting and close all connections except streams; keep the socket open for a successor.
+        """Stop accepting connections and gracefully close the existing ones, except event streams.
 
-        Connections that have already been idle for the whole grace period close at once. Repeated calls do
-        nothing.
+        Recently active clients get a short time to finish. The listening socket stays open, so that a
+        restarted agent can inherit it. Repeated calls do nothing.
         """
         if self._stopped:
             return
@@ -155,7 +155,7 @@ class HttpListener:
         ]
 
     async def _wait_drained(self, within_s: float) -> None:
-        """Wait until the connections being drained have closed, or until the timeout."""
+        """Wait up to `within_s` seconds for all connections to close, except fully flushed event streams."""
         deadline = self._loop.time() + within_s
         while (self._draining() or self._arriving) and self._loop.time() < deadline:  # noqa: ASYNC110 - once
             await asyncio.sleep(within_s / 100)
@@ -171,14 +171,14 @@ class HttpListener:
         self.mark_idle(connection)
 
     def mark_idle(self, connection: HttpConnection) -> None:
-        """Mark a connection as idle after a response, and move it to the back of the eviction queue."""
+        """Restart a connection's idle timeout after a response, and release its share of the quotas."""
         self._release_slots(connection)
         self._start_idle_timeout(connection)
 
     def may_defer(self, connection: HttpConnection) -> bool:
-        """Reserve a slot for a deferred response and mark the connection busy.
+        """Reserve capacity for a request that is answered later; return False if too many are waiting.
 
-        Return False if none is free.
+        On success, the connection no longer counts as idle.
         """
         if len(self._waiting) >= self.limits.waiting:
             return False
@@ -214,7 +214,10 @@ class HttpListener:
         self._streams.begin(connection, subscribe)
 
     def record_unread(self, connection: HttpConnection, waiting_bytes: int) -> None:
-        """Record a connection's unread bytes, and evict connections while the total exceeds the limit."""
+        """Record how many response bytes are buffered for a slow client.
+
+        While the total for all clients exceeds the memory limit, abort connections with buffered data.
+        """
         self._unread.discard(connection.client_id, connection)
         self._unread_bytes.pop(connection, None)
         if waiting_bytes:

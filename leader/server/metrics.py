@@ -22,7 +22,7 @@ from leader.protocol.job_status import JobStatus
 from leader.protocol.problems import EVENT_KINDS, FAILURE_KINDS, Problem, ProblemKind
 from leader.protocol.snapshot import ClusterStatusView, ElectionView, RedisServerView
 from leader.server.http import HttpResponse
-from leader.server.source import INCIDENTS, AgentCounters, ApiBackendInterface
+from leader.server.source import INCIDENTS, AgentMetricCounters, ApiBackendInterface
 
 INSTANCE, JOB = "redis_instance", "leader_job"
 """Label names; Prometheus reserves `instance` and `job`."""
@@ -43,7 +43,10 @@ class AgentMetricsCollector(Collector):
         self._source = source
 
     def describe(self) -> list[Metric]:
-        """Return no descriptions, since a single-use registry need not check for name clashes."""
+        """Return no metric descriptions, so that the Prometheus registry skips its duplicate name check.
+
+        The check is unnecessary because each scrape uses a new registry.
+        """
         return []
 
     def collect(self) -> Iterator[Metric]:
@@ -108,7 +111,7 @@ def _elections(view: ClusterStatusView) -> Iterator[Metric]:
     )
 
 
-def _transitions(view: ClusterStatusView, counters: AgentCounters) -> Iterator[Metric]:
+def _transitions(view: ClusterStatusView, counters: AgentMetricCounters) -> Iterator[Metric]:
     elections = [election.election for election in view.elections]
     none = dict.fromkeys(elections, 0)
     yield _counter(
@@ -139,7 +142,7 @@ def _transitions(view: ClusterStatusView, counters: AgentCounters) -> Iterator[M
     yield lost
 
 
-def _instances(instances: tuple[RedisServerView, ...], counters: AgentCounters) -> Iterator[Metric]:
+def _instances(instances: tuple[RedisServerView, ...], counters: AgentMetricCounters) -> Iterator[Metric]:
     up = GaugeMetricFamily(
         "leader_instance_up", "1 if the instance votes: it answered within a lease.", labels=[INSTANCE]
     )
@@ -200,7 +203,9 @@ def _job_status(jobs: Sequence[JobStatus]) -> Iterator[Metric]:
     yield from (success, duration, next_run, disabled, skipped)
 
 
-def _jobs(view: ClusterStatusView, counters: AgentCounters, problems: Sequence[Problem]) -> Iterator[Metric]:
+def _jobs(
+    view: ClusterStatusView, counters: AgentMetricCounters, problems: Sequence[Problem]
+) -> Iterator[Metric]:
     runs = CounterMetricFamily(
         "leader_job_runs_total",
         "Runs of `leader once` on any node that were reported to this node, by result.",

@@ -52,7 +52,10 @@ def read_peer_credentials(sock: socket.socket) -> PeerCredentials:
 
 
 def supplementary_groups(sock: socket.socket) -> frozenset[int]:
-    """Return the peer's supplementary groups; with more than 256, return none, which denies access."""
+    """Return the supplementary group IDs of the process at the other end of a Unix socket.
+
+    If the process has more than 256, the result is empty, so none of them grants it access.
+    """
     try:
         data = sock.getsockopt(socket.SOL_SOCKET, SO_PEERGROUPS, GROUPS_BYTES)
     except OSError as error:
@@ -63,9 +66,9 @@ def supplementary_groups(sock: socket.socket) -> frozenset[int]:
 
 
 def control_denial_reason(peer: PeerCredentials | None, group: str) -> str:
-    """Explain why a peer may not make changes; return "" for root, the agent's user and group members.
+    """Explain why a client process may not control the agent, or return "" if it may.
 
-    Supplementary groups count as they were when the process connected.
+    Root, the agent's own user and members of `group` may. Membership is taken at connection time.
     """
     if peer is None:
         return "the caller cannot be identified: use the Unix socket"
@@ -76,7 +79,10 @@ def control_denial_reason(peer: PeerCredentials | None, group: str) -> str:
 
 
 def claim_denial_reason(peer: PeerCredentials | None, group: str, users: Collection[str]) -> str:
-    """Explain why a peer may not run jobs under `leader once`; return "" for operators and `users`."""
+    """Explain why a client process may not run jobs with `leader once`, or return "" if it may.
+
+    Root, the agent's own user, members of `group` and the listed `users` may.
+    """
     forbidden = control_denial_reason(peer, group)
     if not forbidden or peer is None:
         return forbidden

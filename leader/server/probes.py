@@ -31,7 +31,10 @@ _REQUEST = re.compile(
 
 @dataclass(frozen=True, slots=True)
 class LeadershipProbeRequest:
-    """A simple leadership probe; `closes` is true if the connection ends after the response."""
+    """An HTTP request that asks whether this node is the leader and is simple enough for a fast path.
+
+    `closes` is true if the connection ends after the response.
+    """
 
     method: str
     target: str

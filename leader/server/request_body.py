@@ -12,7 +12,7 @@ MAX_TIMESTAMP_NS = 2**63
 
 
 class BadRequestError(ValueError):
-    """A request has an invalid body or name; the message is one sentence for the client."""
+    """Raised for an HTTP request with invalid input; the one-sentence message is sent to the client."""
 
 
 class JsonRequestBody:
@@ -35,7 +35,7 @@ class JsonRequestBody:
         return value
 
     def name(self, name: str, default: str) -> str:
-        """Return a field as a valid name, such as that of an election."""
+        """Return the field `name`, checking that its value is a valid job, election or node name."""
         return validate_name(self._content.get(name, default), name)
 
     def flag(self, name: str) -> bool:
@@ -53,7 +53,10 @@ class JsonRequestBody:
         return str(value)
 
     def called_at(self) -> int:
-        """Return when `once` was called, in boot clock nanoseconds; use now if missing or implausible."""
+        """Return the time at which the client's `leader once` command started, in nanoseconds since boot.
+
+        Fall back to the current time if the field is missing or implausible.
+        """
         now = clock.now_ns()
         reported = self.number("called_at_ns", now, MAX_TIMESTAMP_NS)
         return reported if now - MAX_GAP_MS * clock.MILLISECOND_NS < reported <= now else now

@@ -102,7 +102,7 @@ def route_read_request(source: ApiBackendInterface, parts: list[str], query: str
 
 
 def leader(source: ApiBackendInterface, election: str) -> HttpResponse:
-    """Respond with 200 if this node leads and 503 if not, waiting until that is decided."""
+    """Respond with 200 if this node is the leader and 503 if not; wait if the agent does not know yet."""
     if election not in source.elections():
         return no_such_election(source.elections(), election)
     if not source.is_known(election):
@@ -173,7 +173,7 @@ def one_election(source: ApiBackendInterface, election: str) -> HttpResponse:
 
 
 def work(source: ApiBackendInterface, election: str) -> HttpResponse:
-    """Respond with the work running on this node under an election."""
+    """Respond with the jobs that are running on this node and depend on its leadership of `election`."""
     if election not in source.elections():
         return no_such_election(source.elections(), election)
     running = source.control().work(election)

@@ -21,14 +21,20 @@ DEFAULT_LIMITS = HttpServerLimits()
 
 
 class RequestCoalescer(Generic[Result]):
-    """Run one call at a time; callers that arrive during a call share the result of the next."""
+    """Combine concurrent requests for an expensive result into a single computation.
+
+    Requests that arrive during a computation share the next one, so no result is older than its request.
+    """
 
     def __init__(self) -> None:
         self._lock = asyncio.Lock()
         self._next: asyncio.Task[Result] | None = None
 
     async def get(self, work: Callable[[], Awaitable[Result]]) -> Result:
-        """Return the result of a call started after this request. Cancellation affects no other caller."""
+        """Return a fresh result of `work()`, sharing one execution with the other waiting callers.
+
+        An execution already in progress is not reused. Cancelling one caller does not affect the others.
+        """
         if self._next is None:
             self._next = asyncio.create_task(self._do(work))
         return await asyncio.shield(self._next)
@@ -50,7 +56,7 @@ class ApiServer:
         self._remote_lock = asyncio.Lock()
 
     def serve(self, listening: socket.socket) -> None:
-        """Serve the full API on a listening Unix socket, from `bind_socket` or inherited across a reload.
+        """Serve the full API on a Unix socket that is already listening.
 
         Must be called on the running event loop.
         """
@@ -106,7 +112,7 @@ class ApiServer:
         return deferred(partial(self._respond_serially, request))
 
     async def _respond_serially(self, request: HttpRequest) -> HttpResponse:
-        """Produce at most one expensive response per event loop iteration, to keep renewals on time."""
+        """Answer an expensive request, at most one per event loop iteration, so leases renew on time."""
         async with self._remote_lock:
             await asyncio.sleep(0)
             response = self._respond(request)

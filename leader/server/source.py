@@ -9,7 +9,7 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from leader.protocol.inventory import NodeCrontabInventory
+from leader.protocol.inventory import NodeCronSnapshot
 from leader.protocol.problems import ProblemReport
 from leader.protocol.reload_policy import ActiveQuorumConfig
 from leader.protocol.runs import RunRecord
@@ -50,7 +50,7 @@ INCIDENTS = ("frozen", "suspended", "clock-jumped")
 
 @dataclass(frozen=True, slots=True)
 class LatencyHistogram:
-    """Cumulative counts of durations per upper bound in seconds, with their total count and sum."""
+    """A Prometheus-style latency histogram with cumulative buckets, a sample count and a sum in seconds."""
 
     at_most: tuple[tuple[float, int], ...]
     count: int
@@ -58,8 +58,8 @@ class LatencyHistogram:
 
 
 @dataclass(frozen=True, slots=True)
-class AgentCounters:
-    """Counters that have only increased since the agent started. Current state is in `ClusterStatusView`."""
+class AgentMetricCounters:
+    """Event totals since the agent started, such as leaderships won and lost, for Prometheus metrics."""
 
     gained: Mapping[str, int] = field(default_factory=dict)
     """Leaderships that this node has won, by election."""
@@ -81,11 +81,14 @@ class AgentCounters:
 
 @dataclass(frozen=True, slots=True)
 class StepDownRequest:
-    """A request to hand over an election to the node `to`, or to the best candidate.
+    """A request that this node give up its leadership of an election.
 
-    `drains` waits for local work to finish. `is_forced` proceeds even if no node seems able to take over.
-    `within_term` (0 for none) and `within_job` (under `once`) identify the requesting command, for which a
-    drain does not wait.
+    Attributes:
+        to: The node that should take over, or None for the best candidate.
+        drains: Whether to wait for this node's running jobs to finish first.
+        is_forced: Whether to proceed even if no node seems able to take over.
+        within_term: If a running job sent the request, its leadership term; otherwise 0.
+        within_job: That job's name, if it runs under `leader once`. The sender is never waited for.
     """
 
     election: str
@@ -99,7 +102,7 @@ class StepDownRequest:
 
 @dataclass(frozen=True, slots=True)
 class HandoverResult:
-    """The result of a hand-over; `successor` is the nominated node, or empty."""
+    """The result of giving up leadership; `successor` is the node nominated to lead next, or ""."""
 
     election: str
     node: str
@@ -119,9 +122,10 @@ class NodePauseResult:
 
 @dataclass(frozen=True, slots=True)
 class RunningJobsSummary:
-    """The jobs running on this node under one election, which a step-down with drain waits for.
+    """The jobs running on this node that must finish before it gracefully hands over an election.
 
-    `guarded` counts `leader run` commands and library blocks; `jobs` names the running `once` jobs.
+    `jobs` names the `leader once` jobs. `guarded` counts `leader run` commands and leader-only blocks of
+    code that use the Python library.
     """
 
     election: str
@@ -133,11 +137,11 @@ class RunningJobsSummary:
     """The location of an `is-leader` line that delays a step-down right now."""
 
     def __bool__(self) -> bool:
-        """Return whether any work is running or may reconnect."""
+        """Return whether any job is running, or may be but has not reconnected since the agent restarted."""
         return bool(self.guarded or self.jobs or self.is_returning)
 
     def __str__(self) -> str:
-        """Describe the work for an operator."""
+        """List the running jobs for a message, for example "job backup and job report"."""
         run = "a command or block" if self.guarded == 1 else f"{self.guarded} commands or blocks"
         parts = [f"{run} under `leader run`"] if self.guarded else []
         parts += ["what ran before the agent's restart"] if self.is_returning else []
@@ -145,10 +149,15 @@ class RunningJobsSummary:
 
 
 class NodeControlInterface(Protocol):
-    """Operator actions on the agent. Callers are already authorized; `peer` is for the log."""
+    """The interface through which the HTTP API makes this node step down, pause or resume.
+
+    The caller checks permissions. Each method's `peer` only identifies the client process in the log.
+    """
 
     async def step_down(self, request: StepDownRequest, peer: PeerCredentials) -> HandoverResult:
-        """Hand over and return once this node has stopped leading. If cancelled earlier, it keeps leading.
+        """Hand over the leadership, and return once this node has stopped leading.
+
+        If the call is cancelled before that point, this node remains the leader.
 
         Raises:
             Refused: the hand-over was rejected, and nothing has changed.
@@ -186,7 +195,10 @@ class NodeControlInterface(Protocol):
 
 
 class ApiBackendInterface(Protocol):
-    """The API server's interface to the agent. Results are computed per call; only async methods may wait."""
+    """The interface through which the HTTP API queries and controls the agent.
+
+    Results are never cached, and synchronous methods must not block.
+    """
 
     def about(self) -> AgentIdentity:
         """Return the cluster name, node name and lease duration."""
@@ -209,7 +221,7 @@ class ApiBackendInterface(Protocol):
     def view(self) -> ClusterStatusView:
         """Return this node's full view of the cluster."""
 
-    def inventories(self) -> Mapping[str, NodeCrontabInventory]:
+    def inventories(self) -> Mapping[str, NodeCronSnapshot]:
         """Return the leader-managed crontab lines of this node and of every registered node."""
 
     def problems(self) -> ProblemReport:
@@ -225,19 +237,19 @@ class ApiBackendInterface(Protocol):
         """Return the runs of `is-leader` crontab lines that were due while no node led, newest first."""
 
     def history(self) -> LeadershipHistoryView:
-        """Return past leaderships and incidents."""
+        """Return the past leaders and this node's incidents, such as process freezes and clock jumps."""
 
-    def counters(self) -> AgentCounters:
+    def counters(self) -> AgentMetricCounters:
         """Return the counters accumulated since the agent started."""
 
     def unready_reasons(self) -> list[str]:
         """Return the reasons why the agent is not ready; the list is empty if it is ready."""
 
     def running_quorum(self) -> ActiveQuorumConfig:
-        """Return the quorum configuration that a reload is checked against."""
+        """Return the Redis quorum settings in use, for checking whether a new configuration is compatible."""
 
     def alive(self) -> bool:
-        """Return whether the agent's loops are running."""
+        """Return whether the agent's background tasks are still running, for the liveness check."""
 
     def subscribe(self, listener: EventListener) -> Unsubscribe:
         """Call `listener` on the event loop for each change; return a function that unsubscribes."""
@@ -250,7 +262,7 @@ class ApiBackendInterface(Protocol):
         """
 
     def control_denial_reason(self, peer: PeerCredentials | None) -> str:
-        """Explain why a peer may not make changes and how to fix that; return "" if it may."""
+        """Explain why a client process may not control the agent, with a remedy; return "" if it may."""
 
     def claim_denial_reason(self, peer: PeerCredentials | None) -> str:
         """Explain why a client process may not claim scheduled runs; return "" if it may."""
@@ -271,10 +283,10 @@ class ApiBackendInterface(Protocol):
         """Explain why no node claimed a scheduled run under this election."""
 
     def run_connected(self, run: RunRecord) -> Unsubscribe:
-        """Mark a run's client as connected; return a function that marks it as disconnected."""
+        """Record that the process running a job is connected; return a callback for when it disconnects."""
 
     def run_ended(self, run: RunRecord) -> asyncio.Event:
-        """Record a run's result; return an event that is set once a majority has stored it."""
+        """Record a job run's result; return an event set once a majority of the Redis servers stores it."""
 
     async def jobs(self, only: str = "") -> tuple[JobView, ...]:
         """Read all jobs, or just the one named `only`, from the Redis servers."""

@@ -12,7 +12,10 @@ def local_addresses(host: str) -> list[str]:
 
 
 def is_own_name(host: str) -> bool:
-    """Return whether `host` is the host name, or resolves to loopback as with Debian's 127.0.1.1 line."""
+    """Return whether `host` is this machine's host name or resolves to a loopback address.
+
+    Debian's /etc/hosts, for example, maps the machine's own name to 127.0.1.1.
+    """
     return host.lower().rstrip(".") == socket.gethostname().lower() or any(map(_is_loopback, _resolve(host)))
 
 

@@ -35,7 +35,10 @@ def load_local_config() -> Config:
 
 
 def shared_files() -> files.SetupFiles:
-    """Return the files to include in a join token. [node] is left out: it describes this machine alone."""
+    """Return the configuration and secret files that another machine needs to join this cluster.
+
+    The configuration's [node] section is omitted because it applies only to this machine.
+    """
     config = load_local_config()
     quorum, tls = config.quorum, config.quorum.tls
     named = {quorum.password_file, tls.ca_file, tls.cert_file, tls.key_file, tls.pinned_file, CONFIG_PATH} - {
@@ -53,7 +56,10 @@ def shared_files() -> files.SetupFiles:
 def create_cluster(
     addresses: Sequence[str], read_password: Callable[[], str], has_had_leader: Callable[[Config], bool]
 ) -> None:
-    """Write the files of a new cluster, or correct the server list of one that no other node has joined."""
+    """Write the configuration and secrets for a new cluster with Redis servers at `addresses`.
+
+    Running it again with other addresses replaces the server list, unless another node has joined.
+    """
     if len(addresses) not in SERVER_COUNTS:
         raise UsageError(
             f"{len(addresses)} is not a supported number of Redis servers: list 1, 3 or 5; with two "
@@ -87,8 +93,9 @@ def create_cluster(
 def _check_alone(own: Config, new_count: int, *, had_leader: bool) -> None:
     """Refuse to recreate the cluster if another node may have joined, which would leave two clusters.
 
-    Unreachable servers prove nothing. A cluster that has had a leader qualifies only if its single server
-    answers and is replaced by a single one; growing it this way would stop its jobs.
+    An unreachable Redis server may hide such a node, so a cluster that has had a leader is refused too.
+    The exception is replacing its only server, if reachable, with one other (`new_count` is 1). Adding
+    servers this way would stop the cluster's jobs.
     """
     local = find_local_server(own)
     answering = {name for name, reply in query_servers(own).items() if isinstance(reply, HeartbeatReply)}
@@ -124,7 +131,11 @@ def generate_new_secrets() -> None:
 
 
 def install_files(new_files: files.SetupFiles, check: Callable[[Config], None]) -> None:
-    """Validate the files against this machine and with `check`, then write them."""
+    """Validate new configuration and secret files, then write them.
+
+    They must not conflict with existing files, any local Redis server must be able to run, and the
+    callback `check` must accept the configuration.
+    """
     files.check_conflicts(new_files)
     with files.staged_config(new_files) as config:
         check_local_server(config)

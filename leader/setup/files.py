@@ -71,7 +71,7 @@ def new_secrets() -> SetupFiles:
 
 
 def read_existing() -> SetupFiles:
-    """Read the setup files that exist on this machine."""
+    """Read this machine's existing configuration, password and TLS files."""
     paths = {name: Path(FOLDER, name) for name in NAMES}
     return {
         name: read_limited(path, MAX_FILE_BYTES).decode("utf-8-sig", errors="replace")

@@ -32,9 +32,9 @@ def read_password() -> str:
 
 
 def read_token() -> SetupFiles:
-    """Read and decode a join token.
+    """Read and decode the token that lets this machine join a cluster.
 
-    The prompt stays open while the token is incomplete, or the rest of a slow paste would reach the shell.
+    The prompt waits for the complete token; otherwise the rest of a slow paste would go to the shell.
     """
     if not os.isatty(_STDIN):
         return decode_token(sys.stdin.buffer.read(MAX_TOKEN_BYTES).decode(_ENCODING))
@@ -51,7 +51,7 @@ def read_token() -> SetupFiles:
 
 
 def _read_paste(timeout_s: float | None) -> str:
-    """Wait for input, then read until it pauses. A hangup reads as Ctrl-D."""
+    """Read pasted text from the terminal until the input pauses; treat a closed terminal as Ctrl-D."""
     text = ""
     while select.select([_STDIN], [], [], PASTE_IDLE_S if text else timeout_s)[0]:
         if not (chunk := os.read(_STDIN, MAX_TOKEN_BYTES)):
@@ -62,7 +62,10 @@ def _read_paste(timeout_s: float | None) -> str:
 
 @contextmanager
 def _hidden_input() -> Iterator[None]:
-    """Turn off echo, and line editing with its limit of 4,096 bytes. Discard unread input at the end."""
+    """Hide terminal input while the context is active, and discard unread input on exit.
+
+    Line editing is also turned off, because it limits a line to 4,096 bytes.
+    """
     saved = termios.tcgetattr(_STDIN)
     hidden = list(saved)
     hidden[tty.LFLAG] &= ~(termios.ECHO | termios.ICANON)

@@ -54,7 +54,7 @@ def _replace_key(text: str, key: str, value: object) -> str:
 
 
 def _update_array(array: list[str], values: list[str]) -> None:
-    """Change an array in place, so that the entries that stay keep their comments."""
+    """Edit a TOML array in place to equal `values`, keeping the comments of the entries that remain."""
     for entry in [entry for entry in array if entry not in values]:
         array.remove(entry)
     for index, value in enumerate(values):

@@ -10,7 +10,7 @@ from typing import NoReturn
 
 from leader.config.model import Config, RedisServerConfig
 from leader.errors import ConfigurationError, RedisServerUnusableError
-from leader.instances.embedded import OwnedProcessGroup
+from leader.instances.embedded import KillOnExitProcessGroup
 from leader.instances.error_replies import MINIMAL_ACL
 from leader.instances.executable import find_system_server, server_name
 from leader.setup.addresses import is_own_name, local_addresses
@@ -71,7 +71,7 @@ def check_server_starts(config: Config) -> None:
     program, name = find_program()
     with socket.create_server(("127.0.0.1", 0)) as spare:
         settings = render_settings(config, *spare.getsockname())
-    with closing(OwnedProcessGroup()) as group, os.fdopen(_pipe_from(settings)) as stdin:
+    with closing(KillOnExitProcessGroup()) as group, os.fdopen(_pipe_from(settings)) as stdin:
         try:
             server = subprocess.Popen(  # noqa: S603
                 [name, "-"],
@@ -112,7 +112,7 @@ def log_tail(log: str) -> str:
 
 
 def _pipe_from(text: str) -> int:
-    """Return a descriptor from which the text can be read, so that the settings need no file."""
+    """Return the read end of a pipe containing `text`, so that Redis needs no configuration file on disk."""
     reading, writing = os.pipe()
     os.write(writing, text.encode())
     os.close(writing)
@@ -148,10 +148,10 @@ def runs_servers(config: Config) -> bool:
 
 
 def find_local_server(config: Config) -> tuple[RedisServerConfig, str] | None:
-    """Return this machine's entry in the server list, if any, and the value for Redis's `bind`.
+    """Return the configured Redis server that belongs on this machine and its bind address, or None.
 
-    If only the name matches, the address under which others reach this machine is unknown, so the server
-    listens on all interfaces.
+    A server that matches by host name but not by IP address binds to all interfaces, because the address
+    that other nodes use to reach it is unknown.
     """
     listed = config.quorum.all_instances if runs_servers(config) else ()
     for instance in listed:

@@ -41,7 +41,7 @@ def query_servers(config: Config) -> dict[str, HeartbeatReply | RedisProblem]:
 
 
 def other_nodes(config: Config) -> list[RawNodeRegistryEntry]:
-    """Return the latest registration of each other node that a reachable Redis server knows."""
+    """Read the other nodes' registrations from the reachable Redis servers, keeping the newest per node."""
     results = asyncio.run(
         request_all(config, lambda instance: instance.read_registry(timeout_ns=REQUEST_TIMEOUT_NS))
     )
@@ -104,10 +104,12 @@ def check_voters(config: Config) -> None:
 
 
 def check_cluster(config: Config) -> None:
-    """Check that a join token's cluster accepts this machine, or that this is its first server.
+    """Check that the Redis servers of the cluster being joined accept the credentials and settings.
+
+    Reaching no server is allowed if this machine will host one, since it may be the first to start.
 
     Raises:
-        Refused: the token belongs to another cluster, or no server is reachable.
+        Refused: the join token belongs to another cluster, or no server is reachable.
     """
     found = query_servers(config).values()
     replies = [result for result in found if isinstance(result, HeartbeatReply)]
@@ -127,9 +129,10 @@ def check_cluster(config: Config) -> None:
 
 
 def check_step(own: Config, offered: Config) -> None:
-    """Check that a member may switch to the offered quorum configuration.
+    """Check that this node can safely switch from its `own` quorum settings to the `offered` ones.
 
-    It must be the next step of a change, or else already in force on the servers, as for a node that was off.
+    The offered settings must be the next stage of a reconfiguration, or already be active on the Redis
+    servers, as happens when this node was offline during the change.
 
     Raises:
         Refused: the switch would lock this node out, or is too early.

@@ -44,7 +44,10 @@ def is_active(unit: str) -> bool:
 
 
 def start_agent(*, reload: bool) -> None:
-    """Enable the agent and wait until it has started. With `reload`, a running one rereads its file."""
+    """Enable the agent's systemd service and wait until it has started.
+
+    With `reload`, an agent that is already running rereads its configuration.
+    """
     systemctl(f"enable {AGENT}")
     systemctl(f"{'reload-or-restart' if reload else 'start'} {AGENT}")
 

@@ -46,9 +46,9 @@ def decode_token(text: str) -> SetupFiles:
 
 
 def find_token(text: str) -> SetupFiles | None:
-    """Decode the first complete token in `text`, if any.
+    """Find the first complete join token in pasted text and return the files it contains, or None.
 
-    Line breaks, quotes and surrounding words are ignored. That is safe because zlib has a checksum.
+    Line breaks, quotes and surrounding words are ignored; the token's checksum detects any damage.
     """
     letters = _NOISE.sub("", text.replace("\0", ""))  # UTF-16 has a zero byte beside each letter
     for start in islice(_START.finditer(letters), _MAX_CANDIDATES):

@@ -30,7 +30,10 @@ class DemoResultRow:
 
 @dataclass(frozen=True, slots=True)
 class DemoNodeRow:
-    """A node in the live display; `role` is empty while it is down, `remaining_ms` is 0 unless it leads."""
+    """One node's row in the demo's live display.
+
+    `role` is empty while the node is down. `remaining_ms` is its remaining lease, or 0 if it does not lead.
+    """
 
     name: str
     role: str
@@ -41,7 +44,7 @@ class DemoNodeRow:
 
 @dataclass(frozen=True, slots=True)
 class DemoRedisServerState:
-    """A Redis server in the live display: its injected fault and its lease record as an agent sees it."""
+    """A Redis server's state in the demo's display: any simulated fault and the leader lease it stores."""
 
     name: str
     state: str

@@ -60,7 +60,7 @@ def vote_table(view: ClusterStatusView, election: ElectionView) -> TableData:
 
 
 def candidate_table(view: ClusterStatusView, election: ElectionView) -> TableData:
-    """Build a table of the nodes in order of succession, with the reason for each that cannot lead."""
+    """Build a table of the nodes in the order they would become leader, noting why any is ineligible."""
     name = election.election
     candidates = [node for node in view.nodes if name in node.priority]
     candidates.sort(
@@ -138,7 +138,10 @@ def _describe_role(node: str, election: ElectionView) -> str:
 
 
 def _describe_takeover(view: ClusterStatusView, election: ElectionView) -> list[str]:
-    """Describe when this node's lease expires or when it could take over; nothing if it is ineligible."""
+    """Describe when this node's lease expires or, if it is not the leader, when it could take over.
+
+    A node that is not eligible to lead gets no description.
+    """
     if election.role is ElectionRole.HOLDER:
         return [f"its lease lasts {short_duration(election.remaining_ms)} more unless it is renewed"]
     if election.role is ElectionRole.OBSERVER or view.pause or view.unfit:

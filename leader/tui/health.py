@@ -11,16 +11,16 @@ from collections.abc import Iterable
 from leader.protocol.problems import ProblemReport
 from leader.protocol.snapshot import ClusterStatusView
 from leader.sanitize import printable
-from leader.tui.verdict import NagiosState, verdict
+from leader.tui.verdict import NagiosCheckSeverity, verdict
 
 
-def evaluate_health(view: ClusterStatusView, report: ProblemReport) -> tuple[NagiosState, str]:
+def evaluate_health(view: ClusterStatusView, report: ProblemReport) -> tuple[NagiosCheckSeverity, str]:
     """Return the overall severity and the line to print for the monitoring system."""
     severity, sentences = verdict(view, report)
     return severity, format_plugin_output(severity, "; ".join(sentences), _performance_data(view))
 
 
-def format_plugin_output(severity: NagiosState, summary: str, performance: Iterable[str] = ()) -> str:
+def format_plugin_output(severity: NagiosCheckSeverity, summary: str, performance: Iterable[str] = ()) -> str:
     """Format a Nagios plugin line, replacing any `|` in `summary`, as it would start performance data."""
     text = f"LEADER {severity.name} - {printable(summary).replace('|', '/')}"
     return " ".join([text, "|", *performance]) if performance else text

@@ -20,7 +20,7 @@ CAUSE_STYLES = {
 def history_report(
     history: LeadershipHistoryView, uncertain: Sequence[PossiblyMissedRunsReport] = ()
 ) -> list[OutputPart]:
-    """Build the table of leaderships, followed by any incidents and runs that may have been lost."""
+    """Build the report on past leaders, incidents such as clock jumps, and possibly missed job runs."""
     parts: list[OutputPart] = [leadership_table(history.leaderships)]
     if history.incidents:
         parts += [StyledText(""), incident_table(history.incidents)]
@@ -30,7 +30,7 @@ def history_report(
 
 
 def leadership_table(leaderships: Iterable[LeadershipPeriodView]) -> TableData:
-    """Build a table with one row per leadership."""
+    """Build a table with one row for each period during which a node was the leader."""
     table = TableData(
         TableColumn("ELECTION", min_width=8),
         TableColumn("NODE", min_width=8),
@@ -57,7 +57,7 @@ def leadership_table(leaderships: Iterable[LeadershipPeriodView]) -> TableData:
 
 
 def incident_table(incidents: Iterable[StallOrClockJumpView]) -> TableData:
-    """Build a table with one row per incident on this node."""
+    """Build a table of this node's incidents, such as process freezes and clock jumps."""
     table = TableData(
         TableColumn("INCIDENT"),
         TableColumn("AT", rank=1),

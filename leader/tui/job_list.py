@@ -24,8 +24,8 @@ FAILURE_MARK = "✘"
 RUN_MARKS_LEGEND = "✔ done  ✘ failed  ○ missed  ▸ running  · skipped"
 
 
-class JobSummary(NamedTuple):
-    """A job with its current problem, if any. `now_ms` is the Unix time from which ages count."""
+class JobStatusPresenter(NamedTuple):
+    """Format a job's status and current problem for display, with times relative to Unix time `now_ms`."""
 
     status: JobStatus
     problem: Problem | None
@@ -33,9 +33,10 @@ class JobSummary(NamedTuple):
 
     @property
     def last_run(self) -> JobRunStatus | None:
-        """The newest run that was not skipped, if any.
+        """The job's newest run that was not skipped, if any.
 
-        A missed or interrupted run whose alert was cleared has only a state and the time of cron's call.
+        If the run's details are gone because an operator cleared its alert, this is a placeholder with only
+        the outcome and a start time.
         """
         job = self.status
         for state in job.recent:
@@ -63,7 +64,7 @@ class JobSummary(NamedTuple):
         return not job.recent and {line.guard for line in job.lines} == {"is-leader"}
 
     def result(self) -> StyledText:
-        """Describe the displayed run's result, or why there is none."""
+        """Return the text for the job's result column, such as "failed (1)", "stuck" or "never run"."""
         run = self.displayed_run
         if run is None:
             return StyledText("unknown" if self.is_untracked else "never run", "dim")
@@ -89,7 +90,7 @@ class JobSummary(NamedTuple):
         return StyledText(prefix + short_duration(max(SECOND_MS, job.next_run_ms - self.now_ms)))
 
     def age(self, run: JobRunStatus | None) -> str:
-        """Format the time since a run started, which another node's clock may put in the future."""
+        """Format the time since a run started, showing zero if clock skew puts the start in the future."""
         return short_duration(max(0, self.now_ms - run.started_ms) if run else None)
 
     @property
@@ -113,7 +114,7 @@ class JobSummary(NamedTuple):
         )
 
     def describe_run(self) -> str:
-        """Describe when and where the displayed run started. A missed run started nowhere."""
+        """Return text such as "3m ago on web1" for the displayed run, omitting the node if it was missed."""
         run = self.displayed_run
         if run is None:
             return ""
@@ -130,10 +131,12 @@ class JobSummary(NamedTuple):
         return f"disabled by {disable.user} on {disable.node}{left}{reason}"
 
 
-def summarize_jobs(report: JobStatusReport, problems: Iterable[Problem] = ()) -> list[JobSummary]:
-    """Return the jobs with problems first, then disabled ones, and removed ones last."""
+def summarize_jobs(report: JobStatusReport, problems: Iterable[Problem] = ()) -> list[JobStatusPresenter]:
+    """Pair each job with its problem, and sort: jobs with problems, disabled, healthy, then removed."""
     by_job = {(problem.job, problem.election): problem for problem in problems}
-    jobs = [JobSummary(job, by_job.get((job.job, job.election)), report.now_ms) for job in report.jobs]
+    jobs = [
+        JobStatusPresenter(job, by_job.get((job.job, job.election)), report.now_ms) for job in report.jobs
+    ]
     return sorted(jobs, key=lambda job: (not job.problem, not job.status.disabled, job.status.removed))
 
 

@@ -9,7 +9,7 @@ from leader.clock import utc_iso
 from leader.protocol.job_status import JobCrontabLineView, JobRunStatus, JobStatusReport
 from leader.protocol.problems import Problem, ProblemKind, list_names
 from leader.tui.formatting import cell, short_duration
-from leader.tui.job_list import STATE_STYLES, JobSummary
+from leader.tui.job_list import STATE_STYLES, JobStatusPresenter
 from leader.tui.table import EMPTY_VALUE, OutputPart, StyledText, TableColumn, TableData
 from leader.tui.verdict import describe_problem
 
@@ -28,7 +28,7 @@ RUN_COLUMNS = (
 )
 
 
-def job_table(jobs: Sequence[JobSummary], commands: CrontabCommands) -> TableData:
+def job_table(jobs: Sequence[JobStatusPresenter], commands: CrontabCommands) -> TableData:
     """Build the table of jobs for a terminal."""
     table = TableData(
         TableColumn("JOB", min_width=28),
@@ -62,7 +62,7 @@ def job_table(jobs: Sequence[JobSummary], commands: CrontabCommands) -> TableDat
     return table
 
 
-def piped_job_table(jobs: Iterable[JobSummary]) -> TableData:
+def piped_job_table(jobs: Iterable[JobStatusPresenter]) -> TableData:
     """Build the table of jobs for scripts."""
     titles = "MISSED", "INTERRUPTED", "PROBLEM", "NEXT", "ELECTION", "LINE", "SCHEDULE"
     table = TableData(TableColumn("JOB"), *RUN_COLUMNS, *map(TableColumn, titles))
@@ -83,7 +83,7 @@ def piped_job_table(jobs: Iterable[JobSummary]) -> TableData:
     return table
 
 
-def job_notes(jobs: Sequence[JobSummary]) -> Iterator[StyledText]:
+def job_notes(jobs: Sequence[JobStatusPresenter]) -> Iterator[StyledText]:
     """Yield the job table's footnotes on problems, disabled jobs and jobs without run history."""
     for job in jobs:
         if job.problem and job.problem.kind not in ("failed", "stopped", "interrupted"):
@@ -95,7 +95,7 @@ def job_notes(jobs: Sequence[JobSummary]) -> Iterator[StyledText]:
 
 
 def cluster_warnings(report: JobStatusReport, problems: Iterable[Problem]) -> Iterator[StyledText]:
-    """Describe the problems that can affect any job."""
+    """Yield warnings about problems of the whole cluster, as opposed to those of a single job."""
     for problem in problems:
         if not problem.job and problem.kind not in NODE_PROBLEMS:
             yield StyledText(describe_problem(problem, report.now_ms), "bold red")
@@ -106,7 +106,7 @@ def cluster_warnings(report: JobStatusReport, problems: Iterable[Problem]) -> It
         yield cell(f"the older version of leader on {nodes} still runs disabled jobs", "bold red")
 
 
-def job_details(job: JobSummary, commands: CrontabCommands) -> list[OutputPart]:
+def job_details(job: JobStatusPresenter, commands: CrontabCommands) -> list[OutputPart]:
     """Describe a job's problem, next run and crontab lines."""
     status = job.status
     parts: list[OutputPart] = [cell(f"job {status.job}, election {status.election}", "bold")]
@@ -129,8 +129,8 @@ def job_details(job: JobSummary, commands: CrontabCommands) -> list[OutputPart]:
     return parts
 
 
-def run_table(*jobs: JobSummary) -> TableData:
-    """Build a table of the recent runs of the jobs with one name, newest first."""
+def run_table(*jobs: JobStatusPresenter) -> TableData:
+    """Build a table of recent runs, newest first; `jobs` are same-named jobs from different elections."""
     table = TableData(
         TableColumn("STARTED", piped_title="TICK"),
         *RUN_COLUMNS,
@@ -146,7 +146,7 @@ def run_table(*jobs: JobSummary) -> TableData:
     return table
 
 
-def _run_cells(job: JobSummary, run: JobRunStatus) -> tuple[StyledText, ...]:
+def _run_cells(job: JobStatusPresenter, run: JobRunStatus) -> tuple[StyledText, ...]:
     return (
         cell(run.state, STATE_STYLES.get(run.state, "")),
         cell(run.node),

@@ -19,17 +19,21 @@ from leader.tui.job_list import (
     RUN_MARKS,
     RUN_MARKS_LEGEND,
     STATE_STYLES,
-    JobSummary,
+    JobStatusPresenter,
     summarize_jobs,
 )
 from leader.tui.jobs import cluster_warnings, job_notes
 from leader.tui.status import election_table, headline, instance_table, node_table, summary_lines
 from leader.tui.table import EMPTY_VALUE, StyledText, TableData
-from leader.tui.verdict import NagiosState, verdict
+from leader.tui.verdict import NagiosCheckSeverity, verdict
 
 MAX_HISTORY_ROWS = 20
 """The limit on leaderships and on incidents, equal to the default of `leader history`."""
-VERDICT_COLOURS = {NagiosState.OK: "green", NagiosState.WARNING: "yellow", NagiosState.CRITICAL: "red"}
+VERDICT_COLOURS = {
+    NagiosCheckSeverity.OK: "green",
+    NagiosCheckSeverity.WARNING: "yellow",
+    NagiosCheckSeverity.CRITICAL: "red",
+}
 JOB_TITLES = ("Job", "Recent runs", "Result", "Last run", "Took", "Next run", "Schedule", "Election", "Line")
 STYLE = """
 :root { color-scheme: light dark; font: 15px/1.5 system-ui, sans-serif }
@@ -92,8 +96,8 @@ def write_page(
     )
 
 
-def _job_section(jobs: Sequence[JobSummary]) -> Iterator[str]:
-    """Render the jobs. Their commands and output never appear here."""
+def _job_section(jobs: Sequence[JobStatusPresenter]) -> Iterator[str]:
+    """Render the jobs section of the HTML status page, which never reveals their commands or output."""
     yield _table_start("Jobs", JOB_TITLES)
     marks = {state: _run_mark(state) for state in {state for job in jobs for state in job.status.recent}}
     for job in jobs:
@@ -118,7 +122,10 @@ def _run_mark(state: str) -> str:
 
 
 def _table_start(title: str, headers: Sequence[str]) -> str:
-    """Open a titled table that scrolls sideways when too wide, also by keyboard."""
+    """Return the opening HTML of a table with its title and column headers.
+
+    A table wider than the page can be scrolled horizontally, including with the keyboard.
+    """
     cells = "".join(f"<th>{header}</th>" for header in headers)
     return f'<h2>{title}</h2><div role="region" aria-label="{title}" tabindex="0"><table><tr>{cells}'
 

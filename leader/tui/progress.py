@@ -9,7 +9,7 @@ from leader.sanitize import printable
 
 
 class ProgressDisplay:
-    """Show progress on standard output while the context is entered."""
+    """A context manager that shows progress messages and a spinner on standard output."""
 
     def __init__(self) -> None:
         self._console = Console(soft_wrap=True)
@@ -23,7 +23,7 @@ class ProgressDisplay:
         self._spinner.stop()
 
     def announce(self, message: str) -> None:
-        """Print a line that stays."""
+        """Print a permanent message, which later progress updates do not overwrite."""
         self._spinner.update(" ")
         self._console.print(Text(printable(message)))
 

@@ -39,7 +39,10 @@ def status_report(view: ClusterStatusView) -> list[OutputPart]:
 
 
 def summary_lines(view: ClusterStatusView) -> list[OutputPart]:
-    """Return the quorum summary and any warnings on pause, health check, alerts, clocks and cluster name."""
+    """Return the summary of the cluster's health, followed by any warnings.
+
+    Warnings cover a paused node, its health check, alerts, clocks and the cluster name.
+    """
     lines: list[OutputPart] = [verdict_line(view)]
     if view.pause:
         lines.append(cell(describe_pause(view.node, view.pause), "bold yellow"))
@@ -69,7 +72,11 @@ def section(table: TableData) -> Iterable[OutputPart]:
 
 
 def headline(view: ClusterStatusView) -> StyledText:
-    """Return the line with cluster, node, lease, quorum generation, pending changes and version."""
+    """Return the first line of the status report.
+
+    It shows the cluster and node names, lease duration, configuration generation, pending configuration
+    changes and software version.
+    """
     changes = f" ({view.changes})" if view.changes else ""
     return cell(
         f"cluster {view.cluster}, node {view.node}: lease {format_duration(view.lease_ms)}, "
@@ -78,7 +85,11 @@ def headline(view: ClusterStatusView) -> StyledText:
 
 
 def verdict_line(view: ClusterStatusView) -> StyledText:
-    """Summarize whether there is a majority, how many servers may fail, and which elections lack a leader."""
+    """Summarize the cluster's health in one line.
+
+    It says whether a majority of the Redis servers is available, how many more may fail, and which
+    elections have no leader.
+    """
     if leaderless := list(describe_leaderless(view.elections)):
         return cell("; ".join([view.verdict, *leaderless]), "bold red")
     return cell(view.verdict, "bold red" if view.tolerates < 0 else "green" if view.tolerates else "yellow")
@@ -118,7 +129,7 @@ def election_table(view: ClusterStatusView) -> TableData:
 
 
 def remark(election: ElectionView) -> str:
-    """Return why this node is not the leader, or "" if the only reason is that another node is."""
+    """Explain why this node is not the leader; return "" if it is simply because another node leads."""
     return "" if election.reason == f"{election.leader} leads" else election.reason
 
 
@@ -154,7 +165,10 @@ def _round_trip(milliseconds: float | None) -> str:
 
 
 class NodeEligibilityState(StrEnum):
-    """The reason why a node cannot lead, most significant first, or READY if it can."""
+    """Whether a node is eligible to become leader (READY) or, if not, the reason.
+
+    If several reasons apply, the one listed first is shown.
+    """
 
     PAUSED = "paused"
     UNFIT = "unfit"
@@ -164,7 +178,10 @@ class NodeEligibilityState(StrEnum):
 
 
 def node_table(view: ClusterStatusView) -> TableData:
-    """Build a table of the registered nodes with their role or, given several elections, those they lead."""
+    """Build a table of the cluster's nodes and their roles.
+
+    If there are several elections, each row lists the elections that the node leads instead of a role.
+    """
     several = len(view.elections) > 1
     only = view.elections[0].election if view.elections else ""
     table = TableData(
@@ -211,7 +228,7 @@ def state_cell(node: NodeView, lease_ms: int) -> StyledText:
 
 
 def _led_elections_cell(roles: Mapping[str, str]) -> StyledText:
-    """List the elections that a node leads, or show `observer` if it is a candidate in none."""
+    """Return a table cell listing the elections that a node leads, or `observer` if it can never lead."""
     led = [election for election, role in roles.items() if role == ElectionRole.HOLDER]
     if not led and roles and set(roles.values()) == {ElectionRole.OBSERVER}:
         return cell("observer", "dim")

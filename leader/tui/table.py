@@ -14,7 +14,7 @@ GAP = "  "
 
 
 class StyledText(NamedTuple):
-    """Literal text, never markup, with a rich style such as `bold red`."""
+    """A string with a style of the Rich library, such as `bold red`. It is never parsed as markup."""
 
     text: str
     style: str = ""
@@ -84,7 +84,7 @@ def _pad(texts: list[str]) -> list[str]:
 
 
 def _width(text: str) -> int:
-    """Count a wide character as two columns and a combining accent as none."""
+    """Return the width of text in terminal columns: two per wide character, none per combining accent."""
     if text.isascii():
         return len(text)
     return sum(2 if east_asian_width(char) in "WF" else 1 for char in text if not combining(char))

@@ -43,7 +43,7 @@ class TerminalReportRenderer:
 
 
 def print_page(parts: Iterable[OutputPart], width: int, *, colour: bool) -> None:
-    """Draw on standard output; without `colour`, write no escape sequences at all."""
+    """Print tables and paragraphs fitted to `width`; without `colour`, write no escape sequences."""
     # Without a height, rich ignores the width on dumb terminals.
     console = Console(width=width, height=1, color_system="standard" if colour else None)
     console.print(TerminalReportRenderer(parts), crop=False)
@@ -55,10 +55,11 @@ def to_text(cell: StyledText) -> Text:
 
 
 def fit_columns(table: TableData, width: int) -> dict[int, int]:
-    """Choose the columns to show in `width` and return their widths by column index.
+    """Choose the table columns that fit in `width`, and return their widths by column index.
 
-    Optional columns without values are always dropped. To save more space, the note moves below its row,
-    then columns are truncated, then dropped by rank. Spare space goes to the leftmost columns.
+    Empty optional columns are always dropped. If the table is still too wide, a final column of notes moves
+    below its rows, then columns are truncated, and finally the least important ones are dropped. Spare
+    space goes to the leftmost columns.
     """
     columns = table.columns
     full = {
@@ -112,7 +113,7 @@ def _table(console: Console, table: TableData, width: int) -> Iterator[list[Segm
 
 
 def _grid(console: Console, table: TableData, widths: dict[int, int]) -> list[list[Segment]]:
-    """Draw the header and one line per row. Required columns stay even if the terminal must wrap them."""
+    """Render a table's header and rows with the given column widths, even if they exceed the terminal."""
     grid = rich_table.Table(box=None, padding=(0, len(GAP), 0, 0))
     for index, width in widths.items():
         grid.add_column(Text(table.columns[index].title), width=width, no_wrap=True)

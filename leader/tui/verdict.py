@@ -8,8 +8,8 @@ from leader.sanitize import printable
 from leader.tui.formatting import format_age
 
 
-class NagiosState(IntEnum):
-    """The severity of a check result; the value is the exit code."""
+class NagiosCheckSeverity(IntEnum):
+    """The severity of a health check result; each value is the matching Nagios plugin exit code."""
 
     OK = 0
     WARNING = 1
@@ -17,10 +17,10 @@ class NagiosState(IntEnum):
     UNKNOWN = 3
 
 
-def verdict(view: ClusterStatusView, report: ProblemReport) -> tuple[NagiosState, list[str]]:
+def verdict(view: ClusterStatusView, report: ProblemReport) -> tuple[NagiosCheckSeverity, list[str]]:
     """Return the cluster's worst severity and messages on its problems or, if healthy, on its leaders."""
     if not report.problems:
-        return NagiosState.OK, _healthy_summary(view)
+        return NagiosCheckSeverity.OK, _healthy_summary(view)
     by_kind: dict[str, list[Problem]] = {}
     for problem in report.problems:
         by_kind.setdefault(problem.key[0], []).append(problem)
@@ -33,9 +33,9 @@ def verdict(view: ClusterStatusView, report: ProblemReport) -> tuple[NagiosState
     return max(map(severity_of, report.problems)), list(dict.fromkeys(sentences))
 
 
-def severity_of(problem: Problem) -> NagiosState:
-    """Return a problem's severity. An unknown one is a warning."""
-    return NagiosState.CRITICAL if problem.severity == CRITICAL else NagiosState.WARNING
+def severity_of(problem: Problem) -> NagiosCheckSeverity:
+    """Return a problem's Nagios severity, treating an unrecognized severity as WARNING."""
+    return NagiosCheckSeverity.CRITICAL if problem.severity == CRITICAL else NagiosCheckSeverity.WARNING
 
 
 def describe_problem(problem: Problem, now_ms: int) -> str:

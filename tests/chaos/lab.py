@@ -16,7 +16,7 @@ from random import Random
 from typing import Self
 
 from leader.clock import now_ns
-from leader.instances.embedded import OwnedProcessGroup
+from leader.instances.embedded import KillOnExitProcessGroup
 from tests.chaos.clocks import compiled_shim
 from tests.chaos.history import NS_PER_MS, NS_PER_S, Calm
 from tests.chaos.load import Load
@@ -85,7 +85,7 @@ class Lab:
         self.shape = shape
         self.timeline = timeline
         self.directory = directory
-        self.group = OwnedProcessGroup()
+        self.group = KillOnExitProcessGroup()
         self._trial = trial
         self.servers: list[Server] = []
         self.nodes: dict[str, LabNode] = {}

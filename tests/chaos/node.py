@@ -15,7 +15,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from leader.errors import AgentUnreachable
-from leader.instances.embedded import OwnedProcessGroup
+from leader.instances.embedded import KillOnExitProcessGroup
 from tests.chaos.clocks import WallClock
 from tests.chaos.disk import fill
 from tests.chaos.history import NS_PER_S, Release, lines_of
@@ -39,7 +39,7 @@ class LabNode(Node):
         servers: Sequence[Path],
         lease_ms: int,
         boot_s: int,
-        group: OwnedProcessGroup,
+        group: KillOnExitProcessGroup,
     ) -> None:
         """`boot_s`: how far its boot clock is ahead of the host's."""
         super().__init__(name, directory, Settings(urls(len(servers)), f"{lease_ms}ms"), group)
@@ -54,7 +54,7 @@ class LabNode(Node):
         self._wire_pid = self._first_word(self._wire)
         self.entrance = ("nsenter", "-t", str(self._wire_pid), "-n", "-m", "-T", "--")
 
-    def _start_wire(self, servers: Sequence[Path], group: OwnedProcessGroup) -> "subprocess.Popen[str]":
+    def _start_wire(self, servers: Sequence[Path], group: KillOnExitProcessGroup) -> "subprocess.Popen[str]":
         command = [sys.executable, "-m", "tests.chaos.wire", str(self.state), str(DISK_MEGABYTES)]
         return subprocess.Popen(
             ["unshare", "-n", "-m", "-T", "--boottime", str(self.boot_s), "--fork", "--kill-child", *command]

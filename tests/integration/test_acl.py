@@ -22,7 +22,7 @@ from leader.instances.error_replies import MINIMAL_ACL
 from leader.instances.probe import MissingAclPermissions, find_missing_permissions
 from leader.instances.problems import RedisNoReplyError, RedisRefusalError
 from leader.instances.resolver import CachingDnsResolver
-from leader.instances.wire import RedisClientIdentity
+from leader.instances.wire import ClusterRedisKeyspace
 from leader.protocol.calls import ObserveLease, TakeLease
 from leader.protocol.runs import (
     MAX_JOBS,
@@ -256,7 +256,7 @@ async def missing(quorum: LocalRedisServers) -> MissingAclPermissions:
     await link.open()
     try:
         return await find_missing_permissions(
-            link, RedisClientIdentity(CLUSTER, "a", 0, CONFIGURATION), ["default"]
+            link, ClusterRedisKeyspace(CLUSTER, "a", 0, CONFIGURATION), ["default"]
         )
     finally:
         link.abort()

@@ -8,7 +8,7 @@ from leader.instances.error_replies import MINIMAL_ACL, RedisProblemKind
 from leader.instances.probe import MissingAclPermissions, RedisProbe, find_missing_permissions
 from leader.instances.problems import RedisRefusalError
 from leader.instances.resolver import CachingDnsResolver
-from leader.instances.wire import RedisClientIdentity
+from leader.instances.wire import ClusterRedisKeyspace
 from leader.protocol.calls import LeaseVerdict, ObserveLease
 from tests.integration.instances_on_servers import (
     CONFIGURATION,
@@ -31,7 +31,7 @@ async def missing(url: str) -> MissingAclPermissions:
     await link.open()
     try:
         return await find_missing_permissions(
-            link, RedisClientIdentity("prod", "a", 0, CONFIGURATION), ["default"]
+            link, ClusterRedisKeyspace("prod", "a", 0, CONFIGURATION), ["default"]
         )
     finally:
         link.abort()
@@ -64,7 +64,7 @@ async def test_scripts_that_may_not_write_after_the_clock_are_told(program: str)
             examiner = RedisProbe(
                 "a",
                 quorum.urls[0],
-                caller=RedisClientIdentity("test", "me", 0, CONFIGURATION),
+                caller=ClusterRedisKeyspace("test", "me", 0, CONFIGURATION),
                 credentials=RedisCredentials(),
                 elections=["default"],
             )

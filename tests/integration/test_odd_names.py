@@ -18,7 +18,7 @@ from leader.server.metrics import render
 from leader.server.peers import PeerCredentials
 from leader.server.probes import LeadershipProbeRequest, encode_probe_response
 from leader.server.routes import respond
-from leader.server.source import AgentCounters
+from leader.server.source import AgentMetricCounters
 from tests.support.agents import Node, Settings
 from tests.support.lone import lone
 from tests.unit.api.fakes import HandmadeSource
@@ -130,7 +130,7 @@ def test_no_header_is_added_by_what_another_node_is_called(odd: str) -> None:
 @pytest.mark.parametrize("odd", ODD)
 def test_no_label_is_added_by_what_a_job_is_called(odd: str) -> None:
     """Prometheus reads the name as it is, and no sample beside it."""
-    source = HandmadeSource(counted=AgentCounters(runs={(odd, "done"): 3}))
+    source = HandmadeSource(counted=AgentMetricCounters(runs={(odd, "done"): 3}))
     families = text_string_to_metric_families(render(source).body.decode())
     (runs,) = [family for family in families if family.name == "leader_job_runs"]
     assert [sample.labels["leader_job"] for sample in runs.samples] == [odd]

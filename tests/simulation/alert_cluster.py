@@ -16,8 +16,8 @@ from leader.protocol.gap import DEFAULT_GAP_MS
 from leader.protocol.inventory import (
     CrontabInventory,
     GuardedCrontabLine,
+    NodeCronSnapshot,
     NodeCronStatus,
-    NodeCrontabInventory,
 )
 from leader.protocol.job_history import DISABLED, SKIPPED, JobHistory, JobHistoryEntry
 from leader.protocol.missed_runs import is_false_miss
@@ -67,7 +67,7 @@ class MemoryTable(dict[str, Any]):
 class SimulatedMachine:
     """A machine; its engine is None while it is off."""
 
-    inventory: NodeCrontabInventory
+    inventory: NodeCronSnapshot
     crontab: Crontab = ()
     engine: AlertEngine | None = None
     booted_ms: int = 0
@@ -80,7 +80,7 @@ class AlertCluster:
     def __init__(self, crontab: Iterable[CronEntry], names: str = "abc", zone: TimeZone = UTC) -> None:
         self.now_ms, self.zone = START_MS - HOUR_MS, zone
         self.tables = AlertTables(MemoryTable(), MemoryTable(), MemoryTable())
-        self.machines = {name: SimulatedMachine(NodeCrontabInventory(name)) for name in names}
+        self.machines = {name: SimulatedMachine(NodeCronSnapshot(name)) for name in names}
         self.jobs: dict[tuple[str, str], JobHistory] = {}
         self.results: dict[str, str] = {}
         """The state of a job's next runs, if not "done"."""

@@ -12,8 +12,8 @@ from leader.protocol.inventory import (
     CrontabInventory,
     CrontabIssue,
     GuardedCrontabLine,
+    NodeCronSnapshot,
     NodeCronStatus,
-    NodeCrontabInventory,
 )
 from leader.protocol.tick_claim import JobClaimRequest
 from tests.simulation.agent import BEAT_NS, Heard
@@ -53,11 +53,11 @@ class CronHost:
         """Whether the agent can report this state."""
         return self.is_readable and not self.is_older
 
-    def scan(self, node: str) -> NodeCrontabInventory:
+    def scan(self, node: str) -> NodeCronSnapshot:
         """Return the state as the agent's scanner sees it."""
         inventory = WITH_LINE if self.has_crontab else EMPTY
         status = NodeCronStatus(changed_ms=self.installed_ms, cron_running=self.is_running)
-        return NodeCrontabInventory(node, status, inventory if self.is_readable else INCOMPLETE)
+        return NodeCronSnapshot(node, status, inventory if self.is_readable else INCOMPLETE)
 
 
 class CronAgent(JobAgent):

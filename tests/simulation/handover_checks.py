@@ -13,8 +13,8 @@ from leader.protocol.inventory import (
     CrontabInventory,
     CrontabIssue,
     GuardedCrontabLine,
+    NodeCronSnapshot,
     NodeCronStatus,
-    NodeCrontabInventory,
 )
 from leader.protocol.schedule import DAY_MS, MINUTE_MS, Schedule
 from leader.protocol.uncertain_runs import (
@@ -29,13 +29,13 @@ DUE = 20_000 * DAY_MS
 LINE = GuardedCrontabLine(
     "report", guard=CronGuardCommand.IS_LEADER, schedule=Schedule("0 * * * *", minutes=1)
 )
-NODE = NodeCrontabInventory("b", NodeCronStatus(cron_running=True), CrontabInventory((LINE,)))
+NODE = NodeCronSnapshot("b", NodeCronStatus(cron_running=True), CrontabInventory((LINE,)))
 LEASE_MS, HEARTBEAT_MS, HANDOVER_MS = 9_000, 3_000, 200
 SKEWS_MS = (-2_000, 0, 2_000)
 CALL_DELAYS_MS = (0, 1_000, 2_200)
 
 
-def handover_time(node: NodeCrontabInventory, requested_ms: int) -> int:
+def handover_time(node: NodeCronSnapshot, requested_ms: int) -> int:
     """Return when a planned hand-over starts."""
     window = due_windows(node, requested_ms).get("default")
     return window.end_ms if window and window.contains(requested_ms) else requested_ms
@@ -54,7 +54,7 @@ def restarted(leader: str = "a") -> LeaderlessPeriodTracker:
     return LeaderlessPeriodTracker("b", LEASE_MS, LastKnownLeader(1, leader, DUE - MINUTE_MS))
 
 
-def is_reported(period: LeaderlessPeriod | None, node: NodeCrontabInventory = NODE) -> bool:
+def is_reported(period: LeaderlessPeriod | None, node: NodeCronSnapshot = NODE) -> bool:
     """Return whether the run is reported as uncertain."""
     return period is not None and bool(find_uncertain_runs(node, "default", period.since_ms, period.until_ms))
 

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any, Self
 
 from leader.durations import parse_duration_ms
-from leader.instances.embedded import LocalRedisServers, OwnedProcessGroup
+from leader.instances.embedded import KillOnExitProcessGroup, LocalRedisServers
 from tests.support.node import BEAT_S, CLUSTER, LEASE_MS, LEASE_S, PROJECT, SURE_S, Ended, Node, Settings
 from tests.support.polling import PATIENCE_S, until
 from tests.support.ports import keep_ports
@@ -57,7 +57,7 @@ class Cluster:
         self.directory = directory
         self.quorum = quorum
         self.settings = settings
-        self.group = OwnedProcessGroup()
+        self.group = KillOnExitProcessGroup()
         self.nodes = {name: Node(name, directory, settings, self.group) for name in names}
 
     def __enter__(self) -> Self:

@@ -18,7 +18,7 @@ import psutil
 import pytest
 
 from leader.clock import wall_ms
-from leader.instances.embedded import LocalRedisServers, OwnedProcessGroup
+from leader.instances.embedded import KillOnExitProcessGroup, LocalRedisServers
 from tests.chaos.clocks import WallClock, compiled_shim
 from tests.e2e.crontabs import Machine
 from tests.support.agents import Cluster, quorum_of, short_directory
@@ -53,7 +53,7 @@ class CronNode(Node):
     """A node whose agent, cron daemon and commands run in its own namespaces."""
 
     def __init__(
-        self, name: str, directory: Path, settings: Settings, group: OwnedProcessGroup, shim: Path | None
+        self, name: str, directory: Path, settings: Settings, group: KillOnExitProcessGroup, shim: Path | None
     ) -> None:
         super().__init__(name, directory, settings, group)
         root = directory / f"{name}.machine"

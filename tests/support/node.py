@@ -17,7 +17,7 @@ from leader.api.client import Client
 from leader.api.transport import send_request
 from leader.clock import now_ns
 from leader.errors import AgentUnreachable, UnknownElection
-from leader.instances.embedded import OwnedProcessGroup
+from leader.instances.embedded import KillOnExitProcessGroup
 from leader.protocol.snapshot import LeadershipStatus
 from tests.support.polling import NS_PER_S, PATIENCE_S, until
 from tests.support.processes import PROJECT, Ended, Process, run, spawn
@@ -75,7 +75,7 @@ class Settings:
 class Node:
     """One node: its files, and its agent's process while it runs."""
 
-    def __init__(self, name: str, directory: Path, settings: Settings, group: OwnedProcessGroup) -> None:
+    def __init__(self, name: str, directory: Path, settings: Settings, group: KillOnExitProcessGroup) -> None:
         self.name = name
         self.directory = directory / name
         self.socket = self.directory / "leader.sock"

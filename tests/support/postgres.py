@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from leader.instances.embedded import OwnedProcessGroup
+from leader.instances.embedded import KillOnExitProcessGroup
 from tests.conftest import SYSTEM_PROGRAMS
 from tests.support.agents import short_directory
 from tests.support.polling import until
@@ -66,7 +66,7 @@ def postgres() -> Iterator[Postgres]:
         made = subprocess.run(make, cwd="/", capture_output=True, text=True, check=False, timeout=60)
         assert made.returncode == 0, made.stderr
         serve = [*as_user, program("postgres"), "-D", str(data), "-k", str(directory), "-h", "", "-F"]
-        group = OwnedProcessGroup()
+        group = KillOnExitProcessGroup()
         with log.open("wb") as output:
             process = subprocess.Popen(serve, cwd="/", stdout=output, stderr=output, process_group=group.id)
         try:

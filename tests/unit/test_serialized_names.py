@@ -9,7 +9,7 @@ from leader.agent.pause import NodePause
 from leader.config.model import JobsConfig, TlsConfig, WatchdogMode
 from leader.doctor import DoctorFinding, FindingSeverity
 from leader.instances.error_replies import RedisProblemKind
-from leader.instances.node_entry import NodeRegistryEntry, PublishedLeadershipEnd
+from leader.instances.node_entry import NodeRegistryEntry, PublishedLeadershipEndCause
 from leader.protocol.calls import LeaseState, LeaseVerdict
 from leader.protocol.events import LeadershipEndCause, LeaseClaimBlockReason
 from leader.protocol.resume import LeaseResumeScope
@@ -57,7 +57,7 @@ FIELDS = {
     RunningJobsSummary: "election guarded jobs is_returning due_line",
     NodeRegistryEntry: "node version generation started_ms incarnation contends sees_majority paused"
     " fit reason vitals priorities roles processes ended ahead_s leaves readiness cron features",
-    PublishedLeadershipEnd: "election term cause reason",
+    PublishedLeadershipEndCause: "election term cause reason",
     LeaseResumeScope: "boot machine directory cluster node configuration",
     NodePause: "reason by since_ms until_ms",
     LeadershipHistoryEntry: "election term node began_ms ended_ms lasted_ms cause reason since renewed "

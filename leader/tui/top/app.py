@@ -20,7 +20,7 @@ from leader.clock import SECOND_NS, wall_ms
 from leader.protocol.snapshot import ClusterStatusView, ElectionView
 from leader.sanitize import printable
 from leader.tui.election import election_report
-from leader.tui.job_list import JobSummary
+from leader.tui.job_list import JobStatusPresenter
 from leader.tui.status import headline
 from leader.tui.terminal import TerminalReportRenderer, to_text
 from leader.tui.top import dialogs
@@ -130,7 +130,7 @@ ModalScreen { align: center middle; background: ansi_default; }
     # Drawing.
 
     def _tick(self) -> None:
-        """Redraw the countdowns, less often if drawing is expensive."""
+        """Redraw the screen periodically so that countdowns advance, less often if drawing is slow."""
         if self._now() - self._drawn_ns >= INTERVAL_TO_COST_RATIO * self._draw_cost_ns:
             self.draw()
 
@@ -247,7 +247,7 @@ ModalScreen { align: center middle; background: ansi_default; }
         self.query_one("#overview" if self._pane == OVERVIEW else "#pane").focus()
 
     def action_choose(self, by: int) -> None:
-        """Move the selection among the blocks of the overview."""
+        """Select the next section of the overview screen, or the previous one if `by` is -1."""
         self._selected_block = BLOCK_ORDER[(BLOCK_ORDER.index(self._selected_block) + by) % len(BLOCK_ORDER)]
         self.draw()
 
@@ -291,7 +291,7 @@ ModalScreen { align: center middle; background: ansi_default; }
         self.draw()
 
     def action_sort(self) -> None:
-        """Sort by the next column; after the last one, restore the agent's order."""
+        """Sort the table by the next column or, after the last column, restore the original row order."""
         self._open_selected_block()
         column, _ = self._sorts[self._pane]
         next_column = 0 if column is None else column + 1
@@ -313,7 +313,7 @@ ModalScreen { align: center middle; background: ansi_default; }
         self.push_screen(TextDialog(lambda: HELP))
 
     def action_explain(self) -> None:
-        """Show details of the selected election or job or, in the overview, open the selected block."""
+        """Open the details of the selected election, job or overview section."""
         election = self._selected_election()
         if self._pane == OVERVIEW:
             self._open_selected_block()
@@ -327,15 +327,15 @@ ModalScreen { align: center middle; background: ansi_default; }
     def _dialog_status(self) -> str:
         return self._status_line(Text("" if self.state.is_online else OFFLINE_MESSAGE)).plain
 
-    def _jobs(self) -> list[JobSummary]:
+    def _jobs(self) -> list[JobStatusPresenter]:
         view = self.state.status_at(self._now())
         return [] if view is None else self.state.jobs_at(view, self._now(), self._wall_ms())
 
-    def _find_job(self, key: str) -> JobSummary | None:
+    def _find_job(self, key: str) -> JobStatusPresenter | None:
         return next((job for job in self._jobs() if job_key(job) == key), None)
 
-    def _selected_job(self) -> JobSummary | None:
-        """Return the job that is open or under the cursor."""
+    def _selected_job(self) -> JobStatusPresenter | None:
+        """Return the job shown in the open dialog, or else the job under the table cursor."""
         if isinstance(self.screen, JobDialog):
             return self.screen.find_job()
         return self._find_job(self.query_one("#pane", LiveTable).selected) if self._pane == JOBS else None
@@ -406,7 +406,7 @@ ModalScreen { align: center middle; background: ansi_default; }
         """Clear the selected job's alert after confirmation."""
         self._change_job(self._selected_job(), "clear")
 
-    def _change_job(self, job: JobSummary | None, action: str) -> None:
+    def _change_job(self, job: JobStatusPresenter | None, action: str) -> None:
         if job is None:
             self._show_notification("choose a job in pane 5 first")
             return

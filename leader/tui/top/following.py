@@ -39,13 +39,16 @@ class DashboardAgentClient(Protocol):
         """Request the agent's status."""
 
     async def history(self) -> Mapping[str, Any]:
-        """Request past leaderships and incidents."""
+        """Request the past leaders and the node's incidents, such as clock jumps."""
 
     async def jobs(self) -> Mapping[str, Any]:
         """Request the jobs with their recent runs."""
 
     async def job_status(self, job: str = "") -> Mapping[str, Any] | None:
-        """Request the status of all jobs, or of one with its runs; return None for an older agent."""
+        """Request the status of all jobs or, if `job` is given, that job's status and runs.
+
+        Return None if the agent's version does not support the request.
+        """
 
     async def problems(self) -> Mapping[str, Any] | None:
         """Request the cluster's current problems; return None if the agent is too old to report them."""
@@ -70,7 +73,10 @@ class DashboardAgentClient(Protocol):
 
 
 class DashboardAgentPoller:
-    """Keep the cached agent state current, calling `draw` after updates and `notify` with errors."""
+    """Poll the local agent to keep the dashboard's data current.
+
+    The `draw` callback runs after each update, and the `notify` callback receives error messages.
+    """
 
     def __init__(
         self,
@@ -146,7 +152,11 @@ class DashboardAgentPoller:
         interval_s: float,
         requests: Sequence[tuple[Callable[[], Awaitable[Any]], Callable[[Any, int], None]]],
     ) -> None:
-        """Send the requests after each change and periodically, less often if processing is expensive."""
+        """Poll the agent and redraw every `interval_s` seconds, and whenever `change` is set.
+
+        `requests` holds pairs of functions that fetch and store a response. The interval grows if storing
+        and drawing are slow.
+        """
         cost_s = 0.0
         while True:
             with contextlib.suppress(TimeoutError):

@@ -9,7 +9,7 @@ from textual.binding import BindingType
 from leader.clock import utc_iso
 from leader.protocol.job_status import JobOutputView, JobStatus, JobStatusReport, decode_job_document
 from leader.tui.formatting import cell
-from leader.tui.job_list import JobSummary
+from leader.tui.job_list import JobStatusPresenter
 from leader.tui.jobs import BLANK, CrontabCommands, job_details, run_table
 from leader.tui.status import section
 from leader.tui.table import OutputPart
@@ -24,7 +24,10 @@ from leader.tui.top.following import (
 
 
 class JobDialog(TextDialog):
-    """A live view of the job that `find` returns. `status_line` supplies the result of the last action."""
+    """A dialog that shows one job's details, recent runs and output, and keeps them current.
+
+    The `find` callback returns the job, and `status_line` the result of the user's last action.
+    """
 
     BINDINGS: ClassVar[list[BindingType]] = [("x", "app.toggle_job"), ("c", "app.clear_job")]
     KEYS = "escape back arrows scroll x disable/enable c clear"
@@ -32,7 +35,7 @@ class JobDialog(TextDialog):
     def __init__(
         self,
         agent: DashboardAgentClient,
-        find: Callable[[], JobSummary | None],
+        find: Callable[[], JobStatusPresenter | None],
         status_line: Callable[[], str],
     ) -> None:
         self.find_job, self._agent = find, agent
@@ -66,7 +69,10 @@ class JobDialog(TextDialog):
             await asyncio.sleep(REFRESH_S)
 
     async def _fetch(self, job: JobStatus) -> None:
-        """Request the runs, and the output only after a new failure, since the agent logs each denial."""
+        """Fetch the job's recent runs from the agent and, if its failures have changed, its output.
+
+        The output is not requested on every poll, because the agent logs each unauthorized request.
+        """
         document = await self._agent.job_status(job.job)
         if document is None:
             self._with_runs, self._output = None, []

@@ -27,7 +27,7 @@ def wrap(text: str, width: int) -> list[str]:
 
 
 def align(cells: Iterable[StyledText], widths: Iterable[int]) -> ScreenLine:
-    """Fit each cell to its width and follow it with padding and a gap."""
+    """Build a screen line by truncating or padding each cell to its column width, with spaces between."""
     line: list[StyledText] = []
     for cell, width in zip(cells, widths, strict=True):
         text = truncate(cell.text, width)
@@ -36,7 +36,10 @@ def align(cells: Iterable[StyledText], widths: Iterable[int]) -> ScreenLine:
 
 
 def table_lines(table: TableData, width: int, spare_lines: int = 0) -> list[ScreenLine]:
-    """Return the rows with the columns that fit and no header. The last column wraps into spare lines."""
+    """Render a table's rows without the header, omitting columns that do not fit in `width`.
+
+    Long text in the last column wraps, using at most `spare_lines` extra lines in total.
+    """
     widths = fit_columns(table, width)
     last = max(widths)
     lines: list[ScreenLine] = []

@@ -22,7 +22,7 @@ from leader.protocol.snapshot import (
     RunView,
 )
 from leader.tui.decode import read_agent, read_history, read_job, read_problems
-from leader.tui.job_list import JobSummary, report_from_views, summarize_jobs
+from leader.tui.job_list import JobStatusPresenter, report_from_views, summarize_jobs
 from leader.tui.top.past import StreamEvent, past_events
 
 MAX_EVENTS = 500
@@ -32,7 +32,10 @@ NO_HISTORY = LeadershipHistoryView((), ())
 
 @dataclass
 class DashboardStateCache:
-    """The agent's latest responses and when they arrived; `view` is None until the first one."""
+    """The dashboard's cache of the agent's latest responses and their arrival times.
+
+    `view` holds the agent's status, and is None until the first response.
+    """
 
     view: ClusterStatusView | None = None
     status_ns: int = 0
@@ -92,7 +95,7 @@ class DashboardStateCache:
             view, self.with_earlier_runs(view.jobs, now), self.history_at(now).incidents, wall_ms
         )
 
-    def jobs_at(self, view: ClusterStatusView, now: int, wall_ms: int) -> list[JobSummary]:
+    def jobs_at(self, view: ClusterStatusView, now: int, wall_ms: int) -> list[JobStatusPresenter]:
         """Return the jobs, those with problems first."""
         report = self.job_status or report_from_views(
             view.node, self.with_earlier_runs(view.jobs, now), wall_ms
@@ -100,15 +103,15 @@ class DashboardStateCache:
         return summarize_jobs(replace(report, now_ms=wall_ms), self.problems_at(view, now, wall_ms).problems)
 
     def add_event(self, event: StreamEvent) -> None:
-        """Add an event to the front of the list."""
+        """Add an event from the agent to the dashboard's event log, which is ordered newest first."""
         self.events.appendleft(event)
 
     def status_at(self, now: int) -> ClusterStatusView | None:
-        """Return the status with all durations advanced to `now`."""
+        """Return the cached agent status, with ages and countdowns adjusted for the time since it arrived."""
         return None if self.view is None else _advance_status(self.view, _elapsed_ms(self.status_ns, now))
 
     def history_at(self, now: int) -> LeadershipHistoryView:
-        """Return the history with ongoing leaderships and incident ages advanced to `now`."""
+        """Return the cached leader history, with durations adjusted for the time since it arrived."""
         elapsed_ms = _elapsed_ms(self.history_ns, now)
         leaderships = (
             entry if entry.ended else replace(entry, lasted_ms=entry.lasted_ms + elapsed_ms)

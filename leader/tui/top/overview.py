@@ -16,18 +16,18 @@ from leader.clock import utc_iso
 from leader.protocol.problems import ProblemReport
 from leader.protocol.snapshot import ClusterStatusView, LeadershipHistoryView
 from leader.sanitize import printable
-from leader.tui.job_list import JobSummary
+from leader.tui.job_list import JobStatusPresenter
 from leader.tui.table import StyledText, TableColumn, TableData, TableRow
 from leader.tui.terminal import truncate
 from leader.tui.top import rows
 from leader.tui.top.lines import ScreenLine, line_width, table_lines, wrap
 from leader.tui.top.past import build_timeline
-from leader.tui.verdict import NagiosState, describe_problem, severity_of
+from leader.tui.verdict import NagiosCheckSeverity, describe_problem, severity_of
 
 BADGES = {
-    NagiosState.OK: (" healthy  ", "bold black on green"),
-    NagiosState.WARNING: (" WARNING  ", rows.WARNING_STYLE),
-    NagiosState.CRITICAL: (" CRITICAL ", "bold white on red"),
+    NagiosCheckSeverity.OK: (" healthy  ", "bold black on green"),
+    NagiosCheckSeverity.WARNING: (" WARNING  ", rows.WARNING_STYLE),
+    NagiosCheckSeverity.CRITICAL: (" CRITICAL ", "bold white on red"),
 }
 HEADING_HEIGHT_DIVISOR = 7
 """The heading may use one in this many screen lines to list problems, and any that the blocks leave."""
@@ -45,11 +45,14 @@ Item = TypeVar("Item")
 
 @dataclass(frozen=True, slots=True)
 class DashboardOverviewData:
-    """The input of the overview: the agent's documents, the time, and an error if it is offline."""
+    """The data shown on the dashboard's overview: cluster status, history, jobs and problems.
+
+    `offline_message` is set while the agent is unreachable.
+    """
 
     agent: ClusterStatusView
     history: LeadershipHistoryView
-    jobs: Sequence[JobSummary]
+    jobs: Sequence[JobStatusPresenter]
     problems: ProblemReport
     wall_ms: int
     offline_message: str = ""
@@ -57,7 +60,10 @@ class DashboardOverviewData:
 
 @dataclass(frozen=True, slots=True)
 class DashboardOverviewBlock:
-    """A titled section of the overview; `head(n)` builds a table of the first n of its `count` rows."""
+    """A titled section of the dashboard's overview, such as the jobs or the nodes.
+
+    It has `count` rows; `head(n)` returns a table of the first n.
+    """
 
     key: int
     title: str
@@ -71,7 +77,7 @@ class DashboardOverviewBlock:
         return 1 + self.count
 
     def lines(self, height: int, width: int, selected: int) -> list[ScreenLine]:
-        """Return the title and the rows that fit; the title counts the omitted rows."""
+        """Render the section's title and as many rows as fit, noting in the title how many are hidden."""
         rows, shown = self._rows(height - 1, width)
         name, key = self.title, f" press {self.key}"
         width -= len(key)
@@ -86,7 +92,10 @@ class DashboardOverviewBlock:
         return [title, *rows]
 
     def _rows(self, height: int, width: int) -> tuple[list[ScreenLine], int]:
-        """Return the lines and the number of rows shown, placing short rows side by side if necessary."""
+        """Render the section's rows; return the screen lines and the number of rows they show.
+
+        If there are more rows than `height`, short rows are placed side by side.
+        """
         if self.count <= height:
             return table_lines(self.head(self.count), width, height - self.count), self.count
         lines = table_lines(self.head(height), width)
@@ -100,7 +109,7 @@ class DashboardOverviewBlock:
 
 
 def render_overview(data: DashboardOverviewData, size: tuple[int, int], selected: int) -> list[ScreenLine]:
-    """Lay out the overview for a (width, height), highlighting the selected block's title."""
+    """Render the dashboard's overview at `size` (width, height), highlighting the selected section."""
     width, height = size
     blocks = _blocks(data)
     spacing: list[ScreenLine] = [()] if height >= MIN_HEIGHT_FOR_SPACING else []
@@ -177,14 +186,14 @@ def _heading(data: DashboardOverviewData, width: int, max_lines: int) -> list[Sc
     agent = data.agent
     problems = [(severity_of(each), describe_problem(each, data.wall_ms)) for each in data.problems.problems]
     if data.offline_message:
-        problems = [(NagiosState.CRITICAL, data.offline_message)]
+        problems = [(NagiosCheckSeverity.CRITICAL, data.offline_message)]
     origin = truncate(
         printable(f"{agent.cluster}  {agent.node}" if width >= MIN_WIDTH_FOR_CLUSTER else agent.node),
         width // 4,
     )
     corner = f"  {origin}  {utc_iso(data.wall_ms)[11:19]}"
     lines: list[ScreenLine] = []
-    for index, (severity, message) in enumerate(problems or [(NagiosState.OK, agent.verdict)]):
+    for index, (severity, message) in enumerate(problems or [(NagiosCheckSeverity.OK, agent.verdict)]):
         badge, style = BADGES[severity]
         available = max(1, width - len(badge) - 1 - (0 if lines else cell_len(corner)))
         more = f"; {len(problems) - index - 1} more" if index + 1 < len(problems) else ""
@@ -203,9 +212,9 @@ def _heading(data: DashboardOverviewData, width: int, max_lines: int) -> list[Sc
 
 
 def verdict_text(view: ClusterStatusView, report: ProblemReport) -> Text:
-    """Return the heading of the panes: the worst problem, or the state of the Redis servers."""
+    """Return the dashboard's one-line health summary: the worst problem, or else the Redis quorum status."""
     if not report.problems:
-        return Text.assemble(BADGES[NagiosState.OK], " ", printable(view.verdict))
+        return Text.assemble(BADGES[NagiosCheckSeverity.OK], " ", printable(view.verdict))
     worst, *others = report.problems
     more = f"; {len(others)} more" if others else ""
     return Text.assemble(

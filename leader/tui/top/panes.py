@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 from leader.protocol.snapshot import ClusterStatusView, ElectionRole, ElectionView, NodeView, RedisServerView
 from leader.tui.formatting import cell, leader_cell, role_cell, short_duration
-from leader.tui.job_list import JobSummary
+from leader.tui.job_list import JobStatusPresenter
 from leader.tui.table import EMPTY_VALUE, StyledText
 from leader.tui.top.past import StreamEvent
 
@@ -28,16 +28,19 @@ class DashboardPaneRow:
 
 @dataclass(frozen=True, slots=True)
 class DashboardPaneData:
-    """The input from which panes build their rows."""
+    """The cluster status, events and jobs from which the dashboard's panes build their tables."""
 
     view: ClusterStatusView
     events: Sequence[StreamEvent]
-    jobs: Sequence[JobSummary] = ()
+    jobs: Sequence[JobStatusPresenter] = ()
 
 
 @dataclass(frozen=True, slots=True)
 class DashboardPaneDefinition:
-    """A pane's name, headers and row builder. Narrow terminals crop it, so important columns come first."""
+    """The definition of a dashboard pane: its name, column titles and a function that builds its rows.
+
+    Important columns come first, because narrow terminals cut off the right side.
+    """
 
     name: str
     titles: tuple[str, ...]
@@ -47,7 +50,7 @@ class DashboardPaneDefinition:
 def filter_and_sort(
     rows: Iterable[DashboardPaneRow], query: str, column: int | None, *, reverse: bool
 ) -> list[DashboardPaneRow]:
-    """Return the rows that contain `query`, sorted by `column`; None keeps the agent's order."""
+    """Return the rows that contain `query`, sorted by `column`, or unsorted if `column` is None."""
     found = [row for row in rows if query.lower() in row.text]
     if column is not None:
         found.sort(key=lambda row: row.sort[column], reverse=reverse)
@@ -142,12 +145,12 @@ def _event_row(event: StreamEvent) -> DashboardPaneRow:
     )
 
 
-def job_key(job: JobSummary) -> str:
+def job_key(job: JobStatusPresenter) -> str:
     """Return the key of a job's row. Several elections can have a job with the same name."""
     return f"{job.status.job}/{job.status.election}"
 
 
-def _job_row(job: JobSummary) -> DashboardPaneRow:
+def _job_row(job: JobStatusPresenter) -> DashboardPaneRow:
     status, run, result = job.status, job.displayed_run, job.result()
     return _row(
         job_key(job),

@@ -19,8 +19,11 @@ MAX_HAND_OVER_GAP_MS = 1000
 
 
 @dataclass(frozen=True, slots=True)
-class TimelineEntry:
-    """A timestamped message about an election or, if `election` is empty, about this node."""
+class DashboardTimelineEntry:
+    """A timestamped message in the dashboard's timeline, such as a leader change or a job failure.
+
+    `election` is empty if the message concerns only this node.
+    """
 
     at: str
     election: str
@@ -28,12 +31,12 @@ class TimelineEntry:
     style: str = ""
 
 
-def build_timeline(history: LeadershipHistoryView, jobs: Iterable[JobView]) -> list[TimelineEntry]:
+def build_timeline(history: LeadershipHistoryView, jobs: Iterable[JobView]) -> list[DashboardTimelineEntry]:
     """Merge recent leader changes, job state changes and incidents, newest first."""
     entries = [
         *_leadership_entries(history.leaderships[:MAX_LEADERSHIPS]),
         *(entry for job in jobs for entry in _job_entries(job)),
-        *(TimelineEntry(entry.at, "", entry.sentence, "red") for entry in history.incidents),
+        *(DashboardTimelineEntry(entry.at, "", entry.sentence, "red") for entry in history.incidents),
     ]
     return sorted(entries, key=lambda entry: entry.at, reverse=True)
 
@@ -59,12 +62,12 @@ def clock_time(at: str, today: str) -> str:
     return time.rstrip("Z") if today.startswith(day) else f"{day[5:]} {time[:5]}"
 
 
-def _leadership_entries(leaderships: Iterable[LeadershipPeriodView]) -> Iterator[TimelineEntry]:
-    """Yield the end of each leadership and the start of the oldest one in each election."""
+def _leadership_entries(leaderships: Iterable[LeadershipPeriodView]) -> Iterator[DashboardTimelineEntry]:
+    """Yield a timeline entry for each time a leader stopped leading, and for each election's first leader."""
     successors: dict[str, LeadershipPeriodView] = {}
     for entry in leaderships:
         if entry.ended:
-            yield TimelineEntry(
+            yield DashboardTimelineEntry(
                 entry.ended,
                 entry.election,
                 _describe_end(entry, successors.get(entry.election)),
@@ -72,10 +75,10 @@ def _leadership_entries(leaderships: Iterable[LeadershipPeriodView]) -> Iterator
             )
         successors[entry.election] = entry
     for oldest in successors.values():
-        yield TimelineEntry(oldest.began, oldest.election, f"{oldest.node} leads")
+        yield DashboardTimelineEntry(oldest.began, oldest.election, f"{oldest.node} leads")
 
 
-def _job_entries(job: JobView) -> Iterator[TimelineEntry]:
+def _job_entries(job: JobView) -> Iterator[DashboardTimelineEntry]:
     """Yield an entry for each known run at which the job started failing or recovered."""
     was_ok = True
     for run in reversed(job.runs):
@@ -85,7 +88,9 @@ def _job_entries(job: JobView) -> Iterator[TimelineEntry]:
         if is_ok is not was_ok:
             code = f", exit {run.code}" if run.code else ""
             message = f"recovered on {run.node}" if is_ok else f"{run.state} on {run.node}{code}"
-            yield TimelineEntry(run.tick, job.election, f"job {job.job} {message}", "" if is_ok else "red")
+            yield DashboardTimelineEntry(
+                run.tick, job.election, f"job {job.job} {message}", "" if is_ok else "red"
+            )
         was_ok = is_ok
 
 

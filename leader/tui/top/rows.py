@@ -16,10 +16,10 @@ from leader.protocol.snapshot import (
 )
 from leader.sanitize import printable
 from leader.tui.formatting import cell, leader_cell, short_duration
-from leader.tui.job_list import JobSummary
+from leader.tui.job_list import JobStatusPresenter
 from leader.tui.status import NodeEligibilityState, node_state
 from leader.tui.table import StyledText, TableColumn, TableRow
-from leader.tui.top.past import TimelineEntry, clock_time
+from leader.tui.top.past import DashboardTimelineEntry, clock_time
 
 WARNING_STYLE = "bold black on yellow"
 """A background colour keeps the text readable on both dark and light terminals."""
@@ -47,7 +47,10 @@ SPARKLINE_BASE_MS = 0.5
 
 @dataclass(frozen=True, slots=True)
 class LeadershipSummary:
-    """The elections that each node leads, and how long each election has had its leader or been vacant."""
+    """A summary of the current leaders, for the dashboard.
+
+    It holds the elections that each node leads, and the time since each election gained or lost its leader.
+    """
 
     elections: Mapping[str, list[str]]
     """Election names by leader."""
@@ -80,7 +83,7 @@ def _text(text: str, style: str = "") -> StyledText:
 
 
 def election_rank(agent: ClusterStatusView, view: ElectionView) -> int:
-    """Return a sort key that puts leaderless elections first, then those with an overdue renewal."""
+    """Return a sort key: elections without a leader first, then those whose lease renewal is overdue."""
     if not view.leader:
         return 0
     return 1 if _is_late(agent, lease_left_ms(agent, view)) else 2
@@ -91,7 +94,10 @@ def _is_late(agent: ClusterStatusView, left_ms: int) -> bool:
 
 
 def election_row(agent: ClusterStatusView, leaders: LeadershipSummary, view: ElectionView) -> TableRow:
-    """Build a row with the leader, remaining lease and time as leader, or with details of the vacancy."""
+    """Build an election's table row with its leader, remaining lease and time as leader.
+
+    If there is no leader, the row describes that situation instead.
+    """
     if not view.leader:
         return (
             cell(view.election),
@@ -131,7 +137,10 @@ def _vacancy(agent: ClusterStatusView, leaders: LeadershipSummary, view: Electio
 
 
 def lease_left_ms(agent: ClusterStatusView, view: ElectionView) -> int:
-    """Return the leader's remaining lease, estimated from a majority's records if another node leads."""
+    """Return the time until the leader's lease expires.
+
+    If another node leads, this is estimated from the expiry times on a majority of the Redis servers.
+    """
     if view.role is ElectionRole.HOLDER:
         return view.remaining_ms
     record_ages = sorted(vote.standing_ms for vote in view.votes if vote.holder == view.leader)
@@ -173,7 +182,7 @@ def node_row(agent: ClusterStatusView, leaders: LeadershipSummary, view: NodeVie
 
 
 def is_server_healthy(view: RedisServerView) -> bool:
-    """Return whether a Redis server votes and has no problem."""
+    """Return whether a Redis server counts towards the quorum and has no reported problem."""
     return view.votes and not view.problem
 
 
@@ -192,7 +201,7 @@ def server_row(view: RedisServerView) -> TableRow:
 # Jobs.
 
 
-def job_row(job: JobSummary) -> TableRow:
+def job_row(job: JobStatusPresenter) -> TableRow:
     """Build a row with a job's recent results, last and next run, schedule and crontab line."""
     run = job.displayed_run
     return (
@@ -210,7 +219,7 @@ def job_row(job: JobSummary) -> TableRow:
 # Timeline.
 
 
-def timeline_row(today: str, entry: TimelineEntry) -> TableRow:
+def timeline_row(today: str, entry: DashboardTimelineEntry) -> TableRow:
     """Build a row with the time, election and message of a timeline entry."""
     return StyledText(clock_time(entry.at, today)), _text(entry.election), cell(entry.message, entry.style)
 

@@ -80,7 +80,7 @@ def _common_prefix_width(old: ScreenLine, new: ScreenLine) -> int:
 
 
 class OverviewWidget(IncrementalRepaintWidget):
-    """The widget that displays the overview; it has no row cursor."""
+    """The widget that displays the dashboard's overview of the cluster."""
 
     BINDINGS: ClassVar[list[BindingType]] = [
         Binding("tab", "app.turn(1)", show=False),
@@ -183,7 +183,7 @@ class LiveTable(IncrementalRepaintWidget):
         return self._highlight(rows) if sum(map(len, rows)) <= self.size.height else []
 
     def _highlight(self, rows: list[list[ScreenLine]]) -> list[ScreenLine]:
-        """Join the lines of the header and the visible rows, marking the header and the cursor."""
+        """Flatten the table rows into screen lines, highlighting the header and the selected row."""
         rows[0] = [_styled(line, "bold underline not dim") for line in rows[0]]
         if self._has_cursor and self._rows:
             index = 1 + self._cursor - self._top

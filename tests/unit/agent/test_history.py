@@ -9,7 +9,7 @@ from leader import clock
 from leader.agent import history
 from leader.agent.history import LeadershipHistory, LeaseRenewalObservation
 from leader.agent.history_file import FILE, LeadershipHistoryFile
-from leader.instances.node_entry import PublishedLeadershipEnd, encode, read_ends
+from leader.instances.node_entry import PublishedLeadershipEndCause, encode, read_ends
 from leader.instances.registry import MAX_REGISTRATION_CHARS
 from leader.protocol.calls import LeaseHolder
 from leader.protocol.events import NS_PER_MS
@@ -46,7 +46,7 @@ async def test_a_leadership_lasts_until_its_end_is_told(history_file: Leadership
     kept = LeadershipHistory(history_file, "a", "prod")
     assert kept.record_start("default", 5, "a", 0)
     assert kept.leaderships(3 * SECOND)[0].lasted_ms == 3000
-    kept.record_end(PublishedLeadershipEnd("default", 5, "paused", "paused by root"), 7 * SECOND)
+    kept.record_end(PublishedLeadershipEndCause("default", 5, "paused", "paused by root"), 7 * SECOND)
     (view,) = kept.leaderships(100 * SECOND)
     assert (view.lasted_ms, view.cause, view.reason, view.gap_ms) == (7000, "paused", "paused by root", None)
     kept.record_holder("default", held("b", 6), 8 * SECOND)
@@ -76,13 +76,15 @@ async def test_what_a_node_says_of_itself_amends_what_was_seen(history_file: Lea
     kept.record_holder("default", held("b", 5), 0)
     kept.record_holder("default", held("c", 6), SECOND)
     assert causes(kept.leaderships(SECOND))[1] == (5, "b", "expired")
-    kept.record_reported_end("c", PublishedLeadershipEnd("default", 5, "frozen", "a lie"), SECOND)
+    kept.record_reported_end("c", PublishedLeadershipEndCause("default", 5, "frozen", "a lie"), SECOND)
     assert causes(kept.leaderships(SECOND))[1] == (5, "b", "expired")
     kept.record_reported_end(
-        "b", PublishedLeadershipEnd("default", 5, "frozen", "it stood still for 12.3 s"), SECOND
+        "b", PublishedLeadershipEndCause("default", 5, "frozen", "it stood still for 12.3 s"), SECOND
     )
     assert causes(kept.leaderships(SECOND))[1] == (5, "b", "frozen")
-    kept.record_reported_end("d", PublishedLeadershipEnd("default", 7, "unfit", "it was ill"), 2 * SECOND)
+    kept.record_reported_end(
+        "d", PublishedLeadershipEndCause("default", 7, "unfit", "it was ill"), 2 * SECOND
+    )
     kept.record_holder("default", held("d", 7), 3 * SECOND)
     assert causes(kept.leaderships(SECOND))[0] == (7, "d", "unfit")
 
@@ -133,7 +135,9 @@ async def test_a_restart_remembers_and_invents_nothing(
     again.record_start("reports", 9, "a", SECOND)
     again.record_holder("default", held("c", 6), SECOND, BLIND)
     assert causes(again.leaderships(SECOND)) == [(6, "c", ""), (9, "a", ""), (5, "b", "unseen")]
-    again.record_reported_end("b", PublishedLeadershipEnd("default", 5, "paused", "paused by root"), SECOND)
+    again.record_reported_end(
+        "b", PublishedLeadershipEndCause("default", 5, "paused", "paused by root"), SECOND
+    )
     assert again.leaderships(SECOND)[2].cause == "paused"
     assert again.leaderships(SECOND)[2].gap_ms is None
 
@@ -145,7 +149,7 @@ async def test_how_long_nobody_led_is_unknown_to_an_agent_that_restarted_meanwhi
     kept = LeadershipHistory(history_file, "a", "prod")
     kept.record_start("default", 5, "a", 0)
     kept.record_end(
-        PublishedLeadershipEnd("default", 5, "released", "this node's quorum configuration is changing"),
+        PublishedLeadershipEndCause("default", 5, "released", "this node's quorum configuration is changing"),
         SECOND,
     )
     history_file.close()
@@ -258,7 +262,7 @@ async def test_the_history_is_bounded_and_its_file_too(
     kept = LeadershipHistory(history_file, "a", "prod")
     for term in range(1, 100):
         kept.record_start("default", term, "a", term)
-        kept.record_end(PublishedLeadershipEnd("default", term, "released", "the agent stopped"), term)
+        kept.record_end(PublishedLeadershipEndCause("default", term, "released", "the agent stopped"), term)
         kept.record_incident("frozen", term, "this agent stood still")
         history_file.close()
         length = len((tmp_path / FILE).read_text().splitlines())
@@ -275,13 +279,13 @@ async def test_all_elections_that_a_node_loses_at_once_are_told(history_file: Le
     for number in range(20):
         kept.record_start(f"e{number}", 7, "a", 0)
         kept.record_end(
-            PublishedLeadershipEnd(f"e{number}", 7, "frozen", "this node stood still for 12.3 s"), 0
+            PublishedLeadershipEndCause(f"e{number}", 7, "frozen", "this node stood still for 12.3 s"), 0
         )
     assert len(kept.own_ends()) == history.MIN_PUBLISHED_ENDS
     for number in range(20):
         kept.record_start(f"e{number}", 8, "a", SECOND)
         kept.record_end(
-            PublishedLeadershipEnd(f"e{number}", 8, "frozen", "this node stood still for 12.3 s"),
+            PublishedLeadershipEndCause(f"e{number}", 8, "frozen", "this node stood still for 12.3 s"),
             clock.now_ns(),
         )
     assert {end.election for end in kept.own_ends()} == {f"e{number}" for number in range(20)}
@@ -295,7 +299,7 @@ async def test_a_node_that_loses_again_and_again_tells_no_more_than_others_read(
     for term in range(1, 900):
         kept.record_start("default", term, "a", term)
         kept.record_end(
-            PublishedLeadershipEnd("default", term, "clock-jumped", "the wall clock jumped " * 8),
+            PublishedLeadershipEndCause("default", term, "clock-jumped", "the wall clock jumped " * 8),
             clock.now_ns(),
         )
     told = kept.own_ends()
@@ -312,7 +316,7 @@ async def test_only_the_last_own_ends_are_told_to_others(
     monkeypatch.setattr(history, "RECENT_END_MS", 0)
     for term in range(1, 10):
         kept.record_start("default", term, "a", term)
-        kept.record_end(PublishedLeadershipEnd("default", term, "released", "the agent stopped"), term)
+        kept.record_end(PublishedLeadershipEndCause("default", term, "released", "the agent stopped"), term)
     kept.record_holder("default", held("b", 20), 0)
     kept.record_holder("default", held("c", 21), 0)
     told = kept.own_ends()

@@ -8,9 +8,9 @@ import pytest
 from leader.agent.event_bus import AgentEventBus
 from leader.agent.instance_worker import (
     DEREGISTRATION,
+    NodeRegistryReadRotation,
     RedisElectionWorker,
     RedisElectionWorkerContext,
-    RegistryReadRotation,
 )
 from leader.instances.instance import RedisServerClient
 from leader.instances.problems import RedisErrorContext, RedisNoReplyError, explain_timeout
@@ -107,7 +107,7 @@ async def test_the_registry_is_read_at_one_instance_and_at_another_if_that_one_d
         registration=lambda: "here I am",
         on_reply=lambda _lane: None,
         on_registry=lambda name, _found: learned.append(name),
-        rotation=RegistryReadRotation(lanes, HOUR_NS),
+        rotation=NodeRegistryReadRotation(lanes, HOUR_NS),
         event_bus=AgentEventBus("a"),
         lease_ns=3 * HOUR_NS,
     )
@@ -136,7 +136,7 @@ def around(events: list[ElectorEvent], lanes: dict[str, RedisElectionWorker]) ->
         registration=lambda: "here I am",
         on_reply=lambda _lane: None,
         on_registry=lambda _name, _found: None,
-        rotation=RegistryReadRotation(lanes, HOUR_NS),
+        rotation=NodeRegistryReadRotation(lanes, HOUR_NS),
         event_bus=AgentEventBus("a"),
         lease_ns=10,
     )

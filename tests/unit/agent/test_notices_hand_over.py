@@ -7,7 +7,11 @@ import pytest
 
 from leader.agent import notices
 from leader.agent.event_bus import AgentEventBus
-from leader.agent.instance_worker import RedisElectionWorker, RedisElectionWorkerContext, RegistryReadRotation
+from leader.agent.instance_worker import (
+    NodeRegistryReadRotation,
+    RedisElectionWorker,
+    RedisElectionWorkerContext,
+)
 from leader.agent.notices import MAX_ROUND_TRIP_NS, HandoverAnnouncer
 from leader.instances.instance import RedisServerClient
 from leader.instances.problems import RedisErrorContext, RedisNoReplyError, explain_timeout
@@ -50,7 +54,7 @@ class Place:
             registration=lambda: "",
             on_reply=lambda _lane: None,
             on_registry=lambda _name, _found: None,
-            rotation=RegistryReadRotation(lanes, 1_000_000_000),
+            rotation=NodeRegistryReadRotation(lanes, 1_000_000_000),
             event_bus=AgentEventBus("a"),
             lease_ns=1_000_000_000,
         )

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 import pytest
 
 from leader import clock
-from leader.agent.instance_worker import RegistryReadRotation
+from leader.agent.instance_worker import NodeRegistryReadRotation
 from leader.instances.problems import RedisErrorContext, RedisProblem, explain_timeout
 
 BEAT_NS = 1000
@@ -23,12 +23,12 @@ class Reader:
         self.woken += 1
 
 
-def who(turns: RegistryReadRotation, names: str) -> str:
+def who(turns: NodeRegistryReadRotation, names: str) -> str:
     """Who takes the turn, when all ask at once."""
     return "".join(name for name in names if turns.take_turn(name))
 
 
-def taken(turns: RegistryReadRotation, names: str) -> str:
+def taken(turns: NodeRegistryReadRotation, names: str) -> str:
     """Who takes the turn, when all ask, and whoever is woken then asks once more."""
     return who(turns, names) or who(turns, names)
 
@@ -44,7 +44,7 @@ def now(monkeypatch: pytest.MonkeyPatch) -> list[int]:
 def test_each_has_its_turn_once_a_beat(now: list[int]) -> None:
     """Whoever asks meanwhile has none; whose turn it is, is woken."""
     readers = {name: Reader() for name in "abc"}
-    turns = RegistryReadRotation(readers, BEAT_NS)
+    turns = NodeRegistryReadRotation(readers, BEAT_NS)
     seen = ""
     for _ in range(6):
         seen += taken(turns, "abc")
@@ -58,7 +58,7 @@ def test_each_has_its_turn_once_a_beat(now: list[int]) -> None:
 def test_who_does_not_answer_is_passed_over(now: list[int]) -> None:
     """Until it answers again; if nobody does, turns go on all the same."""
     readers = {name: Reader() for name in "abc"}
-    turns = RegistryReadRotation(readers, BEAT_NS)
+    turns = NodeRegistryReadRotation(readers, BEAT_NS)
     problem = explain_timeout(RedisErrorContext("b", "127.0.0.1:1", "test"), "answering", 5)
     readers["b"].problem = problem
     seen = ""
@@ -79,7 +79,7 @@ def test_a_turn_that_failed_goes_to_the_next_that_answers(now: list[int]) -> Non
     """And to nobody where nobody does, so that nothing is asked without a pause."""
     assert now
     readers = {name: Reader() for name in "abc"}
-    turns = RegistryReadRotation(readers, BEAT_NS)
+    turns = NodeRegistryReadRotation(readers, BEAT_NS)
     first = taken(turns, "abc")
     turns.record_failure(first)
     second = who(turns, "abc")

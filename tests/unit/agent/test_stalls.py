@@ -4,7 +4,7 @@ from typing import NamedTuple
 
 import pytest
 
-from leader.agent.stalls import ClockReadings, DetectedStall, detect_stalls, read_clocks
+from leader.agent.stalls import ClockReadings, FreezeOrClockJump, detect_stalls, read_clocks
 from leader.protocol.events import NS_PER_MS, LeadershipEndCause
 
 PAUSE_MS = 1000
@@ -64,20 +64,20 @@ def test_a_clock_that_is_slewed_has_not_jumped(passed_ms: int, rate: float) -> N
 @pytest.mark.parametrize(
     ("happening", "sentence"),
     [
-        (DetectedStall("frozen", 12_340), "this agent stalled for 12.3 s"),
-        (DetectedStall("suspended", 60_000), "this machine was suspended for 60.0 s"),
-        (DetectedStall("clock-jumped", 2000), "the wall clock jumped 2.0 s ahead"),
-        (DetectedStall("clock-jumped", -2000), "the wall clock jumped 2.0 s back"),
+        (FreezeOrClockJump("frozen", 12_340), "this agent stalled for 12.3 s"),
+        (FreezeOrClockJump("suspended", 60_000), "this machine was suspended for 60.0 s"),
+        (FreezeOrClockJump("clock-jumped", 2000), "the wall clock jumped 2.0 s ahead"),
+        (FreezeOrClockJump("clock-jumped", -2000), "the wall clock jumped 2.0 s back"),
     ],
 )
-def test_each_is_told_in_words(happening: DetectedStall, sentence: str) -> None:
+def test_each_is_told_in_words(happening: FreezeOrClockJump, sentence: str) -> None:
     """With how long, and which way."""
     assert happening.message == sentence
 
 
 def test_each_that_ends_a_leadership_says_by_which_cause() -> None:
     """A suspended machine stood still as a frozen agent did."""
-    causes = {kind: DetectedStall(kind, 1).cause for kind in ("frozen", "suspended", "clock-jumped")}
+    causes = {kind: FreezeOrClockJump(kind, 1).cause for kind in ("frozen", "suspended", "clock-jumped")}
     assert causes == {
         "frozen": LeadershipEndCause.FROZEN,
         "suspended": LeadershipEndCause.FROZEN,

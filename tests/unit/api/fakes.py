@@ -16,7 +16,7 @@ from pathlib import Path
 
 from leader.api.transport import LeadershipResponse
 from leader.errors import Refused
-from leader.protocol.inventory import NodeCrontabInventory
+from leader.protocol.inventory import NodeCronSnapshot
 from leader.protocol.job_status import JobStatusReport
 from leader.protocol.problem_rules import report_from_status
 from leader.protocol.problems import ProblemReport
@@ -38,8 +38,8 @@ from leader.server.limits import HttpServerLimits
 from leader.server.peers import PeerCredentials
 from leader.server.server import ApiServer
 from leader.server.source import (
-    AgentCounters,
     AgentIdentity,
+    AgentMetricCounters,
     ChangeEvent,
     EventListener,
     HandoverResult,
@@ -125,7 +125,7 @@ class HandmadeSource:
     ledger: tuple[JobView, ...] = ()
     writes: bool = True
     past: LeadershipHistoryView = field(default_factory=lambda: LeadershipHistoryView((), ()))
-    counted: AgentCounters = field(default_factory=AgentCounters)
+    counted: AgentMetricCounters = field(default_factory=AgentMetricCounters)
     operator: HandmadeControl = field(default_factory=HandmadeControl)
     decides: asyncio.Event = field(default_factory=asyncio.Event)
     resumed: asyncio.Event = field(default_factory=happened)
@@ -188,8 +188,8 @@ class HandmadeSource:
             "prod", self.node, "0.1.0", self.lease_ms, 1, 2, 1, "well", None, "", elections, (), ()
         )
 
-    def inventories(self) -> dict[str, NodeCrontabInventory]:
-        return {self.about().node: NodeCrontabInventory(self.about().node)}
+    def inventories(self) -> dict[str, NodeCronSnapshot]:
+        return {self.about().node: NodeCronSnapshot(self.about().node)}
 
     def problems(self) -> ProblemReport:
         view = self.view()
@@ -219,7 +219,7 @@ class HandmadeSource:
     def control(self) -> HandmadeControl:
         return self.operator
 
-    def counters(self) -> AgentCounters:
+    def counters(self) -> AgentMetricCounters:
         return self.counted
 
     def unready_reasons(self) -> list[str]:

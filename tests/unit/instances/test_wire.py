@@ -5,8 +5,8 @@ import pytest
 from leader.instances.wire import (
     REMOVE_REGISTRATION,
     AcceptedHeartbeatReply,
-    RedisClientIdentity,
-    RefusedHeartbeat,
+    ClusterRedisKeyspace,
+    RefusedHeartbeatReply,
     decode,
     decode_announcement,
     decode_notice,
@@ -33,7 +33,7 @@ from leader.protocol.calls import (
     TakeLease,
 )
 
-CALLER = RedisClientIdentity("prod", "n1", 3, QuorumConfiguration(2, "f" * 16, 10_000, "e" * 16, 5000))
+CALLER = ClusterRedisKeyspace("prod", "n1", 3, QuorumConfiguration(2, "f" * 16, 10_000, "e" * 16, 5000))
 HOLDER = LeaseHolder("n1", "abc", 7)
 RECORD = ["1", "run:repl", "4", "x1", "held", "9", "n1:abc:7", "10000", ""]
 
@@ -131,7 +131,7 @@ def test_another_text_has_another_stamp_and_a_farewell_has_none() -> None:
 
 def test_an_instance_that_cannot_vote_answers_with_no_record() -> None:
     """Its word is handed on."""
-    assert decode(reply(eligibility="replica"), [call(ObserveLease())]) == RefusedHeartbeat("replica")
+    assert decode(reply(eligibility="replica"), [call(ObserveLease())]) == RefusedHeartbeatReply("replica")
 
 
 @pytest.mark.parametrize(

@@ -18,8 +18,8 @@ from leader.protocol.inventory import (
     CrontabInventory,
     CrontabIssue,
     GuardedCrontabLine,
+    NodeCronSnapshot,
     NodeCronStatus,
-    NodeCrontabInventory,
 )
 
 START_MS = 1_800_000_000_000
@@ -27,20 +27,16 @@ LINE = GuardedCrontabLine("job")
 IS_LEADER = replace(LINE, guard=CronGuardCommand.IS_LEADER)
 
 
-def node(
-    *lines: GuardedCrontabLine, running: bool | None = True, **inventory: object
-) -> NodeCrontabInventory:
+def node(*lines: GuardedCrontabLine, running: bool | None = True, **inventory: object) -> NodeCronSnapshot:
     """Return a node with these lines."""
-    return NodeCrontabInventory(
-        "a", NodeCronStatus(cron_running=running), CrontabInventory(lines, **inventory)
-    )
+    return NodeCronSnapshot("a", NodeCronStatus(cron_running=running), CrontabInventory(lines, **inventory))
 
 
 READY = node(LINE)
 
 
 def observe(
-    detector: CronReadinessDetector, first_s: int, last_s: int, facts: NodeCrontabInventory = READY
+    detector: CronReadinessDetector, first_s: int, last_s: int, facts: NodeCronSnapshot = READY
 ) -> CronReadiness:
     """Observe every second and return the last state. A line is due at 60 s."""
     return [detector.observe(facts, s * SECOND_NS, START_MS + s * 1000) for s in range(first_s, last_s + 1)][
@@ -66,11 +62,11 @@ def detector() -> CronReadinessDetector:
         (node(replace(LINE, election="other")), CronReadiness.NO_LINES),
         (node(LINE, running=None), CronReadiness.UNKNOWN),
         (node(running=False, scan_errors=(CrontabIssue("unreadable"),)), CronReadiness.UNKNOWN),
-        (NodeCrontabInventory("a"), CronReadiness.UNKNOWN),
+        (NodeCronSnapshot("a"), CronReadiness.UNKNOWN),
     ],
 )
 def test_state_without_any_call(
-    detector: CronReadinessDetector, facts: NodeCrontabInventory, state: CronReadiness
+    detector: CronReadinessDetector, facts: NodeCronSnapshot, state: CronReadiness
 ) -> None:
     """Only a line that was surely due makes a missing call evidence."""
     assert observe(detector, 1, 80, facts) is state

@@ -13,8 +13,8 @@ from leader.protocol.inventory import (
     CrontabInventory,
     CrontabIssue,
     GuardedCrontabLine,
+    NodeCronSnapshot,
     NodeCronStatus,
-    NodeCrontabInventory,
 )
 from leader.protocol.schedule import DAY_MS, HOUR_MS, MINUTE_MS, Schedule, TimeZone
 from leader.server.http import json_line
@@ -24,7 +24,7 @@ from tests.support.schemas import check
 SPRING, AUTUMN = 88 * DAY_MS + HOUR_MS, 298 * DAY_MS + HOUR_MS
 BERLIN = TimeZone("Europe/Berlin", HOUR_MS, ((SPRING, 2 * HOUR_MS), (AUTUMN, HOUR_MS)))
 LINE = GuardedCrontabLine("job")
-NODE = NodeCrontabInventory("a", NodeCronStatus("digest"), CrontabInventory((LINE,)))
+NODE = NodeCronSnapshot("a", NodeCronStatus("digest"), CrontabInventory((LINE,)))
 
 
 def test_due_times_match_a_check_of_every_minute() -> None:
@@ -76,7 +76,7 @@ def test_zones_are_compared_by_their_offsets() -> None:
         (NODE, replace(LINE, is_predictable=False), False),
     ],
 )
-def test_surely_due(node: NodeCrontabInventory, line: GuardedCrontabLine, *, is_due: bool) -> None:
+def test_surely_due(node: NodeCronSnapshot, line: GuardedCrontabLine, *, is_due: bool) -> None:
     """Any single doubt is enough."""
     assert list(node.surely_due_times(line, SPRING - 1, SPRING, is_running=True)) == [SPRING] * is_due
 

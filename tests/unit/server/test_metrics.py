@@ -4,7 +4,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from leader.server.http import HttpRequest
 from leader.server.routes import respond
-from leader.server.source import AgentCounters, LatencyHistogram
+from leader.server.source import AgentMetricCounters, LatencyHistogram
 from tests.unit.api.fakes import HandmadeSource
 
 Samples = dict[tuple[str, tuple[tuple[str, str], ...]], float]
@@ -31,7 +31,7 @@ def test_every_counter_of_an_election_is_there_before_anything_happened() -> Non
 
 def test_what_was_counted_is_told() -> None:
     """By election and cause, by job and result, by kind."""
-    counted = AgentCounters(
+    counted = AgentMetricCounters(
         gained={"default": 3},
         lost={("default", "paused"): 2},
         incidents={"frozen": 1},

@@ -15,7 +15,7 @@ from leader.protocol.snapshot import (
     StallOrClockJumpView,
 )
 from leader.tui.health import evaluate_health, format_plugin_output
-from leader.tui.verdict import NagiosState
+from leader.tui.verdict import NagiosCheckSeverity
 from tests.unit.tui.examples import CLUSTER, DEFAULT, LED, instance
 
 MINUTE_MS = 60_000
@@ -58,7 +58,7 @@ def jump(ms_ago: int) -> StallOrClockJumpView:
 def test_a_standby_is_well_and_names_the_leader() -> None:
     """It leads nothing, and that is no fault."""
     severity, said = evaluate_health(*known())
-    assert severity is NagiosState.OK
+    assert severity is NagiosCheckSeverity.OK
     assert said == (
         "LEADER OK - default: web-1 leads; 5 of 5 instances answer; 2 more may fail | "
         "instances=5;5:;3:;0;5 leaderless=0;;0;0;1 led=0;;;0;1 nodes=3;;;0 round_trip=0.000418s;;;0"
@@ -68,7 +68,7 @@ def test_a_standby_is_well_and_names_the_leader() -> None:
 def test_a_leader_says_how_long_its_lease_lasts() -> None:
     """The shortest of all that it leads, in the performance data."""
     severity, said = evaluate_health(*known(elections=(LED, DEFAULT)))
-    assert severity is NagiosState.OK
+    assert severity is NagiosCheckSeverity.OK
     assert "default: this node leads" in said
     assert " led=1;;;0;2 " in said
     assert " lease_remaining=8.234s;;;0;10 " in said
@@ -90,7 +90,7 @@ def test_many_elections_stay_one_short_line() -> None:
 def test_no_leader_and_no_majority_are_critical(changed: HealthInputs, said: str) -> None:
     """Exit code 2."""
     severity, text = evaluate_health(*changed)
-    assert (severity, int(severity)) == (NagiosState.CRITICAL, 2)
+    assert (severity, int(severity)) == (NagiosCheckSeverity.CRITICAL, 2)
     assert text.startswith(f"LEADER CRITICAL - {said}")
 
 
@@ -128,7 +128,7 @@ def test_no_leader_and_no_majority_are_critical(changed: HealthInputs, said: str
 def test_what_is_to_be_looked_at_is_a_warning(changed: HealthInputs, said: str) -> None:
     """Exit code 1: an instance down, this node paused or unfit, something lost or odd in the last hour."""
     severity, text = evaluate_health(*changed)
-    assert (severity, int(severity)) == (NagiosState.WARNING, 1)
+    assert (severity, int(severity)) == (NagiosCheckSeverity.WARNING, 1)
     assert text.split(" | ")[0] == f"LEADER WARNING - {said}"
 
 
@@ -138,16 +138,16 @@ def test_what_is_more_than_an_hour_ago_is_told_no_more() -> None:
     old = known(
         jobs=(recovered(job("missed", hour_ms), job("interrupted", hour_ms)),), incidents=(jump(hour_ms),)
     )
-    assert evaluate_health(*old)[0] is NagiosState.OK
+    assert evaluate_health(*old)[0] is NagiosCheckSeverity.OK
 
 
 def test_a_job_in_trouble_is_a_warning_until_a_run_ends_well() -> None:
     """However long ago; of many jobs the first few are named. What the agent cannot send is told, too."""
     failed, running = job("failed", 5 * 60 * MINUTE_MS), job("running", MINUTE_MS)
-    assert evaluate_health(*known(jobs=(failed,)))[0] is NagiosState.OK
+    assert evaluate_health(*known(jobs=(failed,)))[0] is NagiosCheckSeverity.OK
     failed = replace(failed, runs=(*running.runs, *failed.runs), in_trouble=True)
     severity, said = evaluate_health(*known(jobs=tuple(replace(failed, job=name) for name in "abcde")))
-    assert severity is NagiosState.WARNING
+    assert severity is NagiosCheckSeverity.WARNING
     assert said.startswith("LEADER WARNING - job a failed on web-1, 5h ago; job b failed")
     assert said.split(" | ")[0].endswith("; 2 more failing")
     assert "job report is failing" in evaluate_health(*known(jobs=(replace(running, in_trouble=True),)))[1]
@@ -159,10 +159,10 @@ def test_a_job_in_trouble_is_a_warning_until_a_run_ends_well() -> None:
 def test_the_worst_comes_first_and_all_is_told() -> None:
     """One line has all that is wrong."""
     severity, text = evaluate_health(*known(CLUSTER, elections=(replace(DEFAULT, leader=""),)))
-    assert severity is NagiosState.CRITICAL
+    assert severity is NagiosCheckSeverity.CRITICAL
     assert text.startswith("LEADER CRITICAL - nobody leads default; instance e does not answer")
 
 
 def test_what_others_wrote_neither_breaks_the_line_nor_begins_performance_data() -> None:
     """A reason with a bar or a line's end in it stays within its line."""
-    assert format_plugin_output(NagiosState.WARNING, "a|b\nc") == "LEADER WARNING - a/b?c"
+    assert format_plugin_output(NagiosCheckSeverity.WARNING, "a|b\nc") == "LEADER WARNING - a/b?c"

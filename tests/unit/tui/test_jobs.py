@@ -8,7 +8,7 @@ import pytest
 from leader.cli.crontab_commands import read_commands
 from leader.protocol.job_status import JobStatus
 from leader.protocol.problems import Problem
-from leader.tui.job_list import JobSummary, summarize_jobs
+from leader.tui.job_list import JobStatusPresenter, summarize_jobs
 from leader.tui.jobs import cluster_warnings, job_details, job_notes, job_table, piped_job_table, run_table
 from leader.tui.terminal import MAX_LAYOUT_ROWS
 from tests.unit.tui.job_examples import FAILED, JOBS, LINE, PROBLEMS, WALL_MS
@@ -59,7 +59,7 @@ def test_80_columns_show_result_next_run_schedule_and_line() -> None:
 )
 def test_the_result_follows_the_problem(fields, kind, result, last_state) -> None:
     """Scripts still get the state of the last run, and a clock that is ahead gives no negative age."""
-    job = JobSummary(JobStatus("job", **fields), Problem(kind, "") if kind else None, WALL_MS)
+    job = JobStatusPresenter(JobStatus("job", **fields), Problem(kind, "") if kind else None, WALL_MS)
     assert (job.result().text, job.last_run.state) == (result, last_state)
     assert not job.age(job.last_run).startswith("-")
 
@@ -78,7 +78,7 @@ def test_escape_sequences_in_crontabs_stay_text() -> None:
     """Any user can write a crontab."""
     text = "\x1b[2J"
     line = replace(LINE, file=text, user=text, schedule=text, time_zone=text, may_claim=False)
-    job = JobSummary(JobStatus(text, text, (line,)), None, WALL_MS)
+    job = JobStatusPresenter(JobStatus(text, text, (line,)), None, WALL_MS)
     parts = job_table([job], {line: text}), piped_job_table([job]), *job_details(job, {line: text})
     assert "\x1b" not in render(*parts, width=None)
 
@@ -86,7 +86,7 @@ def test_escape_sequences_in_crontabs_stay_text() -> None:
 @pytest.mark.parametrize("width", [50, 80, 200])
 def test_long_tables_look_like_short_ones(width: int) -> None:
     """They bypass rich's layout."""
-    jobs = [*SUMMARIES, JobSummary(JobStatus("日本語" * 12), None, WALL_MS)]
+    jobs = [*SUMMARIES, JobStatusPresenter(JobStatus("日本語" * 12), None, WALL_MS)]
     short, long = (render(job_table(jobs * n, {LINE: "[b]x"}), width=width) for n in (1, MAX_LAYOUT_ROWS))
     assert long.startswith(short)
 
