@@ -66,7 +66,7 @@ class AgentResponseLostError(AgentUnreachable):
 
 
 class LeadershipLost(LeaderError):
-    """The local node has lost the leadership that it held when the caller's work began, so that work must stop."""
+    """The node has lost the leadership under which the caller's work began, so that work must stop."""
 
     exit_code = 75
 
