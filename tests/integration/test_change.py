@@ -88,8 +88,10 @@ def test_three_instances_become_five_and_a_dead_one_is_replaced(
         take(cluster, replaced, watch)
         take(cluster, end(replaced), watch)
         assert told(cluster) == "generation 6 may begin"
-        status = cluster.wait_for_leader().status()
-        assert (len(status["instances"]), status["tolerates"], status["changes"]) == (5, 2, "")
+        leader = cluster.wait_for_leader()
+        until(lambda: leader.status()["tolerates"] == 2, "the reloaded leader has reached all five servers")
+        status = leader.status()
+        assert (len(status["instances"]), status["changes"]) == (5, "")
     figures(f"the longest time without a leader over 12 reloads: {watch.longest_gap_ns() / 1e6:.0f} ms")
 
 

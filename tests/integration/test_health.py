@@ -2,6 +2,7 @@
 
 import pytest
 
+from leader.clock import SECOND_NS, now_ns
 from tests.support.agents import Cluster, Ended, Settings
 from tests.support.lone import lone
 from tests.support.polling import until
@@ -51,13 +52,15 @@ def test_a_missed_tick_is_a_warning(cluster: Cluster) -> None:
     leader = cluster.settle()
     standby = cluster.others(leader)[0]
     with leader.paused():
-        assert standby.run("once", "report", "--wait", "0s", "--gap", "30s", "--", "true").code == LOST
+        assert standby.run("once", "report", "--wait", "0s", "--gap", "2s", "--", "true").code == LOST
+    gap_end = now_ns() + 2 * SECOND_NS
     leader = cluster.settle()
 
     def tells(words: str) -> bool:
         return only_line(standby.run("health")).startswith(f"LEADER WARNING - {words}")
 
     until(lambda: tells("job report was missed "), "it is told")
+    until(lambda: now_ns() > gap_end, "a new call is no longer a late start of the missed run")
     assert leader.run("once", "report", "--gap", "0s", "--", "true").code == OK
     until(lambda: tells("job report had 1 missed run in the last hour"), "it is still told")
 

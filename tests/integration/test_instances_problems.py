@@ -193,8 +193,8 @@ async def test_the_minimal_acl_is_enough_for_all_that_an_agent_does(program: str
                     [JobRunsRedisRequest("report", operation)], timeout_ns=TIMEOUT_NS
                 )
             await hand.instance.call_jobs([JobRunsRedisRequest("", ReadRuns())], timeout_ns=TIMEOUT_NS)
-            assert not await hand.instance.forget("nobody", TIMEOUT_NS)
             assert [entry.node for entry in await hand.registry()] == ["n1"]
+            assert not await hand.instance.forget("nobody", TIMEOUT_NS)
             await hand.send(registration="-")
             await eventually(lambda: len(heard) == 1)
             assert hand.instance.problem is None
