@@ -64,7 +64,7 @@ _HOMES = {
 
 
 def __getattr__(name: str) -> object:
-    """Return the public name, imported from its module on first use."""
+    """Import a public class or function, such as `leader.Client`, when it is accessed."""
     if name not in _HOMES:
         raise AttributeError(f"module 'leader' has no attribute {name!r}")
     from importlib import import_module

@@ -37,7 +37,10 @@ def main() -> None:
 
 
 def shell() -> None:
-    """Run `leader-once`, which a crontab sets as its `SHELL` to run each job on one node, and exit."""
+    """Run the `leader-once` program and exit.
+
+    A crontab sets this program as its `SHELL`, so that each of its jobs runs on only one node.
+    """
     disable_gc()
     from leader.jobs.crontab_shell import PROGRAM
     from leader.jobs.crontab_shell import main as run
@@ -64,7 +67,7 @@ def report_os_error(error: OSError, program: str = "") -> int:
 def run_fast(command: str = "") -> None:
     """Run `is-leader`, `run`, `once` or `fence` without loading the full CLI, and exit.
 
-    Return instead for any other command, or if help was requested.
+    For any other command or a request for help, return so that the caller can load the full CLI.
     """
     if command == "is-leader":
         from leader.fastpath import is_leader
@@ -113,7 +116,10 @@ def block_sighup() -> None:
 
 
 def fork_if_pid1() -> None:
-    """Continue in a child if this is a container's PID 1, forking while the process is small."""
+    """Fork if this process is a container's PID 1, and continue in the child.
+
+    The parent remains as the init process. Forking before the large imports keeps its memory use low.
+    """
     if posix.getpid() == 1:
         from leader.cli.pid1 import fork_under_init
 
@@ -121,9 +127,10 @@ def fork_if_pid1() -> None:
 
 
 def run_and_exit(command: "Callable[[list[str]], int | None]") -> None:
-    """Run a command and exit with its code, unless it returns None.
+    """Call `command` with the command-line arguments, and exit with the code that it returns.
 
-    Nothing is buffered or open by then, so interpreter shutdown is skipped.
+    If it returns None, return to the caller instead. The exit skips Python's cleanup, because nothing is
+    buffered or open by then.
     """
     try:
         code = command(sys.argv[2:])

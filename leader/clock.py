@@ -24,7 +24,9 @@ def now_ns() -> int:
 
 
 def uptime_ns() -> int:
-    """Return the boot clock as a shell reads it from `/proc/uptime`, in steps of 10 ms.
+    """Return the nanoseconds since boot according to `/proc/uptime`, which has a resolution of 10 ms.
+
+    This is the clock that shell scripts can read.
 
     Raises:
         OSError: the file cannot be read.
@@ -58,12 +60,15 @@ def _read(path: str) -> bytes:
 
 
 def monotonic_ns() -> int:
-    """Return monotonic nanoseconds excluding suspend; the difference to `now_ns` is time suspended."""
+    """Return the monotonic clock in nanoseconds.
+
+    Unlike `now_ns`, it stops while the machine is suspended, so their difference is the time spent suspended.
+    """
     return time.clock_gettime_ns(time.CLOCK_MONOTONIC)
 
 
 def monotonic_us() -> int:
-    """Return monotonic microseconds excluding suspend, as systemd expects for reloads."""
+    """Return CLOCK_MONOTONIC in microseconds, the timestamp that systemd needs in a reload notification."""
     return monotonic_ns() // 1000
 
 

@@ -6,7 +6,7 @@
     ├── ConfigurationError             78  the file or the environment breaks a rule
     ├── AgentAlreadyRunningError       75  another agent holds the socket or the state directory
     ├── AgentUnreachable                3  no agent answers: down, hung, forbidden, or its answer too old
-    │   └── Unanswered                  3  no response arrived; the request may still be executed
+    │   └── AgentResponseLostError      3  no response arrived; the request may still be executed
     ├── LeadershipLost                 75  this node no longer leads, so its work must stop
     ├── Undecided                      75  a tick was not claimed in time, and no other claim is known
     ├── Refused                         1  the agent or the operating system denied the operation
@@ -56,7 +56,7 @@ class AgentAlreadyRunningError(LeaderError):
 
 
 class AgentUnreachable(LeaderError):
-    """The local agent did not respond in time, so its state is unknown."""
+    """The local agent could not be contacted or did not respond in time, so its state is unknown."""
 
     exit_code = 3
 
@@ -66,13 +66,16 @@ class AgentResponseLostError(AgentUnreachable):
 
 
 class LeadershipLost(LeaderError):
-    """The node has lost the leadership under which the caller's work began, so that work must stop."""
+    """The node lost its leadership after the caller's work began, so that work must stop."""
 
     exit_code = 75
 
 
 class Undecided(LeaderError):
-    """It is unknown whether another process has started this scheduled run; the caller must not start it."""
+    """The cluster could not decide in time which node executes a scheduled run of a job.
+
+    The caller must not start the job, because another process may already have started it.
+    """
 
     exit_code = 75
 
@@ -93,7 +96,10 @@ class RedisServerUnusableError(LeaderError):
 
 
 def describe_resource_error(error: OSError) -> str:
-    """Return a message if the error is a lack of processes, descriptors or memory, else ""."""
+    """Return a user-facing message if the system ran out of processes, file descriptors or memory.
+
+    Return "" for any other error.
+    """
     if error.errno not in RESOURCE_ERRNOS:
         return ""
     return (

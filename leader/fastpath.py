@@ -78,7 +78,9 @@ def report_error(code: int, message: str) -> int:
 
 
 def parse_arguments(arguments: list[str]) -> "dict[str, str | None] | None":
-    """Parse the arguments into values keyed by option name or ELECTION; return None for `--help`.
+    """Parse the arguments of `leader is-leader` into a dictionary keyed by option name.
+
+    The election name is stored under the key "ELECTION". Return None if help was requested.
 
     Raises:
         ArgumentError: an option or a value is not known.
@@ -138,7 +140,9 @@ def duration_option_ms(options: "dict[str, str | None]", name: str, default_ms: 
 
 
 def request_leadership(path: str, election: str, deadline_ns: int) -> tuple[int, dict[str, str], int]:
-    """Request the leadership state; return the status, the headers and the time just before sending.
+    """Ask the agent at the socket `path` whether this node leads `election`.
+
+    Return the HTTP status, the response headers and the monotonic time just before the request was sent.
 
     Raises:
         LeadershipUnknownError: no complete response arrived before the deadline.
@@ -168,7 +172,10 @@ def request_leadership(path: str, election: str, deadline_ns: int) -> tuple[int,
 
 
 def receive_headers(sock: _socket.socket, deadline_ns: int) -> bytes:
-    """Read at least to the end of the headers, since partial headers could hold truncated numbers."""
+    """Read an HTTP response until its headers are complete, and return the bytes received.
+
+    Incomplete headers are unsafe to use, because a number in them could be cut off.
+    """
     response = b""
     while b"\r\n\r\n" not in response:
         sock.settimeout(remaining_timeout_s(deadline_ns))
@@ -180,7 +187,10 @@ def receive_headers(sock: _socket.socket, deadline_ns: int) -> bytes:
 
 
 def build_request(method: str, target: str, body: bytes | None = None) -> bytes:
-    """Encode a request as HTTP/1.0, so that the agent sends no chunks and closes after its response."""
+    """Encode an HTTP request to the agent.
+
+    It uses HTTP/1.0, so that the agent avoids chunked encoding and closes the connection after responding.
+    """
     headers = "" if body is None else f"Content-Type: application/json\r\nContent-Length: {len(body)}\r\n"
     return f"{method} {target} HTTP/1.0\r\nHost: leader\r\n{headers}\r\n".encode() + (body or b"")
 
@@ -236,7 +246,10 @@ def evaluate_response(
 
 
 def write_line(descriptor: int, stream: object, message: str) -> None:
-    """Write one unbuffered line, ignoring a closed or full stream."""
+    """Write `message` and a newline directly to the file `descriptor`, ignoring write errors.
+
+    `stream` is the matching Python stream, such as `sys.stdout`. Nothing is written if it is None.
+    """
     if stream is None:
         return
     try:
@@ -298,7 +311,9 @@ def remaining_timeout_s(deadline_ns: int) -> float:
 
 
 def connect(sock: _socket.socket, path: str, deadline_ns: int) -> None:
-    """Connect to the agent, retrying with backoff until the deadline while its backlog is full (EAGAIN).
+    """Connect `sock` to the agent's Unix socket at `path`.
+
+    If the agent's listen backlog is full, retry with backoff until `deadline_ns`.
 
     Raises:
         OSError: the connection failed; see `describe_socket_error`.
@@ -316,13 +331,13 @@ def connect(sock: _socket.socket, path: str, deadline_ns: int) -> None:
 
 
 def connect_blocking(sock: _socket.socket, path: str, deadline_ns: int) -> bool:
-    """Connect to the agent's socket, blocking while its backlog is full.
+    """Connect to the agent's socket, blocking while its listen backlog is full.
 
-    Return False on timeout or on systems other than Linux. The kernel serves blocked clients first, so a
-    client that only retried without blocking could starve.
+    Return whether the connection was made. Outside Linux, return False without trying.
+    The kernel serves blocked clients first, so a client that only retried without blocking could starve.
 
     Raises:
-        OSError: the connection failed.
+        OSError: the connection failed, or the deadline passed (TimeoutError).
     """
     if sys.platform != "linux":
         return False
@@ -346,7 +361,10 @@ def quote(election: str) -> str:
 
 
 def describe_socket_error(path: str, error: OSError, units: "tuple[str, ...]" = UNITS) -> str:
-    """Explain in one sentence why the agent at `path` did not respond, and how to fix it."""
+    """Explain in one sentence why the agent at `path` did not respond, and how to fix it.
+
+    `units` are the systemd unit files to look for before suggesting `systemctl start`.
+    """
     for kind, message in ERROR_MESSAGES:
         if isinstance(error, kind):
             if path.endswith(DEFAULT_SOCKET_SUFFIX) and any(map(may_exist, units)):

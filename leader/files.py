@@ -94,7 +94,7 @@ def _sync(directory: Path) -> None:
 
 
 def check_directory_owner(directory: Path) -> None:
-    """Check that only this user or root controls the directory.
+    """Check that the directory belongs to this user or root and is not world-writable.
 
     Raises:
         ConfigurationError: other users can change it, so its content cannot be trusted.
@@ -120,8 +120,9 @@ def check_directory_owner(directory: Path) -> None:
 class FileLock:
     """An exclusive lock on a path, held until `release` or process exit.
 
-    The lock file is `lock` inside a directory, otherwise `<path>.lock`. To keep the lock across an exec, make
-    `descriptor` inheritable and pass it to `inherited`.
+    The lock file is `<path>/lock` if the path is a directory, and `<path>.lock` otherwise.
+    To keep the lock across an exec, the caller must make `descriptor` inheritable. The new program then
+    passes that descriptor to `FileLock.inherited`.
     """
 
     def __init__(self, path: Path) -> None:
@@ -164,7 +165,10 @@ class FileLock:
         return lock
 
     def is_intact(self) -> bool:
-        """Return whether the lock file is still at its path; if not, another agent could lock it too."""
+        """Return whether the lock file has been neither deleted nor replaced.
+
+        Otherwise the lock is ineffective, because another agent could lock a new file at the same path.
+        """
         try:
             return os.path.samestat(self.path.stat(), os.fstat(self.descriptor))
         except OSError:

@@ -27,8 +27,8 @@ CRON_ROOT_VARIABLE, NO_CRON_ROOT = "LEADER_CRON_ROOT", "none"
 def agent_runtime_directory(environ: "Mapping[str, str]", *, root: bool) -> str:
     """Return the directory for an agent's runtime files, such as its socket and lock.
 
-    `LEADER_RUNTIME_DIR`, else the first entry of `RUNTIME_DIRECTORY`, else `/run/leader` for root, else
-    `$XDG_RUNTIME_DIR/leader`.
+    The order of precedence is `LEADER_RUNTIME_DIR`, the first entry of `RUNTIME_DIRECTORY`, `/run/leader` if
+    the agent runs as `root`, and `$XDG_RUNTIME_DIR/leader`.
 
     Raises:
         ConfigurationError: none of these is available.
@@ -62,7 +62,10 @@ def agent_state_directory(environ: "Mapping[str, str]", *, root: bool) -> str:
 
 
 def agent_socket(environ: "Mapping[str, str]", *, root: bool, option: str | None = None) -> str:
-    """Return the path to listen on: `--socket`, else `LEADER_SOCKET`, else in the runtime directory.
+    """Return the path of the Unix socket on which the agent listens.
+
+    The order of precedence is `option` (the value of `--socket`), `LEADER_SOCKET`, and `leader.sock` in the
+    runtime directory. `root` tells whether the agent runs as root.
 
     Raises:
         ConfigurationError: the path is too long, or no runtime directory is set.
@@ -78,8 +81,9 @@ def agent_socket(environ: "Mapping[str, str]", *, root: bool, option: str | None
 def client_socket(environ: "Mapping[str, str]", option: str | None = None) -> str:
     """Return the socket path at which a client finds the agent.
 
-    `--socket`, else `LEADER_SOCKET`, else in `LEADER_RUNTIME_DIR`, else `/run/leader/leader.sock` if it
-    exists, else in `$XDG_RUNTIME_DIR/leader`; never `RUNTIME_DIRECTORY`.
+    The order of precedence is `option` (the value of `--socket`), `LEADER_SOCKET`, `LEADER_RUNTIME_DIR`, and
+    `/run/leader/leader.sock`. If that last socket is missing and `XDG_RUNTIME_DIR` is set, the user's own
+    socket is used. `RUNTIME_DIRECTORY` is ignored, because it may belong to another systemd unit.
 
     Raises:
         ConfigurationError: the path is too long for a socket.

@@ -95,7 +95,7 @@ async def _no_clients() -> None:
 
 @dataclass(frozen=True, slots=True)
 class AgentDirectories:
-    """The agent's runtime and state directories. The caller holds their locks."""
+    """The paths of the agent's runtime and state directories, which must be locked before use."""
 
     runtime: Path
     state: Path
@@ -410,7 +410,11 @@ class Agent:
         await self._close(plan)
 
     async def _shut_down(self, plan: ShutdownPlan, drain_clients: Callable[[], Awaitable[None]]) -> None:
-        """Hand over the leaderships that no new process will resume. The agent's tasks must be running."""
+        """Hand this node's leaderships over to other nodes, and finish the open API requests.
+
+        Elections that `plan` keeps for a reloaded agent are not handed over. Call this while the agent's
+        background tasks are still running.
+        """
 
         async def stop_serving() -> None:
             self._jobs.stop()  # a reloading leader claims ticks up to here, since no other node would
@@ -449,7 +453,8 @@ class Agent:
     async def _deregister(self, *, was_leader: bool) -> None:
         """Remove this node from the node registry on every Redis server.
 
-        If it led when the shutdown began (`was_leader`), warn about servers that do not respond.
+        If this node was a leader (`was_leader`), also warn about unresponsive servers, where its lease
+        remains until it expires.
         """
         for worker in self.workers.values():
             worker.deregister()
@@ -484,7 +489,7 @@ class Agent:
         self.cron_follower.on_announcement(announcement)
 
     def _pause_subscriptions(self) -> None:
-        """Pause all Pub/Sub subscriptions briefly while another node takes over."""
+        """Pause Redis notifications briefly, so that handling them does not slow another node's takeover."""
         for worker in self.workers.values():
             worker.instance.pause_notices(BATCH_DELAY_S)
 
@@ -506,9 +511,10 @@ class Agent:
             self.driver.feed_all(StepDownRequested(reason, cause=stall.cause, cooldown=False))
 
     def _check_distinct(self, worker: RedisElectionWorker) -> None:
-        """Reject a Redis server that is listed twice, since it has only one vote (rule R7 in DESIGN.md).
+        """Raise ConfigurationError if the worker's Redis server is also configured under another name.
 
-        After a reload, only warn: a server that reports another's identity must not stop a running agent.
+        Each server has only one vote (rule R7 in DESIGN.md). The check applies during the first lease period
+        after startup. After a reload it only warns, so that a misbehaving server cannot stop a running agent.
         """
         if clock.now_ns() >= self._duplicate_check_deadline:
             return

@@ -85,11 +85,17 @@ class AgentApiBackend:
         return AgentIdentity(self._config.cluster, self._config.node.name, self._lease_ms)
 
     def control_denial_reason(self, peer: PeerCredentials | None) -> str:
-        """Return why a client may not control the agent; empty for root, our user and `[api] group`."""
+        """Return why a client may not control the agent, or "" if it is allowed.
+
+        Root, the agent's own user and members of the configured `[api] group` are allowed.
+        """
         return control_denial_reason(peer, self._config.api.group)
 
     def claim_denial_reason(self, peer: PeerCredentials | None) -> str:
-        """Return why a client may not run jobs, or "" for administrators and the `[jobs] users`."""
+        """Return why a client may not run jobs, or "" if it is allowed.
+
+        Users who may control the agent are allowed, and so are those in the `[jobs] users` setting.
+        """
         return claim_denial_reason(peer, self._config.api.group, self._config.jobs.users)
 
     def control(self) -> NodeControlInterface:
@@ -105,9 +111,10 @@ class AgentApiBackend:
         return self._config.jobs.keep_output
 
     async def claim(self, request: JobClaimRequest) -> ScheduledRunClaimer | None:
-        """Try to claim a scheduled job run; return the decided claim, or None if the agent stops first.
+        """Request the exclusive right to execute a scheduled job run on this node.
 
-        While this node resumes its leadership after a restart, even a non-blocking request waits briefly.
+        Return the attempt with its decision, or None if the agent stops first. While this node resumes its
+        leadership after a restart, even a non-blocking request waits briefly.
         """
         if not self.is_known(request.election):
             request = replace(
@@ -127,7 +134,10 @@ class AgentApiBackend:
         )
 
     def run_connected(self, run: RunRecord) -> Callable[[], None]:
-        """Mark a job run's `leader once` process as connected until the returned function is called."""
+        """Record that the process executing a job run has connected to the agent.
+
+        Return a function to call when that process disconnects.
+        """
         return self._jobs.connect(run)
 
     def run_ended(self, run: RunRecord) -> asyncio.Event:
@@ -144,7 +154,10 @@ class AgentApiBackend:
         return self._driver.electors.keys()
 
     def is_known(self, election: str) -> bool:
-        """Return whether this node knows if it leads: False while it tries to resume after a restart."""
+        """Return whether this node's leadership status is known.
+
+        The status is unknown while a restarted agent is still trying to resume its previous leadership.
+        """
         return not self._driver.is_resuming(election)
 
     async def wait_until_known(self, election: str) -> None:
@@ -198,11 +211,15 @@ class AgentApiBackend:
         await self._jobs.refresh()
 
     async def send_test_alert(self) -> list[str]:
-        """Send a test notification and return each receiver's error; raise Refused without receivers."""
+        """Send a test alert through each alert command; return their errors, with "" for a success.
+
+        Raises:
+            Refused: no alert command is configured.
+        """
         return await self._alerts.send_test()
 
     def uncertain_runs(self) -> tuple[PossiblyMissedRunsReport, ...]:
-        """Return reports of `is-leader` cron jobs that were due while no node led, newest first."""
+        """Return reports of cron jobs that may have been skipped for lack of a leader, newest first."""
         return self._uncertain_runs.reports()
 
     def history(self) -> LeadershipHistoryView:
@@ -244,7 +261,10 @@ class AgentApiBackend:
         return self._voters.spare_votes([worker.name for worker in responding_workers(self._workers, now)])
 
     def alive(self) -> bool:
-        """Return whether the agent is making progress: no election timer is a whole lease period late."""
+        """Return whether the agent passes its liveness check.
+
+        The check fails if an election timer is overdue by a whole lease period.
+        """
         return clock.now_ns() - self._driver.wake_at < self._lease_ms * NS_PER_MS
 
     def guard(self, election: str, listener: EventListener) -> Callable[[], None]:
@@ -260,7 +280,11 @@ class AgentApiBackend:
 
 
 def quorum_summary(responding: int, instances: int, spare: int) -> str:
-    """Summarize in one line whether there is a majority and how many more servers may fail."""
+    """Describe the health of the Redis quorum in one line.
+
+    `responding` of the `instances` configured servers respond. `spare` is the number of further failures that
+    the quorum tolerates, and is negative if the majority is lost.
+    """
     if spare < 0:
         return (
             f"no majority: {responding} of {instances} Redis servers respond, "

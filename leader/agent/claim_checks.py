@@ -19,12 +19,13 @@ def check_claim(
     cache: RunCache,
     now: Instant,
 ) -> JobClaimClusterState:
-    """Reject an attempt to start a job (`tick`) if the job is disabled, already started or still running.
+    """Reject an attempt to start a job (`tick`) if the job's history forbids the start.
 
-    An attempt that may already have succeeded in Redis is never rejected.
+    The reasons are a disabled job, a scheduled run that has already started, and a forbidden overlap with an
+    earlier run. An attempt that may already have succeeded in Redis is never rejected.
 
-    Return the context for the attempt's next step. If a reboot may have ended the job's previous run, the
-    context says that this node does not lead, so that the attempt waits instead of being rejected.
+    Return the cluster state for the attempt's next step, which is normally `context`. If a reboot may have
+    ended the earlier run, the returned state says that this node does not lead, so that the attempt waits.
     """
     request = tick.request
     if tick.decision is not None or tick.is_in_flight or store.get(request.job_key).find(request.nonce):

@@ -56,7 +56,7 @@ class ClusterCrontabInventory:
         return self._nodes
 
     def subscribe(self, callback: Callable[[], None]) -> None:
-        """Call `callback` after every change of `nodes`."""
+        """Register a callback for changes to any node's crontab lines or cron status."""
         self._subscribers.append(callback)
 
     def on_registry_read(self) -> None:
@@ -88,9 +88,10 @@ class ClusterCrontabInventory:
                 self._sync_at = clock.now_ns() + self._retry_ns
 
     async def _sync(self, worker: RedisElectionWorker) -> None:
-        """Upload this node's crontab inventory to one Redis server and download the missing ones.
+        """Exchange crontab inventories with one Redis server.
 
-        Each request is short, so that heartbeats on the same connection are not delayed.
+        Upload this node's inventory, and download the other nodes' inventories that are not cached yet. Each
+        request is short, so that heartbeats on the same connection are not delayed.
         """
         store, timeout_ns = self._stores[worker.name], self._lease_ns // 10
         if own := self._local.current.status.digest:
@@ -118,7 +119,10 @@ class ClusterCrontabInventory:
             callback()
 
     def _resolve(self, node: str, status: NodeCronStatus | None) -> NodeCronSnapshot:
-        """Return a node's crontab inventory, or its previous one marked stale until that is fetched."""
+        """Combine a node's published cron status with its cached crontab lines.
+
+        If the node's latest lines have not been downloaded yet, use its previous lines and mark them stale.
+        """
         if status is None or not status.digest:
             return NodeCronSnapshot(node, status or NodeCronStatus())
         previous = self._nodes.get(node) or NodeCronSnapshot(node)

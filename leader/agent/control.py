@@ -124,9 +124,10 @@ class OperatorCommandHandler:
     # Stepping down.
 
     async def step_down(self, request: StepDownRequest, peer: PeerCredentials) -> HandoverResult:
-        """Hand over leadership once no `is-leader` cron job is due and, if requested, jobs have ended.
+        """Hand this node's leadership over to another node at an operator's request.
 
-        If the call is cancelled while it waits for those jobs, this node remains the leader.
+        First wait while cron is starting a job that checks `leader is-leader`. With `request.drains`, also
+        wait for running jobs to finish. If either wait is cancelled, this node remains the leader.
 
         Raises:
             Refused: the step-down is not possible; nothing has changed.
@@ -176,7 +177,10 @@ class OperatorCommandHandler:
         return tenure.holder, successor
 
     async def _wait_until_ready(self, election: str) -> None:
-        """Wait until a restarted agent has resumed its leadership and read the node registry."""
+        """Wait until a newly started agent knows whether it leads and which other nodes exist.
+
+        The wait for the list of nodes times out after one lease period.
+        """
         await self._components.driver.wait_resumed(election)
         with contextlib.suppress(TimeoutError):  # the registry may be unreadable everywhere
             async with asyncio.timeout(self._components.lease_ns / 1e9):
@@ -205,13 +209,16 @@ class OperatorCommandHandler:
         return request.to or ""
 
     def work(self, election: str) -> RunningJobsSummary:
-        """Return the jobs running or due on this node under its leadership of an election."""
+        """Return this node's running and imminent jobs in an election, which can delay a step-down."""
         work = running_work(election, self._components.driver, self._components.jobs)
         window = self._components.due_windows.open_window(election)
         return replace(work, due_line=window.line.location) if window else work
 
     def is_draining(self, election: str) -> bool:
-        """Return whether a step-down is waiting for jobs to end, which blocks new `leader run` jobs."""
+        """Return whether a step-down is waiting for running jobs to finish.
+
+        No new `leader run` job may start during that wait.
+        """
         return self._components.driver.member.is_draining(election)
 
     # Pausing.

@@ -158,9 +158,10 @@ class CronReadinessMonitor:
     async def confirm_successor(self, election: str, successor: str, *, is_chosen: bool) -> str:
         """Return a warning if cron cannot start jobs on the new leader, `successor`; otherwise "".
 
-        Such a node would normally give up leadership again. If the operator named it (`is_chosen`), send it a
-        message to keep leading. For compatibility with older agents, the message is a handover announcement
-        from that node to itself.
+        Such a node normally gives up the leadership again. If the operator chose the node explicitly
+        (`is_chosen`), this method also tells it to keep leading.
+
+        That message is encoded as a handover from the node to itself, for compatibility with older agents.
         """
         state = self._electors[election].cron_policy.fault_of(successor)
         if state is None:
@@ -178,7 +179,10 @@ class CronReadinessMonitor:
             await worker.instance.announce(announcement, self._lease_ns // 10)
 
     def on_announcement(self, announcement: HandoverAnnouncement) -> None:
-        """Notify the election if the announcement says that an operator chose this node as its leader."""
+        """Handle a message that an operator chose this node to lead even though its cron is not working.
+
+        All other handover announcements are ignored.
+        """
         for election, successor in announcement.successors.items():
             if announcement.node == successor == self._node and election in self._detectors:
                 self._context.driver.feed(election, OperatorChoseThisNode())

@@ -19,7 +19,7 @@ MAX_PROC_BYTES = 65_536
 
 
 class CronDaemonMonitor:
-    """Check whether cron runs. While the daemon lives, a check is one read from /proc."""
+    """Monitor of whether the cron daemon is running. It caches the daemon's PID to keep checks cheap."""
 
     def __init__(self) -> None:
         self.pid = 0
@@ -44,7 +44,10 @@ def has_unknown_scheduler() -> bool:
 
 
 def cron_time_zone() -> str:
-    """Return cron's `TZ` variable if its environment is readable, or else this process's."""
+    """Return the cron daemon's `TZ` environment variable.
+
+    If no daemon's environment is readable, return the `TZ` variable of this process.
+    """
     for process, _ in _cron_daemons():
         with contextlib.suppress(psutil.Error, OSError):
             return str(process.environ().get("TZ", ""))
@@ -62,7 +65,10 @@ def _cron_daemons() -> Iterator[tuple[psutil.Process, list[str]]]:
 
 
 def _processes(names: Collection[str]) -> Iterator[tuple[psutil.Process, list[str]]]:
-    """Yield the process and command line of each process of root or this user with one of these names."""
+    """Yield each process whose name is in `names`, with its command line.
+
+    Only processes in this PID namespace count, and they must belong to root or the current user.
+    """
     try:
         pids = psutil.pids()
     except (OSError, IndexError):  # /proc is missing or empty
@@ -76,7 +82,10 @@ def _processes(names: Collection[str]) -> Iterator[tuple[psutil.Process, list[st
 
 
 def _shares_pid_namespace(pid: int) -> bool:
-    """Return whether a process is in our PID namespace; without permission, compare only nesting depth."""
+    """Return whether a process is in the same PID namespace as this one.
+
+    If its namespace cannot be inspected, treat namespaces with the same nesting depth as equal.
+    """
     try:
         return os.path.samefile(f"/proc/{pid}/ns/pid", "/proc/self/ns/pid")  # noqa: PTH121 - two strings
     except OSError:

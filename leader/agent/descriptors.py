@@ -40,13 +40,15 @@ def open_file_limit() -> int:
 
 
 def restore_limit() -> None:
-    """Restore the original open-file limit before re-executing."""
+    """Reset the open-file limit to its value at startup, before the agent re-executes itself."""
     with contextlib.suppress(OSError, ValueError):
         resource.setrlimit(resource.RLIMIT_NOFILE, ORIGINAL_LIMIT)
 
 
 def with_original_limit(command: Sequence[str]) -> list[str]:
-    """Wrap a command to run with the original open-file limit: some programs loop over all descriptors.
+    """Wrap a command so that it runs with the open-file limit that the agent had at startup.
+
+    The agent raises its own limit, which would slow down programs that loop over all possible descriptors.
 
     Raises:
         OSError: the command does not exist or is not executable.
@@ -62,7 +64,11 @@ def _format_limit(limit: int) -> str:
 
 
 def connection_limits(files: int, instances: int) -> tuple[HttpServerLimits, HttpServerLimits]:
-    """Return the API connection limits for the Unix socket and TCP that fit an open-file limit."""
+    """Return the API's connection limits: one set for the Unix socket and one for TCP.
+
+    `files` is the process's open-file limit. Part of it is reserved for the agent itself and for its
+    connections to the Redis servers, whose number is `instances`.
+    """
     available = max(files // 4, files - RESERVED_FILES - FILES_PER_INSTANCE * instances)
     local, remote = HttpServerLimits(), TCP_LIMITS
     if available >= local.connections + remote.connections:

@@ -38,13 +38,17 @@ class HandoverBlackoutMonitor:
         inventory.subscribe(self._update_electors)
 
     async def run(self, heartbeats: HeartbeatSchedule) -> None:
-        """Keep elections informed of upcoming cron jobs, which delay leader preemption, until cancelled."""
+        """Periodically tell the elections when the next cron job starts, until cancelled.
+
+        The leader does not yield to a higher-priority node around that time. Return at once if no election
+        has `preempt` enabled.
+        """
         while self._preempting:
             await heartbeats.sleep(UPDATE_INTERVAL_NS)
             self._update_electors()
 
     def _update_electors(self) -> None:
-        """Defer leader preemption around the next cron job's start, in each election with `preempt` on."""
+        """Postpone handovers to a higher-priority node around the start of the next cron job."""
         now_ms = clock.wall_ms()
         offset_ns = clock.now_ns() - now_ms * NS_PER_MS
         for election in self._preempting:
@@ -53,7 +57,10 @@ class HandoverBlackoutMonitor:
             self._driver.feed(election, PreemptionDeferred(*(ms * NS_PER_MS + offset_ns for ms in bounds_ms)))
 
     def open_window(self, election: str) -> HandoverBlackoutWindow | None:
-        """Return the current period in which this node must keep leading because a job is due, or None."""
+        """Return the blackout window in effect now, or None if a leadership handover need not wait.
+
+        A blackout window is the time around a cron job's start, during which this node must keep leading.
+        """
         now_ms = clock.wall_ms()
         window = self._windows_at(now_ms).get(election)
         if window is None or not window.contains(now_ms):

@@ -99,11 +99,14 @@ class ElectionDriver:
         self._process_events()
 
     def feed_all(self, event: ElectorEvent) -> None:
-        """Give every elector the same event."""
+        """Pass the same event to the state machine of every election."""
         self.feed_each((election, event) for election in self.electors)
 
     def _feed_later(self, election: str, event: MemberEvent) -> None:
-        """Queue an event for a later loop iteration, since the caller may not be reentrant."""
+        """Queue an election event for a later iteration of the event loop.
+
+        Handling the event now could call back into the caller, which may not be reentrant.
+        """
         self._events.append((election, event))
         self._due.set()
 
@@ -179,15 +182,19 @@ class ElectionDriver:
         self._writer.flush()
 
     def close(self) -> None:
-        """Cancel the timer and stop saving election term numbers, without waiting for pending writes."""
+        """Cancel the election timer and shut down the thread that saves term numbers.
+
+        The thread still writes the pending terms, but this method does not wait for it.
+        """
         if self._timer is not None:
             self._timer.cancel()
         self._writer.close()
 
     def rewrite_holders(self, directory: str) -> None:
-        """Save this node's leases again after the runtime directory was deleted and recreated.
+        """Rewrite the file of this node's leases after the runtime directory was deleted and recreated.
 
-        A restarted agent needs that file to resume leadership. `directory` is the new directory's ID.
+        A restarted agent needs the file to resume leadership. `directory` is the new directory's device and
+        inode number.
 
         Raises:
             OSError: the file cannot be written.

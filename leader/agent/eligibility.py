@@ -48,7 +48,7 @@ class ElectionEligibility:
             self._publish()
 
     def allow(self, cause: LeadershipEndCause) -> None:
-        """Lift the restriction that `forbid` set for this cause."""
+        """Remove one cause that keeps this node out of elections. The node rejoins once none is left."""
         if self._reasons.pop(cause, None) is not None:
             self._publish()
 

@@ -119,7 +119,10 @@ class HealthChecker:
         return command_problems + vitals_problems
 
     async def _run_command(self) -> list[str]:
-        """Run the health check command, unless the last one survived SIGKILL, as on a dead disk."""
+        """Run the health check command; return its failure message in a list, which is empty on success.
+
+        If the previous command could not be killed, for example on a hung disk, wait for that one instead.
+        """
         command = self._limits.command
         if not command:
             return []

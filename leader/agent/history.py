@@ -94,7 +94,7 @@ UNINTERRUPTED = LeaseRenewalObservation()
 
 
 class LeadershipHistory:
-    """The cluster's past and current leaderships and this node's incidents, oldest first."""
+    """The record of which node led when, and of this node's freezes, suspends and clock jumps."""
 
     def __init__(self, history_file: LeadershipHistoryFile, node: str, cluster: str) -> None:
         self._history_file = history_file
@@ -185,7 +185,7 @@ class LeadershipHistory:
         return True
 
     def _mark_gap_unknown(self, election: str) -> None:
-        """Record that it is unknown how long the election had no leader after its last leadership."""
+        """Mark the length of the leaderless period after the election's latest leadership as unknown."""
         last = next((entry for entry in reversed(self._all()) if entry.election == election), None)
         if last is not None:
             last.unseen = True
@@ -225,7 +225,10 @@ class LeadershipHistory:
         return False
 
     def _reopen(self, election: str, holder: LeaseHolder | None) -> LeadershipHistoryEntry | None:
-        """Mark the last leadership as ongoing and return it, if it was wrongly presumed to have ended."""
+        """Undo the recorded end of another node's leadership if `holder` shows that the node still leads.
+
+        Return the reopened history entry, or None if nothing changed.
+        """
         last = self._entries.get((election, holder.term)) if holder else None
         if last is None or holder is None or last.node != holder.node or last.node == self._node:
             return None
@@ -265,8 +268,9 @@ class LeadershipHistory:
         self._trim()
 
     def _end_unseen(self, entry: LeadershipHistoryEntry, now: Instant, *, blind: bool) -> None:
-        """Record the end of a leadership that vanished: now if released, else at its last lease renewal.
+        """Record the end of a leadership whose leader has not reported why it ended.
 
+        The end time is `now` if the lease was released, and otherwise the last observed lease renewal.
         `blind` means that this node could not observe the election for a while.
         """
         cause, reason, at = LeadershipEndCause.EXPIRED, EXPIRED, max(entry.renewed or now, entry.since or 0)
@@ -286,7 +290,7 @@ class LeadershipHistory:
     # Queries.
 
     def own_ends(self) -> tuple[PublishedLeadershipEndCause, ...]:
-        """Return how this node's recent leaderships ended, for its registry entry."""
+        """Return why this node's recent leaderships ended, for publishing to the other nodes."""
         own = [entry for entry in self._all() if entry.node == self._node and entry.cause]
         fresh_ms = clock.wall_ms() - RECENT_END_MS
         recent = [entry for entry in own[:-MIN_PUBLISHED_ENDS] if (entry.ended_ms or 0) > fresh_ms] + own[
@@ -322,9 +326,10 @@ class LeadershipHistory:
 
 
 def _estimate_age_ms(term: int) -> int:
-    """Estimate a leadership's age in milliseconds from its term, or return 0 if implausible.
+    """Estimate how many milliseconds ago a leadership began, by reading its term number as a timestamp.
 
     Terms usually come from the Redis servers' clocks (rule R2 in DESIGN.md), but may run ahead of them.
+    Return 0 if the result is implausible.
     """
     ago_ms = clock.wall_ms() - term
     return ago_ms if 0 < ago_ms < MAX_LEADERSHIP_MS else 0

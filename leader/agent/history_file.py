@@ -24,7 +24,7 @@ HistoryLine = Mapping[str, object]
 
 
 class LeadershipHistoryFile:
-    """The JSON Lines file that stores the leadership history. The caller locks its directory."""
+    """The JSON Lines file that stores the leadership history. Its directory must be locked before use."""
 
     def __init__(self, directory: Path) -> None:
         self._path = directory / FILE

@@ -49,7 +49,7 @@ class LeadershipHistoryRecorder:
         self._update_timer.schedule(UPDATE_DELAY_S)
 
     def update(self) -> None:
-        """Record each election's current leader and the end reasons that other nodes published."""
+        """Record each election's current leader, and other nodes' reports of why they stopped leading."""
         self._update_timer.cancel()
         now = clock.now_ns()
         for election, elector in self._electors.items():
@@ -88,7 +88,8 @@ class LeadershipHistoryRecorder:
     def _on_release(self, election: str, term: int) -> None:
         """Record that a leader released its lease.
 
-        If the history lacks that leadership, add it first, while other Redis servers may still show it.
+        If that leadership is not in the history yet, update the history first. The other Redis servers may
+        not have reported the release yet, so their records can still identify the leader.
         """
         if not self._history.contains(election, term):
             self.update()

@@ -66,7 +66,10 @@ async def run_hook(
     environment: Mapping[str, str],
     fields: Mapping[str, object],
 ) -> None:
-    """Run a shell command with a timeout, and log any failure."""
+    """Run a shell command with a timeout, and log any failure.
+
+    `environment` holds extra variables for the command. `fields` are added to the log message.
+    """
     extra = {"fields": fields}
     try:
         result = await subprocesses.run(("/bin/sh", "-c", command), timeout_s, environment)

@@ -54,7 +54,10 @@ class NodeRegistryReadRotation:
         """Whether the current turn has not been taken yet."""
 
     def take_turn(self, name: str) -> bool:
-        """Return whether to read the list of nodes from this Redis server now, and use up its turn if so."""
+        """Return whether it is the turn of the Redis server `name` to supply the list of nodes.
+
+        The result is True only once per turn.
+        """
         now = clock.now_ns()
         if self._turn_started_at is None or now - self._turn_started_at > self._min_interval_ns:
             self._advance(now)
@@ -210,7 +213,10 @@ class RedisElectionWorker:
                 await self._read_registry()
 
     async def _read_registry(self) -> None:
-        """Read the node registry. A failure is logged once and does not affect the server's vote."""
+        """Read the list of nodes from this Redis server.
+
+        A failure is logged once, and the server still counts toward the election majority.
+        """
         try:
             registrations = await self.instance.read_registry(timeout_ns=self._context.timeout_ns)
         except (RedisNoReplyError, RedisRefusalError) as error:
@@ -223,9 +229,10 @@ class RedisElectionWorker:
             self._context.on_registry(self.name, registrations)
 
     def _should_register(self, calls: Iterable[LeaseRequest]) -> bool:
-        """Return whether this batch should also refresh this node's registry entry (once per heartbeat).
+        """Return whether to refresh this node's registry entry along with this batch of requests.
 
-        A batch that acquires or releases a lease never does: a registry read may follow and delay it.
+        The entry is refreshed once per heartbeat. Batches that acquire or release a lease are excluded,
+        because a refresh can trigger a registry read, which would delay the change of leader.
         """
         if self._deregistered or any(map(_is_urgent, calls)):
             return False

@@ -70,7 +70,7 @@ class LocalCrontabInventory:
 
     @property
     def cron_pid(self) -> int | None:
-        """The cron daemon's process ID at the last check, which reveals a restart between two checks."""
+        """The cron daemon's process ID at the last check, or None. A new ID means that cron restarted."""
         return self._cron.pid or None
 
     def subscribe(self, callback: Callable[[], None]) -> None:
@@ -78,7 +78,10 @@ class LocalCrontabInventory:
         self._subscribers.append(callback)
 
     def check_cron(self) -> bool | None:
-        """Return whether the cron daemon is running; None if unknown or no crontab line uses `leader`."""
+        """Check whether the cron daemon is running, update this node's status, and return the result.
+
+        Return None if that cannot be determined, or if no crontab line uses `leader`.
+        """
         running = self._is_cron_running(self.current.inventory)
         if running != self.current.status.cron_running:
             if running:
@@ -143,7 +146,10 @@ class LocalCrontabInventory:
         return self._cron.is_running()
 
     def _check_clock(self) -> None:
-        """Detect and record a jump of the wall clock, or a suspend, which affects cron in the same way."""
+        """Record in this node's cron status when the wall clock has jumped.
+
+        A system suspend counts as a jump, because it has the same effect on cron.
+        """
         before_ns, wall_ns = clock.monotonic_ns(), clock.wall_ns()
         if clock.monotonic_ns() - before_ns > SECOND_NS:
             return  # the process was paused between the readings

@@ -102,11 +102,12 @@ class JobHistoryStore:
         return disable if disable is not None and disable.applies_at(wall_ms) else None
 
     def is_protected(self, history: JobHistory) -> bool:
-        """Return whether a job's history must be evicted last when the store is full.
+        """Return whether a job's history is kept in preference to others when the store is full.
 
-        A job is protected if it is running, disabled, failing or in a crontab. It is also protected until its
-        minimum gap between two runs has passed, if that gap exceeds the default. Shorter gaps need no
-        protection, because the oldest histories are evicted first.
+        A job is protected if it is running, disabled, failing or in a crontab.
+
+        A job whose minimum interval between runs exceeds the default is also protected until that interval
+        has passed. Shorter intervals need no protection, because the oldest histories are evicted first.
         """
         now_ms, start = clock.wall_ms(), history.last_start
         if history.running or self.disable_of(history.key, now_ms) or self.is_in_crontab(history.key):
@@ -116,10 +117,10 @@ class JobHistoryStore:
         return history.failure is not None and not history.is_expired(now_ms)
 
     def start_within_gap(self, request: JobClaimRequest, called_at: Instant) -> JobHistoryEntry | None:
-        """Return the job's last started run if the request would duplicate it, or None.
+        """Return the job's latest run if it started too recently to allow another run, or else None.
 
-        It is a duplicate if the two are less than `request.gap_ms` apart. The monotonic time since this
-        agent first saw the run is checked too, in case the wall clock was set back.
+        `request.gap_ms` is the minimum interval between two runs. In case the wall clock was set back, the
+        interval is also measured on the boot clock, on which `called_at` is the time of the request.
         """
         start = self.get(request.job_key).last_start
         if start is None or abs(request.tick_ms - start.tick_ms) >= request.gap_ms:
@@ -128,14 +129,17 @@ class JobHistoryStore:
         return start if called_at - seen_at < request.gap_ms * clock.MILLISECOND_NS else None
 
     def may_be_stale(self, run: JobHistoryEntry, now: Instant) -> bool:
-        """Return whether a run marked as running was just loaded from disk: a reboot may have ended it."""
+        """Return whether a job run that is recorded as running may have been ended by a reboot.
+
+        This applies to runs loaded from disk, for a short time after the agent starts.
+        """
         return run.nonce in self._restored_nonces and now - self._opened_at < RESTORE_PERIOD_NS
 
     def overlapping_run(self, request: JobClaimRequest, nodes: Collection[str]) -> JobHistoryEntry | None:
-        """Return another run of the job that is still running on one of these nodes.
+        """Return another run of the requested job that is still running on one of `nodes`, or None.
 
-        Scheduled requests ignore runs recorded by older versions of the agent, whose results may be lost.
-        Those are checked when the run is claimed in Redis.
+        A run from an older agent version counts only if the request is manual, because that run's result may
+        have been lost. Scheduled requests are checked against such runs later, in Redis.
         """
         is_manual = request.nonce.startswith(MANUAL_NONCE_PREFIX)
         running = (run for run in self.get(request.job_key).running if run.gap_ms >= 0 or is_manual)
@@ -169,7 +173,8 @@ class JobHistoryStore:
     def record_skip(self, request: JobClaimRequest, state: str, *, leads: bool) -> None:
         """Record that a scheduled run was skipped, unless that is already recorded.
 
-        Unless this node `leads`, the entry is delayed, so that the leader's report takes precedence.
+        `state` is the run's state in the history, such as disabled. If this node is not the leader (`leads`
+        is false), the entry is delayed, so that the leader's report takes precedence.
         """
         skip = self._new_run(request.run(RunState.TAKEN), request.gap_ms)._replace(state=state)
         history = self.get(request.job_key)
@@ -200,7 +205,10 @@ class JobHistoryStore:
                     self._last_starts.pop(name, None)
 
     def write_now(self) -> asyncio.Event:
-        """Write buffered history changes; return an event that is set once most Redis servers have them."""
+        """Write this node's buffered history changes without the usual delay.
+
+        Return an event that is set once a majority of the Redis servers has stored them.
+        """
         self.write_due()
         return self._records.replicated() if self._records else asyncio.Event()
 

@@ -25,7 +25,10 @@ class JobRunLivenessEvidence:
 
 
 class JobHistoryMaintainer:
-    """Mark abandoned job runs as interrupted. Each node checks its own runs, and the leader all others."""
+    """Periodic cleanup of the job histories, which marks abandoned runs as interrupted.
+
+    Each node checks its own runs. The leader also checks the runs of all other nodes.
+    """
 
     def __init__(self, history: JobHistoryStore, node: str, leads: Callable[[str], bool]) -> None:
         self._history = history
@@ -38,9 +41,12 @@ class JobHistoryMaintainer:
     def maintain(
         self, connected: Collection[RunRecord], liveness: Callable[[], JobRunLivenessEvidence]
     ) -> None:
-        """Mark abandoned runs as interrupted, write buffered changes and refresh eviction protection.
+        """Perform one round of job history cleanup.
 
-        `connected` holds the local runs whose `leader once` process is connected; these count as running.
+        Mark runs as interrupted if `liveness()` shows that their process or node is gone. Then write buffered
+        changes, and update which histories are protected from eviction.
+
+        `connected` lists the local runs whose process is connected to the agent; these count as running.
         """
         now = clock.now_ns()
         for local in connected:
@@ -58,9 +64,10 @@ class JobHistoryMaintainer:
                     self._history.update_protection(key)
 
     def interrupt(self, key: JobKey, nonce: str, lasted_ms: int) -> None:
-        """Mark the unfinished run with the ID `nonce` as interrupted after `lasted_ms`.
+        """Mark the unfinished job run with the ID `nonce` as interrupted.
 
-        Other runs that succeeded within that time do not count as a recovery from this failure.
+        `lasted_ms` is the run's estimated duration. The job counts as recovered only if another run succeeds
+        after that duration has passed.
         """
         history = self._history.get(key)
         if (run := history.find(nonce)) and run.state == RunState.RUNNING:

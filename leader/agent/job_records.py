@@ -40,7 +40,7 @@ class FailedRunOutput:
 
 
 def record_key(key: JobKey) -> str:
-    """Return the key of a job's records."""
+    """Return the key under which a job's data is stored: `job:election`."""
     return ":".join(key)
 
 

@@ -114,7 +114,7 @@ class JobManagementService:
         return self._lines
 
     def _is_in_crontab(self, key: JobKey) -> bool:
-        """Return whether any node's crontab has the job, using cached data so that no job start waits."""
+        """Return whether the job is in any node's crontab. A cache keeps this from delaying job starts."""
         return key in (self._current_lines() if self._lines_minute is None else self._lines)
 
     def _outdated_nodes(self) -> tuple[str, ...]:
@@ -139,7 +139,10 @@ class JobManagementService:
     async def disable(
         self, jobs: Sequence[JobStatus], reason: str, for_ms: int | None, peer: PeerCredentials
     ) -> str:
-        """Skip the jobs' scheduled runs on all nodes."""
+        """Disable the jobs' scheduled runs on all nodes, for `for_ms` or indefinitely if it is None.
+
+        Return a warning if the change could not be stored, or else "".
+        """
         _require_once(jobs, "be disabled")
         await self._sync()
         self._require_current_nodes("would still run a disabled job")
@@ -153,7 +156,7 @@ class JobManagementService:
         return await self._commit()
 
     async def enable(self, jobs: Sequence[JobStatus], peer: PeerCredentials) -> str:
-        """Let the jobs run on schedule again."""
+        """Let disabled jobs run on schedule again; return a warning if storing the change fails."""
         await self._sync()
         for job in jobs:
             self._set_disable(job, None)
@@ -161,7 +164,10 @@ class JobManagementService:
         return await self._commit()
 
     async def clear(self, jobs: Sequence[JobStatus], peer: PeerCredentials) -> str:
-        """Dismiss the jobs' failures so far."""
+        """Acknowledge the jobs' past failures, so that the jobs are no longer reported as failing.
+
+        Return a warning if the change could not be stored, or else "".
+        """
         await self._sync()
         for job in jobs:
             history, now_ms = self.history.get((job.job, job.election)), clock.wall_ms()
@@ -170,7 +176,10 @@ class JobManagementService:
         return await self._commit()
 
     async def start_manual_run(self, request: JobClaimRequest) -> RunRecord:
-        """Record and return a manually started job run; if an unfinished run blocks it, return that run."""
+        """Record that an operator is starting a job manually, and return the new run.
+
+        If the job is already running and may not overlap, return the existing run instead.
+        """
         await self._sync()
         self._require_current_nodes("cannot see a manual run")
         run = self._context.jobs.start_manual_run(request)
@@ -187,7 +196,13 @@ class JobManagementService:
             raise Refused(f"the older version of leader on {', '.join(outdated)} {consequence}: upgrade it")
 
     async def _sync(self) -> None:
-        """Sync with a majority of the Redis servers, so that the next write wins despite clock skew."""
+        """Fetch the latest job records from a majority of the Redis servers before changing them.
+
+        The change then gets a higher version than the stored records, even if the nodes' clocks differ.
+
+        Raises:
+            Refused: no majority responded in time.
+        """
         self._records.request_sync()
         if not await self._records.wait_replicated(WRITE_TIMEOUT_S):
             raise Refused("no majority of the Redis servers responds, so nothing was done: see leader status")
@@ -220,7 +235,12 @@ class JobManagementService:
             self._outputs.put(record_key(key), FailedRunOutput(entry, _user(peer), truncated, data))
 
     def output(self, jobs: Sequence[JobStatus], peer: PeerCredentials) -> JobOutputView:
-        """Return the most recent output of these jobs."""
+        """Return the most recent output that was saved from a failed run of any of these jobs.
+
+        Raises:
+            Refused: no output is stored.
+            PermissionError: the client (`peer`) is neither the job's user nor allowed to control the agent.
+        """
         keys = [(job.job, job.election) for job in jobs if job.has_output]
         if not keys:
             _require_once(jobs, "keep its output")

@@ -62,10 +62,10 @@ class LeaseDeadline:
 
 
 class LeaseFileWriter:
-    """Write the lease files, from which `leader is-leader` sees that this node leads without an API call.
+    """Writer of the lease files, which let `leader is-leader` confirm leadership without an API request.
 
-    They are stored next to the agent's socket, whose lock the caller holds. If `open_to_all` is false, no
-    files are written, because reading them would bypass the socket's permissions.
+    The files are stored next to the agent's socket, which must be locked before use. If `open_to_all` is
+    false, no files are written, because reading them would bypass the socket's permissions.
     """
 
     def __init__(self, socket: Path, node: str, lease_ns: int, *, open_to_all: bool = True) -> None:
@@ -100,10 +100,10 @@ class LeaseFileWriter:
             path.unlink(missing_ok=True)
 
     def publish(self, deadlines: Mapping[str, LeaseDeadline | None]) -> None:
-        """Write each election's lease expiry time to its lease file; None means this node does not lead.
+        """Update each election's lease file to show until when this node leads.
 
-        The write is skipped if the lease was extended only slightly. A file that cannot be updated keeps its
-        old expiry time or is removed.
+        A deadline of None removes the file. A very small lease extension is skipped. If an update fails, the
+        old file is kept, unless it shows another term or too late a deadline.
         """
         due = {
             election: deadline
@@ -151,7 +151,10 @@ class LeaseFileWriter:
             self._directory.rmdir()
 
     def _withdraw_if_possible(self, election: str) -> None:
-        """Remove the lease file, only logging a failure: removal is retried before a lease is released."""
+        """Remove the election's lease file, and log a failure instead of raising it.
+
+        This is safe because the removal is retried before the lease is released.
+        """
         try:
             self.withdraw(election)
         except OSError as error:
@@ -209,9 +212,10 @@ def lease_directory(socket: Path) -> Path:
 
 @cache
 def process_marker() -> str:
-    """Start an idle, uniquely named thread, by which scripts can check in /proc that this agent is alive.
+    """Start an idle, uniquely named thread as proof that this agent is alive.
 
-    Return its ID and name joined by a colon, or an empty string if the system does not support this.
+    Shell scripts look the thread up in /proc. Return `THREAD_ID:NAME`, or an empty string if the system does
+    not support this.
     """
     if not clock.is_host_boot_clock():
         return ""

@@ -135,9 +135,10 @@ class JsonLogFormatter(logging.Formatter):
 
 
 class LogRateLimiter(logging.Filter):
-    """Rate-limit similar log records, and add the number dropped to the next one that passes.
+    """A logging filter that limits the rate of similar records.
 
-    Records are similar if they share the source line, event, Redis server, election and user.
+    Records are similar if they share the source line, event, Redis server, election and user. The next record
+    that passes the filter reports how many were dropped.
     """
 
     def __init__(self) -> None:

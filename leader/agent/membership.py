@@ -37,7 +37,11 @@ from leader.protocol.snapshot import HostResourceUsage, NodeView
 
 
 class _DecodedNodeEntry(NamedTuple):
-    """One node's registry entry: raw text, parsed form if valid, and the Redis processes the node sees."""
+    """One node's registry entry, cached in raw and parsed form.
+
+    `entry` is None if the text is invalid. `processes` pairs each Redis server's name with the ID of the
+    server process that the node reaches.
+    """
 
     text: str
     entry: NodeRegistryEntry | None
@@ -48,7 +52,7 @@ class NodeRegistry:
     """The cluster's nodes, merged from all Redis servers by keeping each node's newest entry."""
 
     def __init__(self, names: Mapping[str, str] | None = None) -> None:
-        """Start empty. `names` maps server addresses, which all nodes share, to local server names."""
+        """Create an empty registry. `names` maps Redis server addresses to their names on this node."""
         self._names = names or {}
         self._registrations: dict[str, dict[str, tuple[Instant, str]]] = {}
         """The registration time and text of each node, by the server that they were last read from."""
@@ -157,7 +161,8 @@ SUCCESSOR_TIMEOUT_LEASES = 4
 class SuccessorWaiter:
     """Wait until another node can take over as leader, before this one reloads with a new Redis quorum.
 
-    `is_waiting` is published to the other nodes, so that two departing leaders do not choose each other.
+    `is_waiting` is published to the other nodes. This keeps two nodes that are both about to reload from
+    choosing each other as successor.
     """
 
     def __init__(
@@ -188,7 +193,11 @@ class SuccessorWaiter:
             await asyncio.sleep(self._lease_ns / 1e9 / 50)
 
     def _expects_successor(self, since: Instant, now: Instant) -> bool:
-        """Return whether another node is a candidate, or left recently and may return."""
+        """Return whether it is worth waiting for another node to take over as leader.
+
+        Until one lease period after `since`, any recently seen node counts. After that, a node counts only if
+        it is eligible to lead, or if it has deregistered and may be restarting.
+        """
         nodes = self._registry.nodes()
         others = self._registry.seen_since(now - SUCCESSOR_TIMEOUT_LEASES * self._lease_ns) - {self._node}
         candidates = [node for node in others if node not in nodes or nodes[node][1].contends]
@@ -202,9 +211,10 @@ MIN_VITALS_INTERVAL_S = 60
 
 
 def vitals_interval_ns(nodes: int) -> int:
-    """Return how often to publish load, memory and disk usage in a cluster of this size, in nanoseconds.
+    """Return the interval at which a node publishes its load, memory and disk usage, in nanoseconds.
 
-    Every node reads every changed registry entry, so this limits each node to one such read per second.
+    The interval grows with the number of `nodes`, because every node reads every update. The whole cluster
+    then publishes at most one update per second on average.
     """
     return max(MIN_VITALS_INTERVAL_S, nodes) * SECOND_NS
 
@@ -275,7 +285,10 @@ class NodeRegistryEntryBuilder:
         )
 
     def _ahead_s(self) -> int | None:
-        """Return how far the local clock is ahead of Redis, in whole seconds to hide jitter, or None."""
+        """Return how many seconds the local clock is ahead of the Redis servers' median clock.
+
+        Fractions of a second are dropped to hide jitter. Return None if no server's time is known.
+        """
         clocks = [wall_ms for worker in self.workers.values() if (wall_ms := worker.instance.wall_ms())]
         return int((clock.wall_ms() - lower_median(clocks)) / 1000) if clocks else None
 
@@ -286,7 +299,10 @@ class NodeRegistryEntryBuilder:
 
 
 class ClusterNameTypoDetector:
-    """Warn if this node is alone while other clusters use its Redis servers, as after a name typo."""
+    """Detector of a probably misspelled cluster name.
+
+    It warns if this node is alone in its cluster while other clusters use the same Redis servers.
+    """
 
     def __init__(
         self,
@@ -322,7 +338,10 @@ class ClusterNameTypoDetector:
             self.names = names
 
     async def _fetch_names(self) -> tuple[str, ...]:
-        """Fetch other cluster names from the first server that replies; never retry one that refuses."""
+        """Fetch the names of other clusters from the first Redis server that supplies them.
+
+        A server that does not permit this query is not asked again.
+        """
         for instance in tuple(self._instances):
             try:
                 names = await instance.other_clusters(self._lease_ns // 10)

@@ -58,10 +58,11 @@ class LeaseNotificationBatcher:
         self._timer = CoalescingTimer(self._flush)
 
     def put(self, instance: str, notification: PublishedLeaseRecord) -> None:
-        """Queue a lease notification from a Redis server, unless this node is not in that election.
+        """Queue a lease notification from the Redis server `instance` for delivery.
 
-        Changes that concern only other nodes are delayed for batching. Lease renewals are not, because
-        handling them costs less than an extra timer wakeup.
+        A release that lets this node take over is delivered at once. A renewal is not delayed either, because
+        handling it costs less than an extra timer wakeup. Other changes are batched. Notifications about
+        unknown elections are ignored.
         """
         if notification.election not in self._electors:
             return
@@ -99,13 +100,16 @@ class LeaseNotificationBatcher:
         self._timer.cancel()
 
     def _is_urgent(self, record: LeaseRecord) -> bool:
-        """Return whether the lease was released with this node, or no node, named as the successor."""
+        """Return whether the record shows a released lease that this node may take over.
+
+        That is the case if the record names this node as the successor, or names no successor.
+        """
         return record.state is LeaseState.RELEASED and (
             not record.successor or record.successor == self._node
         )
 
     def _is_renewal(self, instance: str, notification: PublishedLeaseRecord) -> bool:
-        """Return whether the notification names the lease holder that this Redis server already had."""
+        """Return whether the notification is a renewal: the lease holder on that server is unchanged."""
         record, elector = notification.record, self._electors[notification.election]
         if record.state is not LeaseState.HELD or record.holder is None:
             return False
@@ -134,8 +138,9 @@ class HandoverAnnouncer:
         on_other_successor: Callable[[], None],
         timeout_ns: int,
     ) -> None:
-        """Set up the announcer. `workers` may be filled later, and `feed` delivers election events.
+        """Set up the announcer. `feed` passes events to the election state machines.
 
+        `workers` holds one worker per Redis server; the caller may add them after this call.
         `on_other_successor` is called when a handover between two other nodes is announced.
         """
         self._node = node
@@ -147,9 +152,10 @@ class HandoverAnnouncer:
         self._last_announcement_at: Instant | None = None
 
     async def announce(self, successors: Mapping[str, str]) -> None:
-        """Notify the next leaders of a coming handover, and wait briefly so that they can prepare.
+        """Notify the next leaders of a coming handover, so that they can prepare.
 
-        `successors` maps election names to node names.
+        `successors` maps election names to node names. Only low-latency Redis servers carry the message, and
+        this method does not wait for its delivery.
         """
         near = [worker for worker in self._workers.values() if _has_low_latency(worker)]
         if not successors or not near:
@@ -169,9 +175,9 @@ class HandoverAnnouncer:
             self._notify_once(clock.now_ns())
 
     def _notify_once(self, now: Instant) -> None:
-        """Report a handover between other nodes to the callback, ignoring duplicate announcements.
+        """Call the `on_other_successor` callback, unless it was called a moment ago.
 
-        Duplicates occur because every Redis server delivers a copy.
+        Several Redis servers deliver the same handover announcement, and only the first copy should count.
         """
         if self._last_announcement_at is None or now - self._last_announcement_at > DUPLICATE_WINDOW_NS:
             self._last_announcement_at = now

@@ -41,9 +41,10 @@ class AlertCommandRunner:
         return not self.is_busy and may_retry(self.failures, self._failed_ms, clock.wall_ms())
 
     async def send(self, summary: str, text: str, jobs: int = 0) -> str:
-        """Run the alert command; log and return its error, which is empty on success.
+        """Run the alert command once; return an error message, or "" on success.
 
-        `summary` and `text` are passed in its environment. `jobs`, the number of affected jobs, is logged.
+        `summary` and `text` are passed as environment variables. A failure is logged along with `jobs`, the
+        number of jobs that the alert covers.
         """
         environment = {**self._environment, "LEADER_SUMMARY": summary, "LEADER_TEXT": text}
         try:
@@ -64,7 +65,10 @@ class AlertCommandRunner:
         return error
 
     async def deliver(self, notifications: Sequence[Notification]) -> bool:
-        """Send one message, and start a backoff if that fails."""
+        """Send the notifications as one message, and return whether that succeeded.
+
+        A failure delays the next attempt.
+        """
         jobs = sum(bool(entry.alert.problem.job) for entry in notifications)
         error = await self.send(format_summary(notifications), format_text(notifications), jobs)
         if error:
@@ -106,7 +110,7 @@ def _format_outcome(notification: Notification) -> str:
 
 
 def format_line(notification: Notification, *, with_detail: bool = True) -> str:
-    """Format an alert as one line, with the job's crontab line and a command to run for details."""
+    """Format an alert as one line, with the problem's location and a command for investigating it."""
     problem, is_new = notification.alert.problem, notification.reports_problem
     notes = "; ".join(filter(None, (problem.location, problem.detail if with_detail and is_new else "")))
     command = f": {problem.command}" if problem.command and is_new else ""

@@ -14,7 +14,10 @@ FILE = "pause.json"
 
 @dataclass(frozen=True, slots=True)
 class NodePause:
-    """An operator's pause of this node. Times are wall-clock milliseconds; None means no expiry."""
+    """An operator's request to keep this node out of elections.
+
+    Times are Unix timestamps in milliseconds. `until_ms` is None if the pause does not expire.
+    """
 
     reason: str
     by: str
@@ -33,7 +36,7 @@ class NodePause:
 
     @property
     def description(self) -> str:
-        """The pause's author, expiry and reason, phrased to follow the word `paused`."""
+        """The pause as text for messages: `by USER until TIME: REASON`."""
         until = "" if self.until_ms is None else f" until {clock.utc_iso(self.until_ms)}"
         return f"by {self.by}{until}" + (f": {self.reason}" if self.reason else "")
 
@@ -43,7 +46,7 @@ class NodePause:
 
 
 class PauseStore:
-    """Store this node's pause in the state directory. The caller holds the directory's lock."""
+    """On-disk storage of an operator's pause of this node. Its directory must be locked before use."""
 
     def __init__(self, directory: Path) -> None:
         self._path = directory / FILE

@@ -27,7 +27,10 @@ DAMAGE_REPORT_NS = 60 * clock.MINUTE_NS
 
 
 class SharedRecordFile:
-    """Load and save an agent's shared records. The caller locks the directory."""
+    """The local on-disk copy of the records that all agents share, such as job histories.
+
+    Its directory must be locked before use.
+    """
 
     def __init__(self, path: Path, snapshot: Callable[[], Iterable[SharedRecord]]) -> None:
         """Set up the file. `snapshot` returns all current records."""
@@ -83,7 +86,7 @@ class SharedRecordFile:
         self._changed.set()
 
     async def flush(self) -> None:
-        """Wait until saving the queued records has succeeded or failed."""
+        """Save the queued records now, and wait until the write has succeeded or failed."""
         if not self._attempted.is_set():
             self._urgent.set()
             await self._attempted.wait()

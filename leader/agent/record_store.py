@@ -44,7 +44,10 @@ class ServerReplicationState:
     has_failed: bool = False
 
     def enqueue(self, operation: str, record: SharedRecord) -> None:
-        """Queue a read, write or delete, unless the Redis server is down: it gets a full sync later."""
+        """Queue a read, write or delete of a record on this Redis server.
+
+        Do nothing while the server is down, because all records are synced when it recovers.
+        """
         if not self.has_failed:
             self.queue[record.path] = SharedRecordRequest(operation, record)
             self.wakeup.set()
@@ -111,13 +114,13 @@ class SharedRecordStore:
             replica.wakeup.set()
 
     async def wait_replicated(self, timeout_s: float) -> bool:
-        """Wait until a majority has completed all writes and syncs; return False on a timeout."""
+        """Wait until a majority of the Redis servers is in sync with this store; return False on timeout."""
         replicated = self.replicated()
         await wait_for_event(replicated, timeout_s)
         return replicated.is_set()
 
     def replicated(self) -> asyncio.Event:
-        """Return an event that is set once a majority has completed all writes and syncs so far."""
+        """Return an event that is set once a majority of the Redis servers is in sync with this store."""
         event = asyncio.Event()
         self._waiters[event] = set()
         self._wake_waiters()
@@ -132,7 +135,10 @@ class SharedRecordStore:
                 event.set()
 
     async def wait_saved(self, timeout_s: float) -> None:
-        """Save all changes to disk now. A failure is reported by `problem`."""
+        """Save all changes to disk now, waiting at most `timeout_s` seconds.
+
+        A write error is not raised; the `problem` property reports it.
+        """
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(timeout_s):
                 await self._file.flush()
@@ -210,7 +216,11 @@ class SharedRecordStore:
                     self._reconcile(replica, path, stamps.get(path, ""))
 
     def _reconcile(self, replica: ServerReplicationState, path: str, stamp: str) -> None:
-        """Queue a read or write of a record if the Redis server's version (`stamp`) differs from ours."""
+        """Queue the request that brings one record in sync with a Redis server.
+
+        `path` is the record's key, and `stamp` is its version on the server. If the server has a different
+        version, read it. If the server lacks the record (`stamp` is empty), write the local copy.
+        """
         own = self._find(path)
         if stamp and (own is None or stamp != own.stamp):
             # Even an older version is read first, because it may have to be merged.

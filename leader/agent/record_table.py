@@ -36,7 +36,7 @@ class ReplicatedRecordTable(Mapping[str, Value]):
         return len(self._values)
 
     def put(self, key: str, value: Value) -> None:
-        """Write a new version, unless nothing would change. It is saved and sent in the background.
+        """Set a key's value, then save and replicate it in the background if the record has changed.
 
         Raises:
             ValueError: the value is too large, or the key is not printable ASCII without spaces.

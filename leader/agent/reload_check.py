@@ -34,7 +34,7 @@ async def check_reload(running: ActiveQuorumConfig, config: Config) -> None:
     """Check that a running agent may safely reload with the new `config`.
 
     Raises:
-        ConfigurationError: it must keep its configuration.
+        ConfigurationError: the change is unsafe, so the agent must keep its current configuration.
     """
     new = config.configuration()
     refusal = reload_refusal(running, config.cluster, new)
@@ -45,9 +45,10 @@ async def check_reload(running: ActiveQuorumConfig, config: Config) -> None:
 
 
 async def _refresh_generations(running: ActiveQuorumConfig, config: Config) -> ActiveQuorumConfig:
-    """Return `running` with each node's configuration generation freshly read from Redis.
+    """Return a copy of `running` with each node's configuration version (generation) reread from Redis.
 
-    The agent's cached values can be one heartbeat older than those that `leader quorum` showed.
+    The agent's cached versions can be one heartbeat old, so they could block a reload that `leader quorum`
+    has already shown to be safe.
     """
     registry = NodeRegistry()
 

@@ -60,9 +60,10 @@ class RecentJobRunStats:
     def views(
         self, alive: Collection[str], now: Instant, only: str = "", limit: int = MAX_STORED_RUNS
     ) -> tuple[JobView, ...]:
-        """Return all jobs, or the one named by `only`, sorted by name and with up to `limit` runs each.
+        """Return the jobs for display, sorted by name, each with up to `limit` recent runs.
 
-        A run on a dead node is shown as interrupted. Attempts that duplicated another run are omitted.
+        `only` restricts the result to one job name. An unfinished run is shown as interrupted if its node is
+        not in `alive`. Attempts that lost a scheduled run to another attempt are omitted.
         """
         jobs = [job for job in self.jobs() if only in ("", job[0])]
         return tuple(job_view(job, runs, now, limit) for job, runs in self.last_runs(jobs, alive))
@@ -70,7 +71,10 @@ class RecentJobRunStats:
     def last_runs(
         self, jobs: Iterable[JobKey], alive: Collection[str]
     ) -> Iterator[tuple[JobKey, list[CachedRun]]]:
-        """Yield each job with its recent runs for display, newest first."""
+        """Yield each job that has runs, together with its recent runs, newest first.
+
+        An unfinished run is shown as interrupted if its node is not in `alive`.
+        """
         for job in jobs:
             cached = self._run_cache.runs_of(*job)
             known = [item for item in cached if item.run.state is not RunState.TAKEN]

@@ -24,11 +24,13 @@ class CacheRefreshFlags(NamedTuple):
 
 
 class RunCacheRefreshSchedule:
-    """Decide when to reread the job runs and shared records from Redis.
+    """The schedule for rereading job runs and shared records from Redis.
 
-    The interval is one minute, or longer for a large number of runs while all servers respond. A server
-    that lost its data triggers a refresh at once; its recreated lease record shows the loss for a whole
-    lease period. A server that does not reply is retried.
+    Both are normally read once a minute. If there are many runs and all servers respond, the runs are read
+    less often. A server that does not reply is retried.
+
+    A server that lost its data triggers an immediate refresh. The loss is detected from the server's lease
+    record, which stays marked as recreated for a whole lease period.
     """
 
     def __init__(self, voters: JointQuorum) -> None:
@@ -56,7 +58,11 @@ class RunCacheRefreshSchedule:
     def on_refreshed(
         self, now: Instant, replied: Collection[str], recreated: RecreatedRecords, run_count: int
     ) -> None:
-        """Schedule the next fetch of job runs; retry at once unless most Redis servers have `replied`."""
+        """Schedule the next fetch of job runs after one has finished.
+
+        If the servers in `replied` are not a majority, a retry is due at once. If all servers replied, the
+        delay grows with `run_count`. `recreated` identifies the servers that had lost their data.
+        """
         self._handled = frozenset(item for item in recreated if item in self._handled or item[0] in replied)
         if self._servers.issubset(replied):
             self._runs_due_at = now + min(run_count * INTERVAL_PER_RUN_NS, MAX_INTERVAL_NS)

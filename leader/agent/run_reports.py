@@ -66,10 +66,10 @@ class RedisJobRequestWorker:
                         future.set_result(result)
 
     async def _send_batch(self, calls: Sequence[JobRunsRedisRequest]) -> Sequence[RedisJobReply | None]:
-        """Send a batch of job requests to the Redis server and return the replies.
+        """Send a batch of job requests to the Redis server; return each reply, or None for a failure.
 
-        Only reads are sent until the server's clock is known. Without that clock, a write delayed by a hung
-        server would be timestamped too late.
+        Writes fail without being sent until the server has reported its current time. Without that time, a
+        write delayed by a hung server would get too late a timestamp.
         """
         knows_clock = self._instance.wall_ms() > 0
         sendable = [call for call in calls if knows_clock or isinstance(call.operation, ReadRuns)]

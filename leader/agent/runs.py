@@ -140,7 +140,10 @@ class JobCoordinator:
             unregister()
 
     def stop(self) -> None:
-        """Abandon pending job claims when their Redis requests finish; `leader once` will retry them."""
+        """Stop claiming job runs, because the agent is shutting down.
+
+        Claims already sent to Redis finish first. The others are abandoned, and their clients retry them.
+        """
         self._stopping = True
         self.wake_claims()
 
@@ -177,9 +180,9 @@ class JobCoordinator:
                 event.set()
 
     def _is_recorded_locally(self, run: RunRecord) -> bool:
-        """Return whether this agent itself adds the job run to the history, or has already done so.
+        """Return whether this agent records the job run itself, so that the copy from Redis is redundant.
 
-        A run that is still being claimed in Redis is added once the outcome is known.
+        This includes a run that the agent is still claiming, which it records once the outcome is known.
         """
         known, claim = self._run_cache.find(run), self._active_claims.get((run.job, run.election))
         if claim is not None and claim.request.nonce == run.nonce:
@@ -194,7 +197,10 @@ class JobCoordinator:
     # Ticks.
 
     async def claim(self, request: JobClaimRequest) -> ScheduledRunClaimer | None:
-        """Try to claim a scheduled job run; return the decided claim, or None if the agent stops first."""
+        """Request the exclusive right to execute a scheduled job run on this node.
+
+        Return the attempt with its decision, or None if the agent stops first.
+        """
         for listener in self.call_listeners:
             listener(request)
         if self._leads(request.election):
@@ -217,9 +223,10 @@ class JobCoordinator:
         return tick.decision is not None or (self._stopping and not tick.is_in_flight)
 
     def _advance(self, tick: ScheduledRunClaimer, unregister: Unregister | None) -> Unregister | None:
-        """Send a job claim's next Redis requests, and block leadership handovers while it may succeed.
+        """Send the next Redis requests of an attempt (`tick`) to claim a scheduled job run.
 
-        Return the function that lifts the block, if any. Pass it as `unregister` in the next call.
+        Leadership handovers are blocked while the claim is in flight. Return the function that unblocks them,
+        or None if they are not blocked. The caller must pass that value as `unregister` in the next call.
         """
         context, now = self._claim_context(tick), clock.now_ns()
         for request in tick.step(check_claim(tick, context, self.history, self._run_cache, now), now):
@@ -314,10 +321,12 @@ class JobCoordinator:
     # Runs.
 
     def start_manual_run(self, request: JobClaimRequest) -> RunRecord:
-        """Record and return a manually started job run; if an unfinished run blocks it, return that run.
+        """Record that an operator is starting a job manually, and return the new run.
+
+        If the job is already running and may not overlap, return the existing run instead.
 
         Raises:
-            Refused: this node does not lead.
+            Refused: this node does not lead, or the agent is stopping.
         """
         holder = self._cluster.holder(request.election)
         if holder is None or self._stopping:
@@ -336,9 +345,10 @@ class JobCoordinator:
         return run
 
     def connect(self, run: RunRecord) -> Unregister:
-        """Mark a job run's `leader once` process as connected until the returned function is called.
+        """Record that the process executing a job run has connected to the agent.
 
-        The process uses a separate connection for this, so the run's result may have arrived already.
+        Return a function to call when that process disconnects. Do nothing if the run has already ended: its
+        result uses a separate connection and can arrive first.
         """
         now = clock.now_ns()
         if run.nonce not in self._local_runs:
@@ -356,7 +366,7 @@ class JobCoordinator:
         return unregister
 
     def report_end(self, run: RunRecord) -> asyncio.Event:
-        """Report a run's result; return an event that is set once a majority has stored it."""
+        """Report a job run's result; return an event that is set once most Redis servers have stored it."""
         local = self._local_runs.pop(run.nonce, None)
         self._event_bus.publish(
             "job-ended", "a job has ended", job=run.job, state=str(run.state), code=run.code, nonce=run.nonce
@@ -418,7 +428,10 @@ class JobCoordinator:
         return {run.nonce: run.job for run in runs if run.election == election}
 
     def starting(self, election: str) -> set[str]:
-        """Return the election's jobs about to start: being claimed, or awaiting their client process."""
+        """Return the names of the election's jobs that are about to start on this node.
+
+        Such a job is either being claimed in Redis, or is claimed but has no connected client process.
+        """
         requests = [tick.request for tick in self._claims if tick.is_in_flight]
         runs = [local.run for local in self._local_runs.values() if not local.connected]
         claiming = {request.job for request in requests if request.election == election}

@@ -28,7 +28,7 @@ def apply_permissions(path: Path, api: ApiConfig) -> None:
 
 
 def warn_if_inaccessible(path: Path, api: ApiConfig) -> None:
-    """Warn if access to the socket depends on a group that the agent could not assign to it."""
+    """Warn if the configured group cannot use the API socket because another group owns the socket."""
     wanted, given = group_id(api.group), _group_of(path)
     if api.socket_mode & WORLD_WRITABLE or wanted is None or given in {None, wanted}:
         return
@@ -65,10 +65,11 @@ class AgentPaths:
         return self.directories.runtime, self.directories.state, self.socket
 
     def create_directories(self) -> None:
-        """Create any missing directories.
+        """Create the runtime, state and socket directories if they are missing.
 
         Raises:
-            Refused: the system does not allow it.
+            ConfigurationError: the runtime or state directory cannot be created, or other users control it.
+            Refused: the socket's directory cannot be created.
         """
         make_directory(self.directories.runtime, RUNTIME_MODE)
         make_directory(self.directories.state, STATE_MODE)
@@ -117,7 +118,8 @@ class RuntimeFileRestorer:
 
         Raises:
             AgentAlreadyRunningError: another agent has acquired a lock.
-            Refused: the system does not allow it.
+            ConfigurationError: the runtime or state directory cannot be created, or other users control it.
+            Refused: the operating system does not allow creating a file.
         """
         self._paths.create_directories()
         self._resources.locks = tuple(map(_reacquire, self._paths.locked, self._resources.locks))

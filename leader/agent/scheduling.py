@@ -48,9 +48,9 @@ async def wait_for_event(event: asyncio.Event, timeout_s: float | None) -> None:
 
 @dataclass(frozen=True, slots=True)
 class HeartbeatSchedule:
-    """The heartbeat schedule, to which the agent aligns all of its periodic work.
+    """The times of the agent's Redis heartbeats, with which other periodic tasks align their wakeups.
 
-    Wakeups are most of an idle agent's cost.
+    Waking together saves CPU time, because wakeups are most of an idle agent's cost.
     """
 
     started_at: Instant
@@ -77,7 +77,10 @@ class CoalescingTimer:
         self._timer: asyncio.TimerHandle | None = None
 
     def schedule(self, delay_s: float) -> None:
-        """Schedule the callback unless it is already scheduled. With a delay of 0, ready I/O goes first."""
+        """Schedule the callback to run in `delay_s` seconds, unless it is already scheduled.
+
+        Even with a delay of 0, the event loop handles pending I/O before the callback.
+        """
         if self._timer is None:
             self._timer = asyncio.get_running_loop().call_later(delay_s, self.flush)
 

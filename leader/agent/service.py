@@ -122,9 +122,9 @@ class AgentProcessRunner:
         )
 
     def _inherited_tcp_listener(self) -> TcpListener:
-        """Return the inherited TCP listener, rebound if the configured address has changed.
+        """Return the TCP listener that the previous agent process passed on at a reload.
 
-        If the new address is unavailable, keep the old one.
+        If the configured address has changed, listen on the new address instead, provided it is available.
         """
         tcp_listener = TcpListener.inherited(os.environ.pop(INHERITED_TCP, ""))
         try:
@@ -138,7 +138,10 @@ class AgentProcessRunner:
 
     @property
     def _dns_timeout_s(self) -> float:
-        """The DNS timeout during a reload, short because the lookup blocks renewals and requests."""
+        """The timeout for resolving the API's listen address during a reload.
+
+        It is short because the lookup blocks lease renewals and API requests.
+        """
         return min(self._config.quorum.held_lease_ms / 10_000, MAX_DNS_TIMEOUT_S)
 
     async def _serve(self, resources: SocketsAndLocks) -> None:
@@ -185,7 +188,10 @@ class AgentProcessRunner:
         log.info("agent re-executes" if is_reload else "agent stopped")
 
     async def _ping_systemd(self, agent: Agent) -> None:
-        """Ping systemd's watchdog while the agent is live, and extend the timeout during shutdown."""
+        """Send keepalives to systemd's watchdog as long as the agent passes its liveness check.
+
+        During a shutdown, also ask systemd to extend its stop timeout.
+        """
         interval_s = self._systemd.watchdog_seconds()
         while True:
             if agent.api_backend.alive():
@@ -240,10 +246,10 @@ class AgentProcessRunner:
         self._begin_shutdown(agent, ShutdownPlan("this node's agent is stopping"))
 
     def _restart(self, agent: Agent, resources: SocketsAndLocks, approved: Config | None = None) -> None:
-        """Reread the configuration and start a reload, or log why it is rejected.
+        """Reread the configuration and start a reload, or log why the configuration is rejected.
 
-        A change that ends this node's leaderships first waits for a successor in `_prepare_handover`, which
-        calls this method again with the `approved` configuration.
+        If the change would end this node's leaderships, the reload is postponed until another node can take
+        over. This method is then called again, with the validated configuration as `approved`.
         """
         if self._shutdown_plan is not None:
             if self._shutdown_plan.is_reload:
@@ -318,10 +324,10 @@ class AgentProcessRunner:
 
 
 async def _block_signals() -> None:
-    """Block signals before the agent re-executes itself, so that the new program receives them.
+    """Block signals before the agent re-executes itself, so that they stay pending for the new program.
 
-    No subprocess starts after this, so none inherits the signal mask. The event loop then runs three more
-    iterations, which it needs to handle a signal that has already arrived.
+    Then yield to the event loop three times, so that it handles any signal that has already arrived. No
+    subprocess starts after this, so none inherits the signal mask.
     """
     signal.pthread_sigmask(signal.SIG_BLOCK, SIGNALS)
     for _ in range(3):
@@ -350,7 +356,11 @@ def tune_interpreter() -> None:
 
 
 def _user_facing_error(group: BaseExceptionGroup[BaseException]) -> BaseException:
-    """Return the group's first error if it is user-facing, else a one-sentence crash report."""
+    """Return the error to show to the user for an exception group.
+
+    If the group's first exception is a LeaderError, return it unchanged. Otherwise return a LeaderError that
+    says where the agent crashed.
+    """
     first: BaseException = group
     while isinstance(first, BaseExceptionGroup):
         first = first.exceptions[0]

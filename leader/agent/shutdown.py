@@ -29,7 +29,11 @@ ResultT = TypeVar("ResultT")
 
 @dataclass(frozen=True, slots=True)
 class ShutdownPlan:
-    """The reason for a shutdown, whether it is a reload, and the elections that the next process resumes."""
+    """A description of why and how the agent shuts down.
+
+    At a reload, `kept_elections` names the elections whose leadership the new agent process resumes.
+    Leadership of all other elections is handed over to other nodes.
+    """
 
     reason: str
     kept_elections: frozenset[str] = frozenset()
@@ -104,10 +108,10 @@ async def drain(
     wait_until: Callable[[Callable[[], bool]], Awaitable[None]],
     hand_over: Callable[[], ResultT],
 ) -> ResultT | None:
-    """Block new `leader run` jobs, wait until `has_jobs` is false, and return the result of `hand_over`.
+    """Wait for an election's running jobs to finish, then call `hand_over` and return its result.
 
-    Return None if the agent starts to shut down first; the next process does not continue the wait. New
-    jobs are unblocked again after a failure or cancellation.
+    New `leader run` jobs are blocked until this function returns, fails or is cancelled. Return None if the
+    agent starts to shut down while jobs remain. A restarted agent does not continue the wait.
     """
     member.begin_drain(election)
     try:
@@ -170,7 +174,10 @@ class HandoverBlockingJobs:
         return len(self._guards[election])
 
     def are_gone(self, election: str) -> bool:
-        """Return whether the election has no registered job, and none can reconnect after a restart."""
+        """Return whether it is certain that no job blocks a leadership handover in this election.
+
+        The result is False just after an agent restart, while running jobs may still reconnect.
+        """
         return not self._guards[election] and clock.now_ns() >= self._reconnect_deadline
 
 

@@ -45,9 +45,9 @@ class DoubleBufferedFile:
         self._state: _DoubleBufferedFileState | None = None
 
     def read(self) -> str:
-        """Return the newer of the file's two copies of the text, skipping a corrupt one.
+        """Return the newest valid copy of the text, of which the file holds two.
 
-        A plain text file is returned whole.
+        If no valid copy is found, as in a plain text file, return the file's whole content.
 
         Raises:
             OSError: the file is missing, unreadable or too large.
@@ -75,9 +75,10 @@ class DoubleBufferedFile:
             self._state = self._recreate(text, state.newest + 1 if state else 0)
 
     def _try_overwrite(self, state: _DoubleBufferedFileState, text: str) -> bool:
-        """Overwrite the older slot; return False if the file was replaced or the text does not fit.
+        """Write `text` over the older of the two copies in the file.
 
-        After a partial write, the next write reuses the same sequence number and slot.
+        Return False if the text does not fit, or if the file was deleted or replaced. After a partial write,
+        the next write targets the same copy, so that the other one stays valid.
         """
         number = state.newest + 1
         slot = _encode_slot(number, text, state.slot_bytes)
@@ -102,7 +103,10 @@ class DoubleBufferedFile:
         return True
 
     def _recreate(self, text: str, number: int) -> _DoubleBufferedFileState:
-        """Replace the file with a new one whose slots are large enough for the text."""
+        """Replace the file with one that has room for two copies of `text`, and return its state.
+
+        `number` is the sequence number of this write.
+        """
         slot_bytes = BLOCK_BYTES
         while (slot := _encode_slot(number, text, slot_bytes)) is None:
             slot_bytes += BLOCK_BYTES
@@ -117,7 +121,10 @@ class DoubleBufferedFile:
 
 
 def _encode_slot(number: int, text: str, slot_bytes: int) -> bytes | None:
-    """Encode sequence number, checksum and text, padded with spaces; return None if too long."""
+    """Encode `text` with its sequence number and a checksum, padded with spaces to `slot_bytes`.
+
+    Return None if it does not fit.
+    """
     line = f"{number} {_checksum(number, text):08x} {text}".encode()
     return line.ljust(slot_bytes - 1) + b"\n" if len(line) < slot_bytes else None
 

@@ -30,9 +30,9 @@ class ClockReadings:
 
 @dataclass(frozen=True, slots=True)
 class FreezeOrClockJump:
-    """A detected freeze, suspend or clock jump, with its length.
+    """A detected process freeze, system suspend or clock jump, with its duration.
 
-    If `forces_step_down` is true, a leader steps down however much of its lease remains.
+    If `forces_step_down` is true, a leader must step down even if its lease has not expired.
     """
 
     kind: str
@@ -73,11 +73,13 @@ def _read() -> ClockReadings:
 def detect_stalls(
     before: ClockReadings, after: ClockReadings, sleep_ns: int, lease_ns: int
 ) -> list[FreezeOrClockJump]:
-    """Return the freezes, suspends and clock jumps between two readings taken around a sleep of `sleep_ns`.
+    """Return the process freezes, suspends and clock jumps that occurred between two clock readings.
 
-    A freeze or suspend is reported if it exceeds both 1 s and 1/4 of the lease. Above 5/12 of the lease, the
-    leader must step down. That limit catches every freeze of 3/4 of a lease, even if it overlaps the sleep,
-    but tolerates one lost heartbeat (1/3).
+    `sleep_ns` is the time that the caller intended to sleep between the readings.
+
+    A freeze or suspend is reported if it exceeds both 1 s and 1/4 of the lease. It forces the leader to step
+    down if it also exceeds 5/12 of the lease. The sleep can hide 1/3 of a lease, so this threshold catches
+    every freeze of 3/4 of a lease. It still tolerates one lost heartbeat.
 
     A wall clock jump forces a step-down if it exceeds 1/10 of the lease, the margin allowed for clock error.
     It must also exceed 1/10 of the elapsed time, which excludes NTP slewing (at most 8.3 %, with chrony).

@@ -95,9 +95,9 @@ class PendingStepDown:
     def _remaining_work(self, backlog: DrainingJobRuns) -> RunningJobsSummary:
         """Return the jobs that must finish before this node steps down.
 
-        `backlog` holds the runs that were active when the request arrived. A newer run counts only while it
-        is starting, or if it uses `--stop-on-loss`, because stepping down would stop it. A job that requested
-        the step-down itself never counts.
+        These are the unfinished runs in `backlog`, which were active when the step-down was requested, and
+        runs that are just starting. Jobs that would be stopped by a loss of leadership (`--stop-on-loss`)
+        also count. If a job requested the step-down, that job is excluded.
         """
         request, election = self.request, self.request.election
         work, tenure = running_work(election, self.driver, self.jobs), self.driver.electors[election].tenure
@@ -118,7 +118,13 @@ class PendingStepDown:
         return may_wait and self.due_windows.must_wait(self.request.election)
 
     async def _sleep(self) -> None:
-        """Sleep before checking the jobs again. Jobs end in too many code paths to use a notification."""
+        """Sleep for one polling interval while waiting for jobs.
+
+        Polling is used because jobs end in too many code paths to send a notification from each.
+
+        Raises:
+            Refused: the agent is shutting down.
+        """
         if self.shutdown_signal.plan is not None:
             raise self._shutdown_error()
         with contextlib.suppress(TimeoutError):

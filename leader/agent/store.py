@@ -163,7 +163,9 @@ class ResumableLeaseStore:
             raise
 
     def save_hooks(self, election: str, term: int) -> None:
-        """Save the term for which the `on_gained` command has run but `on_lost` has not; 0 means none.
+        """Save that the `on_lost` command still has to run for this leadership term.
+
+        This lets a restarted agent match each `on_gained` with an `on_lost`. A `term` of 0 clears the entry.
 
         Raises:
             OSError: the file could not be rewritten.
@@ -185,7 +187,10 @@ class ResumableLeaseStore:
 
 
 def boot_id() -> str:
-    """Return the kernel's boot id, or "" if unknown, in which case no lease survives an agent restart."""
+    """Return the kernel's boot ID, or "" if it is unknown.
+
+    Without a boot ID, a restarted agent cannot resume its leases.
+    """
     return _first_line(Path("/proc/sys/kernel/random/boot_id"))
 
 
@@ -251,7 +256,7 @@ class BackgroundTermWriter:
         self._deferred.clear()
 
     def close(self) -> None:
-        """Make the thread exit after the queued terms, without waiting for it."""
+        """Tell the writer thread to exit once it has saved all pending terms, and return immediately."""
         self.flush()
         self._queue.put(None)
 

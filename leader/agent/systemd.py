@@ -33,7 +33,10 @@ class SystemdNotifier:
 
     @staticmethod
     def watchdog_seconds() -> float | None:
-        """Return the `WATCHDOG=1` interval, a third of systemd's timeout, or None if it is disabled."""
+        """Return the interval between keepalives to systemd's watchdog, or None if the watchdog is off.
+
+        The interval is a third of the watchdog's timeout.
+        """
         microseconds = os.environ.get("WATCHDOG_USEC", "")
         if not microseconds.isdigit() or os.environ.get("WATCHDOG_PID", str(os.getpid())) != str(os.getpid()):
             return None

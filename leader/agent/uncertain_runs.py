@@ -196,8 +196,8 @@ class PossiblyMissedRunRecorder:
     def _is_file_outdated(self) -> bool:
         """Return whether the file that records when each leader was last seen must be rewritten.
 
-        It must after a change of leader, or after the scheduled time of an `is-leader` job (checked once a
-        minute). Otherwise the old timestamp gives the same reports after a restart.
+        A restarted agent uses the file to find skipped `is-leader` jobs. It therefore needs a rewrite only if
+        the leader or the crontabs changed, or if such a job was due since the last check.
         """
         inventory, is_outdated = self._inventory.current, False
         if inventory is not self._checked_inventory:
@@ -232,7 +232,10 @@ class PossiblyMissedRunRecorder:
 
 
 def _progress(leader: LastKnownLeader) -> tuple[int, int]:
-    """Return a leader's term and the last minute whose cron jobs certainly started while it still led."""
+    """Return a comparison key that changes with each new leader and with each minute of its leadership.
+
+    The key is the term and the last minute whose cron jobs certainly started under that leader.
+    """
     return leader.term, (leader.until_ms - MAX_CALL_DELAY_MS) // MINUTE_MS
 
 

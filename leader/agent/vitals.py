@@ -34,7 +34,10 @@ _MEMORY = (
 
 
 def memory_percent(host_bytes: int) -> float | None:
-    """Return memory usage in percent of the cgroup's limit; None without a limit below the host's RAM."""
+    """Return the container's memory usage as a percentage of its cgroup limit.
+
+    Return None if there is no limit, or if the limit is at least `host_bytes`, the host's total RAM.
+    """
     for limit_file, used_file, details_file, reclaimable in _MEMORY:
         limit = _read_number(limit_file)
         if limit is not None and 0 < limit < host_bytes:

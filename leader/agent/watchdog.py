@@ -99,8 +99,9 @@ class WatchdogController:
     def close(self, *, keeps_leading: bool, is_reload: bool = False) -> None:
         """Disarm the watchdog as the agent exits, unless jobs are still running.
 
-        With `keeps_leading`, pass the armed device to the reloaded agent instead. With `is_reload`, also pass
-        on a device that cannot be disarmed, so that it continues to receive keepalives.
+        In two cases the device stays armed and is passed to the reloaded agent, which continues the
+        keepalives. One is that this node remains the leader (`keeps_leading`). The other is a reload
+        (`is_reload`) with a device that cannot be disarmed.
         """
         self._context.driver.on_change = None
         self._set_timer(None)
@@ -149,9 +150,10 @@ class WatchdogController:
         )
 
     def _reset_deadline(self, name: str, elector: Elector, now: Instant) -> Instant | None:
-        """Return the time by which a frozen machine must reboot, before another node can win the election.
+        """Return the time by which the watchdog must reboot this machine if the agent freezes.
 
-        `name` is the election's name. None means that the watchdog must not receive a keepalive now.
+        After that time, another node could win the election `name`. Return None if the watchdog must not
+        receive a keepalive now.
         """
         tenure = elector.tenure
         if tenure is not None and tenure.leads(now):

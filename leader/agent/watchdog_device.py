@@ -42,7 +42,10 @@ class WatchdogDevice:
         return self._descriptor is not None
 
     def check_access(self) -> str:
-        """Return why this user cannot open the device, or an empty string, without opening it."""
+        """Return why this user cannot open the watchdog device, or "" if it is accessible.
+
+        The check does not open the device, because that would arm it.
+        """
         if self.is_open or os.access(self.path, os.W_OK):
             return ""
         reason = "this user may not write to it" if os.path.exists(self.path) else "it is not there"  # noqa: PTH110
@@ -130,7 +133,10 @@ class WatchdogDevice:
         return True
 
     def make_inheritable(self) -> str:
-        """Make the descriptor survive exec and return it as text; empty if the device is closed."""
+        """Keep the device's file descriptor open across exec, and return its number as a string.
+
+        Return "" if the device is closed.
+        """
         if self._descriptor is None:
             return ""
         os.set_inheritable(self._descriptor, True)

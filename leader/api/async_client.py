@@ -33,10 +33,13 @@ from leader.protocol.snapshot import LeadershipStatus
 
 
 async def _send_claim(path: str, request: bytes, deadline_ns: int) -> bytes:
-    """Send one request to claim a job run and return the response, probing the agent's liveness meanwhile.
+    """Send a request to claim a job run to the agent's socket at `path`, and return the response.
+
+    While waiting, check periodically that the agent still responds.
 
     Raises:
-        AgentUnreachable: the agent is down or hung; Unanswered: the response was lost.
+        AgentUnreachable: the agent is down or hung.
+        AgentResponseLostError: the response was lost.
     """
     response = asyncio.ensure_future(exchange(path, request, deadline_ns))
     try:
@@ -62,7 +65,10 @@ class AsyncJobRunReporter:
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        """Stop the keep-alive task, then report the result, so that no "running" report follows it."""
+        """Report the job run's result to the agent.
+
+        The keepalive task is stopped first, so that it cannot report the finished run as still running.
+        """
         self._task.cancel()
         await asyncio.wait([self._task])
         await report_end_with_retries(self._run, *classify_exit(error), exchange, asyncio.sleep)
@@ -99,9 +105,10 @@ class AsyncClient(SyncAsyncClientBase[AsyncHandoverGuard]):
     async def check(
         self, election: str | None = None, *, term: int | None = None, for_s: float = 0
     ) -> LeadershipStatus:
-        """Verify that this node still leads in `term` for at least `for_s` seconds; return the leadership.
+        """Verify that this node is still the leader, and return its leadership status.
 
-        As `Client.check`.
+        The leadership must have the term number `term`, and its lease must last at least `for_s` more
+        seconds. See `Client.check` for the defaults.
 
         Raises:
             LeadershipLost: this node does not lead in that term, or its lease ends too soon.
@@ -138,13 +145,15 @@ class AsyncClient(SyncAsyncClientBase[AsyncHandoverGuard]):
         timeout: float | None = None,  # noqa: ASYNC109 - limits the wait, not the block
         grace: float | None = None,
     ) -> AsyncIterator[AsyncLeading]:
-        """Wait until this node leads, run the block, and cancel it when the leadership ends.
+        """Wait until this node leads, then run an `async with` block until the leadership ends.
 
-        The block's task is cancelled if the lease is still unconfirmed `grace` seconds before its deadline
-        (default: a third of the lease), or if the agent hands over. A hand-over waits for the block, at most
-        until the deadline. On exit the cancellation becomes LeadershipLost, as `asyncio.timeout` turns its
-        own into TimeoutError. Cleanup must finish before the deadline; tasks that the block started and does
-        not await keep running. An agent restart that resumes the lease in time has no effect.
+        The block is cancelled if the lease has not been renewed `grace` seconds before it expires (default: a
+        third of the lease). It is also cancelled when the agent starts a handover to another node. The
+        handover waits for the block to exit, at most until the lease expires.
+
+        The cancellation is raised as LeadershipLost when the block exits. Cleanup must finish before the
+        lease expires. Background tasks that the block started are not cancelled. An agent restart has no
+        effect if the agent resumes the lease in time.
 
         `timeout` limits the wait for leadership, in seconds: None waits forever, 0 checks once.
 
@@ -152,7 +161,7 @@ class AsyncClient(SyncAsyncClientBase[AsyncHandoverGuard]):
             TimeoutError: this node did not lead in time.
             LeadershipLost: the leadership was lost before the block ended.
             UnknownElection: the election does not exist.
-            UsageError: the grace is longer than half of the lease.
+            UsageError: `grace` is longer than half of the lease.
             AgentUnreachable: the agent never responded before the timeout.
         """
         guard, won, policy = await self._wait_to_lead(election, LeadershipWaitState(timeout), grace)
@@ -172,15 +181,17 @@ class AsyncClient(SyncAsyncClientBase[AsyncHandoverGuard]):
         overlap: Overlap = "allow",
         rerun_interrupted: bool = False,
     ) -> AsyncIterator[ClaimedTick | None]:
-        """Run an `async with` block on only one node per scheduled time.
+        """Choose one node to execute a scheduled run of `job`, for use with `async with`.
 
-        Yield the claimed run on that node, and None on nodes that must skip the work. See `Client.once` for
-        the options. A cancelled block is recorded as failed.
+        The block is entered on every node. It receives the claimed run on the chosen node. On all other nodes
+        it receives None and must skip the work. A cancelled block is recorded as failed. See `Client.once`
+        for the options.
 
         Raises:
             Undecided: no node claimed the run in time, or the outcome is unknown; a retry may succeed.
-            Refused: this user may not claim; the message says what to do.
-            UsageError: a value is wrong; UnknownElection: there is no election of that name.
+            Refused: this user may not run jobs; the message says what to do.
+            UsageError: an argument is invalid.
+            UnknownElection: the election does not exist.
             AgentUnreachable: the agent never responded before the timeout.
         """
         call = JobInvocation(self.socket_path, job, election)
@@ -203,7 +214,9 @@ class AsyncClient(SyncAsyncClientBase[AsyncHandoverGuard]):
         return await self._query("/v1/status", self._deadline_ns())
 
     async def history(self) -> dict[str, Any]:
-        """Return two lists, newest first: past leaderships, and this node's freezes and clock jumps.
+        """Return a dictionary that lists past leaderships and this node's freezes and clock jumps.
+
+        The newest entries come first.
 
         Raises:
             AgentUnreachable: the agent did not respond in time.
@@ -252,7 +265,7 @@ class AsyncClient(SyncAsyncClientBase[AsyncHandoverGuard]):
         """Remove a decommissioned node from the cluster's list of nodes.
 
         Raises:
-            Refused: the node is alive or unknown, permission was denied, or a Redis server did not reply.
+            Refused: the node is alive or unknown, permission was denied, or too few Redis servers replied.
             AgentUnreachable: the agent did not respond, so the outcome is unknown.
         """
         await self._send_control(f"/v1/nodes/{quote(node)}/forget", {})

@@ -21,7 +21,9 @@ MAX_RESPONSE_BYTES = 65_536
 
 
 async def fetch(path: str, target: str, deadline_ns: int, body: bytes | None = None) -> tuple[int, bytes]:
-    """Send a GET, or a POST if there is a body, and return the response's status and body.
+    """Send an HTTP request to the agent and return the response's status and body.
+
+    `path` is the agent's socket, and `target` is the URL path. The method is POST with a `body`, else GET.
 
     Raises:
         AgentUnreachable: no complete response arrived before the deadline.
@@ -36,10 +38,11 @@ async def fetch(path: str, target: str, deadline_ns: int, body: bytes | None = N
 async def exchange(
     path: str, data: bytes, deadline_ns: int, max_bytes: int | None = MAX_RESPONSE_BYTES
 ) -> bytes:
-    """Send an encoded request and read the response until the agent closes the connection.
+    """Send the request `data` to the agent's socket at `path`, and return the raw response.
 
     Raises:
-        AgentUnreachable: the connection failed; Unanswered: no complete response arrived in time.
+        AgentUnreachable: the connection could not be opened.
+        AgentResponseLostError: the response was lost, late or longer than `max_bytes`.
     """
     problem = AgentUnreachable
     try:
@@ -74,10 +77,12 @@ class AsyncHandoverGuard:
 
     @classmethod
     async def join(cls, path: str, election: str, deadline_ns: int) -> Self:
-        """Connect to the agent's socket at `path` and register running work under the election.
+        """Open a connection that makes the agent delay a leadership hand-over until the caller's task ends.
+
+        `path` is the agent's socket.
 
         Raises:
-            AgentUnreachable: the agent did not respond in time, or rejected the guard.
+            AgentUnreachable: the agent did not respond in time, or rejected the request.
         """
         try:
             async with asyncio.timeout(remaining_timeout_s(deadline_ns)):
@@ -113,7 +118,7 @@ class AsyncHandoverGuard:
             return  # the agent is gone
 
     def close(self) -> None:
-        """Close the socket. No task may still be waiting on it."""
+        """Close the socket. The caller must ensure that no task is still waiting to read from it."""
         self._socket.close()
 
 

@@ -76,15 +76,16 @@ RECONNECT_INTERVAL_NS = 1_000 * MILLISECOND_NS
 
 
 class JobInvocation:
-    """One invocation of a job through `once`, identified in requests to the agent by a random nonce.
+    """One attempt to run a job through `leader once` or `Client.once`.
 
-    `called_ns` is its time on this host's boot clock, and `tick_ms` its time on the wall clock.
+    All its requests carry the same random ID (`nonce`), so that the agent can recognize retries. Its start
+    time is stored as `called_ns` (time since boot) and as `tick_ms` (Unix time).
     """
 
     def __init__(self, path: str, job: str, election: str, *, manual: bool = False) -> None:
-        """Record the current time and generate a nonce.
+        """Record the start time and generate a random ID for this invocation.
 
-        `path` is the agent's socket. A `manual` invocation claims no scheduled run.
+        `path` is the agent's socket. `manual` marks a run that a user started outside of the schedule.
 
         Raises:
             UsageError: the job or election name is invalid.
@@ -97,19 +98,23 @@ class JobInvocation:
         self.called_ns, self.tick_ms = now_ns(), clock.wall_ms()
 
     def request(self, action: str, payload: RequestFields) -> bytes:
-        """Encode a POST to the job's `action` route, with `payload` and this invocation's identity."""
+        """Encode an HTTP POST request to the agent's `/v1/jobs/JOB/ACTION` endpoint.
+
+        The JSON body holds `payload` and this invocation's ID, election and start time.
+        """
         call = {"nonce": self.nonce, "election": self.election, "tick_ms": self.tick_ms}
         content = {**call, "called_at_ns": self.called_ns, **payload}
         body = "{" + ",".join(f'"{name}":{_literal(value)}' for name, value in content.items()) + "}"
         return build_request("POST", f"/v1/jobs/{self.job}/{action}", body.encode())
 
     def parse_claim_response(self, head: bytes) -> Headers:
-        """Parse the agent's response to a request to run the job; return its headers or raise its error.
+        """Parse the agent's response to a request to run the job, and return its HTTP headers.
 
         Raises:
             AgentUnreachable: the response holds no decision, so the outcome is unknown.
-            Refused: this user may not claim, or a manual run is not possible here.
-            UsageError: the claim is wrong; UnknownElection: there is no such election.
+            Refused: this user may not run jobs, or a manual run is not possible here.
+            UsageError: the request is invalid.
+            UnknownElection: there is no such election.
         """
         status, headers = read_head(self.path, head)
         message = headers.get("leader-error", "")
@@ -141,7 +146,10 @@ def validate_name(name: object, label: str) -> str:
 
 
 def _literal(value: object) -> str:
-    """Encode a value as JSON. Strings must not need escaping."""
+    """Encode a boolean, number or string as JSON.
+
+    Strings are not escaped, so the caller must not pass quotes, backslashes or control characters.
+    """
     if isinstance(value, bool):
         return "true" if value else "false"
     return f'"{value}"' if isinstance(value, str) else str(value)
@@ -200,13 +208,17 @@ class JobClaimRetryState:
         return max(self._response_due_ns, now_ns()) + RESPONSE_MARGIN_NS
 
     def is_final(self, response: Headers) -> bool:
-        """Return whether to stop retrying: the agent has decided if the job runs here, or time is up."""
+        """Return whether to accept the agent's response instead of retrying the request.
+
+        Only an "undecided" response is retried, and only until the retry deadline.
+        """
         return response["leader-claim"] != "undecided" or now_ns() >= self._until_ns
 
     def should_give_up(self, error: AgentUnreachable) -> bool:
-        """Return whether to stop retrying after `error`.
+        """Return whether to stop retrying after a request to the agent failed with `error`.
 
-        A lost response can extend the retry period, because the claim may have been granted.
+        If a response was lost, the agent may already have reserved the run for this caller. Retries then
+        continue until at least 5 seconds after the job was invoked.
         """
         self._may_be_claimed = self._may_be_claimed or isinstance(error, AgentResponseLostError)
         return now_ns() >= max(
@@ -241,12 +253,13 @@ def claim_tick(attempt: JobClaimRetryState) -> Headers:
 
 
 async def claim_with_retries(attempt: JobClaimRetryState, send: "SendRequest", pause: "Sleep") -> Headers:
-    """Request a scheduled run until the agent decides or time runs out; return the response headers.
+    """Ask the agent for permission to start a scheduled run, and return the response headers.
 
-    Every retry uses the same nonce. `send` sends one request, and `pause` sleeps between requests.
+    The request is retried with the same ID until the agent decides or the timeout expires. `send` sends one
+    request, and `pause` sleeps between requests.
 
     Raises:
-        LeaderError: no response arrived in time, or the claim was rejected.
+        LeaderError: no response arrived in time, or the request was rejected.
     """
     while True:
         try:
@@ -262,7 +275,9 @@ async def claim_with_retries(attempt: JobClaimRetryState, send: "SendRequest", p
 
 
 def is_claim_granted(response: Headers) -> bool:
-    """Return True if the caller may start the run, or False if it is taken or would overlap another.
+    """Return whether the agent's response allows the caller to start the job.
+
+    It does not if the scheduled run is already taken, or is skipped because an earlier run is still active.
 
     Raises:
         Undecided: the outcome is unknown, or no node claimed the run in time.
@@ -281,10 +296,11 @@ def is_claim_granted(response: Headers) -> bool:
 
 
 def exchange(path: str, request: bytes, deadline_ns: int) -> bytes:
-    """Send an encoded request and read the response at least to the end of its headers.
+    """Send a request to the agent's socket at `path`, and read at least the response's headers.
 
     Raises:
-        AgentUnreachable: the connection failed; Unanswered: no complete response arrived in time.
+        AgentUnreachable: the connection could not be opened.
+        AgentResponseLostError: the connection was opened, but the response was lost or late.
     """
     problem = AgentUnreachable
     try:
@@ -302,10 +318,13 @@ def exchange(path: str, request: bytes, deadline_ns: int) -> bytes:
 
 
 def wait_for_response(sock: _socket.socket, path: str, deadline_ns: int) -> None:
-    """Wait until the response begins or the deadline is near, probing the agent's liveness meanwhile.
+    """Wait for the agent to start responding on `sock`.
+
+    To detect a hung agent, a health check is sent to its socket at `path` every 10 seconds. The wait ends
+    early when at most 10 seconds remain until the deadline.
 
     Raises:
-        AgentUnreachable: the liveness probe failed.
+        AgentUnreachable: the health check failed.
     """
     while deadline_ns - now_ns() > LIVENESS_TIMEOUT_NS:
         sock.settimeout(LIVENESS_TIMEOUT_NS / SECOND_NS)
@@ -338,7 +357,10 @@ class JobRunReportBuilder:
         return (now_ns() - self._started_ns) // MILLISECOND_NS
 
     def build_run_request(self) -> bytes:
-        """Encode the request that reports the job as running for as long as its connection stays open."""
+        """Encode the request that tells the agent that the job is running.
+
+        The agent regards the job as running while the connection that sent this request stays open.
+        """
         return self._call.request("run", {"term": self._term})
 
     def build_end_request(self, state: str, code: int, duration_ms: int) -> bytes:
@@ -358,9 +380,9 @@ class JobRunReportBuilder:
 
 
 def retry_end_report(path: str, request: bytes) -> None:
-    """Resend a run's result until the agent replies definitively or the retry period ends.
+    """Resend the request with a job's result until the agent accepts or rejects it.
 
-    Give up if the directory of the socket at `path` is removed.
+    Give up after 24 hours, or when the directory of the agent's socket (`path`) is removed.
     """
     deadline_ns = now_ns() + LATE_REPORT_TIMEOUT_NS
     while now_ns() < deadline_ns and os.access(path.rpartition("/")[0] or ".", os.F_OK):
@@ -388,10 +410,11 @@ def report_end(run: JobRunReportBuilder, state: str, code: int) -> None:
 async def report_end_with_retries(
     run: JobRunReportBuilder, state: str, code: int, send: "SendRequest", pause: "Sleep"
 ) -> None:
-    """Report a job run's result to the agent until a majority of the Redis servers has stored it.
+    """Report a job run's final state and exit code to the agent.
 
-    Retries last long enough for an agent restart, and continue in the background if no agent has accepted
-    the result. `send` sends one request, and `pause` sleeps between requests.
+    The request is retried until a majority of the Redis servers has stored the result, for up to 10 seconds,
+    which covers an agent restart. If the agent has neither accepted nor rejected it by then, retries continue
+    in the background. `send` sends one request, and `pause` sleeps between requests.
     """
     deadline_ns, request = (
         now_ns() + END_REPORT_TIMEOUT_NS,
@@ -418,7 +441,7 @@ class JobRunLivenessConnection:
 
     @property
     def poll_timeout_ms(self) -> int:
-        """The time until `maintain` must be called again, which is short only while disconnected."""
+        """The maximum time to wait between calls to `maintain`: 1 hour if connected, else 1 second."""
         return 3_600_000 if self._socket is not None else RECONNECT_INTERVAL_NS // MILLISECOND_NS
 
     def maintain(self) -> int:

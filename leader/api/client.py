@@ -53,10 +53,11 @@ class Client(ReadOnlyAgentClient, SyncAsyncClientBase[HandoverGuardConnection]):
     def check(
         self, election: str | None = None, *, term: int | None = None, for_s: float = 0
     ) -> LeadershipStatus:
-        """Verify that this node still leads in `term` for at least `for_s` seconds; return the leadership.
+        """Verify that this node is still the leader, and return its leadership status.
 
-        `election` and `term` default to the environment set by `leader run`. If the agent has just restarted,
-        the request is retried until the client's timeout.
+        The node must lead in `term`, the number of one leadership period, and its lease must last at least
+        `for_s` more seconds. `election` and `term` default to the environment set by `leader run`. If the
+        agent has just restarted, the request is retried until the client's timeout.
 
         Raises:
             LeadershipLost: this node does not lead in that term, or its lease ends too soon.
@@ -107,24 +108,24 @@ class Client(ReadOnlyAgentClient, SyncAsyncClientBase[HandoverGuardConnection]):
         grace: float | None = None,
         on_loss: OnLoss | None = None,
     ) -> Iterator[Leading]:
-        """Wait until this node leads, run the block, and notify it when it must stop.
+        """Wait until this node leads, then run the `with` block while monitoring the leadership.
 
-        A thread cannot be killed, so the block must stop itself before the deadline: within `grace` seconds
-        after `lost` is set and `on_loss(reason)` is called from a background thread. That happens if the
-        lease is still unconfirmed `grace` seconds before its deadline (default: a third of the lease), or if
-        the agent hands over. A hand-over waits for the block, at most until the deadline. An agent restart
-        that resumes the lease in time has no effect.
+        When the block must stop, a background thread sets the `lost` event of the yielded object and calls
+        `on_loss(reason)`. A thread cannot be killed, so the block must then end itself within `grace` seconds
+        (default: a third of the lease).
 
-        `timeout` limits the wait for leadership, in seconds: None waits forever, 0 checks once.
+        The block is told to stop if the lease has only `grace` seconds left, or if the agent hands the
+        leadership over. A hand-over waits for the block, at most until the lease expires. An agent restart
+        has no effect if the agent recovers its lease in time.
 
-        Exceptions from the block propagate. If it returns after the leadership was lost, its work may be
-        incomplete, so LeadershipLost is raised.
+        `timeout` limits the wait for leadership, in seconds: None waits forever, 0 checks once. Exceptions
+        from the block propagate.
 
         Raises:
             TimeoutError: this node did not lead in time.
-            LeadershipLost: the leadership was lost before the block ended.
+            LeadershipLost: the block returned after the leadership was lost, so its work may be incomplete.
             UnknownElection: the election does not exist.
-            UsageError: the grace is longer than half of the lease.
+            UsageError: `grace` is negative or longer than half of the lease.
             AgentUnreachable: the agent never responded before the timeout.
         """
         guard, response, policy = run_blocking(
@@ -185,10 +186,11 @@ class Client(ReadOnlyAgentClient, SyncAsyncClientBase[HandoverGuardConnection]):
         force: bool = False,
         timeout: float = DEFAULT_HANDOVER_TIMEOUT_S,
     ) -> dict[str, Any]:
-        """Hand over to the node `to`, or to the best candidate; return the result once this node has stopped.
+        """Hand the leadership over to another node, and return the agent's response.
 
-        `drain` first waits up to `timeout` seconds for the election's jobs on this node to finish. `force`
-        steps down even if no other node seems able to lead.
+        `to` names the successor; by default, the best candidate is chosen. `drain` first waits up to
+        `timeout` seconds for the election's jobs on this node to finish. `force` steps down even if no other
+        node seems able to lead. The call returns once this node has stopped leading.
 
         Raises:
             Refused: this node does not lead, there is no successor, or permission was denied.
@@ -201,7 +203,9 @@ class Client(ReadOnlyAgentClient, SyncAsyncClientBase[HandoverGuardConnection]):
     def pause(
         self, reason: str = "", for_ms: int | None = None, *, timeout: float | None = None
     ) -> dict[str, Any]:
-        """Keep this node from leading until it is resumed or `for_ms` has passed; return the pause.
+        """Keep this node from leading, and return the agent's response.
+
+        The pause ends when `resume` is called, or after `for_ms` milliseconds if that is given.
 
         Raises:
             Refused: permission was denied, or the pause could not be saved.

@@ -16,7 +16,10 @@ STOP_EVENT = b'"ends"'
 
 
 class HandoverGuardHandshake:
-    """The agent's first message on a hand-over guard connection: cluster, node and lease duration."""
+    """The agent's first message to a job that has asked it to delay leadership hand-overs.
+
+    It holds the cluster name, the node name and the lease duration.
+    """
 
     def __init__(self, cluster: str, node: str, lease_ms: int) -> None:
         self.cluster = cluster
@@ -25,9 +28,10 @@ class HandoverGuardHandshake:
 
 
 def build_guard_request(election: str, *, for_claimed_run: bool = False) -> bytes:
-    """Encode the request that registers running work with the agent, so that a hand-over waits for it.
+    """Encode the request that makes the agent delay a leadership hand-over until a job has ended.
 
-    While draining its jobs, the agent accepts only runs that are already claimed (`for_claimed_run`).
+    `for_claimed_run` marks a scheduled run that the agent has already granted. During
+    `leader step-down --drain`, the agent accepts the request only for such runs.
     """
     query = "?claimed" if for_claimed_run else ""
     return build_request("GET", f"/v1/elections/{quote(election)}/guard{query}")
@@ -61,18 +65,20 @@ def guard_error(path: str, error: Exception) -> AgentUnreachable:
 
 
 class HandoverGuardConnection:
-    """A connection that registers a running job with the agent; a hand-over waits while it is open.
+    """A connection to the agent that delays a leadership hand-over while a job is running.
 
-    It stays open as long as any process holds it. `cluster`, `node` and `lease_ms` come from the agent.
+    The connection stays open as long as any process holds its descriptor. The attributes `cluster`, `node`
+    and `lease_ms` come from the agent's handshake.
     """
 
     def __init__(self, path: str, election: str, deadline_ns: int, *, for_claimed_run: bool = False) -> None:
-        """Connect to the agent's socket at `path` and register a running job under the election.
+        """Connect to the agent's socket at `path` and register a running job.
 
-        `for_claimed_run` marks an already claimed run, which the agent accepts even while draining.
+        `for_claimed_run` marks a scheduled run that the agent has already granted. The agent accepts such a
+        run even during `leader step-down --drain`.
 
         Raises:
-            AgentUnreachable: the agent did not respond in time, or rejected the guard.
+            AgentUnreachable: the agent did not respond in time, or rejected the request.
         """
         try:
             self._socket = socket.socket(socket.AF_UNIX)

@@ -50,10 +50,11 @@ def fetch_job_status(client: AgentClientBase, job: str = "") -> JobStatusReport:
 
 
 def fetch_job_output(client: AgentClientBase, job: str, election: str | None = None) -> JobOutputView:
-    """Return the escaped output of a job's last failed run.
+    """Fetch the output of a job's last failed run, with control characters escaped.
 
     Raises:
-        LeaderError: as for `fetch_job_status`; Refused: there is no output, or the caller may not read it.
+        Refused: there is no output, or the caller may not read it.
+        LeaderError: the job is unknown, or the agent is unreachable or outdated.
     """
     return _request(client, JobOutputView, f"/v1/jobs/{quote(job)}/logs", {"election": election})
 
@@ -67,10 +68,14 @@ def change_job(
     reason: str | None = None,
     for_ms: int | None = None,
 ) -> JobChangeResult:
-    """Disable or enable a job, or dismiss its failures, by default in all elections. This may take 5 s.
+    """Ask the agent to disable a job, enable it or clear its alert, according to `action`.
+
+    Without an `election`, this applies to the jobs of that name in all elections. `reason` and `for_ms` say
+    why and for how long a job is disabled. The request may take 5 seconds.
 
     Raises:
-        LeaderError: as for `fetch_job_status`; Refused: the caller or the cluster cannot make the change.
+        Refused: the caller or the cluster cannot make the change.
+        LeaderError: the job is unknown, or the agent is unreachable or outdated.
     """
     body = {"election": election, "reason": reason, "for_ms": for_ms}
     return _request(client, JobChangeResult, f"/v1/jobs/{quote(job)}/{action}", body)

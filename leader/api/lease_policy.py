@@ -64,10 +64,11 @@ class JobStopPolicy:
         grace_ns: int | None = None,
         margin_ns: int | None = None,
     ) -> None:
-        """Start tracking work under the lease of `term`, which is valid until `until_ns`.
+        """Start tracking a job that may run only while this node holds the leader's lease.
 
-        `grace_ns` is the time that the work gets to stop (default: a third of the lease). `margin_ns` is how
-        long before the deadline it is killed, or None if it cannot be killed.
+        `term` identifies the leadership period. `lease_ns` is the lease's full duration, and `until_ns` is
+        its current expiry. The job gets `grace_ns` to exit (default: a third of the lease). It is killed at
+        the latest `margin_ns` before the expiry; None means that it cannot be killed.
         """
         self.term = term
         self.until_ns = until_ns
@@ -132,7 +133,7 @@ class JobStopPolicy:
             self.end(REASON_UNCONFIRMED)
 
     def guard_connected(self) -> None:
-        """Record that the connection that registers the job with the agent is open again."""
+        """Record that the job has reconnected to the agent, so leadership hand-overs wait for it again."""
         self._has_guard = True
         self._step = (
             JobSupervisionAction.QUERY
@@ -141,7 +142,10 @@ class JobStopPolicy:
         )
 
     def guard_failed(self, now: int) -> None:
-        """Record a failed reconnect to the agent: retry soon, or stop the job if this node does not lead."""
+        """Record a failed attempt to reconnect to the agent, and schedule a retry.
+
+        If the agent has just reported that this node is not the leader, the job must stop instead.
+        """
         if self._step == CONNECT_AFTER_DENIAL:
             self.end(REASON_NOT_LEADER)
         self._step = JobSupervisionAction.QUERY
@@ -153,7 +157,10 @@ class JobStopPolicy:
         self._next_query_ns = now
 
     def end(self, reason: str) -> None:
-        """Record why the job must stop, or that it has finished. Only the first reason is kept."""
+        """Record the reason why the job must stop, unless one is already recorded.
+
+        An empty `reason` means that the job has finished by itself.
+        """
         if self.stop_reason is None:
             self.stop_reason = reason
 

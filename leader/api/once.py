@@ -99,7 +99,10 @@ def decode_claimed_tick(call: JobInvocation, response: Headers) -> ClaimedTick |
 
 
 def classify_exit(error: BaseException | None) -> tuple[str, int]:
-    """Return the run state and exit code for a `with` block that raised `error` (None on success)."""
+    """Return the final state and exit code to record for a job, such as `("failed", 1)`.
+
+    `error` is the exception that ended the job's `with` block, or None if the block returned normally.
+    """
     match error:
         case None:
             return "done", 0
@@ -131,7 +134,10 @@ class JobRunReporter:
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        """Stop the keep-alive thread, then report the result, so that no "running" report follows it."""
+        """Stop the keep-alive thread, then report the job's result to the agent.
+
+        In the opposite order, the thread could report the finished job as running again.
+        """
         self._stop_writer.send(b"\0")
         self._thread.join()
         self._stop_reader.close()
@@ -145,7 +151,10 @@ class JobRunReporter:
         connection.close()
 
     def _wait_for_stop(self, descriptor: int, timeout_ms: int) -> bool:
-        """Wait for the job's end, input on `descriptor` or the timeout; return whether the job has ended."""
+        """Wait up to `timeout_ms` for the job to end, and return whether it has ended.
+
+        The wait also ends when `descriptor`, the connection to the agent, becomes readable.
+        """
         poll = select.poll()
         poll.register(self._stop_reader, select.POLLIN)
         if descriptor >= 0:

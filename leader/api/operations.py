@@ -61,7 +61,10 @@ class LeadershipWaitState:
         self._last_error: AgentUnreachable | None = None
 
     def request_deadline_ns(self, timeout_s: float) -> int:
-        """Return the deadline for a request sent now."""
+        """Return the deadline for one request: `timeout_s` from now, capped at the overall deadline.
+
+        The cap does not apply if the overall timeout is 0, which allows a single request.
+        """
         until_ns = now_ns() + int(timeout_s * SECOND_NS)
         return until_ns if self._is_single_request else min(until_ns, self._until_ns)
 
@@ -91,7 +94,10 @@ class LeadershipWaitState:
         return None
 
     def timeout_error(self, election: str) -> TimeoutError:
-        """Build the error for not becoming leader in time, naming the current leader or the last failure."""
+        """Build the error that says that this node did not become the leader in time.
+
+        The message names the current leader or gives the error of the last failed request.
+        """
         if self._last is None or self._last.leader:
             reason = str(self._last_error or "its leadership ended meanwhile")
         else:
@@ -100,7 +106,10 @@ class LeadershipWaitState:
 
 
 class SyncAsyncClientBase(AgentClientBase, ABC, Generic[GuardT]):
-    """The logic shared by the blocking and asyncio clients, whose public methods document the exceptions."""
+    """Base class with the request logic that the blocking and asyncio clients share.
+
+    Exceptions are documented on the public methods of the subclasses.
+    """
 
     @abstractmethod
     async def _fetch(self, path: str, deadline_ns: int, body: bytes | None = None) -> tuple[int, bytes]:
@@ -129,7 +138,10 @@ class SyncAsyncClientBase(AgentClientBase, ABC, Generic[GuardT]):
         return check_query_response(*await self._fetch_json(path, deadline_ns), self.socket_path)
 
     async def _query_leadership(self, election: str, deadline_ns: int) -> LeadershipResponse:
-        """Ask the agent whether this node leads, counting the remaining lease from before the request."""
+        """Ask the agent whether this node is the leader.
+
+        The lease's expiry is counted from when the request was sent, so a slow response cannot extend it.
+        """
         sent_ns = now_ns()
         return decode_leadership(
             await self._query(election_path(election, "/leader"), deadline_ns), sent_ns, self.socket_path
@@ -176,9 +188,10 @@ class SyncAsyncClientBase(AgentClientBase, ABC, Generic[GuardT]):
     async def _wait_to_lead(
         self, election: str, wait: LeadershipWaitState, grace_s: float | None
     ) -> tuple[GuardT, LeadershipResponse, JobStopPolicy]:
-        """Wait until this node leads and the caller's work is registered with the agent.
+        """Wait until this node leads, then register the caller's job with the agent.
 
-        Return the guard connection, the agent's response and the policy that decides when to stop the work.
+        Return the connection that delays leadership hand-overs, the agent's response and the policy that
+        decides when to stop the job. `grace_s` is the time that the job will get to exit.
         """
         while True:
             try:
@@ -200,7 +213,11 @@ class SyncAsyncClientBase(AgentClientBase, ABC, Generic[GuardT]):
     async def _join(
         self, election: str, wait: LeadershipWaitState, grace_s: float | None
     ) -> tuple[GuardT, LeadershipResponse, JobStopPolicy] | None:
-        """Register work with the agent, then confirm the leadership; return None if it ended meanwhile."""
+        """Register the caller's job with the agent, then check that this node is still the leader.
+
+        Return the open connection, the agent's response and the job's stop policy, or None if this node no
+        longer leads. `grace_s` is the time that the job will get to exit.
+        """
         guard = await self._open_guard(election, wait.request_deadline_ns(self.timeout))
         try:
             response = await self._query_leadership(election, wait.request_deadline_ns(self.timeout))
@@ -241,10 +258,13 @@ class SyncAsyncClientBase(AgentClientBase, ABC, Generic[GuardT]):
 
 
 def create_lease_policy(response: LeadershipResponse, lease_ms: int, grace_s: float | None) -> JobStopPolicy:
-    """Create the policy that stops a job before the lease expires, allowing it `grace_s` seconds to exit.
+    """Create the policy that stops a job before the leader's lease expires.
+
+    The job gets `grace_s` seconds to exit. More than half of the lease would leave no time for a late
+    lease renewal.
 
     Raises:
-        UsageError: `grace_s` is negative or above half of the lease, leaving no time for a late renewal.
+        UsageError: `grace_s` is negative or longer than half of the lease.
     """
     if grace_s is not None and not 0 <= grace_s <= lease_ms / 2000:
         raise UsageError(

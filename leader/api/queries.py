@@ -25,7 +25,9 @@ class AgentClientBase:
     def __init__(
         self, socket_path: str | os.PathLike[str] | None = None, timeout: float = DEFAULT_TIMEOUT_S
     ) -> None:
-        """Set the socket path (default: as for `leader is-leader`) and the timeout per request in seconds.
+        """Store the path of the agent's socket and the timeout per request, in seconds.
+
+        Without a `socket_path`, the client uses the same socket as the `leader` command.
 
         Raises:
             ConfigurationError: the path is too long for a socket.
@@ -59,7 +61,9 @@ class ReadOnlyAgentClient(AgentClientBase):
         return self._get_json(election_path(election), self._deadline_ns())
 
     def history(self) -> dict[str, object]:
-        """Return two lists, newest first: past leaderships, and this node's freezes and clock jumps.
+        """Return the history of leaders and of this node's incidents, such as freezes and clock jumps.
+
+        The result is a dictionary with one list for each, sorted newest first.
 
         Raises:
             AgentUnreachable: the agent did not respond in time.
@@ -67,7 +71,9 @@ class ReadOnlyAgentClient(AgentClientBase):
         return self._get_json("/v1/history", self._deadline_ns())
 
     def jobs(self, job: str = "") -> list[dict[str, object]]:
-        """Return all `once` jobs with their recent runs, or only `job`; an unknown job gives an empty list.
+        """Return the jobs that run through `leader once`, each with its recent runs.
+
+        If `job` is given, return only the jobs of that name. An unknown name gives an empty list.
 
         Raises:
             AgentUnreachable: the agent did not respond in time.
@@ -95,7 +101,9 @@ class ReadOnlyAgentClient(AgentClientBase):
 
 
 def fetch_document(client: ReadOnlyAgentClient, path: str) -> dict[str, Any]:
-    """Fetch JSON from an API path of the agent that the CLI needs but the public client has no method for.
+    """Fetch a JSON object from the agent's API endpoint at `path`.
+
+    The CLI uses this for endpoints that have no method in the public client.
 
     Raises:
         AgentUnreachable: the agent did not respond in time, or is too old to have the route.

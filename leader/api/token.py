@@ -17,9 +17,10 @@ class FencingToken:
     term: int
 
     def invalid_reason(self, response: LeadershipStatus, for_s: float = 0) -> str:
-        """Return why this node cannot count on leading in this token's term for another `for_s` seconds.
+        """Return the reason why this token is no longer valid, or an empty string if it is valid.
 
-        Return an empty string if the agent's `response` confirms that it can.
+        It is valid if the agent's `response` shows that this node leads in the token's term, with at least
+        `for_s` seconds of its lease left.
         """
         description = f"{self.election} with term {self.term}"
         if not response.leader:
@@ -53,7 +54,7 @@ def resolve_token(
     """Build a fencing token from the arguments, taking missing values from the environment.
 
     Raises:
-        UsageError: there is no term, or the one in the environment is that of another election.
+        UsageError: `term` is None, and `LEADER_TERM` is missing, invalid or belongs to another election.
     """
     own = environ.get("LEADER_ELECTION")
     if term is not None:

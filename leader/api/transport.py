@@ -31,7 +31,9 @@ REQUIRED = {field.name for field in fields(LeadershipStatus) if field.default is
 
 
 def send_request(path: str, target: str, deadline_ns: int, body: bytes | None = None) -> tuple[int, bytes]:
-    """Send a GET, or a POST if there is a body, and return the response's status and body.
+    """Send an HTTP request to the agent and return the response's status and body.
+
+    `path` is the agent's socket, and `target` is the URL path. The method is POST with a `body`, else GET.
 
     Raises:
         OSError: the connection failed, or no complete response arrived before the deadline.
@@ -50,7 +52,9 @@ def send_request(path: str, target: str, deadline_ns: int, body: bytes | None = 
 
 @contextlib.contextmanager
 def open_stream(path: str, target: str, deadline_ns: int) -> Iterator[tuple[int, Iterator[bytes]]]:
-    """Open a streaming response and yield its status and lines. The deadline applies to the headers.
+    """Send a GET request to the agent, and yield the HTTP status and an iterator over the body's lines.
+
+    `path` is the agent's socket, and `target` is the URL path. The deadline applies only to the headers.
 
     Raises:
         OSError: the connection failed, timed out or closed within the headers.

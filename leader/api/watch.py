@@ -23,9 +23,10 @@ class HeldLeadership:
     """A leadership that this node holds during `run_while_leader`: its election, term and lease deadline."""
 
     def __init__(self, won: LeadershipResponse, vigil: JobStopPolicy) -> None:
-        """Wrap the agent's response (`won`) and the policy that tracks its lease (`vigil`).
+        """Store the election, node and term of a leadership that this node has won.
 
-        The parameter names are public and must not change.
+        `won` is the agent's response that confirmed the leadership. `vigil` is the policy that tracks the
+        lease's expiry. These parameter names are public and must not change.
         """
         self._policy = vigil
         self.election, self.node = won.leadership.election, won.leadership.node
@@ -74,7 +75,10 @@ class AgentLeadershipPoller:
             self._policy.record_response(now_ns(), response.term, response.until_ns)
 
     async def confirm_term(self) -> bool:
-        """Return whether this node still leads in the original term, and so has led without interruption."""
+        """Ask the agent whether this node has led without interruption since the job started.
+
+        That is so if the node still leads with the same term number. Return False if the request fails.
+        """
         try:
             return (await self._query(self._election, now_ns() + SECOND_NS)).confirms(self._policy.term)
         except (AgentUnreachable, UnknownElection):
@@ -152,7 +156,10 @@ class LeadershipLossNotifier:
             self._on_loss(self.leading.reason)
 
     def _end(self) -> bool:
-        """Stop monitoring; return whether the cause is a lost leadership."""
+        """Finish monitoring, and set the `lost` event if the `with` block is still running.
+
+        Return whether the event was set.
+        """
         with self._lock:
             self._is_monitoring = False
             if self._left.is_set():

@@ -105,7 +105,8 @@ def run_dev(node: str, socket: str) -> int:
 def dev_paths(node_directory: Path, socket: str, *, first: bool) -> AgentPaths:
     """Return the socket and directories for `leader agent --dev`.
 
-    Unless a socket is specified, the `first` agent uses the default one and others use `node_directory`.
+    `socket` or `LEADER_SOCKET` sets the socket path. Otherwise, an agent started without `--node` (`first`)
+    uses the default socket if it may create it. In all other cases the socket is in `node_directory`.
     """
     found = Path(default_socket())
     if socket or os.environ.get("LEADER_SOCKET"):
@@ -116,7 +117,7 @@ def dev_paths(node_directory: Path, socket: str, *, first: bool) -> AgentPaths:
 
 
 def can_create_in(directory: Path) -> bool:
-    """Return whether this user can create the directory or files in it."""
+    """Return whether this user can write to `directory` or, if it is missing, can create it."""
     while not directory.exists():
         directory = directory.parent
     return os.access(directory, os.W_OK)

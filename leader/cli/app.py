@@ -15,7 +15,9 @@ DURATIONS = "D is a duration, such as 500ms, 10s, 2m or 1h30m."
 
 
 def run(arguments: list[str], names: Iterable[str]) -> object:
-    """Load the commands in `names`, run the one in `arguments` and return its result.
+    """Run the command line `arguments` with typer, and return the command's result.
+
+    Only the subcommands listed in `names` are imported.
 
     Raises:
         UsageError: the command or its arguments are invalid.
@@ -39,7 +41,10 @@ def explain_durations(command: Any) -> None:  # noqa: ANN401 - typer's own kind 
 
 
 def command_path(command: object, arguments: list[str]) -> list[str]:
-    """Return the subcommand part of the arguments, such as `job run`, which some typer errors omit."""
+    """Return the subcommand names at the start of `arguments`, such as `["job", "run"]`.
+
+    Usage messages need them, because some typer errors do not say which subcommand failed.
+    """
     subcommands = getattr(command, "commands", {})
     return (
         [arguments[0], *command_path(subcommands[arguments[0]], arguments[1:])]
@@ -49,7 +54,7 @@ def command_path(command: object, arguments: list[str]) -> list[str]:
 
 
 def format_usage_error(error: typer.TyperException, help_hint: str) -> str:
-    """Format a typer error, which may end with a question, and append a pointer to the help."""
+    """Format a typer error message, and append "see `help_hint`" with suitable punctuation."""
     message = error.format_message()
     text = message[:1].lower() + message[1:]
     return f"{text} See {help_hint}" if text.endswith("?") else f"{text.rstrip('.')}: see {help_hint}"

@@ -153,10 +153,11 @@ def as_service_user(path: str | None) -> Iterator[None]:
 
 
 def _service_user(path: str | None) -> pwd.struct_passwd | None:
-    """Return the agent's service account if root should check the configuration as that user, else None.
+    """Return the account to switch to before checking the configuration, or None to keep the current user.
 
-    The account is the owner of the state directory. It is not used for a non-default `path` or with
-    environment overrides, which the service does not see and which may name files that only root can read.
+    Only root switches, and it switches to the owner of the agent's state directory. There is no switch for a
+    non-default `path` or with environment overrides. The service does not use those, and they may name files
+    that only root can read.
     """
     if os.geteuid() != 0 or configuration_path(path, os.environ) != configuration_path(None, {}):
         return None

@@ -101,7 +101,10 @@ def print_running_jobs(agent: Client, election: str) -> None:
 
 
 def print_due_line(agent: Client, election: str) -> None:
-    """Print the cron job, if any, that delays a step-down because it is about to call `leader is-leader`."""
+    """Tell the user if the step-down has to wait for a cron job that is due now.
+
+    This concerns crontab lines that check the leadership with `leader is-leader`.
+    """
     if location := fetch_document(agent, election_path(election, "/work")).get("due_line"):
         print(f"waiting a few seconds, because {printable(location)} is due now", file=sys.stderr)
 

@@ -21,7 +21,10 @@ def read_commands(report: JobStatusReport) -> dict[JobCrontabLineView, str]:
 
 
 def _read_lines(path: str) -> list[str]:
-    """Read a file's lines, or none if that fails. A FIFO does not block."""
+    """Return a file's lines, or an empty list if it is unreadable.
+
+    The file is opened in non-blocking mode, so that a named pipe cannot hang the command.
+    """
     try:
         with open(path, "rb", opener=lambda name, flags: os.open(name, flags | os.O_NONBLOCK)) as file:
             return (file.read(MAX_CRONTAB_BYTES) or b"").decode(errors="replace").split("\n")

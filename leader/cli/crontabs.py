@@ -52,7 +52,10 @@ def check_crontabs(paths: Iterable[str], config: Config | None, socket: str) -> 
 
 
 def check_installed_crontabs(paths: Iterable[str], config: Config | None, socket: str) -> list[DoctorFinding]:
-    """Check this machine's crontabs and cron daemon. An unreadable file is reported instead of raising."""
+    """Check this machine's crontabs and cron daemon, and return the findings.
+
+    An unreadable file produces a warning, not an exception.
+    """
     is_stopped = CronDaemonMonitor().is_running() is False and not has_unknown_scheduler()
     host = replace(doctor_host(config, socket), is_cron_stopped=is_stopped)
     findings = []

@@ -141,7 +141,10 @@ def doctor(
 
 
 def is_node(config: str, socket: str) -> bool:
-    """Return whether this machine belongs to a cluster, that is, has a configuration file or an agent."""
+    """Return whether this machine appears to be a cluster node.
+
+    A configuration file, a configuration variable in the environment or a running agent is sufficient.
+    """
     has_file = bool(config) or may_exist(configuration_path(None, os.environ))
     has_variables = any(os.environ.get(name) for name in ("LEADER_CONFIG", *VARIABLES))
     return (
@@ -158,7 +161,10 @@ def print_findings(found: Sequence[DoctorFinding], checked: Sequence[str], *, as
 
 
 def check_configuration(path: str) -> tuple[Config | None, list[DoctorFinding]]:
-    """Load the configuration (None if invalid) and return it with its errors and warnings."""
+    """Load the configuration file, and return the configuration and a list of findings about it.
+
+    The returned configuration is None if the file is invalid.
+    """
     is_root = os.geteuid() == 0
     with as_service_user(path or None):
         try:

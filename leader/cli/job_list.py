@@ -31,10 +31,10 @@ from leader.tui.table import OutputPart
 
 
 def show_jobs(agent: ReadOnlyAgentClient, name: str, *, as_json: bool) -> None:
-    """Show all jobs, or the one with this name and its runs.
+    """Print the list of all jobs or, if `name` is given, that job and its runs.
 
     Raises:
-        Refused: there is no such job or, for JSON, it has no scheduled run.
+        Refused: there is no such job. With `as_json`, a job without a recorded run also counts as unknown.
     """
     if as_json:
         found = agent.jobs(name)
@@ -54,7 +54,10 @@ def show_jobs(agent: ReadOnlyAgentClient, name: str, *, as_json: bool) -> None:
 
 
 def job_section(agent: ReadOnlyAgentClient, view: ClusterStatusView) -> list[OutputPart]:
-    """Build the jobs section of `leader status`, falling back to the runs in `view` if a request fails."""
+    """Build the jobs section of `leader status`.
+
+    If the request for the job status fails, use the runs in `view`, the cluster status fetched earlier.
+    """
     try:
         report = _fetch_report(agent)
     except AgentUnreachable:

@@ -113,10 +113,13 @@ def _runnable_lines(job: JobStatus, node: str, socket: str) -> list[LocalJobCron
 
 
 def _select_line(lines: list[LocalJobCrontabLine], location: str) -> LocalJobCrontabLine:
-    """Choose the crontab line to run manually: the one at `location` (`--line`), or else the first.
+    """Choose which of a job's crontab lines to run manually.
+
+    `location` is the value of `--line`. Without it, the first line is chosen, provided that all lines do
+    the same thing and start no other job.
 
     Raises:
-        UsageError: `location` matches no line, or is needed because the lines differ or also run other jobs.
+        UsageError: `location` matches no line, or it is required but missing.
     """
     first, by_location = lines[0], {local.guard.location: local for local in lines}
     if location in by_location:

@@ -75,7 +75,10 @@ def main(arguments: list[str] | None = None) -> int:
 
 
 def open_streams() -> None:
-    """Open /dev/null on closed standard streams, so that no lock or socket gets their descriptors."""
+    """Reopen any closed standard stream (stdin, stdout or stderr) on /dev/null.
+
+    Otherwise a lock file or socket opened later could get descriptor 0, 1 or 2.
+    """
     open_standard_streams()
     sys.stdout = sys.stdout or os.fdopen(1, "w", closefd=False)
     sys.stderr = sys.stderr or os.fdopen(2, "w", closefd=False)
@@ -124,17 +127,20 @@ def run(arguments: list[str]) -> int:
 
 
 def overview() -> str:
-    """Return the `leader --help` text, which `make reference` pre-renders to avoid importing all commands."""
+    """Return the text of `leader --help`.
+
+    It is read from a file that `make reference` generates, which avoids importing every command.
+    """
     package = os.path.dirname(os.path.dirname(__file__))  # noqa: PTH120 - pathlib takes longer than the rest
     with open(f"{package}/manual/help.txt", encoding="utf-8") as file:  # noqa: PTH123 - likewise
         return file.read().rstrip()
 
 
 def flush() -> None:
-    """Flush standard output while a failure can still be reported cleanly.
+    """Flush standard output now, because a write error at interpreter exit cannot be reported cleanly.
 
     Raises:
-        Refused: there is no space for the output.
+        Refused: the output cannot be written, for example because the disk is full.
     """
     try:
         print(end="", flush=True)

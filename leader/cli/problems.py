@@ -21,8 +21,9 @@ def fetch_problems(
 ) -> ProblemReport:
     """Fetch the cluster's current problems, such as failing jobs, from the agent.
 
-    If the agent is too old to list them, derive them from its status (`view`, if given). With `refresh`, the
-    agent first rereads the Redis servers, unless that exceeds the timeout.
+    `refresh` asks the agent to reread the Redis servers first. If that request fails, it is repeated without
+    the refresh. If the agent still returns no list, as with older versions, the problems are derived from the
+    cluster status. `view` is that status, if the caller has already fetched it.
     """
     for query in ("?refresh", "") if refresh else ("",):
         with suppress(AgentUnreachable, KeyError, TypeError):
@@ -39,10 +40,10 @@ def fetch_problems(
 
 
 def send_test_alert(socket: str) -> bool:
-    """Have the agent send a test notification; print the results and return whether all succeeded.
+    """Ask the agent to test each alert command, print the results, and return whether all succeeded.
 
     Raises:
-        Refused: the agent has no receiver, is too old, or denies permission.
+        Refused: the agent has no alert command, is too old, or denies permission.
         AgentUnreachable: the agent did not respond in time.
     """
     path = ReadOnlyAgentClient(socket or None).socket_path

@@ -99,7 +99,8 @@ def run_change(
 ) -> None:
     """Change the cluster's Redis servers or lease as planned, or undo that change if `abort` is set.
 
-    The change is applied to this machine and, over SSH, to those in `destinations`.
+    The change is applied to this machine and, over SSH, to the hosts in `destinations`. It does not wait for
+    the decommissioned nodes named in `forget`.
     """
     with ExitStack() as stack:
         remote = [stack.enter_context(connect(destination)) for destination in destinations]

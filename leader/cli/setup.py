@@ -85,9 +85,10 @@ def setup(
 
 
 def activate(previous: Config | None, before: files.SetupFiles, *, join: bool, rotate: bool) -> None:
-    """Start or reload the services with the files that `leader setup` wrote, and print the next steps.
+    """Start or reload the services after `leader setup` has written its files, and print the next steps.
 
-    `previous` is the configuration before this setup, and `before` holds the old file contents.
+    `previous` is the old configuration, and `before` holds the old file contents. `join` and `rotate` say
+    whether `--join` and `--rotate-secrets` were given.
     """
     config = load_local_config()
     has_new_secrets = previous is not None and (
@@ -165,10 +166,12 @@ def print_supervisor_steps(config: Config, *, is_member: bool, has_new_secrets: 
 
 
 def report_servers(config: Config, *, has_new_secrets: bool) -> None:
-    """Print how many Redis servers answer.
+    """Print how many Redis servers respond to this node.
+
+    After a password or certificate change (`has_new_secrets`), rejections are expected and are not errors.
 
     Raises:
-        Refused: all reachable servers reject this node, which is expected only while secrets are rotated.
+        Refused: every reachable server rejects this node, although the secrets have not changed.
     """
     found = query_servers(config)
     problems = {name: result for name, result in found.items() if isinstance(result, RedisProblem)}

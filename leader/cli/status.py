@@ -75,9 +75,9 @@ def show_status(agent: ReadOnlyAgentClient, election: str, *, as_json: bool) -> 
 
 
 def show_history(agent: ReadOnlyAgentClient, election: str, limit: str, *, as_json: bool) -> None:
-    """Print this node's history: past leaders, incidents such as freezes, and job runs with unknown outcome.
+    """Print past leaders, this node's incidents (such as freezes), and job runs that may have been missed.
 
-    `limit` is the maximum number of entries, as given on the command line.
+    `limit` is the value of `--limit`: the maximum number of entries of each kind, or "0" for all.
     """
     from leader.protocol.uncertain_runs import PossiblyMissedRunsReport  # noqa: PLC0415 - only needed here
     from leader.tui.history import history_report  # noqa: PLC0415 - only needed here
@@ -158,7 +158,7 @@ def wait_for_leaders(
 
 
 def fetch_history(agent: ReadOnlyAgentClient) -> LeadershipHistoryView:
-    """Request past leaderships and incidents; return none if the history is unavailable or incompatible."""
+    """Fetch past leaders and incidents from the agent; return an empty history if that fails."""
     try:
         return read_history(agent.history())
     except (AgentUnreachable, ValueError):

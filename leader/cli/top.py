@@ -133,9 +133,9 @@ class DashboardSocketClient:
         return await self._request("/v1/resume", {})
 
     async def _request(self, target: str, payload: Mapping[str, object] | None = None) -> Mapping[str, Any]:
-        """Send an HTTP request for the path `target` to the agent.
+        """Send an HTTP request for the path `target` to the agent, and return the JSON response.
 
-        A request with a `payload` changes something, such as pausing the node, and gets a longer timeout.
+        A request with a `payload`, such as one to pause the node, is a POST and has a 60-second timeout.
         """
         deadline_ns = now_ns() + int((self._timeout_s if payload is None else CONTROL_TIMEOUT_S) * SECOND_NS)
         body = None if payload is None else json.dumps(payload).encode()

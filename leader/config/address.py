@@ -54,12 +54,15 @@ class RedisAddress:
 
     @property
     def canonical(self) -> tuple[str, int, int]:
-        """The normalized host, port and database, for detecting duplicates."""
+        """The normalized host, port and database, used to detect two URLs for the same server."""
         return (self.path or canonical_host(self.host), self.port, self.db)
 
     @property
     def on_this_machine(self) -> bool:
-        """Whether this is a loopback address or socket, and so a different server on every node."""
+        """Whether the address is a loopback address or a Unix socket.
+
+        Such an address refers to a different server on every node.
+        """
         return bool(self.path) or _is_loopback(canonical_host(self.host))
 
 
@@ -96,7 +99,10 @@ def hide_password(url: str) -> str:
 
 
 def canonical_host(host: str) -> str:
-    """Normalize a host: lower case, no trailing dot, IP addresses in standard notation."""
+    """Normalize a host name or IP address, so that different spellings compare equal.
+
+    Names become lower case without a trailing dot. Aliases such as `localhost` and `::1` become `127.0.0.1`.
+    """
     plain = host.lower().rstrip(".")
     if plain in _LOCAL_NAMES or plain.endswith(".localhost"):
         return _LOOPBACK

@@ -56,9 +56,10 @@ def client_context(ca_file: str, cert_file: str, key_file: str, pinned_file: str
 
 
 def _pin(context: ssl.SSLContext, path: str) -> None:
-    """Make the TLS context trust only the server certificate at `path` (certificate pinning).
+    """Configure a TLS context for certificate pinning, which ignores host names and validity dates.
 
-    A CA certificate is rejected, because it would admit every server that the CA has signed.
+    The caller must already have loaded the server certificate at `path` into the context. A CA certificate
+    is rejected, because it would admit every server that the CA has signed.
     """
     if context.cert_store_stats() != {"x509": 1, "x509_ca": 0, "crl": 0}:
         rule = "must hold the certificate of a server alone, made with basicConstraints=CA:FALSE"
@@ -74,7 +75,7 @@ def _load_pair(context: ssl.SSLContext, cert_file: str, key_file: str) -> None:
     _check_kind(*key_source, _KEY)
 
     def refuse_passphrase() -> str:
-        """Fail instead of letting OpenSSL block on a terminal prompt."""
+        """Reject an encrypted private key, so that OpenSSL does not block on a passphrase prompt."""
         raise TlsFileError(
             *key_source,
             "has a passphrase, which an agent cannot enter; store the key without one, "
@@ -96,7 +97,10 @@ def _load_pair(context: ssl.SSLContext, cert_file: str, key_file: str) -> None:
 
 
 def _check_kind(key: str, path: str, wanted: re.Pattern[bytes]) -> None:
-    """Raise `TlsFileError` unless the file contains the expected kind of PEM block."""
+    """Raise `TlsFileError` unless the file has a PEM block (certificate or key) that matches `wanted`.
+
+    `key` is the name of the configuration setting, for the error message.
+    """
     try:
         content = read_limited(path, MAX_FILE_BYTES)
     except OSError as error:

@@ -12,9 +12,9 @@ _JOBS_HEADER = re.compile(r"[ \t]*\[jobs\][ \t]*\n?")
 
 
 def merge_jobs_tables(text: str) -> str:
-    """Move the keys and comments of later [jobs] tables into the first.
+    """Merge repeated [jobs] tables in a configuration file's text, because TOML allows only one.
 
-    A file with any other TOML error is returned unchanged, so that error messages name the right line.
+    Text with any other TOML error is returned unchanged, so that error messages name the right line.
     """
     tables = _TABLE_START.split(text if text.endswith("\n") else text + "\n")
     jobs = [index for index, table in enumerate(tables) if _JOBS_HEADER.match(table)]

@@ -41,7 +41,10 @@ WATCHDOG_SAFE_LEASE = "4s"
 
 
 def read_watchdog(table: TomlTableReader, diagnostics: ConfigDiagnostics, lease_ms: int) -> WatchdogConfig:
-    """Parse [watchdog] and derive the device timeout. Disable the watchdog if the lease is too short."""
+    """Parse the [watchdog] section, and derive the watchdog device's timeout from the lease duration.
+
+    If the lease is too short for a watchdog, mode "automatic" disables it and mode "required" is an error.
+    """
     mode = table.take("mode", _mode, WatchdogMode.OFF)
     device = table.take("device", rules.absolute_path, WatchdogConfig().device)
     margin_ms = table.take(
@@ -99,9 +102,10 @@ _COUNT_RULE = rules.integer(1, 1_000)
 def load(
     path: str | None = None, environ: Mapping[str, str] | None = None, *, node: str | None = None
 ) -> Config:
-    """Load the configuration. `node` overrides the environment, which overrides the file.
+    """Load the configuration from a TOML file and from environment variables, which override the file.
 
-    The default file is optional if the environment is sufficient. An explicitly named file must exist.
+    `node` overrides the node name. The default file may be missing if the environment has all required
+    settings. An explicitly named file must exist.
 
     Raises:
         ConfigurationError: the configuration is invalid; `problems` has one message per error.
@@ -126,10 +130,12 @@ def from_document(
     *,
     node: str | None = None,
 ) -> Config:
-    """Build a configuration from parsed TOML. The environment is used only if it is passed in.
+    """Build a configuration from parsed TOML, with optional overrides from `environ`.
+
+    `source` names the document in error messages. `node` overrides the node name.
 
     Raises:
-        ConfigurationError: the configuration is invalid; each message begins with `source`.
+        ConfigurationError: the configuration is invalid.
     """
     diagnostics = ConfigDiagnostics(source, {} if environ is None else environ)
     table = TomlTableReader(diagnostics, "", document)
@@ -224,7 +230,10 @@ def _cluster(table: TomlTableReader, diagnostics: ConfigDiagnostics) -> str:
 
 
 def _node(table: TomlTableReader, diagnostics: ConfigDiagnostics, option: str | None) -> NodeConfig:
-    """Take the node name from `--node`, the environment, the file or the host name, in that order."""
+    """Parse the [node] section.
+
+    The node name comes from `option` (`--node`), else `LEADER_NODE`, else the file, else the host name.
+    """
     given = table.take("name", rules.name, "", "LEADER_NODE")
     observer = table.take("observer", rules.flag, NodeConfig(given).observer)
     table.reject_unknown_keys()

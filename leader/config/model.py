@@ -15,7 +15,10 @@ from leader.protocol.quorum import JointQuorum, majority
 
 @dataclass(frozen=True, slots=True)
 class TlsConfig:
-    """TLS file paths for `rediss://` servers. An empty path selects the system default."""
+    """The paths of the TLS certificates and key for connections to Redis servers.
+
+    Unset paths are empty. Without `ca_file` and `pinned_file`, the system's trust store is used.
+    """
 
     ca_file: str = ""
     cert_file: str = ""
@@ -97,7 +100,7 @@ class QuorumConfig:
 
     @property
     def all_instances(self) -> tuple[RedisServerConfig, ...]:
-        """The current servers, followed by those that are only in the previous list."""
+        """All Redis servers in use: the current ones, then those that a reconfiguration is removing."""
         before = self.previous.instances if self.previous else ()
         return tuple(dict.fromkeys((*self.instances, *before)))
 
@@ -119,7 +122,10 @@ class QuorumConfig:
 
     @property
     def changes(self) -> str:
-        """A summary of the ongoing reconfiguration, such as `with redis4, lease 10s to 20s`; else empty."""
+        """A summary of the ongoing change to the Redis servers or lease; empty if there is no change.
+
+        For example, `with redis4, lease 10s to 20s` means that a server is added and the lease is doubled.
+        """
         if self.previous is None:
             return ""
         before = {instance.name for instance in self.previous.instances}
@@ -164,7 +170,10 @@ class ElectionConfig:
 
 @dataclass(frozen=True, slots=True)
 class HealthCheckConfig:
-    """Health checks that a node must pass to lead. None or empty disables one; percentages are 0 to 100."""
+    """Settings for the health checks that a node must pass to be the leader.
+
+    A check is disabled if its setting is None or empty. Percentages range from 0 to 100.
+    """
 
     command: tuple[str, ...] = ()
     interval_ms: int = 10_000

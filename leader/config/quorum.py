@@ -34,7 +34,7 @@ class ServerListEntry(NamedTuple):
 
 
 class RedisLogin(NamedTuple):
-    """The user name and password for servers whose URLs contain neither."""
+    """The default Redis user name and password, used for server URLs without credentials."""
 
     username: str
     password: str
@@ -77,9 +77,10 @@ def _previous(
     lease_ms: int,
     login: RedisLogin,
 ) -> PreviousQuorumConfig | None:
-    """Parse [quorum.previous], the old servers and lease duration during a reconfiguration, if present.
+    """Parse the [quorum.previous] section, or return None if it is absent.
 
-    Omitted keys default to the current values.
+    During a reconfiguration, it holds the old Redis servers and lease duration. Omitted keys default to the
+    new values, `current` and `lease_ms`.
     """
     before = table.table("previous")
     if "previous" not in table:
@@ -107,9 +108,10 @@ def _reuse_current(
     key: str,
     diagnostics: ConfigDiagnostics,
 ) -> RedisServerConfig:
-    """Return the entry of `current` that is the same Redis server as `instance`, else `instance` itself.
+    """Look up a Redis server from the old server list (`instance`) in the new list (`current`).
 
-    A server in both the old and the new server list thus has one name and one connection.
+    Return the entry with the same address, or `instance` if there is none. A server in both lists thus has
+    one name and one connection. Record an error under `key` if two different servers have the same name.
     """
     for other in current:
         if other.canonical == instance.canonical:
@@ -195,7 +197,10 @@ def _parse_entries(
 
 
 def _check_list(listed: list[ServerListEntry], key: str, diagnostics: ConfigDiagnostics) -> None:
-    """Check the server list for duplicates, mixed local and remote addresses, and size."""
+    """Validate the list of Redis servers, recording problems in `diagnostics`.
+
+    It must not repeat a server, mix loopback with remote addresses, or have too many entries.
+    """
     first: dict[tuple[str, int], ServerListEntry] = {}
     for entry in listed:
         host, port, db = entry.address.canonical
@@ -248,7 +253,10 @@ def _tls(table: TomlTableReader, diagnostics: ConfigDiagnostics) -> TlsConfig:
 
 
 def _check_tls(tls: TlsConfig, diagnostics: ConfigDiagnostics) -> None:
-    """Report unusable TLS files. Expiry is not checked, since renewal needs no agent restart."""
+    """Record an error if the TLS certificates or key cannot be loaded.
+
+    Expiry dates are not checked, because a certificate can be renewed while the agent is running.
+    """
     try:
         client_context(tls.ca_file, tls.cert_file, tls.key_file if tls.cert_file else "", tls.pinned_file)
     except TlsFileError as error:

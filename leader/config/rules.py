@@ -23,7 +23,7 @@ def name(value: object) -> str:
 
 
 def _is_text(value: object) -> TypeGuard[str]:
-    """Check for a non-empty string without NUL, which system calls cannot accept."""
+    """Return whether the value is a non-empty string without NUL characters. System calls reject NUL."""
     return isinstance(value, str) and value != "" and "\0" not in value
 
 
@@ -80,7 +80,10 @@ def integer(minimum: int, maximum: int) -> Callable[[object], int]:
 
 
 def duration(min_ms: int, max_ms: int) -> Callable[[object], int]:
-    """Build a parser for durations in an inclusive range, which returns milliseconds."""
+    """Build a parser that converts a duration such as "10s" to milliseconds.
+
+    The parser rejects values below `min_ms` or above `max_ms`.
+    """
     rule = f"must be from {format_duration(min_ms)} to {format_duration(max_ms)}"
 
     def parse(value: object) -> int:

@@ -45,7 +45,10 @@ def read_password(table: TomlTableReader, diagnostics: ConfigDiagnostics) -> tup
 
 
 def _find_password_file(table: TomlTableReader, diagnostics: ConfigDiagnostics) -> tuple[str, object]:
-    """Return the setting that names the password file, and its unvalidated value or None."""
+    """Find the configured Redis password file, and return `(setting name, path)`.
+
+    The path is not validated yet. It is None if no password file is configured.
+    """
     in_file, in_environment = table.raw("password_file"), diagnostics.environ.get(_VARIABLE)
     if in_environment:
         return _VARIABLE, in_environment

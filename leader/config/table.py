@@ -108,9 +108,10 @@ class TomlTableReader:
         return f"{self._path}.{name}" if self._path else name
 
     def take(self, key: str, rule: Callable[[object], T], default: T, variable: str = "") -> T:
-        """Parse a key with `rule`, returning `default` if it is missing or invalid.
+        """Return the value of `key`, validated and converted by the function `rule`.
 
-        The environment variable `variable` takes precedence if it is not empty.
+        A non-empty environment variable named `variable` overrides the table's value. A missing value gives
+        `default`. An invalid value also gives `default`, and is recorded as an error.
         """
         self._known.append(key)
         from_environment = self._diagnostics.environ.get(variable)
@@ -139,11 +140,11 @@ class TomlTableReader:
         return TomlTableReader(self._diagnostics, self.key(key), values)
 
     def names(self) -> tuple[str, ...]:
-        """Return the keys of a table whose keys are user-defined names."""
+        """Return all keys of this table, such as the election names under [elections]."""
         return tuple(self._values)
 
     def reject_unknown_keys(self) -> None:
-        """Report every key that has not been read as unknown, with a suggestion."""
+        """Record a "no such key" error, with a suggested fix, for each key that the parser did not read."""
         for key in self._values:
             if key not in self._known:
                 value = redact(key, self._values[key])

@@ -23,7 +23,10 @@ BACKUP_NAME = re.compile(
 
 
 def find_crontabs(root: Path = Path("/")) -> list[str]:
-    """Return the readable crontabs that mention `leader`, including misnamed ones but not backups."""
+    """Return the paths of the readable crontabs that mention `leader`.
+
+    Files in cron.d are included even if cron ignores them because of their names, unless they are backups.
+    """
     host = local_host()
     files = [root / file for file in FILES]
     for directory in (root / directory for directory in DIRECTORIES):
@@ -98,7 +101,11 @@ def load_crontab(
     elections: Collection[str] = (),
     status: os.stat_result | None = None,
 ) -> ParsedCrontab:
-    """Parse a crontab, inferring from its path `name` or its entries whether it has a user column."""
+    """Parse `text`, the content of the crontab at the path `name`.
+
+    Whether the crontab has a user column is inferred from its path or its entries. `elections` lists the
+    configured election names, and `status` is the file's `stat` result.
+    """
     if name.endswith("anacrontab"):
         host = replace(host, cron=ANACRON)
     has_users = _has_users(name, text, host)

@@ -249,7 +249,10 @@ def parse_schedule(text: str, cron: CronDialect) -> CronSchedule | None:
 
 
 def shortest_period_ms(schedule: CronSchedule | None) -> int | None:
-    """Return the minimum time between two scheduled runs, or None if there are none."""
+    """Return a lower bound on the time between two runs of a cron schedule.
+
+    Return None if the schedule is `@reboot` (None), uses random times or never fires.
+    """
     if schedule is None or schedule.is_empty or schedule.is_random:
         return None
     times = schedule.minutes
@@ -281,7 +284,7 @@ def _minute_mask(schedule: CronSchedule) -> int:
 
 
 def _days_between(schedule: CronSchedule) -> int:
-    """Return a lower bound on the number of days between two days on which the schedule fires."""
+    """Return a lower bound on the interval between the schedule's run dates, such as 7 days if weekly."""
     if schedule.matches_either_day:
         return 1
     of_week, of_month = sorted(schedule.days_of_week), sorted(schedule.days_of_month)
@@ -342,7 +345,10 @@ def _part(part: re.Match[str], field: CronScheduleField, cron: CronDialect) -> I
 
 
 def _wrapped_range(first: int, last: int, step: int, field: CronScheduleField) -> Iterable[int]:
-    """Expand a range as BusyBox does: it wraps around, and a step of 0 gives only the first value."""
+    """Expand a range in a cron schedule field by the rules of BusyBox's cron.
+
+    Ranges wrap around: the hours `22-1` are 22, 23, 0 and 1. A step of 0 gives only the first value.
+    """
     size = field.high - field.low + 1
     count = (last - first) % size + 1
     return [(first - field.low + distance) % size + field.low for distance in range(0, count, step or count)]

@@ -71,9 +71,10 @@ def _in_script(script: ParsedShellLine, executed: set[int]) -> Iterator[PartlyGu
 def _in_command_list(
     script: ParsedShellLine, commands: ShellCommandList, executed: set[int]
 ) -> Iterator[PartlyGuardedCommandList]:
-    """Yield the first leadership check in `commands` that leaves a later command running on every node.
+    """Yield the first leadership check in `commands` that fails to protect a later command.
 
-    Nested command lists, such as the body of an `if`, are searched in the same way.
+    `executed` holds the IDs of the commands that may run on both the leader and other nodes. Nested command
+    lists, such as the body of an `if`, are searched in the same way.
     """
     pipelines = commands.pipelines
     for compound in (
@@ -114,9 +115,9 @@ def _in_command_list(
 def _guards(
     script: ParsedShellLine, pipeline: ShellPipeline
 ) -> Iterator[tuple[ParsedLeaderCommand, list[SimpleShellCommand]]]:
-    """Yield the leadership checks in a pipeline, each with the commands that read its output.
+    """Yield the leadership checks in a shell pipeline, each with the commands that follow it in the pipe.
 
-    A check followed by `||` deliberately selects the non-leaders, so it is skipped.
+    `leader is-leader || ...` and `leader wait || ...` are skipped, as they deliberately select non-leaders.
     """
     for index, part in enumerate(pipeline.parts):
         call = script.calls.get(id(part))
@@ -128,7 +129,11 @@ def _guards(
 def _has_unguarded_effect(
     script: ParsedShellLine, simple: SimpleShellCommand, executed: set[int], *, is_piped: bool = False
 ) -> bool:
-    """Return whether the command `simple` has side effects and runs regardless of leadership."""
+    """Return whether the shell command `simple` may have side effects regardless of leadership.
+
+    `executed` holds the IDs of the commands that may run on both the leader and other nodes. If the command
+    reads a job's output (`is_piped`), filters such as `grep` count as harmless.
+    """
     programs = [word for word in simple.words if "=" not in word.text]
     if id(simple) not in executed or id(simple) in script.calls or not programs:
         return False
@@ -146,9 +151,10 @@ def _simple_commands(parts: Sequence[SimpleShellCommand | CompoundShellCommand])
 
 
 class _ShellSimulator:
-    """Simulate a shell line on a leader or a follower, collecting in `executed` the commands that may run.
+    """A simulator that finds which commands of a shell line may run on a leader, or on a non-leader.
 
-    Each method returns the set of possible exit codes, with 1 representing any failure.
+    The IDs of those commands are collected in `executed`. Each method returns the set of possible exit
+    codes, with 1 representing any failure.
     """
 
     def __init__(self, *, is_leader: bool) -> None:
@@ -197,7 +203,10 @@ class _ShellSimulator:
         return codes[0] or EITHER if part.kind == "(" else EITHER
 
     def _if(self, script: ParsedShellLine, lists: list[ShellCommandList]) -> frozenset[int]:
-        """Simulate alternating conditions and branches, with an optional final `else` branch."""
+        """Simulate a shell `if` statement, and return its possible exit codes.
+
+        `lists` holds each condition followed by its branch, and then the `else` branch if there is one.
+        """
         if not lists:
             return OK
         if len(lists) == 1:

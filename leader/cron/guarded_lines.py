@@ -87,12 +87,15 @@ class ParsedLeaderCommand:
 
     @property
     def is_known(self) -> bool:
-        """Whether `leader` has such a command."""
+        """Whether the subcommand is one of those that are analyzed in crontabs, such as `once` or `run`."""
         return self.name in COMMANDS
 
     @cached_property
     def is_executed(self) -> bool:
-        """Whether `leader` is certainly executed, rather than being an argument of another program."""
+        """Whether the shell runs `leader`, either directly or through a known wrapper such as `sudo`.
+
+        For example, this is false for `echo leader status`.
+        """
         programs = [program_name(word) for word in self.before if "=" not in word.text]
         return not programs or programs[0] in WRAPPERS
 
@@ -105,7 +108,10 @@ class ParsedLeaderCommand:
 
     @property
     def gap_ms(self) -> int:
-        """The minimum time between two runs of the job (--gap); 0 if absent or set by shell expansion."""
+        """The value of `--gap`, the minimum time between two runs of the job.
+
+        It is 0 if the option is absent or is not a literal duration, as in `--gap $GAP`.
+        """
         try:
             return parse_duration_ms(self.parsed.values.get("--gap", ""))
         except ValueError:
@@ -127,7 +133,7 @@ class ParsedLeaderCommand:
         return self.arguments[self._dashes_index + 1 :]
 
     def option_words(self, option: str) -> tuple[ShellToken, ...]:
-        """Return the one or two words that hold an option and its value."""
+        """Return the shell words that set `option`: one for `--gap=1m`, two for `--gap 1m`."""
         index = next(
             index for index, word in enumerate(self.own_arguments) if word.text.partition("=")[0] == option
         )
@@ -196,7 +202,10 @@ def parse_script(text: SourceMappedText, resolve: CallResolver, *, is_dash: bool
 
 
 def simple_commands(tree: ShellCommandList) -> Iterator[tuple[SimpleShellCommand, int]]:
-    """Yield all simple commands recursively, each with the end offset of its command list."""
+    """Yield each simple command (a program and its arguments) in a shell syntax tree, at any depth.
+
+    Each is paired with the text offset at which its enclosing command list ends.
+    """
     for pipeline in tree.pipelines:
         for part in pipeline.parts:
             if isinstance(part, SimpleShellCommand):
@@ -243,9 +252,11 @@ def _parse_nested(script: ParsedShellLine, resolve: CallResolver, *, is_dash: bo
 
 
 def _find_call(words: list[ShellToken], end: int, resolve: CallResolver) -> ParsedLeaderCommand | None:
-    """Find `leader SUBCOMMAND` among the words of a shell command, or return None.
+    """Find and parse `leader SUBCOMMAND` among the words of a shell command, or return None.
 
-    An unknown subcommand matches only if `leader` is the program being run, not another one's argument.
+    Administrative subcommands such as `setup` are ignored. A misspelled subcommand is returned only if
+    `leader` is the program being run. `resolve` parses the arguments, and `end` is the text offset at which
+    the enclosing command list ends.
     """
     candidates = [index for index, word in enumerate(words[:-1]) if program_name(word) == "leader"]
     program = next((index for index, word in enumerate(words) if "=" not in word.text), 0)
@@ -290,7 +301,11 @@ def _shell_line_argument(words: list[ShellToken], call: ParsedLeaderCommand | No
 def _parse_quoted(
     text: SourceMappedText, line: ShellToken, words: list[ShellToken], *, is_dash: bool
 ) -> ParsedShellLine | None:
-    """Parse a quoted word as a nested shell line; return None on a syntax error."""
+    """Parse the quoted script in a command such as `sh -c 'SCRIPT'`; return None on a syntax error.
+
+    `line` is the script's token in `text`, and `words` is the whole command. `is_dash` says whether `sh` is
+    the dash shell.
+    """
     unquoted = unquote(text, line.start, line.end)
     stops_on_error = any(
         word.text[:1] == "-" and "e" in word.text for word in words if word.end <= line.start

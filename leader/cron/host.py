@@ -38,8 +38,8 @@ def local_host() -> CronHostEnvironment:
 def may_claim_jobs(user: str, users: Collection[str], group: str, agent_uid: int) -> bool:
     """Return whether `user` is permitted to run jobs with `leader once`.
 
-    Root, the agent's user, the listed `users` and members of `group` are permitted. A user who does not
-    exist on this machine is assumed to be.
+    Root, the agent's user (`agent_uid`), the listed `users` and members of `group` are permitted.
+    The result is also True for a user who does not exist on this machine.
     """
     if user in users or not _is_user(user):
         return True
@@ -53,7 +53,11 @@ def may_claim_jobs(user: str, users: Collection[str], group: str, agent_uid: int
 
 @lru_cache
 def _has_program(program: str, path: str) -> bool:
-    """Return whether a program may be executable for a crontab's user, who need not be the current one."""
+    """Return whether an executable named `program` exists on the search path `path`.
+
+    The crontab's user may have more permissions than this process. The result is therefore also True if
+    this process is denied access to a directory on the path.
+    """
     for directory in [""] if "/" in program else filter(None, path.split(":")):
         try:
             mode = Path(directory, program).stat().st_mode

@@ -18,7 +18,10 @@ from leader.sanitize import is_valid_name
 
 
 class UnresolvableCronLineError(Exception):
-    """A crontab line checks leadership, but its job, election or agent socket is known only at run time."""
+    """A leader-only crontab line cannot be analyzed without running it.
+
+    For example, its job name or election name comes from a shell variable.
+    """
 
 
 @dataclass(frozen=True)
@@ -34,12 +37,13 @@ class _CronLineGuardSettings:
 def inventory_lines(
     crontab: ParsedCrontab, line: CrontabLine, machine_zone: TimeZone
 ) -> Iterator[tuple[str, GuardedCrontabLine]]:
-    """Describe each valid leadership check in a crontab line, for this node's list of cron jobs.
+    """Convert a crontab line to entries for this node's list of leader-only cron jobs.
 
-    Yield pairs of the agent socket that the check connects to and the description.
+    Yield one (agent socket path, entry) pair for each valid leadership check, such as `leader once`.
+    `machine_zone` is the time zone of the schedule unless the crontab sets CRON_TZ.
 
     Raises:
-        UnresolvableCronLineError: a check depends on shell expansion or on unsupported shell syntax.
+        UnresolvableCronLineError: a check needs shell expansion or unsupported syntax, or CRON_TZ is invalid.
     """
     entry, cron, user = line.entry, crontab.host.cron, line.entry.user or crontab.owner
     zone_name = entry.settings.get("CRON_TZ") if cron.supports_time_zone else None

@@ -72,7 +72,7 @@ def read_job_lines(file: str, job: JobStatus) -> list[LocalJobCrontabLine]:
 
 
 def cron_root() -> Path:
-    """Return the directory below which crontabs are read."""
+    """Return the file system root for crontab paths: `/`, unless LEADER_CRON_ROOT overrides it."""
     root = os.environ.get("LEADER_CRON_ROOT", "")
     return Path("/" if root in ("", "none") else root)
 

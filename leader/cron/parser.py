@@ -1,6 +1,6 @@
 """Parse a crontab into lines with their shell commands and guards.
 
-This module does no I/O: facts about the machine come from a `CronHost`.
+This module does no I/O: facts about the machine come from a `CronHostEnvironment`.
 """
 
 import os
@@ -103,7 +103,10 @@ class CronHostEnvironment:
 
     @cached_property
     def once_shell(self) -> str:
-        """The full path of `leader-once`: where packages put it, or beside `leader`."""
+        """The full path of the `leader-once` executable.
+
+        This is /usr/bin/leader-once, unless the file exists only in the directory of `leader`.
+        """
         packaged, sibling = f"/usr/bin/{ONCE_SHELL}", f"{self.program.rpartition('/')[0]}/{ONCE_SHELL}"
         return sibling if self.has_program(sibling, "") and not self.has_program(packaged, "") else packaged
 
@@ -149,7 +152,10 @@ class CrontabLine:
 
     @cached_property
     def incomplete_guards(self) -> list[PartlyGuardedCommandList]:
-        """The leadership checks in this line that leave a later command running on every node."""
+        """The leadership checks that protect only part of this line.
+
+        For example, in `leader is-leader && a; b`, the command `b` still runs on every node.
+        """
         return list(find_incomplete_guards(self.script)) if self.script and self.shell != ONCE_SHELL else []
 
     @cached_property
@@ -225,7 +231,10 @@ class ParsedCrontab:
         return [line for line in self.lines if line.is_guarded]
 
     def path(self, entry: CronEntry) -> str:
-        """Return the PATH for an entry; BusyBox may use its default despite the crontab's setting."""
+        """Return the PATH on which cron looks for the programs of a crontab entry.
+
+        BusyBox cron may ignore a PATH set in the crontab, so its default PATH is appended in that case.
+        """
         cron, configured = self.host.cron, entry.settings.get("PATH")
         return (
             cron.path
@@ -322,7 +331,10 @@ def _shell_text(
 
 
 def _is_literal_percent(before: str, after: str) -> bool:
-    """Return whether a % was clearly meant literally, not as the start of the command's input."""
+    """Return whether a % in a crontab command was clearly meant as text, as in `date +%F`.
+
+    Cron treats an unescaped % as the end of the command. `before` and `after` are the text around it.
+    """
     try:
         tree = parse(before, is_dash=True)
     except ShellSyntaxError:

@@ -43,9 +43,10 @@ def resolve_call(
 
 
 def resolve_line(line: str, settings: Mapping[str, str], user: str = "") -> LeaderCommandArguments | None:
-    """Return the job name and options that the `leader-once` wrapper shell derives for a crontab command.
+    """Return the job name and options for a crontab command that runs under SHELL=leader-once.
 
-    Return None if the command already runs `leader once` itself. `settings` are the crontab's variables.
+    `settings` are the crontab's variables, and `user` is the user who runs the command.
+    Return None if the whole command is a single `leader once` invocation, which names its own job.
     """
     encoded = os.fsencode(line)
     if is_once_call(encoded):

@@ -183,7 +183,7 @@ class CrontabScanner:
 
 
 def spool_owner(name: str) -> str:
-    """Return the user of a per-user crontab, or "" for a system crontab."""
+    """Return the user whose personal crontab is at the path `name`, or "" for a system crontab."""
     directory, _, user = name.rpartition("/")
     return user if directory in CRON_SPOOLS else ""
 
@@ -225,7 +225,10 @@ def _malformed_lines(crontab: ParsedCrontab, content: bytes) -> Iterator[int]:
 
 @contextlib.contextmanager
 def _cpu_limit(seconds: float) -> Iterator[None]:
-    """Interrupt the block after this much CPU time, which unlike elapsed time does not depend on load."""
+    """Raise `_ScanCpuLimitError` in the `with` block once it has used `seconds` of CPU time.
+
+    Unlike a limit on elapsed time, this limit does not depend on how busy the machine is.
+    """
 
     def interrupt(*_: object) -> None:
         raise _ScanCpuLimitError

@@ -38,17 +38,23 @@ class TextEdit:
 
 @dataclass(frozen=True)
 class SourceMappedText:
-    """Shell text with the offset of each character in the original line."""
+    """Shell text extracted from a crontab line, with each character's position in that line."""
 
     text: str
     offsets: Sequence[int]
 
     def replace_range(self, start: int, end: int, text: str) -> TextEdit:
-        """Return an edit of the original line that replaces this range with `text`."""
+        """Return an edit that replaces `self.text[start:end]` with `text`.
+
+        The edit's positions refer to the crontab line from which this shell text was extracted.
+        """
         return TextEdit(self.offsets[start], self.offsets[end - 1] + 1, text)
 
     def insert_after(self, offset: int, text: str) -> TextEdit:
-        """Return an edit of the original line that inserts `text` after the character at `offset - 1`."""
+        """Return an edit that inserts `text` after the first `offset` characters of this shell text.
+
+        The edit's position refers to the crontab line from which this shell text was extracted.
+        """
         offset = self.offsets[offset - 1] + 1
         return TextEdit(offset, offset, text)
 
@@ -85,7 +91,10 @@ class SimpleShellCommand:
 
 @dataclass
 class CompoundShellCommand:
-    """A `{`, `(`, `if`, `while`, `until`, `for` or `case` command with its command lists in order."""
+    """A shell construct that contains other commands, such as `if`, `for` or `{ ...; }`.
+
+    `lists` holds its conditions and bodies in source order.
+    """
 
     kind: str
     lists: list["ShellCommandList"] = field(default_factory=list)
@@ -181,7 +190,11 @@ def _segment_end(text: str, offset: int, depth: int) -> int:
 
 
 def _closed_end(text: str, offset: int, closer: str, plain: re.Pattern[str], depth: int) -> int:
-    """Return the end offset of a quoted or bracketed segment, including nested ones."""
+    """Return the offset just after `closer`, the quote or parenthesis that ends an open shell construct.
+
+    The search starts at `offset` and skips nested constructs. `plain` matches text without special
+    characters, and `depth` is the current nesting level.
+    """
     while text[offset : offset + 1] != closer:
         if offset >= len(text):
             raise ShellSyntaxError(f"{closer} is missing")
@@ -228,7 +241,10 @@ class _ShellParser:
             self._position += 1
 
     def command_list(self, depth: int) -> ShellCommandList:
-        """Parse a command list up to its closing token."""
+        """Parse consecutive shell commands up to a terminator such as `fi`, `)` or the end of the input.
+
+        `depth` is the current nesting level.
+        """
         if depth > MAX_DEPTH:
             raise ShellSyntaxError("it is nested too deeply")
         node = ShellCommandList()

@@ -36,9 +36,10 @@ class CrontabVariable:
 
 @dataclass(frozen=True)
 class CronEntry:
-    """A crontab line that schedules a command, found at `line[start:end]`.
+    """A crontab line that schedules a command.
 
-    The user name, if any, starts at `user_at`. `schedule` is None for `@reboot`.
+    The command is `line[start:end]`. The user name, if any, starts at index `user_at`.
+    `schedule` is None for `@reboot`.
     """
 
     number: int

@@ -94,7 +94,7 @@ def run_without_faults(cluster: DemoCluster) -> Sequence[DemoMeasurement]:
 def kill_leader(cluster: DemoCluster) -> Sequence[DemoMeasurement]:
     """Kill the leader's agent and check that another node takes over in time.
 
-    The time limit is the lease duration plus one heartbeat interval and one network round trip.
+    The time limit is the lease duration plus one heartbeat interval plus one second.
     """
     leader = cluster.wait_for_leader()
     cluster.nodes[leader.node].kill()
@@ -197,7 +197,7 @@ def kill_majority(cluster: DemoCluster) -> Sequence[DemoMeasurement]:
 
 
 def restore_majority(cluster: DemoCluster) -> Sequence[DemoMeasurement]:
-    """Restart the killed Redis servers empty, and check that a node leads after one lease duration."""
+    """Restart the killed Redis servers without their data, and check that a leader is elected again."""
     started = clock.now_ns()
     cluster.heal()
     cluster.log("the three are back, with no data: they vote after one lease")
@@ -253,9 +253,10 @@ def check_no_leader(cluster: DemoCluster) -> None:
 
 
 def check_ticks(cluster: DemoCluster, leader: ObservedLeader, first: int, ticks: int) -> int:
-    """Verify that scheduled runs (ticks) execute only on the leader, and return how many were verified.
+    """Check that each scheduled run of the demo job executes exactly once, on `leader`.
 
-    Wait until at least `ticks` runs have finished, counting from run number `first`.
+    The check starts at run number `first` and waits until at least `ticks` runs have finished.
+    Return the number of runs checked.
 
     Raises:
         DemoCheckError: A scheduled run did not execute exactly once, on the leader.

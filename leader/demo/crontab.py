@@ -21,9 +21,11 @@ RECENT_TICKS = 60
 
 @dataclass(frozen=True, slots=True)
 class DemoRunTotals:
-    """Counts of the demo's scheduled runs (ticks) and of their actual executions.
+    """Statistics on how often the demo job ran.
 
-    `duplicates` counts the runs that executed more than once, and `missed` those that never executed.
+    `ticks` counts the scheduled runs, and `runs` counts the actual executions on all nodes.
+    `duplicates` counts the scheduled runs that executed more than once. `missed` counts the scheduled runs
+    that never executed.
     """
 
     ticks: int
@@ -76,7 +78,10 @@ TICK_MARGIN_NS = MIN_GAP_NS // 2
 
 
 def script_command(program: str, *fallback_args: str) -> list[str]:
-    """Return the command line that starts `program`, or `python *fallback_args` if it is not installed."""
+    """Return the command line that starts `program` from the current Python environment.
+
+    If `program` is not installed there, the command line runs Python with `fallback_args` instead.
+    """
     script = Path(sys.executable).with_name(program)
     return [str(script)] if script.is_file() else [sys.executable, *fallback_args]
 

@@ -55,7 +55,7 @@ class DemoNode:
         self.client = Client(self.socket)
 
     def start(self, group: int) -> None:
-        """Start the agent in process group `group`; it takes a fraction of a second to respond."""
+        """Start this node's agent in process group `group`, without waiting for it to become ready."""
         environment = clean_environment()
         environment["LEADER_RUNTIME_DIR"] = str(self.directory)
         environment[CRON_ROOT_VARIABLE] = NO_CRON_ROOT
@@ -79,7 +79,7 @@ class DemoNode:
             process.wait()
 
     def terminate(self) -> None:
-        """Send SIGTERM, which makes the agent hand over and exit."""
+        """Send SIGTERM, which makes the agent pass its leadership to another node and exit."""
         assert self.process is not None, "the agent does not run"
         self.process.terminate()
 

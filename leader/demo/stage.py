@@ -112,6 +112,9 @@ class DemoCluster:
     ) -> T:
         """Poll `condition` and return its first result that is neither None nor False.
 
+        `invariant` is called before each poll and may raise an error to abort the wait.
+        `description` names the awaited event in the timeout message.
+
         Raises:
             DemoCheckError: The wait timed out, or `invariant` failed.
             DemoStoppedError: The demo is shutting down.
@@ -137,10 +140,10 @@ class DemoCluster:
     # Leadership.
 
     def leader(self, among: Iterable[str] = NODES) -> ObservedLeader | None:
-        """Return the leader among these nodes, or None.
+        """Return the leader among the nodes named in `among`, or None if none of them leads.
 
-        Nodes are queried in sequence, so leadership may move between requests. Two leaders count as
-        simultaneous only if both confirm a second time.
+        Leadership may move while the nodes are queried one by one. If several nodes report that they lead,
+        they are therefore queried again before an error is raised.
 
         Raises:
             DemoCheckError: Two nodes lead at once.
@@ -169,7 +172,7 @@ class DemoCluster:
         return self.wait_until("a leader", self.leader, START_TIMEOUT_MS)
 
     def same_leader_check(self, leader: ObservedLeader) -> Callable[[], None]:
-        """Return a function that checks that leader and term are unchanged."""
+        """Return a function that raises `DemoCheckError` if `leader` no longer leads in the same term."""
 
         def check() -> None:
             now = self.leader()
@@ -223,7 +226,10 @@ class DemoCluster:
     # Instances, by name.
 
     def inject_fault(self, name: str, fault: str) -> None:
-        """Kill a server (SIGKILL), suspend it (SIGSTOP) or erase its data (FLUSHALL)."""
+        """Make the Redis server `name` fail.
+
+        `fault` is KILLED (send SIGKILL), HUNG (send SIGSTOP) or EMPTIED (erase all data).
+        """
         inject = {KILLED: self.quorum.kill, HUNG: self.quorum.hang, EMPTIED: self.quorum.flush}[fault]
         inject(INSTANCES.index(name))
         self.states[name] = fault

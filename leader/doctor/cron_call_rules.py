@@ -209,9 +209,9 @@ def check_guard_coverage(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
 
 
 def _suggest_once_shell(crontab: ParsedCrontab) -> str:
-    """Suggest SHELL=leader-once, which restricts whole crontab lines to the leader.
+    """Return advice to use SHELL=leader-once, which restricts whole crontab lines to the leader.
 
-    The suggestion is made if `leader once` protects only some of the commands in several lines.
+    Return "" unless this cron supports that setting and it would fix at least two `leader once` lines.
     """
     count = sum(
         any(guard.call.name == "once" for guard in line.incomplete_guards)
@@ -247,9 +247,9 @@ def _join_to_guard(guard: PartlyGuardedCommandList) -> tuple[TextEdit, ...]:
 
 
 def _ends_at_bash_redirect(guard: PartlyGuardedCommandList) -> bool:
-    """Return whether bash's `&>` is the reason why a leadership check misses the commands after it.
+    """Return whether `&>` accidentally separates a leadership check from the commands after it.
 
-    The dash shell reads `&>` as `&`, which ends the command, followed by a redirection.
+    In bash, `&>` is a redirection. The dash shell instead reads the `&` as the end of the command.
     """
     return guard.script.text.text.startswith("&>", guard.pipeline.start)
 
@@ -261,9 +261,10 @@ def _replace_with_and(text: SourceMappedText, index: int, old: str) -> TextEdit:
 def _wrap_in_shell(
     script: ParsedShellLine, call: ParsedLeaderCommand, *, pipefail: bool = False
 ) -> tuple[TextEdit, ...]:
-    """Return edits that make the `leader` command `call` also protect the commands after it.
+    """Return edits that make the `leader` command `call` run the rest of its line as one quoted script.
 
-    The edits quote those commands as one shell script, which `leader` then runs.
+    For example, `leader once job -- a; b` becomes `leader once job -c 'a; b'`, so that `b` also runs only
+    on the leader. With `pipefail`, the script runs under `bash -o pipefail`.
     """
     if script.quote == "'":
         return ()

@@ -141,7 +141,7 @@ def _syntax_hint(line: str) -> str:
 
 
 def check_schedule(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
-    """Report schedules that cron reads only in part, or that never fire."""
+    """Report cron schedules that never fire, and schedule fields with a suffix that cron ignores."""
     for line in crontab.guarded:
         number, value = (
             line.entry.number,

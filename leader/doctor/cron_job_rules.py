@@ -70,9 +70,9 @@ def check_job_names(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
 
 
 def check_duplicate_jobs(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
-    """Report crontab lines that use the same job name at the same time, so that only one of them runs.
+    """Report crontab lines that share a job name and are scheduled for the same time.
 
-    An exact copy of a line in another file is not reported.
+    Only one of those lines would run. Identical lines in different files are not reported.
     """
     index: JobIndex = {} if crontab.host.jobs is None else crontab.host.jobs
     for line in crontab.lines:
@@ -102,10 +102,10 @@ def _is_copy(entry: CronEntry, other: CronEntry) -> bool:
 
 
 def _jobs(line: CrontabLine, user: str) -> Iterator[tuple[tuple[str, ...], int, tuple[TextEdit, ...]]]:
-    """Yield the data needed to detect duplicate job names, for each job in a crontab line.
+    """Yield a tuple for each job in a crontab line, for detecting lines that share a job name.
 
-    Each item holds a comparison key, the minimum milliseconds between two runs, and edits that would
-    rename the job. The key includes `user` only for generated names: all users share an explicit name.
+    The tuple holds a key that identifies the job, the minimum milliseconds between two runs, and edits
+    that would rename the job. If the job's name was generated automatically, the key includes `user`.
     """
     if line.job:
         if not line.job.error:
@@ -121,7 +121,7 @@ def _jobs(line: CrontabLine, user: str) -> Iterator[tuple[tuple[str, ...], int, 
 
 
 def check_unguarded(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
-    """Report entries that run on every node in a crontab that also has leader-only entries."""
+    """Report crontab lines that have no leadership check and therefore run on every node."""
     others = [line for line in crontab.lines if not line.is_guarded]
     if not others:
         return

@@ -48,9 +48,10 @@ def check_pipes(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
 
 
 def _piped_programs(commands: ShellCommandList) -> Iterator[str]:
-    """Yield the programs whose exit code a pipe discards.
+    """Yield the programs whose failure a pipe would hide, such as `backup` in `backup | gzip`.
 
-    A final grep or head is exempt: it may close the pipe early, which pipefail would turn into a failure.
+    Trivial programs such as `echo` are skipped. Pipelines that end in grep or head are skipped too: those
+    programs may close the pipe early, so the usual fix (`pipefail`) would report false failures.
     """
     for pipeline in commands.pipelines:
         *sources, last = pipeline.parts
@@ -69,7 +70,8 @@ def _piped_programs(commands: ShellCommandList) -> Iterator[str]:
 def _enable_pipefail(line: CrontabLine) -> tuple[TextEdit, ...]:
     """Return an edit that turns on the shell's `pipefail` option in a crontab line.
 
-    It is inserted after any leading variable assignments, which must stay at the start of the line.
+    The option goes after the leading LEADER_* assignments, which must stay at the start of the line.
+    Return no edit if such a variable also appears later in the line.
     """
     settings = LEADING_SETTINGS.match(line.entry.line, line.entry.start)
     if settings is None or "LEADER_" in line.entry.line[settings.end() :]:
@@ -122,7 +124,10 @@ def _final_tests(commands: ShellCommandList) -> Iterator[SimpleShellCommand]:
 
 
 def _recorded_scripts(line: CrontabLine) -> Iterator[ParsedShellLine]:
-    """Yield the shell scripts of a crontab line that run as part of a job whose result `leader` records."""
+    """Yield the shell scripts in a crontab line that run under `leader once` or SHELL=leader-once.
+
+    Their exit codes determine whether the job is recorded as successful.
+    """
     if line.script and line.job:
         yield from line.script.all_scripts()
     elif line.script:

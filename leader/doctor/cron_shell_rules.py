@@ -61,7 +61,10 @@ def check_shell(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
 
 
 def check_guard_scope(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
-    """Report a SHELL=leader-once that a later SHELL= overrides, or that comes after all jobs."""
+    """Report a misplaced SHELL=leader-once setting that leaves jobs running on every node.
+
+    Either a later SHELL= line overrides the setting, or the setting comes after all jobs.
+    """
     sections = _shell_sections(crontab)
     is_used = any(line.shell == ONCE_SHELL for line in crontab.lines)
     guard, severity, is_overridden = None, CRITICAL, False

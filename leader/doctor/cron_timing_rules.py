@@ -89,9 +89,10 @@ def check_summer_time(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
 
 
 def check_overlap(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
-    """Report jobs that allow overlapping runs although this cron skips a job that is still running.
+    """Report jobs that should use `--overlap skip` with this cron implementation.
 
-    The other nodes would report the skipped run as missed.
+    Some implementations do not start a job while its previous run is still active. Without that option,
+    the other nodes would report the skipped run as missed.
     """
     cron = crontab.host.cron
     lines = [

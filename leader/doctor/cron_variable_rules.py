@@ -62,9 +62,10 @@ def check_variables(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
 
 
 def check_once_variables(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
-    """Report LEADER_* variables that have no effect when set on a crontab line of their own.
+    """Report standalone `LEADER_*=value` crontab lines that have no effect.
 
-    LEADER_JOB must precede the command that it names, and some crons do not pass variables to jobs.
+    LEADER_JOB works only on the same line as the job's command. The other variables have no effect if the
+    cron implementation does not pass crontab variables to jobs.
     """
     cron = crontab.host.cron
     is_used = any(line.shell == ONCE_SHELL for line in crontab.lines)
@@ -130,7 +131,10 @@ def check_variable_names(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
 
 
 def check_variables_without_shell(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
-    """Report variables that only the `leader-once` wrapper shell reads, set for jobs that do not use it."""
+    """Report LEADER_MAX_RUN and LEADER_OVERLAP settings that a job will ignore.
+
+    These variables work only for jobs that run under SHELL=leader-once.
+    """
     others = [line for line in crontab.calling if not line.job and ONCE_SHELL not in line.entry.line]
     names = [(line.entry.number, name) for line in others for name in line.assignments]
     if others and ONCE_SHELL not in crontab.text:

@@ -53,7 +53,10 @@ def check_text(
     host: CronHostEnvironment,
     status: os.stat_result | None = None,
 ) -> list[DoctorFinding]:
-    """Check the decoded text of a crontab."""
+    """Run the lint rules on `text`, the content of the crontab file `name`, and return the findings.
+
+    `elections` lists the valid election names. `status` supplies the file's owner and mode, if known.
+    """
     crontab = load_crontab(name, text, host, elections, status)
     return _to_findings(crontab, _problems(crontab))
 
@@ -100,9 +103,10 @@ def _to_findings(crontab: ParsedCrontab, problems: list[CrontabProblem]) -> list
 
 
 def _to_finding(name: str, problem: CrontabProblem, line: str, edits: list[TextEdit]) -> DoctorFinding:
-    """Convert a problem in the crontab `name` to an entry of the `leader doctor` report.
+    """Convert a problem in the crontab file `name` to an entry of the `leader doctor` report.
 
-    The entry suggests a corrected `line`, built from `edits`, which fix all problems of that line.
+    If the problem has an automatic fix, the entry shows `line` with `edits` applied. `edits` includes the
+    fixes for the other problems in the same line.
     """
     location = f"{name}:{problem.number}" if problem.number else name
     remedy = problem.remedy

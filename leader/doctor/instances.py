@@ -88,21 +88,25 @@ class QuorumProbeResults:
 
     @property
     def spare(self) -> int:
-        """The number of further servers that may fail; negative if a majority is already lost."""
+        """The number of additional Redis servers that can fail before the majority is lost.
+
+        It is negative if the majority is already lost.
+        """
         return self.voters.spare_votes(self.votes)
 
 
 def min_lease_ms(probe: RedisProbeResult) -> int:
     """Return the shortest lease duration that suits a Redis server's measured latency.
 
-    It allows for opening a new connection plus twice the slowest lease renewal.
+    The request timeout is a tenth of the lease duration. It must cover the time to connect or twice the
+    slowest heartbeat, whichever is longer.
     """
     slowest_ns = max(probe.connect_ns, 2 * max(probe.heartbeats_ns, default=0))
     return ceil(TIMEOUTS_PER_LEASE * slowest_ns / NS_PER_MS)
 
 
 def describe_latency(quorum: QuorumProbeResults) -> str:
-    """Describe the measured latency, if any Redis server replied."""
+    """Summarize the slowest Redis reply, the shortest safe lease duration and the configured duration."""
     measured = [probe for probe in quorum.probes if probe.heartbeats_ns]
     lease = f"the lease is {format_duration(quorum.configuration.held_lease_ms)}"
     if not measured:
@@ -113,7 +117,10 @@ def describe_latency(quorum: QuorumProbeResults) -> str:
 
 
 def check_instances(quorum: QuorumProbeResults, wall_ms: int) -> list[DoctorFinding]:
-    """Check the Redis servers; `wall_ms` is the current wall-clock time."""
+    """Return the problems found in the Redis servers' probe results.
+
+    `wall_ms` is the current Unix time, which is used to check for expiring TLS certificates.
+    """
     findings: list[DoctorFinding] = []
     for probe in quorum.probes:
         findings += [*_vote(probe, quorum), *_configuration(probe, quorum), *_speed(probe, quorum)]
@@ -291,7 +298,10 @@ def _certificate(probe: RedisProbeResult, wall_ms: int) -> Iterator[DoctorFindin
 
 
 def _duplicates(quorum: QuorumProbeResults) -> Iterator[DoctorFinding]:
-    """Report addresses that reach the same server, whose failure would count twice."""
+    """Report configured Redis addresses that lead to the same server.
+
+    If that server failed, the cluster would lose several members of its quorum at once.
+    """
     known = [probe for probe in quorum.probes if probe.process]
     for probe, other in combinations(known, 2):
         if _run_id(probe) == _run_id(other):

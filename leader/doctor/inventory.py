@@ -48,9 +48,10 @@ def check_inventories(document: Mapping[str, Any]) -> list[DoctorFinding]:
 
 
 def _incomplete(nodes: str, issue: CrontabIssue, *, uses_cron: bool) -> DoctorFinding:
-    """Report that the crontabs on `nodes` could not be scanned completely.
+    """Report that `issue` prevented a complete scan of the crontabs on `nodes`.
 
-    This is a warning if the cluster uses cron or the error names a line, and informational otherwise.
+    The finding is a warning if `issue` has a line number or the cluster has leader-only cron jobs
+    (`uses_cron`). Otherwise it is informational.
     """
     cause, remedy = SCAN_ERRORS.get(issue.code, (issue.code + " at {location}", "run leader doctor there"))
     return DoctorFinding(

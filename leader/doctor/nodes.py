@@ -67,7 +67,8 @@ class ClusterDiagnosticData:
 def find_misspelt_hosts(facts: ClusterDiagnosticData) -> dict[str, list[str]]:
     """Find likely correct spellings for the Redis host names that this node cannot resolve.
 
-    Return, by name of each other live node, the Redis addresses that it uses and this node does not.
+    The candidates are the addresses that another running node uses but this node does not.
+    Return a mapping from that node's name to those addresses.
     """
     by_node = {}
     for node, observation in facts.live().items():
@@ -78,7 +79,7 @@ def find_misspelt_hosts(facts: ClusterDiagnosticData) -> dict[str, list[str]]:
 
 
 def check_nodes(facts: ClusterDiagnosticData) -> list[DoctorFinding]:
-    """Check the nodes of this cluster."""
+    """Return the problems found among the cluster's nodes, such as mismatched settings or clock skew."""
     findings, live = [*_wrong_cluster(facts), *_misspelt(facts), *_clock_skew(facts)], facts.live()
     findings += check_cron_readiness(observation.entry for observation in live.values())
     for node, observation in facts.latest().items():
@@ -95,7 +96,10 @@ def check_nodes(facts: ClusterDiagnosticData) -> list[DoctorFinding]:
 
 
 def _wrong_cluster(facts: ClusterDiagnosticData) -> Iterator[DoctorFinding]:
-    """Report a node that is alone in its cluster while another cluster uses the same servers."""
+    """Warn that this node may have the wrong cluster name.
+
+    The warning appears if the node has no running peers and another cluster uses the same Redis servers.
+    """
     if facts.other_clusters and facts.live().keys() <= {facts.node}:
         names = ", ".join(sorted(facts.other_clusters))
         yield DoctorFinding(
@@ -108,7 +112,7 @@ def _wrong_cluster(facts: ClusterDiagnosticData) -> Iterator[DoctorFinding]:
 
 
 def _misspelt(facts: ClusterDiagnosticData) -> Iterator[DoctorFinding]:
-    """Report a mistyped host name once, instead of each of its consequences."""
+    """Report Redis host names that look mistyped: they do not resolve, and other nodes use other names."""
     if others := find_misspelt_hosts(facts):
         expected = sorted({address for unlisted in others.values() for address in unlisted})
         yield DoctorFinding(
@@ -122,7 +126,7 @@ def _misspelt(facts: ClusterDiagnosticData) -> Iterator[DoctorFinding]:
 
 
 def _clock_skew(facts: ClusterDiagnosticData) -> Iterator[DoctorFinding]:
-    """Report clock skew that makes live nodes start a scheduled run far apart."""
+    """Report nodes whose clocks differ so much that they start the same cron job at different times."""
     if skew := describe_clock_skew(
         {node: observation.entry.ahead_s for node, observation in facts.live().items()}
     ):

@@ -30,7 +30,10 @@ class AgentDiagnosticData:
 
 
 def check_agent(facts: AgentDiagnosticData, version: str, config: Config | None) -> list[DoctorFinding]:
-    """Check the agent; without a configuration, skip the checks that need one."""
+    """Return the problems found in the local agent's status.
+
+    The agent is also compared with the installed package `version` and, if given, with `config`.
+    """
     if facts.view is None:
         return [_absent(facts)]
     view = facts.view
@@ -148,7 +151,7 @@ def _obstacle(node: NodeView, lease_ms: int) -> str:
 
 
 def _ineligibility(view: ClusterStatusView) -> Iterator[DoctorFinding]:
-    """Report why this node deliberately stays out of elections."""
+    """Report that this node cannot become leader because it is paused or fails its health check."""
     if view.pause is not None:
         yield DoctorFinding(
             FindingSeverity.WARNING,

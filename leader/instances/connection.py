@@ -43,10 +43,11 @@ _NO_HANDSHAKE: dict[str, Any] = {"protocol": 2, "driver_info": None, "health_che
 
 
 class _SizeLimitedReplyStream(asyncio.StreamReader):
-    """A stream that rejects oversized replies before the parser sees them.
+    """A stream that rejects oversized Redis replies before the parser sees them.
 
-    hiredis allocates an array as soon as it reads the length, so a broken server could exhaust memory.
-    The connection resets `reply_bytes` after each reply, and `prefix` after each exchange.
+    The hiredis parser allocates an array as soon as it reads the length, so a broken server could exhaust
+    memory. The owner of the stream must reset the counter `reply_bytes` after each reply. It must also
+    clear `prefix`, a copy of the first bytes received, after each batch of commands.
     """
 
     def __init__(self, max_bytes: int) -> None:
@@ -102,7 +103,7 @@ class _RotatingCredentialProvider(redis.CredentialProvider):
         self._credentials = credentials
 
     async def get_credentials_async(self) -> Any:  # noqa: ANN401  redis-py's type lacks the empty tuple
-        """Return the arguments of AUTH, or none to skip it."""
+        """Return the arguments for the Redis AUTH command, or an empty tuple if no login is configured."""
         user, password = self._credentials.username, self._credentials.current_password()
         if user:
             return user, password
@@ -110,9 +111,10 @@ class _RotatingCredentialProvider(redis.CredentialProvider):
 
 
 class RedisConnection(Connection):
-    """A connection to one Redis server that can be opened only once.
+    """A single-use connection to one Redis server; it cannot be reopened after it closes.
 
-    `phase` names the current step, for timeout messages. Every failure is raised as a `RedisError`.
+    `phase` names the current step, such as "resolving" or "connecting", for use in timeout messages.
+    Every failure is raised as a `RedisError`.
     """
 
     def __init__(
@@ -194,7 +196,10 @@ class RedisConnection(Connection):
 
     @property
     def certificate_expiry(self) -> str:
-        """The `notAfter` date of the server's certificate; empty without TLS or if it is pinned."""
+        """The expiry date of the Redis server's TLS certificate.
+
+        It is empty if the connection does not use TLS or the certificate is pinned.
+        """
         if self._endpoint.credentials.pinned_file:
             return ""
         tls = self.transport.get_extra_info("ssl_object") if self.transport else None
@@ -251,7 +256,10 @@ class RedisConnection(Connection):
             raise RedisError("closed by this node")
 
     def _new_protocol(self) -> asyncio.Protocol:
-        """Create a protocol with a new stream, since a failed TLS handshake may have closed the old one."""
+        """Create the asyncio protocol object for one connection attempt.
+
+        Each attempt gets a new stream, because a failed TLS handshake may have closed the previous stream.
+        """
         self._stream = _SizeLimitedReplyStream(self._stream.max_bytes)
         return asyncio.StreamReaderProtocol(self._stream)
 
@@ -304,7 +312,9 @@ class _RawReplyParser(redis.connection.DefaultParser):  # type: ignore[misc,vali
 
 
 def execute_blocking(address: str | tuple[str, int], command: Sequence[str], timeout_s: float) -> bytes:
-    """Send one command to a socket path or a host and port, and return the start of the raw reply.
+    """Send one Redis command synchronously, and return up to 4,096 bytes of the unparsed reply.
+
+    `address` is either a Unix socket path or a (host, port) pair.
 
     Raises:
         OSError: the server did not reply.

@@ -40,16 +40,19 @@ _SUPERVISE = (
 
 
 class DevRedisServersHandle:
-    """A handle on the shared `--dev` Redis servers, which run while any agent holds one."""
+    """A handle that keeps the local Redis servers for `leader agent --dev` running.
+
+    The servers are shared, and they stop when the last agent closes its handle.
+    """
 
     def __init__(self, urls: list[str], connection: socket.socket) -> None:
         self.urls = urls
         self._connection = connection
 
     def fileno(self) -> int:
-        """Return the file descriptor that keeps the development Redis servers running while it is open.
+        """Return the file descriptor of this handle.
 
-        Make it inheritable to keep them running across an exec.
+        To keep the development Redis servers running across an exec, the caller must make it inheritable.
         """
         return self._connection.fileno()
 
@@ -59,9 +62,9 @@ class DevRedisServersHandle:
 
 
 def join_dev_quorum(directory: Path, count: int = DEFAULT_COUNT) -> DevRedisServersHandle:
-    """Connect to the quorum in `directory`, starting `count` servers if it is not running.
+    """Return a handle on the shared development Redis servers in `directory`, once they are ready.
 
-    Block until the servers are ready. No process outlives the last agent.
+    Start `count` servers if none are running. They stop when the last agent closes its handle.
 
     Raises:
         RedisServerUnusableError: no server is installed, or it failed to start.
@@ -99,7 +102,10 @@ def locked(directory: Path) -> Iterator[None]:
 
 
 def _lock(directory: Path) -> int:
-    """Acquire the lock and return its descriptor. Retry if the directory is removed meanwhile."""
+    """Create and lock `directory`, and return the lock's file descriptor.
+
+    Retry if another process deletes the directory during the wait for the lock.
+    """
     while True:
         try:
             directory.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -119,7 +125,7 @@ def _lock(directory: Path) -> int:
 
 
 def try_lock(directory: Path) -> int | None:
-    """Acquire the lock without blocking and return its descriptor, or None if it is held."""
+    """Try to lock `directory` without blocking; return the lock's file descriptor, or None if it is busy."""
     descriptor = os.open(lock_file(directory), os.O_RDWR | os.O_CREAT, 0o600)
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -243,9 +249,10 @@ def _exit_on_signal(_signal: int, _frame: FrameType | None) -> None:
 
 
 class _DevAgentConnectionTracker:
-    """Track the connected `--dev` agents, so that their shared Redis servers stop after the last.
+    """A tracker of the agents that use the shared development Redis servers.
 
-    The first agent holds the directory lock until it receives the server URLs.
+    It lets the servers stop when the last agent disconnects. They cannot stop before the first agent has
+    received their URLs, because that agent holds the lock on their directory until then.
     """
 
     def __init__(self, directory: Path, listener: socket.socket) -> None:
@@ -273,9 +280,9 @@ class _DevAgentConnectionTracker:
             shutil.rmtree(self._directory, ignore_errors=True)
 
     def _should_exit(self) -> bool:
-        """Return whether the development Redis servers can stop, as no agent is connected or connecting.
+        """Return True if no agent is using or connecting to the development Redis servers.
 
-        If so, their directory stays locked, so that no new agent connects during the shutdown.
+        In that case, keep the servers' directory locked, so that no agent connects during the shutdown.
         """
         try:
             self._lock = try_lock(self._directory)
@@ -304,7 +311,7 @@ class _DevAgentConnectionTracker:
                 agent.send(self._greeting)
 
     def _drop_if_closed(self, agent: socket.socket) -> None:
-        """Drop an agent that has disconnected. Agents send no data."""
+        """Close and stop tracking an agent's socket if the agent has disconnected."""
         try:
             if agent.recv(4096):
                 return

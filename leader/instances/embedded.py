@@ -67,7 +67,7 @@ _POLL_S = 0.002
 class LocalRedisServers:
     """A set of independent local Redis servers. Use it as a context manager, or call `start` and `stop`.
 
-    Indexes start at 0. With `save`, `save_now` writes a snapshot that a restart can load.
+    Methods select a server by its zero-based index. Pass `save=True` to allow snapshots with `save_now`.
     """
 
     def __init__(
@@ -145,7 +145,7 @@ class LocalRedisServers:
         self._run([server])
 
     def save_now(self, index: int) -> None:
-        """Write a snapshot of one server's data, which a later restart may go back to."""
+        """Save one Redis server's data to disk, so that `restart(keep_data=True)` can restore it."""
         assert self._saves, "these servers keep nothing: LocalRedisServers(…, save=True)"
         self.execute(index, "SAVE")
 

@@ -18,7 +18,10 @@ from leader.instances.problems import RedisTlsFileError
 
 @dataclass(frozen=True, slots=True)
 class RedisCredentials:
-    """Login and TLS files shared by the quorum. A user or password in a server's URL takes precedence."""
+    """The user name, password and TLS files for connecting to the Redis servers.
+
+    A login in a server's URL overrides this user name and password.
+    """
 
     username: str = ""
     password: str = field(default="", repr=False)
@@ -30,7 +33,10 @@ class RedisCredentials:
     pinned_file: Path | None = None
 
     def current_password(self) -> str:
-        """Read the password file; fall back to the initial password if it is empty or unreadable."""
+        """Return the Redis password, re-reading it from the password file.
+
+        Return the stored `password` if that file is not configured, is empty or cannot be read.
+        """
         if self.password_file:
             with contextlib.suppress(OSError, UnicodeDecodeError):
                 return read_password_file(self.password_file) or self.password

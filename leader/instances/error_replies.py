@@ -57,7 +57,7 @@ class RedisProblemKind(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class RedisErrorMessageRule:
-    """A pattern for error replies, with their category and message template."""
+    """A rule that maps Redis errors matching `pattern` to a problem category and a user-facing message."""
 
     kind: RedisProblemKind
     pattern: str

@@ -20,9 +20,10 @@ _ALIASES = ("redis-check-rdb", "valkey-check-rdb")
 
 
 def find_system_server(search_path: str | None = None) -> Path | None:
-    """Return the first Redis or Valkey executable of a supported version on `search_path`, or None.
+    """Find an installed Redis or Valkey executable of a supported version, or return None.
 
-    `search_path` defaults to PATH. Run the executable with the result of `server_name` as argv[0].
+    `search_path` defaults to PATH. The result may be an alias such as `redis-check-rdb`, so the caller must
+    start it with `server_name(result)` as argv[0].
     """
     directories = os.get_exec_path(None if search_path is None else {"PATH": search_path})
     for name in (*_SERVERS, *_ALIASES):

@@ -12,14 +12,14 @@ from leader.instances.wire import require_strings
 
 
 def inventory_keys(cluster: str) -> tuple[str, str]:
-    """Return the keys of the crontab inventories and of their index."""
+    """Return two Redis keys: one stores the nodes' lists of cron jobs, the other those lists' digests."""
     return f"leader:{cluster}:inventories", f"leader:{cluster}:inventory-index"
 
 
 class RedisCrontabStore:
-    """Stores each node's list of cron jobs (its crontab inventory) on one Redis server.
+    """A store for each node's list of cron jobs on one Redis server.
 
-    Methods raise RedisError, or ValueError for a malformed reply.
+    Its methods raise RedisError if a request fails, and ValueError if a reply is malformed.
     """
 
     def __init__(self, cluster: str) -> None:
@@ -31,9 +31,10 @@ class RedisCrontabStore:
     async def publish(
         self, digest: str, text: str, used: Collection[str], connection: RedisConnection
     ) -> None:
-        """Store a crontab inventory under its digest if it is missing, and delete unused ones.
+        """Store `text`, this node's serialized list of cron jobs, under its content hash `digest`.
 
-        An inventory is deleted when its digest is absent from `used` in two consecutive calls.
+        `used` holds the hashes of the lists that nodes still refer to. Any other stored list is deleted once
+        two consecutive calls have found it unused.
         """
         exists, index = raise_on_error(
             await connection.execute_pipeline(("HEXISTS", self._key, digest), ("HGETALL", self._index_key))

@@ -79,7 +79,7 @@ def _encode_run(run: RunRecord) -> tuple[str, ...]:
 
 
 def decode(reply: object, calls: Sequence[JobRunsRedisRequest]) -> JobsLuaScriptReply:
-    """Decode the jobs script's reply.
+    """Decode the Redis reply to the job requests in `calls`, such as requests to claim a scheduled run.
 
     Raises:
         ValueError: the reply is malformed or does not match `calls`.
@@ -121,7 +121,11 @@ def decode_run(values: object) -> RunRecord:
 
 @lru_cache(maxsize=128)
 def _decode_start(fields: tuple[str, ...]) -> tuple[str, str, RunState, str, str, int, int]:
-    """Decode a run's identity, state and call time; cached because every reply repeats them."""
+    """Parse the leading fields of a job run's record in Redis.
+
+    They are the job name, run ID, state, node, election, term and invocation time. The result is cached,
+    because successive replies repeat the same runs.
+    """
     job, nonce, state, node, election, term, tick_ms = fields
     return (
         require_name(job),

@@ -23,7 +23,7 @@ MAX_NUMBER = 2**53
 
 @dataclass(frozen=True, slots=True)
 class PublishedLeadershipEndCause:
-    """The cause of a leadership's end, as published by the former leader."""
+    """The reason why a node stopped being leader, which that node publishes to the other nodes."""
 
     election: str
     term: int
@@ -32,9 +32,9 @@ class PublishedLeadershipEndCause:
 
 
 def trim_ends(ends: Sequence[PublishedLeadershipEndCause]) -> tuple[PublishedLeadershipEndCause, ...]:
-    """Keep the newest (last) ended leaderships that fit into a node's registry entry.
+    """Shorten a node's list of reasons for losing leadership, so that it fits in its published status.
 
-    Other nodes ignore an oversized entry.
+    `ends` is ordered oldest first, and the oldest items are dropped. Other nodes ignore an oversized status.
     """
     lengths = accumulate(len(json.dumps(end.reason)) + END_OVERHEAD_CHARS for end in reversed(ends))
     return tuple(ends[len(ends) - sum(length < MAX_ENDS_CHARS for length in lengths) :])
@@ -72,12 +72,15 @@ FEATURES = (JOB_CONTROL,)
 
 @dataclass(frozen=True, slots=True)
 class NodeRegistryEntry:
-    """The state that a node publishes in the registry.
+    """The status that a node publishes in Redis for the other nodes to read.
 
-    `processes` maps each Redis address to the identity of the process there. `started_ms` is when the
-    agent began running this generation, by its own wall clock. `reason` explains why the node is paused or
-    unhealthy. `ended` lists its recently ended leaderships. `ahead_s` is how far its wall clock is ahead
-    of most servers', if reported. `leaves` means that it is waiting for a successor before it restarts.
+    Attributes:
+        started_ms: The Unix time at which the agent adopted its configuration version (`generation`).
+        reason: The reason why the node is paused or unhealthy.
+        processes: The ID of the Redis process that the node reaches at each address.
+        ended: The reasons why the node recently stopped being leader.
+        ahead_s: The seconds by which the node's clock is ahead of most Redis servers, if known.
+        leaves: Whether the node is waiting for another node to take over before it restarts.
     """
 
     node: str
@@ -104,7 +107,10 @@ class NodeRegistryEntry:
 
 
 def encode(entry: NodeRegistryEntry) -> str:
-    """Serialize an entry as JSON, without the node name, which is its hash key."""
+    """Serialize a node's status as JSON.
+
+    The node name is omitted, because Redis stores the JSON under that name.
+    """
     values = asdict(entry)
     del values["node"]
     values["readiness"] = encode_readiness(entry.readiness)
@@ -180,7 +186,7 @@ def _optional_signed(value: object) -> int | None:
 
 
 def _require_finite(value: float) -> float:
-    """Reject NaN and infinity, which the JSON status cannot represent."""
+    """Return `value` as a float. Raise ValueError for NaN and infinity, which JSON cannot represent."""
     if not math.isfinite(value):
         raise ValueError("not a finite number")
     return float(value)

@@ -59,7 +59,9 @@ class MissingAclPermissions:
 async def find_missing_permissions(
     connection: RedisConnection, caller: ClusterRedisKeyspace, elections: list[str]
 ) -> MissingAclPermissions:
-    """Find the permissions that the user lacks. The connection ends up subscribed and cannot be reused.
+    """Return the ACL permissions that an agent needs but the connected Redis user lacks.
+
+    The check leaves `connection` in Pub/Sub mode, so the caller must not reuse it.
 
     Raises:
         RedisError: the connection failed.
@@ -277,7 +279,10 @@ class RedisProbe:
             self._record_problem(str(error), {RedisProblemKind.SCRIPT_WRITES})
 
     async def _check_key_types(self, connection: RedisConnection) -> None:
-        """Detect keys of ours that are not hashes, and so were written by another program."""
+        """Record a problem if one of the cluster's Redis keys is not a hash.
+
+        This project stores only hashes, so another program must have written such a key.
+        """
         for key in [*self._caller.keys(self._elections), self._caller.jobs_key]:
             try:
                 await connection.execute("HMGET", key, "format")
@@ -297,7 +302,10 @@ class RedisProbe:
     async def _run_check(
         self, check: Callable[[RedisConnection], Awaitable[None]], extra_timeout_s: float = 0
     ) -> None:
-        """Run a check on a separate connection, ignoring failures."""
+        """Call `check` with a new Redis connection, ignoring Redis errors and timeouts.
+
+        `extra_timeout_s` is added to the probe's usual timeout.
+        """
         connection = RedisConnection(
             self._endpoint, self._resolver, self._timeout_ns / clock.SECOND_NS / _STEP_TIMEOUT_DIVISOR
         )
@@ -324,7 +332,10 @@ class RedisProbe:
         await watching
 
     async def _sample_registry(self, connection: RedisConnection) -> None:
-        """Take repeated snapshots of the node registry. Unlike an agent, leave expired entries in place."""
+        """Read the list of registered nodes repeatedly, and add each reading to the probe's result.
+
+        Expired entries are not deleted from Redis, because the probe is read-only.
+        """
         for _ in range(_REGISTRY_SAMPLES):
             now_ms = wall_ms(await connection.execute("TIME"))
             fields = require_strings(await connection.execute("HGETALL", self._caller.nodes_key))

@@ -98,7 +98,10 @@ class PubSubDispatcher:
                     self._on_malformed()
 
     async def _keep_alive(self) -> None:
-        """Ping an idle connection, and close it if no reply arrives. An error reply counts as alive."""
+        """Ping the connection whenever it is idle, and close it if the Redis server does not reply.
+
+        Any reply, even an error, shows that the connection still works.
+        """
         is_probed = False
         with contextlib.suppress(RedisError):
             while self._received or not is_probed:
@@ -145,9 +148,11 @@ class PubSubListener:
         on_announcement: Callable[[HandoverAnnouncement], None],
         on_shared_record: MessageHandler,
     ) -> None:
-        """Pass messages to the callbacks until cancelled, reconnecting with backoff.
+        """Pass Pub/Sub messages to the callbacks until cancelled, reconnecting with backoff.
 
-        `on_shared_record` also gets an empty message after each connect, since it may have missed some.
+        In order, the callbacks receive lease changes, job run updates, planned leader changes and changes to
+        replicated data. After each connect, `on_shared_record` is called with "" to signal that messages may
+        have been missed.
         """
         handlers: dict[str, MessageHandler] = {
             self._caller.channel: lambda payload: on_notice(decode_notice(json.loads(payload))),

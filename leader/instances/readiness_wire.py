@@ -11,9 +11,9 @@ OTHER_ELECTIONS = "*"
 
 
 def encode_readiness(reports: Mapping[str, CronReadinessReport] | None) -> dict[str, list[object]] | None:
-    """Serialize a node's reports, one per election, on whether its cron can start jobs.
+    """Serialize the reports that say whether a node's cron can start each election's jobs.
 
-    The most common report is written only once, to keep the node's registry entry small.
+    To save space, the most common report is stored once, under the key "*", as the default.
     """
     if reports is None:
         return None
@@ -28,9 +28,9 @@ def encode_readiness(reports: Mapping[str, CronReadinessReport] | None) -> dict[
 def decode_readiness(
     values: Mapping[str, Any] | None, elections: Iterable[str]
 ) -> dict[str, CronReadinessReport] | None:
-    """Parse a node's reports, one per election, on whether its cron can start jobs.
+    """Parse the reports that say whether a node's cron can start each election's jobs.
 
-    Return None if the node runs an older version that publishes no such reports.
+    Return None if `values` is None, which means that the node's version is too old to publish reports.
     """
     if values is None:
         return None

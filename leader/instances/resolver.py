@@ -26,9 +26,10 @@ class CachingDnsResolver:
         self._lookup: asyncio.Future[tuple[IpAddress, ...]] | None = None
 
     async def resolve(self, timeout_s: float) -> tuple[IpAddress, ...]:
-        """Look up the host's addresses, or return the cached ones on failure or after `timeout_s`.
+        """Look up the host's IP addresses.
 
-        With nothing cached it waits indefinitely, so the caller must set a deadline.
+        Return the cached addresses if the lookup fails or takes longer than `timeout_s`. That timeout does
+        not apply while the cache is empty, so the caller must set its own deadline.
 
         Raises:
             OSError: the lookup failed and nothing is cached.

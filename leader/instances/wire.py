@@ -72,7 +72,10 @@ class ClusterRedisKeyspace:
         return f"leader:{self.cluster}:{self.database}"
 
     def keys(self, elections: Iterable[str]) -> list[str]:
-        """Return the keys of the configuration, the two registry hashes and each election's lease record."""
+        """Return the Redis keys that a heartbeat uses.
+
+        In order, they store the configuration, the node list, the nodes' statuses and each election's lease.
+        """
         return [
             f"leader:{self.cluster}:configuration",
             self.nodes_key,
@@ -82,7 +85,7 @@ class ClusterRedisKeyspace:
 
     @property
     def nodes_key(self) -> str:
-        """The key of the registry index, which holds a timestamp and payload digest per node."""
+        """The Redis key that lists each node with its latest registration time and a digest of its status."""
         return f"leader:{self.cluster}:nodes"
 
     @property
@@ -122,7 +125,10 @@ class ClusterRedisKeyspace:
 
 @dataclass(frozen=True, slots=True)
 class RefusedHeartbeatReply:
-    """A heartbeat that the server did not execute, with the reason why it cannot vote."""
+    """A Redis server's reply that it rejected a heartbeat because it cannot vote in elections.
+
+    `eligibility` is the reason code, such as "replica".
+    """
 
     eligibility: str
 
@@ -141,7 +147,10 @@ class AcceptedHeartbeatReply:
 def encode(
     caller: ClusterRedisKeyspace, calls: Sequence[LeaseRequest], registration: str
 ) -> tuple[list[str], list[str]]:
-    """Build KEYS and ARGV for the heartbeat script."""
+    """Build KEYS and ARGV for the Redis Lua script that executes a heartbeat's lease requests (`calls`).
+
+    `registration` is the node status to publish. Pass "" to keep the stored status, or "-" to remove it.
+    """
     elections = list(dict.fromkeys(call.election for call in calls))
     index = {election: position for position, election in enumerate(elections, start=4)}
     own = caller.configuration
@@ -172,9 +181,9 @@ def registration_digest(registration: str) -> str:
 
 
 def _encode_previous(own: QuorumConfiguration) -> str:
-    """Encode the previous Redis server list's hash and lease duration as `hash:milliseconds`.
+    """Encode the configuration that the cluster is migrating away from, or return "" if there is none.
 
-    Return "" unless the cluster is migrating to a new server list or lease duration.
+    The format is `<hash of the Redis server list>:<lease duration in milliseconds>`.
     """
     return f"{own.previous}:{own.previous_lease_ms}" if own.previous else ""
 
@@ -239,12 +248,12 @@ def decode_notice(values: object) -> PublishedLeaseRecord:
 
 
 def encode_announcement(announcement: HandoverAnnouncement) -> list[str]:
-    """Flatten an announcement into the node name followed by election and successor pairs."""
+    """Encode a planned leader change as `[sending node, election, successor, election, successor, ...]`."""
     return [announcement.node, *(word for pair in announcement.successors.items() for word in pair)]
 
 
 def decode_announcement(values: object) -> HandoverAnnouncement:
-    """Decode a published successor announcement, or raise ValueError."""
+    """Decode a Pub/Sub message that names a leader's planned successors; raise ValueError if malformed."""
     node, *names = map(require_name, require_strings(values))
     return HandoverAnnouncement(node, dict(zip(names[::2], names[1::2], strict=True)))
 

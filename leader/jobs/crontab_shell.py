@@ -45,7 +45,10 @@ RATE_LIMIT_MS = 55 * 60 * 1000
 
 
 def main(arguments: list[str]) -> int:
-    """Run the crontab line if this node claims its scheduled run, and return the exit code."""
+    """Run `leader-once -c LINE` and return its exit code.
+
+    Cron calls this on every node, but only one node executes the line for each scheduled run.
+    """
     open_standard_streams()
     match arguments:
         case ["-c", _]:
@@ -116,7 +119,10 @@ def validate_max_run(text: str) -> str:
 
 
 def current_user() -> str:
-    """Return the user name, which is the same on all nodes; fall back to LOGNAME, then the uid."""
+    """Return the current user's name, which identifies the user across nodes better than the uid does.
+
+    If the user has no passwd entry, return LOGNAME. If that is not set either, return the uid.
+    """
     try:
         return pwd.getpwuid(os.getuid()).pw_name
     except KeyError:
@@ -137,7 +143,10 @@ def resolve_shell(path: str) -> str:
 
 
 def should_report(key: str) -> bool:
-    """Return whether to print the error `key`: once an hour, or always if the state file is unusable."""
+    """Return whether the error identified by `key` may be printed now, given a limit of about one per hour.
+
+    The time of the last report is kept in a file. If that file cannot be used, always return True.
+    """
     directory = RATE_LIMIT_DIR.format(os.getuid())
     try:
         with contextlib.suppress(FileExistsError):

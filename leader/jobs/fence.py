@@ -67,7 +67,10 @@ def parse_term(text: str) -> int:
 
 
 class FencingTokenFile:
-    """A file with the highest fencing term, locked until `descriptor` and its copies are closed."""
+    """A locked file that stores the highest election term seen, so that outdated leaders can be rejected.
+
+    The lock is held until the file descriptor and all of its inherited copies are closed.
+    """
 
     def __init__(self, path: str, timeout_ms: int | None = None) -> None:
         """Open or create the file and lock it, waiting indefinitely if `timeout_ms` is None.
@@ -138,7 +141,11 @@ class FencingTokenFile:
         self.descriptor = duplicate
 
     def _acquire(self, *, wait: bool) -> int:
-        """Lock the file currently at the path and return its descriptor."""
+        """Open and lock the token file, and return its file descriptor.
+
+        Retry if another process replaces the file before it is locked. If `wait` is false and the file is
+        already locked, raise BlockingIOError.
+        """
         while True:
             descriptor = _open(self.path)
             try:
@@ -234,7 +241,7 @@ def _write(descriptor: int, text: bytes) -> None:
 
 
 def _copy_permissions(descriptor: int, model: os.stat_result) -> None:
-    """Copy owner, group and mode to a file, as far as permitted."""
+    """Apply the owner, group and mode in `model` to an open file, ignoring permission errors."""
     with contextlib.suppress(PermissionError):
         os.fchown(descriptor, -1, model.st_gid)
     with contextlib.suppress(PermissionError):
@@ -271,7 +278,10 @@ WITH_VALUE = ("--term", "--timeout", "--refused-exit")
 
 
 def main(arguments: list[str]) -> int | None:
-    """Run `leader fence`; return an exit code if the command does not start, or None for help."""
+    """Run `leader fence`, which on success replaces this process with the user's command.
+
+    Return an exit code if the command was not started, or None if help was requested.
+    """
     open_standard_streams()
     try:
         args = parse_job_arguments(arguments, WITH_VALUE, ())
@@ -304,10 +314,10 @@ def run(args: ParsedArguments) -> int:
 
 
 def file_argument(args: ParsedArguments) -> str:
-    """Return the FILE argument.
+    """Return the path of the fencing token file from the arguments of `leader fence`.
 
     Raises:
-        UsageError: there is not exactly one.
+        UsageError: no path or more than one path was given.
     """
     if not args.positionals or not args.positionals[0]:
         raise UsageError("name the file that keeps the highest term, as in: /var/lib/report/term -- report")
@@ -335,7 +345,7 @@ def term_argument(args: ParsedArguments) -> int:
 
 
 def refused_exit(args: ParsedArguments) -> int:
-    """Return the exit code to use when the command is refused.
+    """Return the exit code that `leader fence` uses when it refuses to start the user's command.
 
     Raises:
         UsageError: `--refused-exit` is invalid.
@@ -344,10 +354,11 @@ def refused_exit(args: ParsedArguments) -> int:
 
 
 def start_lock_holder(file: FencingTokenFile) -> None:
-    """Start a background process that holds the lock until this process exits, even after an exec.
+    """Start a helper process that keeps `file` locked until the current process exits.
 
-    It is detached, so the command has no unexpected child to wait for. Without pidfd (Linux 5.3), only the
-    inherited descriptor holds the lock.
+    The current process goes on to exec the user's command, which might close its own copy of the lock.
+    The helper is detached, so that the command has no unexpected child to wait for.
+    Do nothing on systems without pidfd support (added in Linux 5.3).
 
     Raises:
         OSError: the process cannot be started.
@@ -370,9 +381,10 @@ def start_lock_holder(file: FencingTokenFile) -> None:
 
 
 def _hold_lock_detached(watched: int, descriptor: int) -> NoReturn:
-    """Fork a detached process that keeps the lock `descriptor` open until the command exits.
+    """Fork a detached helper that keeps the locked file `descriptor` open, then exit the calling process.
 
-    `watched` is the command's pidfd. The process ignores the signals that stop the command.
+    The helper lives until the process with the pidfd `watched` exits. It ignores SIGINT, SIGTERM, SIGHUP
+    and SIGQUIT.
     """
     code = 1
     try:

@@ -7,9 +7,10 @@ from leader.api.claims import retry_end_report
 
 
 def retry_in_process(path: str, request: bytes) -> None:
-    """Keep resending a job's result to the agent from a background process.
+    """Fork a background process that retries sending a job's result (`request`) to the agent at `path`.
 
-    It closes all inherited files, because cron waits for its pipes and `flock` for its lock.
+    That process closes all inherited files. Otherwise it would keep cron waiting for the job's output, and
+    keep any `flock` lock held.
     """
     import signal  # noqa: PLC0415 - too slow to load for every job
 

@@ -39,7 +39,9 @@ class JobLeadershipClient:
         """The explanation of the last response, for error messages."""
 
     def query(self, deadline_ns: int) -> int | None:
-        """Query the agent; return this node's term, 0 if it does not lead, or None if unknown.
+        """Ask the agent whether this node is the leader, and return the election term number if it is.
+
+        Return 0 if this node is not the leader, or None if no valid response arrives by `deadline_ns`.
 
         Raises:
             UnknownElection: the election does not exist.
@@ -76,7 +78,7 @@ class JobLeadershipClient:
             self.guard = None
 
     def create_policy(self, lease_ms: int, grace_ms: int | None = None) -> JobStopPolicy:
-        """Create the policy that stops a job, starting now, before this node's leader lease expires.
+        """Create the policy that stops a new job before this node's leader lease expires.
 
         `lease_ms` is the lease duration. The job gets SIGTERM `grace_ms` before the lease would expire.
         """
@@ -89,13 +91,14 @@ class JobLeadershipClient:
 def wait_to_lead(
     lease: JobLeadershipClient, until_ns: int, program: str, *, retry_unknown: bool = False
 ) -> HandoverGuardConnection | None:
-    """Wait until this node leads; return a connection that registers the job, or None on timeout.
+    """Wait until this node is the leader, then register a running job with the agent.
 
-    Leadership is checked again after connecting, to detect a hand-over in between. With `retry_unknown`, a
-    missing election is retried, since a reload may restore it.
+    Return the connection that keeps the job registered, or None if the deadline `until_ns` passes.
+    Leadership is checked again after registering, in case it has just moved. `program` prefixes messages.
+    With `retry_unknown`, keep waiting if the election does not exist, since a reload may restore it.
 
     Raises:
-        UnknownElection: the election does not exist.
+        UnknownElection: the election does not exist, and `retry_unknown` is false.
     """
     began_ns, reported = now_ns(), ""
     while True:

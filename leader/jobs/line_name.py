@@ -102,7 +102,7 @@ def _slugify(program: str) -> str:
 
 
 def _sha256(data: bytes) -> bytes:
-    """Compute SHA-256 without OpenSSL, which takes longer to load than a job takes to start."""
+    """Return the SHA-256 digest of `data`, avoiding `hashlib` if possible because it is slow to import."""
     try:
         from _sha2 import sha256  # type: ignore[import-not-found] # noqa: PLC0415 - since Python 3.12
     except ImportError:
@@ -117,7 +117,7 @@ def _sha256(data: bytes) -> bytes:
 
 
 def split_commands(line: bytes) -> list[list[str]]:
-    """Split a shell line into its commands, each a list of words: `a -x | b` has `a -x` and `b`.
+    """Split a shell line into commands and words: `a -x | b` becomes `[["a", "-x"], ["b"]]`.
 
     Quotes and redirections are removed, and the bytes are decoded as Latin-1.
     """

@@ -66,7 +66,10 @@ FLAGS = ("--rerun-interrupted", "--stop-on-loss", "--manual")
 
 
 class OnceCommandOptions:
-    """The validated options of `leader once`; `wait_ms` is None for the agent's default."""
+    """The validated options of `leader once`.
+
+    `wait_ms` is the timeout for deciding which node runs the job. None selects the agent's default.
+    """
 
     def __init__(self, args: ParsedArguments, program: str = PROGRAM) -> None:
         """Validate the options; `program` prefixes messages.
@@ -109,7 +112,9 @@ def exit_code_for(error: LeaderError) -> int:
 
 
 def once(args: ParsedArguments, program: str = PROGRAM) -> int:
-    """Claim the scheduled run, run the command if the claim is granted, and return the exit code.
+    """Ask the agent for the exclusive right to execute this scheduled run, and run the job if granted.
+
+    Return the exit code for `leader once`. `program` is the name that prefixes error messages.
 
     Raises:
         LeaderError: the arguments or election are invalid, or the agent refuses or cannot decide.
@@ -162,10 +167,10 @@ def explain_wait(call: JobInvocation, program: str) -> None:
 
 
 def job_argument(args: ParsedArguments) -> str:
-    """Return the JOB argument.
+    """Return the job name from the arguments of `leader once`.
 
     Raises:
-        UsageError: there is not exactly one.
+        UsageError: no name or more than one name was given.
     """
     if not args.positionals:
         raise UsageError("name the job, the same on every node, as in: once report -- /usr/local/bin/report")
@@ -176,10 +181,13 @@ def job_argument(args: ParsedArguments) -> str:
 
 
 def parse_gap_and_wait(args: ParsedArguments) -> tuple[int, int | None]:
-    """Return the minimum gap between two runs (`--gap`) and the claim timeout (`--wait`) in milliseconds.
+    """Return the `--gap` and `--wait` options of `leader once` in milliseconds.
+
+    `--gap` is the minimum time between two runs of the job. `--wait` is the timeout for deciding which node
+    runs the job, and is None if it was not given.
 
     Raises:
-        UsageError: a duration is invalid, the gap exceeds claim retention, or the wait is too long for it.
+        UsageError: a duration is invalid, `--gap` exceeds its maximum, or `--wait` is too long for `--gap`.
     """
     given_ms = args.milliseconds("--gap")
     gap_ms = DEFAULT_GAP_MS if given_ms is None else given_ms
@@ -197,7 +205,9 @@ def parse_gap_and_wait(args: ParsedArguments) -> tuple[int, int | None]:
 
 
 def parse_overlap(value: str, source: str) -> str:
-    """Validate an overlap policy; `source` names the option or variable in the error.
+    """Validate and return the setting for whether a job may start while its previous run is still active.
+
+    `source` is the name of the option or variable that supplied `value`, for the error message.
 
     Raises:
         UsageError: the value is neither `allow` nor `skip`.
@@ -210,7 +220,9 @@ def parse_overlap(value: str, source: str) -> str:
 def run_claimed_job(
     call: JobInvocation, response: Headers, args: ParsedArguments, options: OnceCommandOptions
 ) -> int:
-    """Run the command and report its result; return its exit code, or 75 if it was stopped.
+    """Run a job that the agent's `response` has assigned to this node, and report the result to the agent.
+
+    Return the job's exit code, or 75 if `leader` stopped the job, for example at its time limit.
 
     Raises:
         OSError: the system is out of processes or file descriptors.
@@ -241,7 +253,10 @@ def run_claimed_job(
 
 
 def start_relay() -> "JobOutputRelay | None":
-    """Start the process that forwards and records the job's output; return None on a terminal or on error."""
+    """Start the helper process that forwards and records the job's output.
+
+    Return None if the output goes to a terminal or the helper cannot be started.
+    """
     if os.isatty(1) or os.isatty(2):
         return None
     try:
@@ -255,10 +270,11 @@ def start_relay() -> "JobOutputRelay | None":
 def create_policy(
     call: JobInvocation, term: int, options: OnceCommandOptions
 ) -> "tuple[JobStopPolicy, JobLeadershipClient | None] | None":
-    """Return the policy that decides when to stop a job, and a client for checking leadership.
+    """Create the policy that decides when a running job must be stopped.
 
-    The client is None without `--stop-on-loss`. With that option, return None instead of the pair if this
-    node is no longer the leader in `term`.
+    Without `--stop-on-loss`, return (policy, None). With it, return (policy, client), where the client
+    checks that this node still leads. If that option is set and the leadership with the election term
+    `term` has already ended, return None.
     """
     if not options.stops_on_loss:
         policy, lease = (

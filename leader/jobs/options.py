@@ -11,7 +11,11 @@ MAX_EXIT_CODE = 254
 
 
 class ParsedArguments:
-    """Parsed option values by name (empty for flags), positional arguments, and the command."""
+    """A parsed command line.
+
+    `values` maps each given option to its value, which is "" for a flag. `positionals` holds the other
+    arguments before `--`, and `command` holds the words after `--`.
+    """
 
     def __init__(self) -> None:
         self.values: dict[str, str] = {}
@@ -47,7 +51,10 @@ class ParsedArguments:
 def parse_job_arguments(
     arguments: list[str], with_value: tuple[str, ...], flags: tuple[str, ...]
 ) -> ParsedArguments | None:
-    """Parse arguments that must include a command, after `--` or `-c`; return None for help.
+    """Parse a command line that must include a job's command after `--` or `-c`.
+
+    `with_value` lists the options that take a value, and `flags` lists the options that take none.
+    Return None if help was requested.
 
     Raises:
         UsageError: an option is unknown, lacks a value or follows `--`, or the command is missing.
@@ -74,7 +81,10 @@ def parse_arguments(
     help_command: str = "--help",
     hint: str = "",
 ) -> ParsedArguments | None:
-    """Parse arguments with an optional command; return None if help was requested.
+    """Parse options, positional arguments and any command after `--`; return None if help was requested.
+
+    `with_value` lists the options that take a value, and `flags` lists the options that take none.
+    `help_command` and `hint` are included in error messages.
 
     Raises:
         UsageError: an option is unknown or lacks a value.

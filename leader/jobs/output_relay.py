@@ -57,7 +57,10 @@ class JobOutputRelay:
 
     @contextlib.contextmanager
     def capture(self) -> Iterator[None]:
-        """Redirect stdout and stderr to the relay within the context; on exit, fetch their last bytes."""
+        """Send this process's stdout and stderr through the relay process during a `with` block.
+
+        When the block ends, store the last bytes of the output in `self.tail`.
+        """
         originals = os.dup(1), os.dup(2)
         _replace_output(self._inputs[0], self._inputs[-1])
         try:
@@ -79,7 +82,7 @@ class JobOutputRelay:
 
 
 class _ForwardedOutputPipe:
-    """A pipe from the job, and the descriptor that its data goes to."""
+    """A pipe that carries a job's stdout or stderr, paired with the file descriptor to copy it to."""
 
     def __init__(self, source: int, destination: int, terminal_filter: OutputFilter | None) -> None:
         self.source = source
@@ -130,9 +133,10 @@ class _ForwardedOutputPipe:
 
 
 def _relay(streams: list[_ForwardedOutputPipe], request: int, response: int) -> None:
-    """Forward a job's output streams until end of file.
+    """Forward a job's output streams until they are all closed.
 
-    When the `request` pipe becomes readable, write the last bytes of output to the `response` pipe, once.
+    The process that runs the job writes to the `request` pipe when the job ends. The reply on the
+    `response` pipe holds the number of any write error, followed by the last bytes of the output.
     """
     ends = {end for stream in streams for end in (stream.source, stream.destination)}
     _close_all_except({request, response, *ends})

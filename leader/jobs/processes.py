@@ -45,12 +45,15 @@ class JobCommand:
 
 
 def ignored_signals() -> frozenset[int]:
-    """Return the signals that were ignored when this process began, as by nohup."""
+    """Return the signals in `HANDLED_SIGNALS` that this process ignores, such as SIGHUP under nohup."""
     return frozenset(number for number in HANDLED_SIGNALS if signal.getsignal(number) is signal.SIG_IGN)
 
 
 def spawn(command: JobCommand, ignored: frozenset[int]) -> int:
-    """Start the command in a process group of its own, which dies with this process; return its id."""
+    """Start the command in a new process group and return its pid, which is also the group ID.
+
+    The command is killed if this process dies. It ignores the signals listed in `ignored`.
+    """
     parent = os.getpid()
     pid = os.fork()
     if pid == 0:
@@ -80,9 +83,10 @@ def _exec_child(command: JobCommand, ignored: frozenset[int], parent: int) -> "N
 
 
 def open_terminal() -> int | None:
-    """Open the controlling terminal if this process is alone in the foreground; else return None.
+    """Open the controlling terminal so that it can be handed to the job, and return its descriptor.
 
-    In a pipeline the other commands need the terminal too, so it is not handed to the job.
+    Return None if this process is in the background, or if its stdin or stdout is not a terminal. In a
+    pipeline, for example, the other commands need the terminal too.
     """
     if not (os.isatty(0) and os.isatty(1)):
         return None
@@ -114,7 +118,10 @@ def adopt_orphans() -> None:
 
 
 def die_with_parent() -> None:
-    """Have this process killed when its parent exits; this survives an exec unless it is setuid."""
+    """Ask Linux to kill this process when its parent exits.
+
+    The setting survives an exec, except that of a setuid program.
+    """
     _prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
 
 
@@ -180,7 +187,10 @@ def has_children() -> bool:
 
 
 def kill_all(group: int) -> bool:
-    """Kill the group and all descendants; return False if some survive, such as another user's."""
+    """Kill the process group `group` and all descendants of this process, and wait for them to exit.
+
+    Return False on a timeout, for example because a descendant belongs to another user.
+    """
     deadline_ns = now_ns() + KILL_TIMEOUT_NS
     while has_children():
         if now_ns() > deadline_ns:

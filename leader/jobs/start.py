@@ -95,7 +95,10 @@ def execute(argv: tuple[str, ...], environment: Mapping[str, str]) -> "NoReturn"
 
 
 def exec_or_report(program: str, argv: list[str], added: Mapping[str, str]) -> int:
-    """Exec the command with extra environment variables; on failure, return the exit code."""
+    """Replace this process with the command `argv`, with the extra environment variables in `added`.
+
+    If that fails, print an error prefixed with `program` and return the exit code 126 or 127.
+    """
     restore_signals()
     try:
         execute(tuple(argv), {**original_environment(), **added})
@@ -116,7 +119,7 @@ def _execute_file(path: str, argv: tuple[str, ...], environment: Mapping[str, st
 
 
 def _is_script(path: str) -> bool:
-    """Return whether a file is text; a binary for another platform has a NUL near its start."""
+    """Return whether a file looks like a script, meaning that the start of its first line has no NUL byte."""
     with open(path, "rb") as file:  # noqa: PTH123 - see options.py
         return b"\0" not in file.read(SCRIPT_PROBE_BYTES).partition(b"\n")[0]
 
@@ -147,7 +150,10 @@ def is_assignment(word: str) -> bool:
 
 
 def requires_shell(word: str) -> bool:
-    """Return whether a command's first word is a builtin, an assignment or a quoted shell line."""
+    """Return whether a command's first word is shell syntax rather than the name of a program.
+
+    Examples are `cd`, `NAME=value` and a whole command line such as `a && b`.
+    """
     return word.partition(" ")[0] in BUILT_IN or is_assignment(word) or " && " in word or "; " in word
 
 
@@ -170,7 +176,9 @@ def check_line(line: str) -> None:
 
 
 def shell_argv(line: str, shell: str) -> list[str]:
-    """Return the argv that runs a line in `shell`, and set SHELL for tools such as `flock -c`.
+    """Return the arguments that run the command line `line` in `shell`.
+
+    This also sets the SHELL environment variable, which tools such as `flock -c` read.
 
     Raises:
         UsageError: the line is blank.

@@ -34,7 +34,7 @@ FORWARDED = tuple(
 
 
 class JobExitStatus:
-    """A job's wait status and, if it was stopped, the reason."""
+    """A finished job's `waitpid` status, plus the reason if `leader` terminated the job."""
 
     def __init__(self, status: int, stop_reason: str) -> None:
         self.status = status
@@ -141,7 +141,10 @@ class ForegroundJobRunner:
 
     @contextlib.contextmanager
     def _signals(self) -> Iterator[int]:
-        """Catch the forwarded signals and yield a descriptor that delivers one byte for each."""
+        """Catch the signals that are forwarded to the job, and yield a pipe descriptor to read them from.
+
+        Each byte in the pipe is the number of one received signal.
+        """
         reading, writing = _open_wakeup_pipe()
         before_fd = signal.set_wakeup_fd(writing, warn_on_full_buffer=False)
         before = {
@@ -224,7 +227,10 @@ class ForegroundJobRunner:
             os.killpg(self._group, number)
 
     def _suspend(self) -> None:
-        """Suspend this process along with the job, and resume the job when the shell continues it."""
+        """Suspend this process because the job was suspended, as by Ctrl-Z.
+
+        When the shell resumes this process, resume the job too. Do nothing if there is no terminal.
+        """
         if self._terminal is None:
             return
         self._take_terminal_back()
@@ -286,7 +292,10 @@ class JobSupervisor:
 
     @staticmethod
     def _close_streams() -> None:
-        """Close stdin and stdout here, so that readers of the job's output see EOF."""
+        """Redirect the supervisor's stdin and stdout to /dev/null.
+
+        Otherwise, a reader of the job's output would not see EOF when the job closes it.
+        """
         devnull = os.open(os.devnull, os.O_RDWR)
         os.dup2(devnull, 0)
         os.dup2(devnull, 1)

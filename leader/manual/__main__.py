@@ -30,7 +30,10 @@ KINDS = {"man": render_pages, "completions": completions, "reference": reference
 
 
 def main(arguments: list[str]) -> None:
-    """Generate the kind of files named by the first argument in the directory named by the second."""
+    """Generate documentation or shell completion files.
+
+    `arguments` holds the kind of output and the target directory, as in `man build/man`.
+    """
     parser = argparse.ArgumentParser(prog="python -m leader.manual", description=__doc__)
     parser.add_argument("kind", choices=KINDS)
     parser.add_argument("directory", type=Path)

@@ -77,7 +77,7 @@ def _option(option: CliOptionSpec, condition: str) -> str:
 
 
 def _option_value(kind: ShellCompletionSource) -> str:
-    """Return the flags that complete an option's value, offering files only where they apply."""
+    """Return the flags that tell fish's `complete` command how to complete an option's value."""
     return " -r -F" if kind.is_file else f" -x{_value(kind)}"
 
 

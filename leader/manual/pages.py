@@ -67,7 +67,7 @@ def _argument_word(argument: CliArgumentSpec) -> str:
 
 
 def _split(argument: CliArgumentSpec) -> tuple[str, str]:
-    """Split an argument's metavar into its leading `--`, if any, and its name."""
+    """Split an argument's placeholder, such as `-- COMMAND`, into the optional `--` and the name."""
     dashes, _, word = argument.metavar.rpartition(" ")
     return dashes, word + ("…" if argument.is_variadic and not word.endswith("…") else "")
 

@@ -71,7 +71,7 @@ class CliCommandSpec:
         return next((one for one in self.arguments if not one.metavar.startswith("-- ")), None)
 
     def leaves(self) -> Iterator["CliCommandSpec"]:
-        """Yield the leaf commands below this one, recursively."""
+        """Yield the subcommands, replacing each command group, such as `config`, with its own subcommands."""
         for command in self.commands:
             yield from command.commands or (command,)
 
@@ -82,7 +82,7 @@ def read_tree() -> CliCommandSpec:
 
 
 def completion_source(metavar: str) -> ShellCompletionSource:
-    """Return how to complete a value with this metavar."""
+    """Return the source of shell completions for a placeholder such as `JOB` or `FILE`."""
     word = metavar.rstrip("…")
     if word in NAMES:
         return ShellCompletionSource(names=word)

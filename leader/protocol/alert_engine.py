@@ -58,7 +58,7 @@ NO_JOBS = Problem(ProblemKind.NO_JOBS, "no node has a guarded crontab line any m
 
 
 class ClusterAlertingState(NamedTuple):
-    """The alerting state that all nodes share. The fields are a stored format."""
+    """The alerting state that all nodes share. It is persisted, so field changes must be compatible."""
 
     since_ms: int
     """Failures that ended before this time, and are resolved, predate notifications."""
@@ -71,13 +71,13 @@ class ReplicatedTable(Protocol[Value]):
     """A key-value table that is replicated to every agent and Redis server."""
 
     def get(self, key: str, /) -> Value | None:
-        """Return a value, if there is one."""
+        """Return the value stored under `key`, or None."""
 
     def values(self) -> Iterable[Value]:
         """Return all values."""
 
     def put(self, key: str, value: Value) -> None:
-        """Write a value."""
+        """Store `value` under `key`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -146,7 +146,10 @@ class AlertEngine:
         self._put(alert.reopened(problem, now_ms) if alert else Alert(problem, now_ms - age_ms))
 
     def due(self, state: ClusterState, receiver: str) -> list[Notification]:
-        """Return the notifications that this node must send to a receiver now. Call `update` first."""
+        """Return the notifications that this node must send to `receiver` now.
+
+        The caller must run `update` first.
+        """
         alerts = (
             alert
             for alert in self._tables.alerts.values()
@@ -170,7 +173,10 @@ class AlertEngine:
         self._tables.alerts.put(alert_key(alert.problem), alert)
 
     def _alertable_problems(self, state: ClusterState) -> Iterator[Problem]:
-        """Yield the problems that can raise alerts, omitting those implied by a lost Redis majority."""
+        """Yield the current problems that can raise alerts.
+
+        If most Redis servers are unreachable, "no leader" and "server down" are omitted as redundant.
+        """
         consequences = (ProblemKind.NO_LEADER, ProblemKind.SERVER_DOWN) if state.view.tolerates < 0 else ()
         for problem in find_problems(state):
             if problem.kind in ALERT_DELAY_MINUTES and problem.kind not in consequences:
@@ -273,10 +279,10 @@ def _has_lines(state: ClusterState) -> bool:
 
 
 def _choose_node(state: ClusterState, names: Collection[str], election: str) -> str:
-    """Choose the node that handles an election's alerts, among those that reach a Redis majority.
+    """Choose the node in `names` that handles an election's alerts, or return "" if none can.
 
-    Prefer the leader, then another participant. Cluster-wide problems, whose `election` is empty, go to the
-    node for the first election.
+    The node must be alive and reach a majority of Redis servers. The leader is preferred, then any other
+    participant in the election. For cluster-wide problems, `election` is empty and the first by name is used.
     """
     nodes = [n for n in state.view.nodes if n.name in names and n.name in state.alive and n.sees_majority]
     election = election or min((name for node in nodes for name in node.roles), default="")

@@ -70,8 +70,8 @@ class LeaseHolder:
 class LeaseRecord:
     """The state of one election as stored on one Redis server.
 
-    `term` is the highest term the Redis server has seen. The holder's term may be lower, if an incumbent
-    leader extended its lease to a server that had seen a later claim.
+    `term` is the highest election term that the server has seen. The lease holder's term can be lower, for
+    example if another node has since run for leader and lost.
     """
 
     process: str
@@ -83,7 +83,7 @@ class LeaseRecord:
     successor: str | None = None
 
     def is_held_by(self, holder: LeaseHolder | None) -> bool:
-        """Return whether exactly this lease holder, including its term, holds the record."""
+        """Return whether the lease is held by `holder`: the same node, agent process and election term."""
         return self.state is LeaseState.HELD and self.holder is not None and self.holder == holder
 
 
@@ -190,7 +190,10 @@ class QuorumConfiguration:
 
     @property
     def held_lease_ms(self) -> int:
-        """The lease duration that a leader relies on; while it is being changed, the shorter value."""
+        """The lease duration that a leader may rely on.
+
+        While the lease duration is being changed, this is the shorter of the old and new values.
+        """
         return min(self.lease_ms, self.previous_lease_ms or self.lease_ms)
 
     @property
@@ -229,10 +232,10 @@ class LeaseOperationResult:
 
 @dataclass(frozen=True, slots=True)
 class RawNodeRegistryEntry:
-    """One entry in a Redis server's node registry.
+    """One unparsed entry in a Redis server's list of cluster nodes.
 
-    `age_ms` uses the Redis server's clock, so it serves ranking and display, never safety. `text` is the
-    node's payload, opaque to the server, and empty after the node has left.
+    `text` is the status that the node published, and is empty after the node has left. `age_ms` depends on
+    the Redis server's clock, so it is used only to rank and display nodes.
     """
 
     node: str

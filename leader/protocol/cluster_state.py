@@ -42,7 +42,7 @@ class ClusterState:
 
     @cached_property
     def live_inventories(self) -> list[NodeCronSnapshot]:
-        """The crontab inventories of the live nodes, by name."""
+        """The crontab scan results of the live nodes, sorted by node name."""
         return [self.inventories[name] for name in sorted(self.inventories) if name in self.alive]
 
     @cached_property

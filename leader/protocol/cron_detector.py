@@ -124,7 +124,10 @@ class CronReadinessDetector:
 
 
 def next_call_timeout(now: Instant, wall_ms: int) -> Instant:
-    """Return the next time to check whether cron called the jobs due at the start of the minute."""
+    """Return the next time to check whether cron has started its due jobs.
+
+    Checks happen `CALL_TIMEOUT_MS` after each full minute. `wall_ms` is the Unix time at `now`.
+    """
     return now + (MINUTE_MS - (wall_ms - CALL_TIMEOUT_MS) % MINUTE_MS) * NS_PER_MS
 
 

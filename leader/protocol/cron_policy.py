@@ -78,7 +78,10 @@ class CronHandoverPolicy:
         self._update_rank(now)
 
     def on_chosen(self, now: Instant) -> None:
-        """Record that an operator chose this node as the next leader, to lead even if its cron is broken."""
+        """Record that an operator chose this node as the next leader.
+
+        The node then keeps that leadership even though its cron is broken.
+        """
         self._chosen_at = now
 
     # Rule 1.
@@ -125,10 +128,10 @@ class CronHandoverPolicy:
     # Rules 2 and 3.
 
     def handover_at(self, led_since: Instant) -> Instant | None:
-        """Return when the leader should hand over because of a cron fault, or None without a fault.
+        """Return when this leader should step down because its cron is broken, or None without a fault.
 
-        A new leader first waits to learn whether an operator chose it, or its predecessor's cron also missed
-        a run.
+        A grace period follows `led_since`, the start of the leadership. It lets the node learn of reasons
+        to stay: an operator may have chosen it, or the previous leader's cron may also have missed a run.
         """
         if self._fault_since is None or not self._has_fault():
             return None

@@ -100,9 +100,10 @@ class NodeCronReadinessFault:
 
 
 def cron_faults(node: str, reports: Mapping[str, CronReadinessReport]) -> list[NodeCronReadinessFault]:
-    """Return one fault for each election that has cron jobs which this node's cron cannot start.
+    """Return the faults that keep cron on `node` from starting jobs, at most one per election.
 
-    `reports` maps election names to the cron status that the node published.
+    `reports` maps election names to the cron status that the node published. Elections without cron jobs are
+    ignored.
     """
     return [
         NodeCronReadinessFault(election, node, report.state, report.blocker)
@@ -112,7 +113,10 @@ def cron_faults(node: str, reports: Mapping[str, CronReadinessReport]) -> list[N
 
 
 def describe_cron_faults(node: str, reports: Mapping[str, CronReadinessReport]) -> str:
-    """Summarize in one line why a node's cron cannot start jobs, most urgent first; "" without faults."""
+    """Summarize in one line why a node's cron cannot start jobs.
+
+    The most urgent faults come first. The result is empty if there are no faults.
+    """
     faults = sorted(cron_faults(node, reports), key=lambda fault: fault.blocker is None)
     return "; ".join(list(dict.fromkeys(fault.message for fault in faults))[:MAX_DESCRIBED_FAULTS])
 

@@ -69,8 +69,8 @@ from leader.protocol.tenure import LeaseTenure, TenureStage
 class ElectorSettings:
     """The identity and configuration of one node in one election.
 
-    `heartbeat_offset_ns` aligns the heartbeats of an agent's elections so that one script call carries them
-    all. The node stops leading `reserve_ms` earlier than rule R3 in DESIGN.md requires.
+    `heartbeat_offset_ns` aligns the heartbeats of an agent's elections, so that they share one Redis request.
+    `reserve_ms` is an extra safety margin: the node treats its lease as expired that much earlier.
     """
 
     election: str
@@ -88,25 +88,26 @@ class ElectorSettings:
 class Elector:
     """The state machine that claims, renews and releases one election's lease for one node.
 
-    Its tenure moves through these stages (`TenureStage`); "none" means `tenure is None`.
+    A lease moves through these stages (`TenureStage`); "none" means `tenure is None`. R1 to R9 are rules in
+    DESIGN.md.
 
-    | from          | on                                            | to            |
-    | ------------- | --------------------------------------------- | ------------- |
-    | none          | a majority of records may be taken (R1, R2)   | saving term   |
-    | none, at start| the file names holders (R5)                   | saving resume |
-    | saving term   | `TermSaved`, and all still holds              | claiming      |
-    | saving term   | `TermNotSaved`, or it does not hold any more  | none          |
-    | saving resume | `LeaseHolderSaved`                                 | resuming      |
-    | saving resume | `LeaseHolderSaveFailed`                              | none          |
-    | claiming      | a majority of grants (R3)                     | leading       |
-    | claiming      | a quarter of the lease without it             | erasing       |
-    | resuming      | a majority of grants                          | leading       |
-    | resuming      | refused, or too late                          | yielding      |
-    | leading       | step-down, pause, stop, a better candidate    | yielding      |
-    | leading       | the deadline passes                           | erasing       |
-    | yielding      | `LeaderJobsEnded`, or the deadline passes (R4)      | erasing       |
-    | erasing       | `LeaseHolderSaved` without it: it is released      | none          |
-    | erasing       | `LeaseHolderSaveFailed`: it runs out instead         | none          |
+    | from           | on                                                 | to            |
+    | -------------- | -------------------------------------------------- | ------------- |
+    | none           | the lease is free on a majority (R1, R2)           | saving term   |
+    | none, at start | a lease from before the restart is on disk (R5)    | saving resume |
+    | saving term    | `TermSaved`, and the claim is still possible       | claiming      |
+    | saving term    | `TermNotSaved`, or the claim is no longer possible | none          |
+    | saving resume  | `LeaseHolderSaved`                                 | resuming      |
+    | saving resume  | `LeaseHolderSaveFailed`                            | none          |
+    | claiming       | a majority grants the lease (R3)                   | leading       |
+    | claiming       | refusal, or a timeout of a quarter of the lease    | erasing       |
+    | resuming       | a majority grants the lease                        | leading       |
+    | resuming       | refusal or timeout                                 | yielding      |
+    | leading        | step-down, pause, stop, a better candidate         | yielding      |
+    | leading        | the lease expires                                  | erasing       |
+    | yielding       | `LeaderJobsEnded`, or the lease expires (R4)       | erasing       |
+    | erasing        | `LeaseHolderSaved`: the lease is released          | none          |
+    | erasing        | `LeaseHolderSaveFailed`: the lease must expire     | none          |
 
     The driver (`leader/agent/election_driver.py`, through `NodeElectionCoordinator`) calls `start` once, then
     `handle`. It must:
@@ -114,12 +115,13 @@ class Elector:
     1. Deliver one event at a time with the current time, and `TimerFired` no later than `wake_at`.
     2. Apply an event's effects in order, before the next event.
     3. Answer each `SendLeaseRequest` once, with `LeaseReplyReceived` or `LeaseRequestUnanswered`, and never
-    resend it (R8). 4. Answer `SaveTerm` and `SaveLeaseHolder` when the write has completed or failed. 5.
-    Answer `StopLeaderJobs` with `LeaderJobsEnded` when no job process or hook is left. 6. Answer clients from
-    `leads(now)`, never from a cached result (R6).
+       resend it (R8).
+    4. Answer `SaveTerm` and `SaveLeaseHolder` when the write has completed or failed.
+    5. Answer `StopLeaderJobs` with `LeaderJobsEnded` when no job process or hook is left.
+    6. Answer clients from `leads(now)`, never from a cached result (R6).
 
     `highest_term` is the highest term ever seen, from the state directory (R9). `resumable` lists the
-    holders, all of one term, that this node may resume after a restart (R5).
+    lease holders, all of one term, that this node may resume after a restart (R5).
     """
 
     def __init__(
@@ -197,9 +199,10 @@ class Elector:
         return self.tenure.holder.term if self.tenure is not None and self.tenure.leads(now) else 0
 
     def disk_fails(self, now: Instant) -> bool:
-        """Return whether writing the term number to disk has failed or is taking over a heartbeat interval.
+        """Return whether this node is unable to save the election term number to disk.
 
-        A node cannot run for leader until that write succeeds (rule R9 in DESIGN.md).
+        A write that takes longer than one heartbeat interval also counts as failed. A node cannot run for
+        leader until the write succeeds (rule R9 in DESIGN.md).
         """
         tenure = self.tenure
         waits = (
@@ -210,7 +213,11 @@ class Elector:
         return self._disk.fails or waits
 
     def choose_successor(self, to: str | None, now: Instant) -> SuccessorChoice:
-        """Choose the successor for a step-down (`to`, or else the best), or explain why there is none."""
+        """Choose the node that should take over when this leader steps down.
+
+        `to` names the requested node; None selects the best candidate. If no hand-over is possible, the
+        result contains the reason.
+        """
         election, node = self.settings.election, self.settings.node
         if not self.leads(now):
             holder = self.quorum_tracker.current_holder(now)
@@ -274,7 +281,7 @@ class Elector:
     # Entry points.
 
     def start(self, now: Instant) -> list[ElectorEffect]:
-        """Return the initial effects: the required writes, then the first calls."""
+        """Start the state machine, and return the first disk writes and Redis requests to perform."""
         self._effects = []
         if self.tenure is not None:
             self._effects.append(SaveLeaseHolder((*self.tenure.ancestors, self.tenure.holder)))
@@ -329,7 +336,10 @@ class Elector:
                 assert_never(event)
 
     def _expire(self, now: Instant) -> None:
-        """End an expired leadership. This runs first, so that a late grant cannot revive it."""
+        """Stop leading if the lease has expired.
+
+        This runs before each event is handled, so that a late Redis reply cannot revive the lease.
+        """
         tenure = self.tenure
         if tenure is None or tenure.stage is not TenureStage.LEADING or tenure.leads(now):
             return
@@ -516,8 +526,8 @@ class Elector:
     def _presave_term(self, now: Instant) -> None:
         """Write the next term number to disk early, so that an expected takeover need not wait for the disk.
 
-        The number is unused, since it exceeds all known terms. Terms are derived from the Redis servers'
-        clocks and never decrease, so a majority must have reported the time first (DESIGN.md, R2 and R9).
+        Term numbers are derived from the Redis servers' clocks and never decrease. To guard against one wrong
+        clock, nothing is written until a majority has reported its time (rules R2 and R9 in DESIGN.md).
         """
         term = self.quorum_tracker.next_term()
         is_free = self.tenure is None and self.may_contend(now) and term <= MAX_TERM
@@ -640,7 +650,10 @@ class Elector:
             self._yield(event.reason, event.cause, now)
 
     def _on_step_down(self, event: StepDownRequested, now: Instant) -> None:
-        """Hand over if this node leads, optionally with a cooldown of one lease."""
+        """Give up leadership on request; do nothing if this node is not the leader.
+
+        If `event.cooldown` is set, the node does not run for leader again for one lease period.
+        """
         if self.leads(now):
             if event.cooldown:
                 self._cooldown_until = now + self.lease_ns
@@ -697,9 +710,10 @@ class Elector:
         self._effects.append(StopLeaderJobs(tenure.holder.term))
 
     def _await_previous_deadline(self, tenure: LeaseTenure, now: Instant) -> None:
-        """Delay releasing a lease that could not be resumed after a restart until it must have expired.
+        """Postpone the release of a lease that this agent failed to resume after a restart.
 
-        Jobs started before the restart may run until then (rule R4 in DESIGN.md).
+        Jobs started before the restart may run until the lease expires, so the release waits until then
+        (rule R4 in DESIGN.md).
         """
         tenure.yield_until = tenure.began + validity_ns(tenure.lease_ms)
         tenure.enter(TenureStage.YIELDING, now)

@@ -57,7 +57,7 @@ class ElectionStateTracker:
     # Updates.
 
     def record_reply(self, tracker: ServerLeaseTracker, reply: LeaseReplyReceived) -> None:
-        """Record the stored configuration and the local wall time from a Redis server's newest reply."""
+        """Record the quorum configuration that a Redis server reported, and this node's current Unix time."""
         self._own_wall_ms = reply.own_wall_ms
         tracker.configured_by = reply.configured_by
         before = tracker.configuration_match
@@ -101,9 +101,10 @@ class ElectionStateTracker:
         return self.first_seen.get((candidate.node, candidate.incarnation), candidate.seen_at)
 
     def _sees_another(self, name: str, process: str) -> bool:
-        """Return whether this node reaches a different Redis server than `process` under `name`.
+        """Return whether the server name `name` leads this node and another to different Redis servers.
 
-        An unresponsive server does not count, because it may simply have restarted.
+        `process` is the server ID that the other node reported. An unresponsive server does not count,
+        because it may simply have restarted.
         """
         tracker = self.trackers.get(name)
         return tracker is not None and not tracker.unresponsive and tracker.server != run_id_of(process)
@@ -130,7 +131,10 @@ class ElectionStateTracker:
         return max(medians, default=0)
 
     def knows_clocks(self) -> bool:
-        """Return whether a majority of the Redis servers has reported its time, to outvote a wrong clock."""
+        """Return whether a majority of the Redis servers has reported its time.
+
+        Only then is their median time safe from a single wrong clock.
+        """
         return (
             self.quorum.spare_votes(name for name, tracker in self.trackers.items() if tracker.wall_ms) >= 0
         )
@@ -148,8 +152,9 @@ class ElectionStateTracker:
     def accepts_configuration(self, now: Instant) -> bool:
         """Return whether the Redis servers accept this node's quorum settings (rule R10 in DESIGN.md).
 
-        They do if no server stores conflicting settings, or if a majority stores this node's. Servers with
-        outdated settings are ignored once a majority has moved on and no live node is that far behind.
+        They do if no server stores conflicting settings, or if a majority stores the same settings as this
+        node. Outdated settings on a server are ignored on two conditions: a majority stores compatible
+        settings, and no live node is more than one configuration generation behind.
         """
         if (
             not self._refusing

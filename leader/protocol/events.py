@@ -67,21 +67,21 @@ class TimerFired:
 
 @dataclass(frozen=True, slots=True)
 class TermSaved:
-    """The term has been synced to the state directory."""
+    """The event that an election term number was durably written to disk."""
 
     term: int
 
 
 @dataclass(frozen=True, slots=True)
 class TermNotSaved:
-    """The term could not be written to the state directory."""
+    """The event that writing an election term number to disk failed."""
 
     term: int
 
 
 @dataclass(frozen=True, slots=True)
 class LeaseHolderSaved:
-    """The event that the leases which a restarted agent may resume (`holders`) were written to disk."""
+    """The event that the lease file was written. A restarted agent may resume the leases in `holders`."""
 
     holders: tuple[LeaseHolder, ...]
 
@@ -121,7 +121,10 @@ class LeadershipEndCause(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class CandidateNode:
-    """A node from the registry; `seen_at` is its last registration on this host's clock."""
+    """Another node in the election, with its priority and its eligibility to lead.
+
+    `seen_at` is when the node last registered in Redis, measured on this host's clock.
+    """
 
     node: str
     priority: int
@@ -150,7 +153,7 @@ class CandidateNode:
 
 @dataclass(frozen=True, slots=True)
 class NodeRegistryRead:
-    """The node registry was read; `candidates` excludes this node."""
+    """The event that the list of nodes was read from Redis. `candidates` excludes this node."""
 
     candidates: tuple[CandidateNode, ...]
 
@@ -178,9 +181,10 @@ class StepDownRequested:
 
 @dataclass(frozen=True, slots=True)
 class CronReadinessObserved:
-    """The event that reports whether the local cron can start jobs, and any work a hand-over would disturb.
+    """The event that reports whether the local cron can start jobs.
 
-    A leader with a broken cron steps down only on this event, so that it never acts on outdated facts.
+    The `has_*` flags indicate work that a leader change would disturb. A leader with a broken cron steps down
+    only on this event, so that it never acts on outdated information.
     """
 
     state: CronReadiness
@@ -207,7 +211,7 @@ class PreemptionDeferred:
 
 @dataclass(frozen=True, slots=True)
 class LeaderJobsEnded:
-    """No process that this leadership started is left running."""
+    """The event that all jobs which depended on this node's leadership in `term` have exited."""
 
     term: int
 
@@ -234,7 +238,10 @@ ElectorEvent = (
 
 @dataclass(frozen=True, slots=True)
 class SendLeaseRequest:
-    """Send a call to a Redis server, then report `LeaseReplyReceived` or `LeaseRequestUnanswered`."""
+    """An instruction to the agent to send a lease request to one Redis server.
+
+    The agent must answer with `LeaseReplyReceived` or `LeaseRequestUnanswered`.
+    """
 
     instance: str
     call: LeaseRequest
@@ -242,9 +249,10 @@ class SendLeaseRequest:
 
 @dataclass(frozen=True, slots=True)
 class SaveTerm:
-    """Sync a term to the state directory, then report `TermSaved` or `TermNotSaved`.
+    """An instruction to the agent to write an election term number durably to disk.
 
-    `urgent` means that a claim is waiting. A term that was only observed may be written a little later.
+    The agent must answer with `TermSaved` or `TermNotSaved`. `urgent` means that the node needs the write to
+    run for leader. Other writes may be delayed a little.
     """
 
     term: int
@@ -253,9 +261,10 @@ class SaveTerm:
 
 @dataclass(frozen=True, slots=True)
 class SaveLeaseHolder:
-    """Save the lease holders that a restart may resume; an empty tuple removes the election from the file.
+    """An instruction to the agent to save its lease to disk, so that it can resume it after a restart.
 
-    Report `LeaseHolderSaved` or `LeaseHolderSaveFailed` before applying any later effect.
+    Empty `holders` deletes the saved lease. The agent must answer with `LeaseHolderSaved` or
+    `LeaseHolderSaveFailed` before it carries out any later instruction.
     """
 
     holders: tuple[LeaseHolder, ...]
@@ -271,7 +280,7 @@ class LeadershipGained:
 
 @dataclass(frozen=True, slots=True)
 class LeadershipEnded:
-    """The local node no longer leads; applied before the first release is sent."""
+    """The notification that this node no longer leads. It precedes the release of the lease in Redis."""
 
     holder: LeaseHolder
     reason: str
@@ -290,7 +299,10 @@ class LeaseClaimFailed:
 
 @dataclass(frozen=True, slots=True)
 class StopLeaderJobs:
-    """Stop every job of this leadership, then answer `LeaderJobsEnded`."""
+    """An instruction to the agent to stop all jobs that depend on its leadership in `term`.
+
+    The agent must answer with `LeaderJobsEnded` when they have exited.
+    """
 
     term: int
 
@@ -306,7 +318,10 @@ class LeaseClaimBlockReason(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class LeaseClaimsBlocked:
-    """The local node may no longer claim leadership; `node` wrote the conflicting configuration."""
+    """The notification that a misconfiguration bars this node from running for leader.
+
+    `instance` is the affected Redis server. If that stores a conflicting configuration, `node` is its author.
+    """
 
     reason: LeaseClaimBlockReason
     instance: str

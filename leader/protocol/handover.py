@@ -50,10 +50,11 @@ def window_minute_ms(now_ms: int) -> int:
 
 
 def due_windows(node: NodeCronSnapshot, now_ms: int) -> dict[str, HandoverBlackoutWindow]:
-    """Return, by election, the current or next minute's period in which leadership should not move.
+    """Return, by election, the current or upcoming time window in which the leader should not change.
 
-    There is one if a crontab line that uses `leader is-leader` may be due then; a needless wait is harmless.
-    There is none if cron is not running here, since only a successor could still start the job.
+    A window covers a few seconds around a full minute at which a `leader is-leader` crontab line may be due.
+    Only one minute is checked. The result is empty if cron is not running on `node`, since only a new leader
+    could then start the job.
     """
     if node.status.cron_running is False:
         return {}
@@ -66,14 +67,15 @@ def due_windows(node: NodeCronSnapshot, now_ms: int) -> dict[str, HandoverBlacko
 
 
 class DrainingJobRuns:
-    """The `leader once` jobs that must finish before a node is drained: those running when the drain began.
+    """The `leader once` jobs that a node waits for before a planned hand-over (a drain).
 
-    Jobs that are due later still start, or they would be lost. Waiting for them too could take forever.
+    Only jobs that were running when the drain began count. Later jobs still start, or they would be lost,
+    but waiting for them too could take forever.
     """
 
     def __init__(self, nonces: Iterable[str]) -> None:
         self._nonces = frozenset(nonces)
 
     def remaining(self, running: Mapping[str, str]) -> set[str]:
-        """Return the jobs that still delay the drain, given the running jobs by nonce."""
+        """Return the names of the awaited jobs that are still running. `running` maps run IDs to names."""
         return {job for nonce, job in running.items() if nonce in self._nonces}

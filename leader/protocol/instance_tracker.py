@@ -54,7 +54,7 @@ def _compare_configurations(
 
 @dataclass(frozen=True, slots=True)
 class PendingLeaseRequest:
-    """A call that has been sent and not yet answered."""
+    """A lease request that was sent to a Redis server and has not been answered yet."""
 
     operation: LeaseOperation
     sent_at: Instant
@@ -62,7 +62,10 @@ class PendingLeaseRequest:
 
 @dataclass(slots=True)
 class ServerLeaseTracker:
-    """Track one Redis server's lease record and pending calls; `due` is the time of the next call."""
+    """The last known lease record of one Redis server, and the requests that it has not answered yet.
+
+    `due` is the time at which to send the next request.
+    """
 
     name: str
     due: Instant
@@ -92,13 +95,16 @@ class ServerLeaseTracker:
         return run_id_of(self.process)
 
     def on_send(self, nonce: str, operation: LeaseOperation, now: Instant) -> None:
-        """Record a call as pending."""
+        """Record that the request with the ID `nonce` was sent and awaits a reply."""
         self.pending[nonce] = PendingLeaseRequest(operation, now)
         if len(self.pending) > MAX_PENDING_CALLS:
             del self.pending[next(iter(self.pending))]
 
     def on_reply(self, reply: LeaseReplyReceived, now: Instant) -> PendingLeaseRequest | None:
-        """Process a reply and return the matching pending call, or None if there is none."""
+        """Store the lease record from a Redis server's reply, unless a newer record is known.
+
+        Return the request that the reply answers, or None if that request is unknown.
+        """
         pending = self.pending.pop(reply.nonce, None)
         if pending is None:
             return None
@@ -114,7 +120,11 @@ class ServerLeaseTracker:
         return pending
 
     def on_timeout(self, nonce: str) -> PendingLeaseRequest | None:
-        """Record a timeout. The call stays pending, since its reply may arrive late (rule R8)."""
+        """Record that the request with the ID `nonce` timed out, and return that request if it is known.
+
+        The request stays pending, since its reply may arrive late (rule R8 in DESIGN.md). Only a request to
+        release the lease is dropped.
+        """
         pending = self.pending.get(nonce)
         if pending is None:
             return None
@@ -125,13 +135,14 @@ class ServerLeaseTracker:
         return pending
 
     def awaits_release(self) -> bool:
-        """Return whether a release is still waiting for its reply."""
+        """Return whether a request to release the lease is still waiting for this Redis server's reply."""
         return any(isinstance(pending.operation, ReleaseLease) for pending in self.pending.values())
 
     def on_published(self, record: LeaseRecord, now: Instant) -> bool:
-        """Store a published lease record if it is newer than the known one; return whether it was.
+        """Store a lease record received over Pub/Sub, and return whether it was accepted.
 
-        A record from a different Redis process is ignored until a reply shows it.
+        The record must be newer than the known one and come from the same Redis process. After a Redis
+        restart, only a direct reply is trusted.
         """
         known = self.record
         if (
@@ -165,7 +176,10 @@ class ServerLeaseTracker:
     def record_configuration(
         self, configuration: QuorumConfiguration | None, own: QuorumConfiguration
     ) -> None:
-        """Record the configuration that the Redis server stores, if any (rule R10 in DESIGN.md)."""
+        """Record how the `configuration` stored on the Redis server compares with this node's `own`.
+
+        See rule R10 in DESIGN.md.
+        """
         self.configuration_match = (
             QuorumConfigComparison.NONE
             if configuration is None
@@ -193,7 +207,8 @@ class ServerLeaseTracker:
     def is_new(self, lease_ms: int, now: Instant) -> bool:
         """Return whether this Redis server's lease record was created too recently for the server to vote.
 
-        The server may have lost a lease that is still valid in a restart (rule R1 in DESIGN.md).
+        A restarted server may have forgotten a lease that is still valid. It therefore gets no vote for one
+        lease period (rule R1 in DESIGN.md).
         """
         record = self.record
         return record is not None and record.state is LeaseState.FRESH and not self.is_takeable(lease_ms, now)
@@ -206,7 +221,7 @@ class ServerLeaseTracker:
         return now - self.unchanged_since <= record.lease_ms * NS_PER_MS
 
     def is_held_by_node(self, node: str) -> bool:
-        """Return whether the last seen lease record is held by this node, in any term."""
+        """Return whether this Redis server last showed `node` as the lease holder, in any election term."""
         record = self.record
         if record is None or record.state is not LeaseState.HELD or record.holder is None:
             return False

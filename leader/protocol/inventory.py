@@ -75,7 +75,7 @@ class GuardedCrontabLine:
 
     @property
     def key(self) -> LineKey:
-        """The identity of the crontab line, regardless of where it is written."""
+        """The key for comparing crontab lines across files: election, job, guard command and schedule."""
         return self.election, self.job, self.guard, self.schedule.text
 
     @property
@@ -126,7 +126,7 @@ class CrontabInventory:
 
     @property
     def has_failed(self) -> bool:
-        """Whether the last scan failed, so that all other fields are older or defaults."""
+        """Whether the last crontab scan failed. If so, the fields hold earlier results or default values."""
         return CrontabIssue(IncompleteScanReason.FAILED) in self.scan_errors
 
     @cached_property
@@ -137,7 +137,10 @@ class CrontabInventory:
 
 @dataclass(frozen=True, slots=True)
 class NodeCronStatus:
-    """The status of a node's cron daemon and crontabs, as published to other nodes. Times use its clock."""
+    """The status of a node's cron daemon and crontabs, as published to other nodes.
+
+    Timestamps come from the clock of the publishing node.
+    """
 
     digest: str = ""
     """The digest of its inventory; empty before the first scan."""

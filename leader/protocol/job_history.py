@@ -49,12 +49,12 @@ class JobHistoryEntry(NamedTuple):
 
     @classmethod
     def from_record(cls, run: RunRecord) -> "JobHistoryEntry":
-        """Convert a run as the Redis servers store it."""
+        """Create a history entry from a run record that was read from Redis."""
         times = run.tick_ms, run.tick_ms, run.duration_ms
         return cls(run.nonce, run.state, run.node, run.term, *times, run.code)
 
     def to_record(self, key: JobKey) -> RunRecord:
-        """Convert a run that was not skipped to the form that the Redis servers store."""
+        """Convert this entry to a Redis run record for the job `key`. Skipped runs cannot be converted."""
         numbers = self.term, self.tick_ms, 0, self.duration_ms, self.code
         return RunRecord(key[0], self.nonce, RunState(self.state), self.node, key[1], *numbers)
 
@@ -74,7 +74,10 @@ class JobHistoryEntry(NamedTuple):
         return self.state != RunState.MISSED and self.state not in SKIP_STATES and not self.is_manual
 
     def merge(self, other: "JobHistoryEntry") -> "JobHistoryEntry":
-        """Combine two reports of one run. A result is final; until then the later observation wins."""
+        """Combine two history entries that describe the same run.
+
+        An entry with a final result takes precedence. If neither has one, the later observation is used.
+        """
         if self == other:
             return self
         return max(self, other, key=_report_rank)._replace(
@@ -98,7 +101,7 @@ def _report_rank(run: JobHistoryEntry) -> tuple[object, ...]:
 
 @dataclass(frozen=True)
 class JobHistory:
-    """A job's runs, newest first, and totals that only increase."""
+    """A job's recent runs, newest first, and lifetime statistics such as the number of skipped runs."""
 
     key: JobKey
     runs: tuple[JobHistoryEntry, ...] = ()
@@ -131,7 +134,7 @@ class JobHistory:
 
     @cached_property
     def failure(self) -> JobHistoryEntry | None:
-        """The latest failure that was neither cleared nor resolved by a success."""
+        """The latest unresolved failure, or None. A later success or an operator's dismissal resolves one."""
         successes = [run for run in self.runs if run.state == RunState.DONE]
         unresolved = (run for run in self.failures if not any(_resolves(done, run) for done in successes))
         return max(unresolved, key=_end_order, default=None)
@@ -148,11 +151,11 @@ class JobHistory:
         return next((run.in_crontab for run in self.runs if run.gap_ms >= 0 and not run.is_manual), False)
 
     def is_expired(self, now_ms: int) -> bool:
-        """Return whether the job is not running and has not been called for a long time."""
+        """Return whether the job has been inactive for longer than `JOB_EXPIRY_MS`."""
         return not self.running and all(now_ms - run.ended_ms > JOB_EXPIRY_MS for run in self.runs)
 
     def find(self, nonce: str) -> JobHistoryEntry | None:
-        """Return the run with this nonce, if any."""
+        """Return the run whose ID is `nonce`, or None."""
         return next((run for run in self.runs if run.nonce == nonce), None)
 
     def next_order_ms(self, tick_ms: int, now_ms: int) -> int:
@@ -199,7 +202,11 @@ class JobHistory:
 
 
 def _resolves(success: JobHistoryEntry, failure: JobHistoryEntry) -> bool:
-    """Return whether a success both started and ended after a failure, or is its rerun."""
+    """Return whether a successful run shows that the job has recovered from a failed run.
+
+    The successful run must have started later and ended no earlier than the failed one. A successful retry
+    of an interrupted run also counts.
+    """
     is_later = success.order_ms > failure.order_ms and success.ended_ms >= failure.ended_ms
     return is_later or (failure.state == RunState.INTERRUPTED and success.is_same_tick(failure))
 
@@ -213,7 +220,10 @@ def _start_order(run: JobHistoryEntry) -> tuple[int, str]:
 
 
 def _without_false_misses(runs: Iterable[JobHistoryEntry]) -> tuple[JobHistoryEntry, ...]:
-    """Return the runs newest first, without "missed" entries for runs that already have another entry."""
+    """Remove redundant "missed" entries, and return the remaining runs newest first.
+
+    A "missed" entry is redundant if another entry covers the same scheduled run.
+    """
     ordered = sorted(runs, key=_start_order)
     kept = [run for run in ordered if run.state != RunState.MISSED]
     for run in ordered:

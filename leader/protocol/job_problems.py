@@ -15,7 +15,7 @@ STUCK_SKIPS = 3
 
 
 def job_problems(state: ClusterState) -> Iterator[Problem]:
-    """Yield the problems of all jobs, by name. A run on a dead node counts as interrupted."""
+    """Yield the problems of all jobs, sorted by job name. A run on a dead node counts as interrupted."""
     for key in sorted(key for key, job in state.jobs.items() if job.running or job.failures):
         job = state.jobs[key]
         if state.is_removed(job):
@@ -30,7 +30,7 @@ def job_problems(state: ClusterState) -> Iterator[Problem]:
 
 
 def failure_problem(state: ClusterState, job: JobHistory, run: JobHistoryEntry) -> Problem:
-    """Describe an unsuccessful run."""
+    """Build the `Problem` that reports a failed, stopped, interrupted or missed run of a job."""
     if run.state == RunState.MISSED:
         outcome = f"was missed{_describe_miss(state, job, run)}"
     else:

@@ -118,7 +118,13 @@ FIELD_MODELS: dict[str, type] = {
 
 
 def decode_job_document(model: type[Model], document: Mapping[str, Any]) -> Model:
-    """Decode a response, ignoring the fields that a newer agent adds; raise ValueError if it is invalid."""
+    """Convert the agent's JSON response about jobs to an instance of the dataclass `model`.
+
+    Unknown fields are ignored, since a newer agent may add some.
+
+    Raises:
+        ValueError: the response is invalid.
+    """
     known, values = vars(model)["__dataclass_fields__"], {}
     try:
         for name, value in document.items():
@@ -140,7 +146,7 @@ def _decode_field(model: type, value: Any) -> object:  # noqa: ANN401 - JSON
 
 
 def run_status(run: JobHistoryEntry) -> JobRunStatus:
-    """Convert a run for display."""
+    """Convert a job history entry to the form used in status output."""
     duration_ms, code = (run.duration_ms, run.code) if run.state in END_STATES else (None, None)
     return JobRunStatus(
         run.nonce, run.state, run.node, run.term, run.tick_ms, duration_ms, code, run.is_manual
@@ -148,7 +154,11 @@ def run_status(run: JobHistoryEntry) -> JobRunStatus:
 
 
 def job_status(history: JobHistory, alive: Collection[str], *, with_runs: bool) -> JobStatus:
-    """Summarize a history. A run on a node that is not alive is shown as interrupted."""
+    """Summarize a job's history for status output.
+
+    An unfinished run is shown as interrupted if its node is not in `alive`. `with_runs` adds the full list of
+    runs.
+    """
     if lost := [run for run in history.running if run.node not in alive]:
         history = history.with_runs(run._replace(state=RunState.INTERRUPTED) for run in lost)
     runs = [run for run in history.runs if run.state != RunState.TAKEN]

@@ -30,12 +30,12 @@ NOT_RESUMED = "it could not be resumed after a restart"
 
 @dataclass(frozen=True, slots=True)
 class HooksEnded:
-    """All hooks of one `RunLeadershipHooks` effect have exited or been killed."""
+    """The event that the `on_gained` or `on_lost` commands for one leadership change have all ended."""
 
 
 @dataclass(frozen=True, slots=True)
 class ElectionWithdrawn:
-    """The local process leaves the election for good and hands over if it leads."""
+    """The event that this agent process leaves an election permanently, stepping down if it leads."""
 
     reason: str
 
@@ -83,11 +83,11 @@ class NodeElectionCoordinator:
 
     @property
     def wake_at(self) -> Instant:
-        """The earliest moment that any elector waits for."""
+        """The time at which the next timer of any election is due."""
         return min([elector.wake_at for elector in self.electors.values()])
 
     def due(self, now: Instant) -> list[str]:
-        """Return the elections that are due a `TimerFired` event."""
+        """Return the elections whose timer has expired. The caller must send each a `TimerFired` event."""
         return [election for election, elector in self.electors.items() if elector.wake_at <= now]
 
     # Events and effects.
@@ -122,8 +122,8 @@ class NodeElectionCoordinator:
     def _next_hooks(self, election: str) -> list[MemberEffect]:
         """Return the actions that run `on_gained` or `on_lost` if leadership has changed since the last hook.
 
-        Resuming a lease after a restart is not a change. A lost lease is deleted from disk before `on_lost`
-        runs, so that a restart cannot resume it, unless a newer lease has already replaced it there.
+        Resuming a lease after a restart is not a change. Before `on_lost` runs, the lost lease is deleted
+        from disk so that a restart cannot resume it. That step is skipped if a newer lease is already saved.
         """
         elector, hook_term = self.electors[election], self._hook_terms.get(election)
         if hook_term is None or election in self._running_hooks or elector.is_resuming:
@@ -153,14 +153,14 @@ class NodeElectionCoordinator:
         self._drains[election] -= 1
 
     def is_draining(self, election: str) -> bool:
-        """Return whether a drain blocks `leader run` in this election."""
+        """Return whether `begin_drain` currently blocks new `leader run` commands in this election."""
         return self._drains[election] > 0
 
     # Readiness for a restart.
 
     @property
     def is_quiescent(self) -> bool:
-        """Whether no hand-over or hook is in progress, so the process may be replaced."""
+        """Whether the agent can safely restart, because no leadership hand-over or hook is in progress."""
         return not self._running_hooks and not any(
             elector.is_handing_over for elector in self.electors.values()
         )

@@ -106,7 +106,10 @@ def _surely_due(
 
 
 def _find_sources(nodes: Sequence[NodeCronSnapshot], election: str, run: DueRun) -> Sources:
-    """Return, by node, the current crontab line that schedules `run`, even if it was added only later."""
+    """Return, by node name, the crontab line whose job and schedule match `run`.
+
+    A line also counts if it was added after the run was due.
+    """
     return {
         node.node: line
         for node in nodes
@@ -118,7 +121,8 @@ def _find_sources(nodes: Sequence[NodeCronSnapshot], election: str, run: DueRun)
 def _is_call_for(call: JobHistoryEntry, line: GuardedCrontabLine, due_ms: int) -> bool:
     """Return whether the history entry `call` covers the run that `line` scheduled for `due_ms`.
 
-    An entry from slightly earlier also counts, since it would have suppressed that run as a duplicate.
+    An entry from shortly before `due_ms` also counts, because the minimum gap between two runs would have
+    kept the job from starting again.
     """
     if call.is_manual or not -max(call.gap_ms, DEFAULT_GAP_MS) < call.tick_ms - due_ms < CALL_TIMEOUT_MS:
         return False
@@ -190,10 +194,11 @@ def _leader_has_other_lines(state: ClusterState, run: DueRun, sources: Sources) 
 def is_false_miss(
     key: JobKey, called_ms: int, own: NodeCronSnapshot, leader: NodeCronSnapshot | None
 ) -> bool:
-    """Return whether it is harmless that the leader did not run a job that was invoked on this follower.
+    """Return whether a run that the leader did not start should be ignored rather than reported as missed.
 
-    It is if the job was invoked outside its schedule, or if a crontab change has not reached both nodes yet.
-    If the run was really due, `check_schedule` still reports it.
+    The job `key` was invoked on this node at `called_ms`. `own` and `leader` hold the two nodes' crontabs.
+    The run is ignored if it was outside the job's schedule, or if a crontab change has not reached both nodes
+    yet. If the run was really due, `check_schedule` still reports it.
     """
     job, election = key
     lines = [line for line in own.lines(election) if line.job == job]

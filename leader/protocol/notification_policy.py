@@ -21,7 +21,11 @@ MAX_DELIVERIES = 100
 
 
 def has_elapsed(minutes: int, since_ms: int, now_ms: int) -> bool:
-    """Return whether a delay is over, allowing for a minute of clock skew between senders."""
+    """Return whether at least `minutes` have passed since `since_ms`.
+
+    A `since_ms` that lies a minute or more in the future also counts as elapsed, so that a wrong clock cannot
+    hold back notifications.
+    """
     return not -MINUTE_MS < now_ms - since_ms < minutes * MINUTE_MS
 
 
@@ -34,7 +38,10 @@ class AlertResolution(StrEnum):
 
 
 class AlertDeliveryRecord(NamedTuple):
-    """The last notification that a receiver got about an alert. The fields are a stored format."""
+    """The last notification that a receiver got about an alert.
+
+    The record is persisted, so field changes must be compatible.
+    """
 
     episode: int
     run: str
@@ -58,7 +65,7 @@ class Alert:
     deliveries: Mapping[str, AlertDeliveryRecord] = field(default_factory=dict)
 
     def is_over(self, now_ms: int) -> bool:
-        """Return whether the problem has been gone for long enough to announce that."""
+        """Return whether the problem has been gone for long enough to send the final notification."""
         if self.is_closed or self.problem.kind in EVENT_KINDS:
             return True
         is_held = self.is_flapping and self.resolution is AlertResolution.RECOVERED
@@ -66,7 +73,7 @@ class Alert:
         return self.resolution is not None and has_elapsed(minutes, self.resolved_ms, now_ms)
 
     def reopened(self, problem: Problem, now_ms: int) -> "Alert":
-        """Return the alert after its problem was seen again."""
+        """Return a copy of the alert that is marked as unresolved, because its problem was detected again."""
         if not self.is_over(now_ms):
             return replace(self, problem=problem, resolution=None, resolved_ms=0)
         is_flapping = not has_elapsed(FLAPPING_MINUTES, self.resolved_ms, now_ms)

@@ -13,7 +13,7 @@ MAX_LISTED_NAMES = 3
 
 
 class ProblemKind(StrEnum):
-    """The kinds of problems. Clients must accept others from a newer agent."""
+    """The types of problems that an agent reports. Clients must tolerate unknown types from newer agents."""
 
     NO_MAJORITY = "no-majority"
     NO_LEADER = "no-leader"
@@ -88,7 +88,10 @@ class ProblemReport:
     problems: tuple[Problem, ...] = ()
 
     def for_election(self, election: str) -> "ProblemReport":
-        """Leave out the problems of other elections. An empty name selects all."""
+        """Return a report with only the problems of `election` and those that belong to no election.
+
+        If `election` is empty, all problems are kept.
+        """
         selected = (problem for problem in self.problems if problem.election in ("", election))
         return replace(self, problems=tuple(selected)) if election else self
 
@@ -99,6 +102,6 @@ class ProblemReport:
 
 
 def list_names(names: list[str]) -> str:
-    """Join the first few names and count the rest."""
+    """Format names as a short list, such as "a, b, c and 2 more"."""
     more = len(names) - MAX_LISTED_NAMES
     return ", ".join(names[:MAX_LISTED_NAMES]) + (f" and {more} more" if more > 0 else "")

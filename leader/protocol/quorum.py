@@ -18,16 +18,16 @@ def majority(instances: int) -> int:
 
 
 def validity_ns(lease_ms: int) -> int:
-    """Return how long a grant may be relied on: 0.9 of the lease (rule R3 in DESIGN.md).
+    """Return how long a leader may rely on a Redis server's vote: 90 % of the lease duration.
 
-    The remainder allows for clock rates that differ by less than 10 %.
+    The margin allows for clock rates that differ by less than 10 % (rule R3 in DESIGN.md).
     """
     return lease_ms * NS_PER_MS * 9 // 10
 
 
 @dataclass(frozen=True, slots=True)
 class LeaseGrant:
-    """One instance's vote: the server that gave it, and when the request for it was *sent*."""
+    """One Redis server's vote for a lease. It is valid from `sent_at`, when the request was sent."""
 
     server: str
     sent_at: Instant
@@ -54,9 +54,10 @@ def deadline(grants: Mapping[str, LeaseGrant], needed: int, lease_ms: int) -> In
 
 
 def nth_earliest(moments: Iterable[tuple[str, Instant]], needed: int) -> Instant | None:
-    """Return when `needed` servers are ready, given (server, time) pairs, or None with too few.
+    """Return the earliest time at which `needed` Redis servers are ready, or None if there are too few.
 
-    If a server appears more than once, its latest time counts (rule R7 in DESIGN.md).
+    `moments` pairs each server's ID with the time at which it becomes ready. If a server appears more than
+    once, its latest time counts (rule R7 in DESIGN.md).
     """
     latest: dict[str, Instant] = {}
     for server, moment in moments:
@@ -67,26 +68,31 @@ def nth_earliest(moments: Iterable[tuple[str, Instant]], needed: int) -> Instant
 
 @dataclass(frozen=True, slots=True)
 class JointQuorum:
-    """The voting Redis servers; while the server list is changed, both old and new need a majority.
+    """The Redis servers that vote in elections, and the rules for counting a majority.
 
-    Nodes that are one step apart in the change thus share a list, and so cannot both win an election.
+    While the server list is being changed, a winner needs a majority of both the old and the new list. This
+    keeps nodes at consecutive steps of the change from electing two leaders.
     """
 
     lists: tuple[tuple[str, ...], ...]
 
     @property
     def instances(self) -> tuple[str, ...]:
-        """The Redis server names of all lists, without duplicates."""
+        """The names of all voting Redis servers, including both old and new ones during a reconfiguration."""
         return tuple(dict.fromkeys(name for names in self.lists for name in names))
 
     def _by_list(self, votes: Mapping[str, T]) -> Iterator[tuple[dict[str, T], int]]:
-        """Yield each list's votes, by Redis server name, and its majority size."""
+        """Yield, for each list of Redis servers, its share of `votes` and the number needed for a majority.
+
+        There are two lists, old and new, during a reconfiguration, and otherwise one.
+        """
         for names in self.lists:
             yield {name: vote for name, vote in votes.items() if name in names}, majority(len(names))
 
     def has_majority(self, servers: Mapping[str, str]) -> bool:
-        """Return whether these Redis servers form a majority, of both the old and new list during a change.
+        """Return whether these Redis servers form a majority.
 
+        While the server list is being changed, they must be a majority of both the old and the new list.
         `servers` maps names to server IDs, so that a server with two names counts once (DESIGN.md, R7).
         """
         return all(len(set(members.values())) >= needed for members, needed in self._by_list(servers))
@@ -108,7 +114,10 @@ class JointQuorum:
         return None if None in ready else max(moment for moment in ready if moment is not None)
 
     def spare_votes(self, names: Iterable[str]) -> int:
-        """Return how many of these Redis servers may fail without losing quorum; negative without quorum."""
+        """Return how many of the named Redis servers can fail while the rest still form a majority.
+
+        The result is negative if they are not a majority to begin with.
+        """
         given = set(names)
         return min(len(given.intersection(members)) - majority(len(members)) for members in self.lists)
 

@@ -57,17 +57,20 @@ class SharedRecord(NamedTuple):
 
     @classmethod
     def from_line(cls, line: str) -> "SharedRecord":
-        """Split a file line or Pub/Sub message, without validating it."""
+        """Parse a record from a `path stamp text` line in a file or Pub/Sub message, without validation."""
         return cls(*[*line.split(" ", 2), "", ""][:3])
 
     @property
     def version(self) -> int:
-        """The writer's Unix time in milliseconds, or one more than the version that it replaced."""
+        """The record's version number, which increases with each write.
+
+        It is normally the writer's Unix time in milliseconds, but at least the previous version plus one.
+        """
         return int(self.stamp[:VERSION_DIGITS])
 
     @property
     def is_pinned(self) -> bool:
-        """Whether all unpinned records are evicted before this one."""
+        """Whether this record is among the last to be evicted when its table is full."""
         return self.stamp.endswith("1")
 
     def is_intact(self) -> bool:
@@ -86,7 +89,7 @@ def is_stamp(text: str) -> bool:
 
 
 class SharedRecordRequest(NamedTuple):
-    """One operation of `records.lua`: `read`, `write` or `delete`."""
+    """A request to `read`, `write` or `delete` a shared record on a Redis server; see `records.lua`."""
 
     operation: str
     record: SharedRecord

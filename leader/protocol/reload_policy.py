@@ -12,10 +12,10 @@ from leader.protocol.calls import QuorumConfiguration
 
 @dataclass(frozen=True, slots=True)
 class ActiveQuorumConfig:
-    """The quorum configuration that an agent runs, and the file that it came from.
+    """The quorum configuration that an agent currently uses, and the file that it came from.
 
-    `usable` is false if the Redis servers refuse it or no majority of them responds. `generations` has the
-    generation of every other live node.
+    `usable` is false if the Redis servers reject the configuration or too few of them respond. `generations`
+    maps every other live node to the version number of its configuration.
     """
 
     cluster: str
@@ -26,7 +26,10 @@ class ActiveQuorumConfig:
 
 
 def is_legal_step(current: QuorumConfiguration, new: QuorumConfiguration) -> bool:
-    """Return whether `new` equals `current` or is one step before or after it in a quorum change."""
+    """Return whether an agent can switch directly from the `current` quorum configuration to `new`.
+
+    The two must be equal, or be consecutive steps of a rolling reconfiguration, in either order.
+    """
     return new == current or new.is_adjacent_to(current)
 
 

@@ -24,7 +24,10 @@ class TermWriteTracker:
         self._retry_at: Instant = 0
 
     def needs_write(self, term: int, now: Instant) -> bool:
-        """Return whether this term exceeds all saved and pending terms and may be written now."""
+        """Return whether the election term number `term` should be written to disk now.
+
+        It must exceed all saved and pending terms. After a failed write, the retry delay must also be over.
+        """
         return term > self._requested_term and now >= self._retry_at
 
     def is_saved(self, term: int) -> bool:
@@ -54,7 +57,7 @@ class TermWriteTracker:
 class LeaseResumeScope:
     """The boot, machine, directory and configuration that must match for a saved lease to be resumed.
 
-    `directory` is the device and inode of the runtime directory, so a copy does not match.
+    `directory` is the device and inode of the runtime directory, so a lease file copied elsewhere is ignored.
     """
 
     boot: str
@@ -113,10 +116,10 @@ def _newest(holders: tuple[LeaseHolder, ...], node: str) -> tuple[LeaseHolder, .
 
 
 def read_hook_terms(text: str, scope: LeaseResumeScope, elections: Iterable[str]) -> dict[str, int]:
-    """Return, by election, the term for which the `on_gained` hook has run and `on_lost` has not, or 0.
+    """Return, by election, the leadership term that still needs its `on_lost` hook, or 0 if none does.
 
-    `text` is the saved lease file. Its entries survive configuration changes but not reboots. An election
-    without an entry had no hooks yet, so the term of its saved lease is used.
+    `text` is the content of the saved lease file. It is ignored unless its boot, machine and directory match
+    `scope`. If the file has no hook entry for an election, the term of that election's saved lease is used.
     """
     found = dict.fromkeys(elections, 0)
     try:

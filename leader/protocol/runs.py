@@ -56,7 +56,10 @@ class RunState(StrEnum):
 
     @property
     def rank(self) -> int:
-        """The precedence among reports of one run; a reported result overrides an inferred state."""
+        """The precedence of this state when two reports of the same run disagree.
+
+        From lowest to highest, the order is missed, running, interrupted, and then all other states.
+        """
         return _RANKS.get(self, 3)
 
 
@@ -92,8 +95,9 @@ class ReadRuns:
 class ClaimScheduledRun:
     """The Redis operation with which the leader reserves a scheduled run, so that it starts only once.
 
-    `cleared` lists the IDs of the job's started runs that are known not to be duplicates. A server that
-    stores any other started run refuses. Runs marked as missed within `gap_ms` no longer count as missed.
+    `cleared` lists the IDs of the job's other runs that the leader has checked and found not to conflict with
+    `run`. A server refuses if it stores a started run that is not listed. On success, "missed" entries within
+    `gap_ms` of `run` no longer count.
     """
 
     holder: LeaseHolder
@@ -160,7 +164,7 @@ class JobsLuaScriptReply:
 
 @dataclass(slots=True)
 class CachedRun:
-    """A cached job run: its latest known state, and when it was invoked by this host's clock."""
+    """A cached job run with its latest known state. `since` is its invocation time on this host's clock."""
 
     run: RunRecord
     since: Instant
@@ -174,7 +178,10 @@ class CachedRun:
     """The first call time reported by each instance."""
 
     def record_call_time(self, instance: str, since: Instant) -> None:
-        """Refine the estimate of when the job was called, given one Redis server's value `since`."""
+        """Update the estimate of when this run was invoked, using the time `since` from one Redis server.
+
+        The estimate is the median of the first value from each server.
+        """
         self.is_confirmed = True
         if instance not in self._call_times and not self.is_own:
             self._call_times[instance] = since
@@ -199,12 +206,15 @@ class RunCache:
         self._merge(run, now)
 
     def add_own(self, run: RunRecord, since: Instant) -> None:
-        """Store a run of this node that was called at `since`."""
+        """Cache a job run that was invoked on this node at the time `since`."""
         known = self._merge(run, since)
         known.since, known.is_own, known.is_confirmed = since, True, True
 
     def _merge(self, run: RunRecord, now: Instant) -> CachedRun:
-        """Insert or update a run, keeping the state with the higher precedence."""
+        """Insert or update a run, and return its cache entry.
+
+        An update is ignored if it would move the state backwards, for example from done to running.
+        """
         job = run.job, run.election
         runs = self._jobs.setdefault(job, {})
         known = runs.get(run.nonce)
@@ -216,7 +226,11 @@ class RunCache:
         return known
 
     def _evict(self, job: JobKey) -> None:
-        """Evict the oldest run (missed ones first) and the oldest job when over the limits."""
+        """Enforce the cache's size limits.
+
+        If `job` has too many runs, drop its oldest, preferring missed runs. If there are too many jobs, drop
+        the one that ran least recently.
+        """
         runs = self._jobs[job]
         if len(runs) > MAX_CACHED_RUNS:
             del runs[min(runs, key=lambda nonce: (runs[nonce].run.state.is_start, runs[nonce].since))]
@@ -267,8 +281,9 @@ class RunCache:
     def runs_to_rewrite(self, node: str, stored: Iterable[RunRecord]) -> list[CachedRun]:
         """Return the runs of `node` that must be written again to a Redis server that has lost data.
 
-        These are each job's latest runs if `stored` lacks them, and any run whose stored state is outdated.
-        A run that may never have won a majority is left out, since copying it would give it one.
+        `stored` lists the runs that the server still has. A run is returned if its stored state is outdated,
+        or if it is a job's latest run and is missing. Unconfirmed reservations are left out, since copying
+        one could give it a majority of votes that it never won.
         """
         ranks = {run.nonce: run.state.rank for run in stored}
         newest = {known.run.nonce for job in self._jobs for known in self._newest_starts(job)}

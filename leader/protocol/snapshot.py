@@ -43,7 +43,10 @@ class LeadershipStatus:
     unknown: str = ""
 
     def describe_leader(self, verb: str) -> str:
-        """Describe the leader with the given verb: `a leads`, `nobody leads`, or why it is unknown."""
+        """Return a phrase that names the leader, such as "web1 leads" or "nobody leads" for `verb` "leads".
+
+        If the leader is unknown, the phrase gives the reason.
+        """
         if self.unknown and not self.holder:
             return f"who {verb} is unknown: {self.unknown}"
         return f"{self.holder or 'nobody'} {verb}"
@@ -122,11 +125,11 @@ class HostResourceUsage:
 
 @dataclass(frozen=True, slots=True)
 class NodeView:
-    """One registered node; `roles` maps election to role.
+    """The status of one cluster node, for display. `roles` maps each election to the node's role in it.
 
-    `reason` explains why it is paused, unhealthy or not cron-ready. `ahead_s` is how far its wall clock is
-    ahead of most Redis servers, or None if not reported. That and `vitals` date from when the node was last
-    seen.
+    `reason` explains why the node is paused, is unhealthy or has a broken cron. `ahead_s` is how far its
+    clock is ahead of most Redis servers, or None if not reported. `ahead_s` and `vitals` date from when the
+    node was last seen.
     """
 
     name: str
@@ -155,7 +158,10 @@ def describe_clock_skew(ahead_s: Mapping[str, int | None]) -> str:
 
 @dataclass(frozen=True, slots=True)
 class NodePauseView:
-    """A node's pause: reason, requester (uid and pid), UTC start, and time left (None if unlimited)."""
+    """The details of a pause, during which a node may not lead.
+
+    `by` is the requester's uid and pid, and `since` is in UTC. `remaining_ms` is None for an unlimited pause.
+    """
 
     reason: str
     by: str
@@ -225,10 +231,11 @@ class JobView:
 
 @dataclass(frozen=True, slots=True)
 class LeadershipPeriodView:
-    """A past or current leadership.
+    """A period during which one node led an election, for display.
 
-    `began` and `ended` are UTC. `cause` is a `LeadershipEndCause` and `reason` a sentence; like `ended`, they
-    are empty while it lasts. `gap_ms` is the time until the next leadership, or None if there is none yet.
+    `began` and `ended` are in UTC. `cause` (a `LeadershipEndCause`) and `reason` (a sentence) tell why it
+    ended. `ended`, `cause` and `reason` are empty while the node still leads. `gap_ms` is the time until the
+    next leader took over, or None if none has yet.
     """
 
     election: str

@@ -33,25 +33,31 @@ def _candidate_key(election: str, candidate: CandidateNode) -> tuple[bool, int, 
 
 
 def is_live(candidate: CandidateNode, now: Instant, lease_ns: int) -> bool:
-    """Return whether a candidate is eligible and was seen within one lease."""
+    """Return whether a node is eligible to lead and was seen alive within the last lease period."""
     return candidate.contends and candidate.priority > 0 and now - candidate.seen_at < lease_ns
 
 
 def live_candidates(candidates: Iterable[CandidateNode], now: Instant, lease_ns: int) -> list[CandidateNode]:
-    """Return the candidates that are eligible and were seen within one lease."""
+    """Return the nodes that are eligible to lead and were seen alive within the last lease period."""
     return [candidate for candidate in candidates if is_live(candidate, now, lease_ns)]
 
 
 def ranked_before(
     election: str, node: str, priority: int, rivals: Iterable[CandidateNode], *, ranks_last: bool = False
 ) -> list[CandidateNode]:
-    """Return the rivals that outrank this node; their number is its rank."""
+    """Return the nodes in `rivals` that are better candidates for leader than `node`.
+
+    `priority` is that of `node`, and `ranks_last` means that its cron cannot start jobs.
+    """
     mine = rank_key(election, node, priority, ranks_last=ranks_last)
     return [rival for rival in rivals if _candidate_key(election, rival) < mine]
 
 
 def best_candidate(election: str, rivals: Iterable[CandidateNode]) -> str | None:
-    """Return the name of the best-ranked rival that reaches a majority, if any."""
+    """Return the name of the best candidate for leader among `rivals`, or None.
+
+    Only nodes that can reach a majority of the Redis servers are considered.
+    """
     eligible = [rival for rival in rivals if rival.sees_majority]
     if not eligible:
         return None
@@ -69,7 +75,11 @@ def rank_wait_ns(rank: int, round_trip_ns: int, lease_ns: int) -> int:
 
 
 def max_rank(round_trip_ns: int) -> int:
-    """Return the number of better candidates at which a node's wait to run for leader reaches its cap."""
+    """Return the maximum number of better candidates that a node needs to count.
+
+    Each better candidate delays the node's attempt to become leader. The delay is capped, so further
+    candidates make no difference.
+    """
     return MAX_RANK_WAIT_NS // step_ns(round_trip_ns) + 1
 
 
@@ -108,10 +118,10 @@ class SuccessorSelector:
         )
 
     def ready(self, watch_ns: int) -> list[CandidateNode]:
-        """Return the nodes that could take over now: those eligible and running for at least `watch_ns`.
+        """Return the eligible nodes that could take over now, having run for at least `watch_ns`.
 
-        Nodes about to restart are left out. If all are about to, those whose names sort after this node's
-        are returned, so that the nodes restart in order of name.
+        Nodes that are waiting to restart are used only if there are no others. In that case their names must
+        sort after this node's, so that the nodes restart in order of name.
         """
         ready = [
             candidate
@@ -123,7 +133,7 @@ class SuccessorSelector:
         ]
 
     def _eligible(self) -> list[CandidateNode]:
-        """Return the nodes that can lead, leaving out those whose cron cannot start jobs if others exist."""
+        """Return the nodes that can lead. Nodes with a broken cron are included only as a last resort."""
         eligible = [candidate for candidate in self.candidates if not self.ineligibility_reason(candidate)]
         return [candidate for candidate in eligible if not candidate.ranks_last] or eligible
 
@@ -181,9 +191,10 @@ class EligibilityStreak:
 
 @dataclass(frozen=True, slots=True)
 class PreemptionAttempt:
-    """A hand-over to a higher-priority node whose outcome is not yet known.
+    """A leadership hand-over to a higher-priority node whose outcome is not yet known.
 
-    `term` was given up; `held_term` is the successor's latest term, held since `held_since`.
+    `term` is the election term that this node gave up. `held_term` is the latest term in which the successor
+    was seen leading, and `held_since` is when that was first observed.
     """
 
     successor: str
@@ -207,17 +218,20 @@ class PreemptionPolicy:
 
     @property
     def current_delay_ns(self) -> int:
-        """How long a candidate must be eligible, and this node must lead, before a preemption."""
+        """The delay before handing leadership to a higher-priority node; it doubles after each failure.
+
+        The other node must have been eligible for this long, and this node must have led for this long.
+        """
         return self._delay_ns << min(self._failures, MAX_DOUBLINGS)
 
     @property
     def is_backing_off(self) -> bool:
-        """Whether the last preemption failed."""
+        """Whether the last hand-over to a higher-priority node failed, so that the next one is delayed."""
         return self._failures > 0
 
     @property
     def has_pending_attempt(self) -> bool:
-        """Whether the outcome of a preemption is still unknown."""
+        """Whether the outcome of the last hand-over to a higher-priority node is still unknown."""
         return self._attempt is not None
 
     def update_candidates(self, candidates: Iterable[CandidateNode], now: Instant) -> None:
@@ -242,7 +256,11 @@ class PreemptionPolicy:
         return EligibilityStreak(candidate.incarnation, since, candidate.seen_at)
 
     def choose(self, candidates: Iterable[CandidateNode], led_since: Instant, now: Instant) -> str | None:
-        """Return the node to hand over to now, if any, given the candidates of the last update."""
+        """Return the higher-priority node that should take over leadership now, or None.
+
+        `led_since` is when this node became the leader. The caller must first pass the same `candidates` to
+        `update_candidates`.
+        """
         if not self._streaks or now - led_since < self.current_delay_ns:
             return None
         # An older registration of the previous leader does not yet show why that node handed over.
@@ -261,10 +279,11 @@ class PreemptionPolicy:
         self._attempt = PreemptionAttempt(successor, term, now)
 
     def evaluate_attempt(self, holder: LeaseHolder | None, now: Instant) -> None:
-        """Judge the last hand-over to a higher-priority node, given the current lease `holder`.
+        """Record whether the last hand-over to a higher-priority node worked, given the lease `holder`.
 
         It failed if a different node took over. It succeeded once `current_delay_ns` has passed and the
-        successor has led for a full lease period. Any shorter, Redis might name a node unaware that it won.
+        successor has led for a full lease period. That wait is needed because Redis can briefly show a lease
+        holder that never learned that it won.
         """
         attempt = self._attempt
         if attempt is None or holder is None or holder.term <= attempt.term:

@@ -72,7 +72,7 @@ class LeaseTenure:
 
     @property
     def lease_ms(self) -> int:
-        """The lease duration of each grant, before the allowance for clock drift."""
+        """The lease duration requested from each Redis server, before deducting a clock drift margin."""
         return self.configuration.held_lease_ms
 
     def enter(self, stage: TenureStage, now: Instant) -> None:
@@ -131,7 +131,10 @@ class LeaseTenure:
         )
 
     def is_named_by(self, tracker: ServerLeaseTracker) -> bool:
-        """Return whether a Redis server shows this lease as held, by this process or the one it resumes."""
+        """Return whether a Redis server shows this agent as the holder of this lease.
+
+        While the lease is being resumed after a restart, the previous agent process also counts.
+        """
         return self.stage in COLLECTING and (tracker.is_held_by(self.holder) or self.can_resume(tracker))
 
     def due_operation(self, tracker: ServerLeaseTracker, now: Instant) -> LeaseOperation:
@@ -165,20 +168,23 @@ class LeaseTenure:
         return TakeLease(record.version, self.holder, self.lease_ms, released, incumbent, updates)
 
     def leads(self, now: Instant) -> bool:
-        """Return whether this lease holder is the leader at this moment: computed, never stored (rule R6)."""
+        """Return whether this lease makes the node the leader at `now`.
+
+        Callers must not cache the result, because the lease can expire at any time (rule R6 in DESIGN.md).
+        """
         moment = self.deadline
         return self.stage is TenureStage.LEADING and moment is not None and now < moment
 
     def publishable_deadline(self, now: Instant) -> Instant | None:
-        """Return the lease expiry time that clients may rely on without asking again, or None.
+        """Return the lease expiry time that clients may rely on without querying the agent.
 
-        Only a lease saved on disk qualifies, because it is erased there before any early release (rules R4
-        and R5 in DESIGN.md).
+        Return None unless this node leads and its lease is saved on disk. A saved lease is safe to publish
+        because it is always deleted from disk before an early release (rules R4 and R5 in DESIGN.md).
         """
         return self.deadline if self.persisted and self.leads(now) else None
 
     def relies_on(self, instance: str, now: Instant) -> bool:
-        """Return whether that Redis server's vote still counts at this moment."""
+        """Return whether this lease has an unexpired vote from the Redis server named `instance`."""
         grant = self.grants.get(instance)
         return grant is not None and now < grant.sent_at + validity_ns(self.lease_ms) - self.reserve_ns
 

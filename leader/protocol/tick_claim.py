@@ -54,18 +54,18 @@ class JobClaimVoteTally:
             self._already_stored[instance] = server
 
     def _is_stored(self, result: RunOperationResult) -> bool:
-        """Return whether the Redis server already stores this claim as running, rather than interrupted."""
+        """Return whether a Redis reply shows that this run was reserved earlier and is marked as running."""
         return result.verdict in (RunOperationVerdict.YOURS, RunOperationVerdict.SEEN) and any(
             run.nonce == self.nonce and run.state is RunState.RUNNING for run in result.runs
         )
 
     def needs_grant(self, instance: str) -> bool:
-        """Return whether this Redis server has not yet granted the claim."""
+        """Return whether the Redis server `instance` has yet to reserve the job run for this request."""
         return instance not in self._granted and instance not in self._already_stored
 
     @property
     def is_written(self) -> bool:
-        """Whether any Redis server is known to store the claim."""
+        """Whether at least one Redis server is known to have reserved the scheduled run for this request."""
         return bool(self._granted or self._already_stored)
 
     def is_won(self, *, leads: bool) -> bool:
@@ -133,11 +133,11 @@ class PerServerRunOperation:
 
 @dataclass(frozen=True, slots=True)
 class JobClaimClusterState:
-    """The current leadership and liveness information needed to decide a claim.
+    """The cluster information needed to decide whether this node may start a scheduled run.
 
-    `holder` is None unless this node leads. `responsive` lists the Redis servers not known to be down, and
-    `alive` the nodes seen within a lease. `recently_seen` lists nodes where a job may still run while a
-    crashed agent is restarted.
+    `holder` identifies this node's lease, or is None on a follower. `responsive` lists the Redis servers not
+    known to be down. `alive` lists the nodes seen within one lease period. `recently_seen` also covers nodes
+    whose agent may be restarting after a crash, since their jobs may still be running.
     """
 
     holder: LeaseHolder | None
@@ -186,7 +186,7 @@ class ScheduledRunClaimer:
 
     @property
     def wake_at(self) -> Instant:
-        """When `step` is due next, at the latest."""
+        """The time by which the agent must call `step` again."""
         moments = [self._due[instance] for instance in self._instances if self._may_request(instance)]
         if not self._pending:
             moments.append(self.deadline)
@@ -194,7 +194,10 @@ class ScheduledRunClaimer:
 
     @property
     def is_in_flight(self) -> bool:
-        """Whether a claim is in flight, or written but undecided; a hand-over waits for it."""
+        """Whether this node has asked Redis to reserve the run and the outcome is still open.
+
+        A leadership hand-over waits until the outcome is known.
+        """
         is_claiming = any(isinstance(operation, ClaimScheduledRun) for operation, _ in self._pending.values())
         return self.decision is None and (is_claiming or self._tally.is_written)
 
@@ -230,7 +233,10 @@ class ScheduledRunClaimer:
         self._due[instance] = max(now, self._due[instance])
 
     def on_published(self, run: RunRecord, now: Instant) -> None:
-        """Query Redis at once if a run announced over Pub/Sub may be the one that this request is for."""
+        """Handle a job run that was announced over Pub/Sub.
+
+        If another process may have started the same scheduled run, schedule an immediate check in Redis.
+        """
         if run.nonce == self.request.nonce:
             self.term = max(self.term, run.term)
             return
@@ -250,9 +256,10 @@ class ScheduledRunClaimer:
         return tuple(k for k in runs if k.run.state.is_start and k.run.nonce != self.request.nonce)
 
     def _is_same_tick(self, known: CachedRun) -> bool:
-        """Return whether starting the job now would duplicate the `known` run.
+        """Return whether `known` and this request are for the same scheduled run of the job.
 
-        It would if both were invoked less than `request.gap_ms` apart, unless `known` may be retried.
+        They are if they were invoked less than `request.gap_ms` apart. An interrupted run that this request
+        may retry does not count.
         """
         by_callers = self.called_at - (self.request.tick_ms - known.run.tick_ms) * NS_PER_MS
         since = min(by_callers, known.first_seen_at)
@@ -273,14 +280,20 @@ class ScheduledRunClaimer:
         return None
 
     def _cleared_nonces(self) -> set[str]:
-        """Return the IDs of this job's other started runs that the requested run would not duplicate."""
+        """Return the IDs of this job's other runs that do not conflict with the requested run.
+
+        They belong to other scheduled times, or they were interrupted and may be retried.
+        """
         cleared = {known.run.nonce for known in self._starts() if not self._is_same_tick(known)}
         return cleared | self._evicted
 
     # Decisions.
 
     def step(self, context: JobClaimClusterState, now: Instant) -> list[PerServerRunOperation]:
-        """Decide whether the job may start, if possible; otherwise return the Redis requests to send now."""
+        """Advance the state machine, and return the Redis requests to send now.
+
+        Once it is known whether the job may start, `decision` is set and no more requests are returned.
+        """
         if self.decision is None and context.holder != self._holder:
             self._restart_claim(context.holder, now)
         self.decision = self.decision or self._decide(context, now)
@@ -326,7 +339,7 @@ class ScheduledRunClaimer:
         return start.state.is_end or (is_won and start.state is not RunState.TAKEN)
 
     def _restart_claim(self, holder: LeaseHolder | None, now: Instant) -> None:
-        """Restart the claim after a leadership change, discarding earlier grants."""
+        """Begin reserving the scheduled run again after a leadership change, discarding earlier votes."""
         self._holder = holder
         self._tally = JobClaimVoteTally(self.request.nonce, self._quorum)
         self._tried.clear()
@@ -356,7 +369,10 @@ class ScheduledRunClaimer:
         return JobClaimDecision.TAKEN if self.conflicting_run else JobClaimDecision.MISSED
 
     def _may_be_rerun(self, start: RunRecord) -> bool:
-        """Return whether the caller reruns interrupted runs, and this run is running or interrupted."""
+        """Return whether this request might have to retry `start`, a run that another process began.
+
+        Retries of interrupted runs must be enabled, and that run must be interrupted or still running.
+        """
         return self.request.reruns_interrupted and start.state in (RunState.RUNNING, RunState.INTERRUPTED)
 
     def _mark_rerunnable(self, context: JobClaimClusterState) -> None:
@@ -368,10 +384,10 @@ class ScheduledRunClaimer:
             self._rerunnable.add(start.nonce)
 
     def _overlapping_run(self, context: JobClaimClusterState) -> RunRecord | None:
-        """Return an earlier run of the job that may still be active, if overlapping runs are forbidden.
+        """Return another run of the job that is still active, if the job forbids overlapping runs.
 
-        A run that no Redis server reports is ignored: its result may have been lost with it, and a node that
-        was still running it would have stored it again.
+        A cached run is ignored unless a Redis server also reports it as running. Redis may have lost a
+        finished run's result, whereas a run that is really active would have been stored again by its node.
         """
         if self.request.overlaps or not self.has_read_majority():
             return None
@@ -380,7 +396,7 @@ class ScheduledRunClaimer:
         return next((run for run in shown if run.node in context.recently_seen), None)
 
     def has_read_majority(self, since: Instant = -1) -> bool:
-        """Return whether a majority has answered requests sent after `since`."""
+        """Return whether a majority of the Redis servers has answered requests sent after `since`."""
         return self._quorum.spare_votes(name for name, at in self._replied.items() if at > since) >= 0
 
     def _is_due(self, instance: str, now: Instant) -> bool:

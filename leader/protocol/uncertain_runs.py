@@ -18,7 +18,7 @@ MAX_CALL_DELAY_MS = 2_500
 
 @dataclass(frozen=True, slots=True)
 class LastKnownLeader:
-    """The newest known leadership of an election, and until when it certainly lasted."""
+    """The most recent known leader of an election. `until_ms` is the last time it was known to lead."""
 
     term: int
     node: str
@@ -28,7 +28,10 @@ class LastKnownLeader:
 
 @dataclass(frozen=True, slots=True)
 class LeaderlessPeriod:
-    """The time between the last sign of one leader and the start of the next, whose term is `term`."""
+    """A period in which an election may have had no leader.
+
+    It begins when the `previous` leader was last seen, and ends when `successor` starts to lead in `term`.
+    """
 
     since_ms: int
     until_ms: int
@@ -69,7 +72,7 @@ class LeaderlessPeriodTracker:
     """Derive the leaderless periods of one election from one node's observations of the lease."""
 
     def __init__(self, node: str, lease_ms: int, saved: LastKnownLeader | None = None) -> None:
-        """Start with the last leader that this node knew before a restart, if any."""
+        """Create a tracker for the local `node`. `saved` is the last leader known before an agent restart."""
         self.last = saved
         self._node = node
         self._lease_ms = lease_ms
@@ -79,7 +82,7 @@ class LeaderlessPeriodTracker:
         self._unconfirmed_ms = 0
 
     def on_disconnected(self) -> None:
-        """Note that other nodes may lead unobserved, because this one is cut off or was frozen."""
+        """Record that this node was disconnected or frozen, and so may have missed leader changes."""
         self._was_disconnected = True
 
     def on_leading(self, term: int, at_ms: int, *, was_down: bool = False) -> LeaderlessPeriod | None:

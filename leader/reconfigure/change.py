@@ -41,7 +41,7 @@ class QuorumChangeReporter(Protocol):
     """The interface for showing the user the progress of `leader quorum`."""
 
     def announce(self, message: str) -> None:
-        """Report a stage or a result."""
+        """Tell the user that a stage of the quorum change has started or finished."""
 
     def show_wait(self, reason: str) -> None:
         """Report the current reason for waiting."""
@@ -66,7 +66,9 @@ class QuorumChangeExecutor:
         self._watched_lease_ms = plan.joint.config.configuration().watched_lease_ms
 
     def run(self, forget: Sequence[str]) -> None:
-        """Move all nodes to the new quorum settings. `forget` names dead nodes to remove, not to wait for.
+        """Switch all nodes to the new quorum settings.
+
+        `forget` names dead nodes, which are removed from the cluster so that they do not block the change.
 
         Raises:
             LeaderError: the change is not complete; the cluster keeps working in the meantime.
@@ -119,14 +121,21 @@ class QuorumChangeExecutor:
         return [preflight.inspect_machine(machine, file) for machine in machines]
 
     def _has_begun(self, file: ParsedConfigFile, state: NodeAndRedisSnapshot) -> bool:
-        """Return whether some node already uses the settings in `file`, and none lags by over one version."""
+        """Return whether the cluster has started switching to the quorum settings in `file`.
+
+        At least one node must use these settings, and no node may be more than one version behind them.
+        """
         generations = state.generations.values()
         return file.generation in generations and min(generations) >= file.generation - 1
 
     def _exclude_dead_nodes(
         self, state: NodeAndRedisSnapshot, forget: Sequence[str], machines: Sequence[PreflightCheckedMachine]
     ) -> NodeAndRedisSnapshot:
-        """Remove the nodes in `forget` from the registry, and refuse to go on if any other node is dead."""
+        """Unregister the dead nodes named in `forget`, and return the updated cluster snapshot.
+
+        Raises:
+            Refused: a node in `forget` is alive, or a dead node is in neither `forget` nor `machines`.
+        """
         config = state.config
         has_switched = max(state.generations.values(), default=0) > self._plan.old.generation
         lease_ms = self._watched_lease_ms if has_switched else self._plan.old.config.quorum.lease_ms
@@ -185,9 +194,9 @@ class QuorumChangeExecutor:
             copy_jobs(old.config, self._plan.new.config)
 
     def _blockers(self, file: ParsedConfigFile) -> list[str]:
-        """Return the reasons why the cluster cannot yet move on from the settings in `file`.
+        """Return the reasons why the next step of the quorum change must wait.
 
-        The list is empty if some node has already moved on.
+        `file` holds the current step's settings. The list is empty if the next step has already started.
         """
         state = read_cluster_state(file.config)
         following = self._plan.joint if file is self._plan.old else self._plan.new
@@ -196,7 +205,8 @@ class QuorumChangeExecutor:
     def _start_new_servers(self, machines: Sequence[PreflightCheckedMachine]) -> None:
         """Start the Redis servers that are being added, and wait until every machine can reach them.
 
-        On failure, stop them and restore the old configuration, unless an agent already uses the new one.
+        On failure, the new servers are stopped and their hosts' settings are restored. This rollback is
+        skipped if an agent already uses the new servers.
         """
         joint, added = self._plan.joint, [server.name for server in self._plan.added_servers]
         hosts = [machine for machine in machines if machine.report["server"] in added]

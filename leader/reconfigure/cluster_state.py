@@ -35,7 +35,7 @@ class NodeAndRedisSnapshot:
 
     @property
     def replies(self) -> dict[str, HeartbeatReply]:
-        """The replies by server name."""
+        """The successful replies of the Redis servers, keyed by server name."""
         return {name: reply for name, reply in self.outcomes.items() if isinstance(reply, HeartbeatReply)}
 
     @property
@@ -44,7 +44,10 @@ class NodeAndRedisSnapshot:
         return {node: entry.generation for node, (_, entry) in sorted(self.registry.nodes().items())}
 
     def recently_seen(self, lease_ms: int) -> frozenset[str]:
-        """Return the nodes that may still be running, including those that have just left the registry."""
+        """Return the nodes that were seen within the last few lease durations and may still be running.
+
+        This includes nodes that have just unregistered, because they may be restarting.
+        """
         return self.registry.seen_since(
             self.requested_at_ns - STILL_RUNNING_LEASES * lease_ms * MILLISECOND_NS
         )
@@ -63,7 +66,7 @@ class NodeAndRedisSnapshot:
 
 
 def read_cluster_state(config: Config) -> NodeAndRedisSnapshot:
-    """Query all Redis servers, changing nothing."""
+    """Read the registered nodes and the stored quorum settings from all Redis servers."""
     registry, requested_at_ns = NodeRegistry(), now_ns()
 
     async def query(instance: RedisServerClient) -> HeartbeatReply:
@@ -83,7 +86,8 @@ def change_blockers(
 ) -> list[str]:
     """Return the reasons why the next step of a quorum change must wait.
 
-    `stored` holds the configuration on each Redis server that replied, and `nodes` each node's entry.
+    `own` and `voters` are the settings and Redis server lists of the current step. `stored` holds the
+    settings found on each server that replied, and `nodes` holds each node's registration.
     """
     found = []
     ours = [name for name, theirs in stored.items() if theirs == own]
@@ -110,9 +114,10 @@ def _remedy(theirs: int, ours: int) -> str:
 def _old_claim_blockers(
     own: QuorumConfiguration, voters: JointQuorum, nodes: Mapping[str, NodeRegistryEntry], wall_ms: int
 ) -> list[str]:
-    """Return a reason to keep the old Redis servers while only they may know of a recent job run or lease.
+    """Return a reason to wait if it is too early to stop using the old Redis servers.
 
-    Nodes wrote only to them until they switched lists, and a killed leader's jobs run until its lease ends.
+    Job runs and leases from before the quorum change are recorded only on the old servers. Recent records
+    are still needed: they prevent duplicate runs, and a killed leader's jobs run until its lease expires.
     """
     if len({frozenset(names) for names in voters.lists}) == 1 or not nodes:
         return []

@@ -19,10 +19,10 @@ TIMEOUT_S = 15
 
 
 def fetch_running_quorum() -> ActiveQuorumConfig | None:
-    """Return the agent's quorum configuration, or None if no agent runs.
+    """Ask the local agent for the quorum settings that it uses; return None if no agent is running.
 
     Raises:
-        AgentUnreachable: the agent does not respond, or its version lacks the route.
+        AgentUnreachable: the agent does not respond, or is too old to support the request.
     """
     path = client_socket(os.environ)
     try:

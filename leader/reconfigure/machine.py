@@ -75,8 +75,8 @@ def read_config_file(path: str) -> ParsedConfigFile:
     """Load a configuration file for editing.
 
     Raises:
-        ConfigurationError: it is invalid.
-        Refused: editing it is forbidden or would have no effect.
+        ConfigurationError: the file is invalid.
+        Refused: its directory is not writable, or an environment variable overrides its quorum settings.
     """
     for variable in ("LEADER_QUORUM", "LEADER_LEASE"):
         if os.environ.get(variable):
@@ -178,7 +178,10 @@ def _report(config: Config) -> MachinePreflightReport:
 
 
 def _managed_server(config: Config) -> str:
-    """Return the name of the configured Redis server that leader's systemd unit runs here, or ""."""
+    """Return the name of the Redis server that this machine should run as a systemd service.
+
+    Return "" if the configuration assigns it no server, or the systemd units are not installed.
+    """
     server = find_local_server(config) if has_systemd_units() else None
     return server[0].name if server else ""
 

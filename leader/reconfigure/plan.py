@@ -28,7 +28,7 @@ class ParsedConfigFile:
 
     @property
     def step(self) -> QuorumStep:
-        """The [quorum] settings that all nodes share and that a reconfiguration changes."""
+        """The settings that a quorum change edits, such as the Redis server list and the lease duration."""
         return read_step(self.text)
 
     @property
@@ -37,7 +37,9 @@ class ParsedConfigFile:
         return self.config.quorum.generation
 
     def with_step(self, step: QuorumStep, source: str = "") -> "ParsedConfigFile":
-        """Return a copy with the quorum settings in `step`; `source` replaces the path in error messages.
+        """Return a copy of this configuration with its quorum settings replaced by `step`.
+
+        If `source` is given, error messages name it instead of the file's path.
 
         Raises:
             ConfigurationError: the result is invalid.
@@ -51,9 +53,10 @@ class ParsedConfigFile:
 
 @dataclass(frozen=True, slots=True)
 class QuorumChangePlan:
-    """The plan for changing the Redis servers or the lease: the configuration before, during and after.
+    """A plan for changing the cluster's Redis servers or lease duration.
 
-    All three are equal if the local file already has the requested settings.
+    It holds the configuration before (`old`), during (`joint`) and after (`new`) the change. All three are
+    equal if the local file needs no further change.
     """
 
     old: ParsedConfigFile
@@ -134,7 +137,10 @@ def _changed_values(
 
 
 def _server_list(current: ParsedConfigFile, addresses: Sequence[str]) -> list[str] | dict[str, str]:
-    """Build the `quorum.instances` setting from `addresses`; existing servers keep URL, name and order."""
+    """Build the configuration's list of Redis servers from the requested `addresses`.
+
+    Servers that are already configured keep their URL, name and order. New servers are appended.
+    """
     listed, servers = current.step["instances"], current.config.quorum.instances
     urls = listed.values() if isinstance(listed, Mapping) else listed
     known = {server.canonical: (server.name, url) for server, url in zip(servers, urls, strict=True)}
@@ -150,7 +156,7 @@ def _server_list(current: ParsedConfigFile, addresses: Sequence[str]) -> list[st
 
 
 def _parse_argument(address: str, config: Config) -> tuple[str, RedisAddress]:
-    """Return the URL for a command-line address, as text and parsed."""
+    """Validate a Redis server address from the command line, and return its URL and parsed address."""
     servers = config.quorum.instances
     if "://" not in address and not runs_servers(config):
         raise UsageError(f"this cluster uses external Redis servers: give URLs, such as {servers[0].url}")

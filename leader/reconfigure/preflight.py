@@ -28,7 +28,7 @@ class PreflightCheckedMachine:
 
     @property
     def configuration(self) -> QuorumConfiguration | None:
-        """The agent's configuration, or None if no agent ran."""
+        """The quorum settings of the machine's agent when it was inspected, or None if it was not running."""
         values = self.report["configuration"]
         return QuorumConfiguration(**values) if values else None
 
@@ -58,7 +58,7 @@ def inspect_machine(machine: QuorumChangeHost, file: ParsedConfigFile) -> Prefli
 
 
 def check_majority(file: ParsedConfigFile, machines: Sequence[PreflightCheckedMachine]) -> None:
-    """Check that every machine reaches a majority of this file's servers."""
+    """Check that every machine can reach a majority of the Redis servers listed in `file`."""
     voters = file.config.quorum.voters()
     for machine in machines:
         problems = machine.report["problems"]
@@ -104,7 +104,11 @@ def check_no_other_change(
 def check_new_servers(
     plan: QuorumChangePlan, machines: Sequence[PreflightCheckedMachine], state: NodeAndRedisSnapshot
 ) -> None:
-    """Check that each added Redis server responds and is no duplicate, or can be started on `machines`."""
+    """Check that each Redis server that `plan` adds is usable.
+
+    The server must either respond already or belong on one of `machines`, where it can be started. It is
+    rejected if another listed address leads to the same Redis process.
+    """
     startable = {machine.report["server"] for machine in machines}
     processes = {name: run_id_of(reply.process) for name, reply in state.replies.items()}
     for server in plan.added_servers:

@@ -28,7 +28,9 @@ SSH_FAILED = 255
 
 
 def serve_requests(machine: QuorumChangeHost) -> None:
-    """Execute the requests on standard input until it closes.
+    """Run the remote side of `leader quorum --ssh` until standard input closes.
+
+    Each input line is a JSON request to call a method of `machine`. Results go to standard output.
 
     Raises:
         UsageError: a request is malformed.
@@ -116,10 +118,12 @@ class SshQuorumChangeHost:
 
 @contextmanager
 def connect(destination: str) -> Iterator[SshQuorumChangeHost]:
-    """Connect to a machine over ssh, waiting for the login so that prompts of several logins do not mix.
+    """Open an ssh connection to a machine in order to change its quorum settings.
+
+    This waits until the login completes, so that password prompts for several machines do not overlap.
 
     Raises:
-        Refused: the login failed, or leader cannot run there.
+        Refused: the login failed, or `leader` cannot run on the machine.
     """
     with tempfile.TemporaryFile() as errors:
         try:

@@ -125,7 +125,10 @@ def is_listening(target: Path) -> bool:
 
 @contextlib.contextmanager
 def _creation_mode(mode: int) -> Iterator[None]:
-    """Set the umask so that new files get `mode`; a later chmod could be redirected by a symlink."""
+    """Temporarily set the umask so that new files are created with the permissions `mode`.
+
+    This is safer than calling chmod later, when the file could have been replaced by a symlink.
+    """
     before = os.umask(~mode & 0o777)
     try:
         yield
@@ -152,7 +155,7 @@ def set_group(path: Path, group: str) -> None:
 
 
 def listen(temporary: Path, target: Path, mode: int, group: str) -> socket.socket:
-    """Listen on a temporary path, then rename it to `target`."""
+    """Create a listening Unix socket at `temporary`, then rename it to `target` once it is ready."""
     temporary.unlink(missing_ok=True)
     listening = socket.socket(socket.AF_UNIX)
     try:
@@ -180,14 +183,19 @@ AddressInfo = Sequence[tuple[socket.AddressFamily, socket.SocketKind, int, str, 
 
 @dataclass(frozen=True, slots=True)
 class TcpListener:
-    """The address of `[api] listen` and its listening socket; there is no socket if the address is empty."""
+    """The HTTP API's listening TCP socket and its configured address.
+
+    If TCP access is disabled, the address is empty and the socket is None.
+    """
 
     address: str = ""
     listening: socket.socket | None = None
 
     @classmethod
     def open(cls, address: str, timeout_s: float | None = None) -> Self:
-        """Listen on `address`. `timeout_s` limits name resolution; None leaves that to the system.
+        """Create a listener on the TCP `address`, or one without a socket if the address is empty.
+
+        `timeout_s` limits the DNS lookup. With None, the system's own timeout applies.
 
         Raises:
             ConfigurationError: binding failed, for example because the port is in use.
@@ -195,7 +203,9 @@ class TcpListener:
         return cls(address, bind_tcp(address, timeout_s)) if address else cls()
 
     def rebind(self, address: str, timeout_s: float) -> "TcpListener":
-        """Return this listener if its address matches, or else open a new one. This one stays open.
+        """Return a listener on `address`, reusing this listener if the address has not changed.
+
+        The existing socket is never closed here. `timeout_s` limits the DNS lookup.
 
         Raises:
             ConfigurationError: binding failed, or name resolution timed out.
@@ -215,7 +225,10 @@ class TcpListener:
     # Passing the socket across a reload.
 
     def export_for_exec(self) -> str:
-        """Make the socket survive exec, and return the string that `inherited` parses."""
+        """Keep the socket open across an exec, and return its file descriptor and address as a string.
+
+        The new program passes that string to `TcpListener.inherited` to restore the listener.
+        """
         if self.listening is None:
             return ""
         os.set_inheritable(self.listening.fileno(), True)

@@ -108,7 +108,10 @@ class HttpConnection(asyncio.BufferedProtocol):
         return self._owner.buffer
 
     def buffer_updated(self, nbytes: int) -> None:
-        """Process received bytes, or discard them if no further request is accepted."""
+        """Process the `nbytes` bytes that asyncio has just read into the receive buffer.
+
+        Input is discarded if the connection is streaming events or has rejected a malformed request.
+        """
         if self._discards or self._deferred is not None:
             self._discarded_bytes += nbytes
             if self._discarded_bytes > self._max_unprocessed_bytes:
@@ -182,7 +185,10 @@ class HttpConnection(asyncio.BufferedProtocol):
         self.close()
 
     def retire(self) -> None:
-        """Close the connection for shutdown: now if it has served a request, else after the first one."""
+        """Close the connection gracefully because the server is shutting down.
+
+        A connection that has not sent any response yet stays open until it has answered one request.
+        """
         self._is_draining = True
         if self._has_responded:
             self.close()
@@ -198,7 +204,10 @@ class HttpConnection(asyncio.BufferedProtocol):
         self._transport.abort()
 
     def _respond_to_probe(self, data: bytes) -> bool:
-        """Answer a simple leadership check without the h11 parser; return False if that is not possible."""
+        """Answer a simple request that asks whether this node leads, bypassing the full HTTP parser.
+
+        Return False if `data` is some other request or cannot be answered immediately.
+        """
         probe = None if self._is_paused else probes.parse_probe(data)
         if probe is None:
             return False

@@ -61,7 +61,10 @@ def _find_handler(parts: list[str]) -> ControlHandler | None:
 
 
 def _defer_action(action: Callable[[], Awaitable[object]]) -> HttpResponse:
-    """Build a deferred response that runs `action` and sends its result, or status 409 if it is refused."""
+    """Build an HTTP response that runs `action` asynchronously and sends its result as JSON.
+
+    If the action raises `Refused`, the client receives status 409.
+    """
 
     async def execute() -> HttpResponse:
         try:
@@ -98,7 +101,7 @@ def step_down(
 
 
 def pause(source: ApiBackendInterface, body: JsonRequestBody, peer: PeerCredentials) -> HttpResponse:
-    """Keep this node from leading."""
+    """Handle an API request to pause this node, which prevents it from being the leader."""
     reason = body.text("reason", MAX_REASON_LENGTH)
     for_ms = body.number("for_ms", 0, MAX_PAUSE_MS) if body.has("for_ms") else None
     if for_ms == 0:
@@ -114,7 +117,7 @@ def pause(source: ApiBackendInterface, body: JsonRequestBody, peer: PeerCredenti
 
 
 def resume(source: ApiBackendInterface, _body: JsonRequestBody, peer: PeerCredentials) -> HttpResponse:
-    """Let this node lead again."""
+    """Handle an API request to end this node's pause, so that it can become the leader again."""
 
     async def action() -> object:
         return {"resumed": await source.control().resume(peer)}

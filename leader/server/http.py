@@ -34,10 +34,10 @@ class HttpRequest:
 
 @dataclass(frozen=True, slots=True)
 class HttpResponse:
-    """An HTTP response, which is sent at once unless one of two callbacks is set.
+    """An HTTP response, which can be immediate, streaming or deferred.
 
-    `subscribe` makes it a stream that sends one line per event until either side closes. `produce` makes
-    it a placeholder: the server awaits that callback and sends the result instead.
+    If `subscribe` is set, the server sends one line per event until either side closes the connection. If
+    `produce` is set, the server awaits that callback and sends the response that it returns.
     """
 
     status: int

@@ -25,7 +25,10 @@ class JobControlInterface(Protocol):
     async def disable(
         self, jobs: Sequence[JobStatus], reason: str, for_ms: int | None, peer: PeerCredentials
     ) -> str:
-        """Skip the jobs' scheduled runs on all nodes."""
+        """Disable the jobs, so that all nodes skip their scheduled runs.
+
+        They stay disabled for `for_ms` milliseconds, or indefinitely if that is None.
+        """
 
     async def enable(self, jobs: Sequence[JobStatus], peer: PeerCredentials) -> str:
         """Let the jobs run on schedule again."""
@@ -43,4 +46,8 @@ class JobControlInterface(Protocol):
         """Keep the output of a failed run, if the configuration allows it."""
 
     def output(self, jobs: Sequence[JobStatus], peer: PeerCredentials) -> JobOutputView:
-        """Return the most recent output of these jobs, or raise PermissionError."""
+        """Return the most recent output that was saved from a failed run of these jobs.
+
+        Raises:
+            PermissionError: the client process `peer` may not read the output.
+        """

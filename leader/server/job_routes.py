@@ -72,7 +72,9 @@ def job_error_response(status: int, message: str) -> HttpResponse:
 def claim(
     source: ApiBackendInterface, job: str, body: JsonRequestBody, _peer: PeerCredentials | None
 ) -> HttpResponse:
-    """Validate a request to claim a scheduled run, and respond once the claim is decided.
+    """Handle a client's request for the exclusive right to execute a scheduled run of `job`.
+
+    The response is delayed until the agent has decided whether the client may run the job.
 
     Raises:
         BadRequestError: the body is invalid.
@@ -229,7 +231,9 @@ def _parse_run(source: ApiBackendInterface, job: str, body: JsonRequestBody, sta
 def run(
     source: ApiBackendInterface, job: str, body: JsonRequestBody, _peer: PeerCredentials | None
 ) -> HttpResponse:
-    """Open the stream that marks a run as active for as long as its client stays connected.
+    """Handle a client's report that it is running `job`.
+
+    The response is a stream that stays open, so that the agent notices when the client disconnects.
 
     Raises:
         BadRequestError: the body is invalid.

@@ -84,11 +84,14 @@ class ConnectionSlotsByClient(Generic[Member]):
         return self._size
 
     def count(self, client_id: ClientId) -> int:
-        """Return the number of slots that a client occupies."""
+        """Return the number of connections that belong to a client."""
         return len(self._by_client.get(client_id, ()))
 
     def put(self, client_id: ClientId, member: Member, since: float) -> None:
-        """Record the connection `member` as its client's newest, replacing any earlier entry for it."""
+        """Add the connection `member` to a client's connections, with the timestamp `since`.
+
+        If the connection is already present, it moves to the end and gets the new timestamp.
+        """
         self.discard(client_id, member)
         self._by_client.setdefault(client_id, {})[member] = since
         self._size += 1
@@ -102,15 +105,16 @@ class ConnectionSlotsByClient(Generic[Member]):
                 del self._by_client[client_id]
 
     def eviction_candidate(self) -> tuple[Member, float] | None:
-        """Return the oldest connection, with its timestamp, of the client with the most connections.
+        """Choose a connection to close when the server needs room.
 
-        Return None if there are no connections.
+        Find the client with the most connections, and return its oldest connection with the time it was
+        added. Return None if there are no connections.
         """
         largest = max(self._by_client.values(), key=len, default=None)
         return None if largest is None else next(iter(largest.items()))
 
     def oldest_per_client(self) -> list[tuple[Member, float]]:
-        """Return the oldest entry of each client."""
+        """Return each client's oldest connection, paired with the time it was added."""
         return [next(iter(members.items())) for members in self._by_client.values()]
 
 

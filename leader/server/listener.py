@@ -47,7 +47,10 @@ class SocketAwaitingRequest:
         self._owner.promote(self)
 
     def retire(self) -> None:
-        """Ignore the start of the server's shutdown, so that the client can still send its request."""
+        """Do nothing when the server starts to shut down.
+
+        The socket stays open so that the client can still send its first request.
+        """
 
     def close(self) -> None:
         """Close the socket; there is no response to flush."""
@@ -78,7 +81,7 @@ PrivilegeCheck = Callable[[PeerCredentials | None], bool]
 
 
 class HttpListener:
-    """Accept connections on one socket and keep them within the limits."""
+    """Accept HTTP connections on one socket, enforcing connection limits and idle timeouts."""
 
     def __init__(
         self,
@@ -111,7 +114,10 @@ class HttpListener:
         self._stopped = False
 
     def start(self) -> None:
-        """Start accepting connections. The caller supplies a listening socket and closes it later."""
+        """Start accepting connections on the listening socket.
+
+        The caller remains responsible for closing that socket.
+        """
         self._listening.settimeout(0)
         self._accept_again()
 
@@ -147,7 +153,10 @@ class HttpListener:
             self._abort(connection)
 
     def _draining(self) -> list[AcceptedConnection]:
-        """Return the connections to close at shutdown: all except event streams with no unsent data."""
+        """Return the connections that a graceful shutdown still has to close.
+
+        Event streams may stay open, so they are included only if they have unsent data.
+        """
         return [
             connection
             for connection in self._connections
@@ -155,7 +164,10 @@ class HttpListener:
         ]
 
     async def _wait_drained(self, within_s: float) -> None:
-        """Wait up to `within_s` seconds for all connections to close, except fully flushed event streams."""
+        """Wait up to `within_s` seconds for the connections to close during shutdown.
+
+        Event streams that have sent all their data are ignored.
+        """
         deadline = self._loop.time() + within_s
         while (self._draining() or self._arriving) and self._loop.time() < deadline:  # noqa: ASYNC110 - once
             await asyncio.sleep(within_s / 100)
@@ -171,7 +183,10 @@ class HttpListener:
         self.mark_idle(connection)
 
     def mark_idle(self, connection: HttpConnection) -> None:
-        """Restart a connection's idle timeout after a response, and release its share of the quotas."""
+        """Restart a connection's idle timeout after a response.
+
+        The connection no longer counts towards the limits on pending requests and streams.
+        """
         self._release_slots(connection)
         self._start_idle_timeout(connection)
 
@@ -193,9 +208,10 @@ class HttpListener:
         return not self._streams.are_full and self._admits(connection, "streams", self.limits.streams)
 
     def _admits(self, connection: HttpConnection, pool: str, limit: int) -> bool:
-        """Reserve a slot in `pool`; return False if the quota for unprivileged clients is used up.
+        """Count a connection against the quotas for unprivileged clients; return False if one is full.
 
-        Both the per-client and the collective quota are fractions of `limit`. Trusted clients are exempt.
+        `pool` is "waiting" (pending requests) or "streams", and `limit` is its total capacity. One quota
+        applies per client, and another to all unprivileged clients together. Trusted clients are exempt.
         """
         if self._trusted(connection.peer):
             return True
@@ -288,9 +304,10 @@ class HttpListener:
         self._loop.call_later(after_s, self._accept_again)
 
     def _evict_idle(self) -> bool:
-        """Close the oldest idle connection of the client with the most idle ones; return whether it closed.
+        """Close one idle connection to make room for a new one; return whether one was closed.
 
-        A connection is kept if it became idle only recently or its first request has just arrived.
+        The client with the most idle connections loses its oldest. Nothing is closed if that connection
+        became idle only recently or its first request has just arrived.
         """
         found = self._idle.eviction_candidate()
         if found is None or found[1] + self.limits.evictable_ms / 1000 > self._loop.time():
@@ -327,10 +344,10 @@ class HttpListener:
         self._start_connection(pending.client, pending.client_id)
 
     def _respond_to_probe(self, client: socket.socket, payload: bytes) -> bool:
-        """Answer a one-shot leadership check directly on the socket; return whether that was possible.
+        """Answer a simple request that asks whether this node leads, by writing directly to the socket.
 
-        This takes half the time of an asyncio connection. The data was only peeked at, so other requests
-        remain readable.
+        This takes half the time of an asyncio connection. Return False if `payload` is another request,
+        uses keep-alive or cannot be answered yet. The request then remains unread on the socket.
         """
         probe = probes.parse_probe(payload)
         if probe is None or not probe.closes:

@@ -66,9 +66,10 @@ def supplementary_groups(sock: socket.socket) -> frozenset[int]:
 
 
 def control_denial_reason(peer: PeerCredentials | None, group: str) -> str:
-    """Explain why a client process may not control the agent, or return "" if it may.
+    """Return the reason why a client process may not control the agent, or "" if it is authorized.
 
-    Root, the agent's own user and members of `group` may. Membership is taken at connection time.
+    Authorized users are root, the agent's own user and members of `group`. The check uses the groups that
+    the process had when it connected.
     """
     if peer is None:
         return "the caller cannot be identified: use the Unix socket"
@@ -79,9 +80,9 @@ def control_denial_reason(peer: PeerCredentials | None, group: str) -> str:
 
 
 def claim_denial_reason(peer: PeerCredentials | None, group: str, users: Collection[str]) -> str:
-    """Explain why a client process may not run jobs with `leader once`, or return "" if it may.
+    """Return the reason why a client process may not run jobs, or "" if it is authorized.
 
-    Root, the agent's own user, members of `group` and the listed `users` may.
+    Root, the agent's own user, members of `group` and the listed `users` may run jobs with `leader once`.
     """
     forbidden = control_denial_reason(peer, group)
     if not forbidden or peer is None:

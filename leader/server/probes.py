@@ -42,7 +42,10 @@ class LeadershipProbeRequest:
 
 
 def parse_probe(data: bytes) -> LeadershipProbeRequest | None:
-    """Parse data that is exactly one simple HTTP leadership check; return None for anything else."""
+    """Parse a simple HTTP request that asks whether this node is the leader.
+
+    Return None unless `data` holds exactly one complete request of that kind.
+    """
     if len(data) >= MAX_PROBE_BYTES:
         return None
     found = _REQUEST.fullmatch(data)

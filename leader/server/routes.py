@@ -115,7 +115,10 @@ def leader(source: ApiBackendInterface, election: str) -> HttpResponse:
 
 
 async def _leader_once_known(source: ApiBackendInterface, election: str) -> HttpResponse:
-    """Respond once a restarted agent knows whether it still leads; an earlier 503 could be wrong."""
+    """Wait until the agent knows whether this node is the leader, then respond with the result.
+
+    A restarted agent may still recover its lease, so an immediate "not the leader" could be wrong.
+    """
     await source.wait_until_known(election)
     return leader(source, election)
 
@@ -155,7 +158,11 @@ def page(source: ApiBackendInterface, query: str) -> HttpResponse:
 
 
 def guard(source: ApiBackendInterface, election: str, *, for_claimed_run: bool) -> HttpResponse:
-    """Open a stream that notifies a job when to stop, and delays a leadership hand-over until it closes."""
+    """Open an event stream that tells a running job when to stop because this node's leadership ends.
+
+    A planned leadership hand-over waits for the stream to close. While a hand-over is waiting for jobs to
+    finish, new streams are rejected. `for_claimed_run` exempts a job that was already granted its run.
+    """
     if election not in source.elections():
         return no_such_election(source.elections(), election)
     if source.control().is_draining(election) and not for_claimed_run:

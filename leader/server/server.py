@@ -83,9 +83,9 @@ class ApiServer:
         listener.start()
 
     async def drain(self) -> None:
-        """Stop accepting and finish pending requests, leaving event streams open.
+        """Stop accepting connections and finish pending requests, leaving event streams open.
 
-        The listening sockets stay open, so that new clients queue for the successor process.
+        The listening sockets stay open, so that new clients can wait there while the agent restarts.
         """
         await asyncio.gather(*(listener.stop() for listener in self._listeners))
 
@@ -112,7 +112,10 @@ class ApiServer:
         return deferred(partial(self._respond_serially, request))
 
     async def _respond_serially(self, request: HttpRequest) -> HttpResponse:
-        """Answer an expensive request, at most one per event loop iteration, so leases renew on time."""
+        """Answer an expensive TCP request after the earlier ones have finished.
+
+        The event loop runs between these requests, so that they cannot delay the renewal of leader leases.
+        """
         async with self._remote_lock:
             await asyncio.sleep(0)
             response = self._respond(request)

@@ -114,7 +114,7 @@ class HandoverResult:
 
 @dataclass(frozen=True, slots=True)
 class NodePauseResult:
-    """The result of a pause request; `warning` is set if no node is left to lead."""
+    """The result of pausing a node; `warning` is set if no other node can become the leader."""
 
     pause: NodePauseView
     warning: str
@@ -137,7 +137,10 @@ class RunningJobsSummary:
     """The location of an `is-leader` line that delays a step-down right now."""
 
     def __bool__(self) -> bool:
-        """Return whether any job is running, or may be but has not reconnected since the agent restarted."""
+        """Return whether any job may still be running.
+
+        This is also true just after an agent restart, when running jobs may not have reconnected yet.
+        """
         return bool(self.guarded or self.jobs or self.is_returning)
 
     def __str__(self) -> str:
@@ -171,10 +174,10 @@ class NodeControlInterface(Protocol):
         """
 
     async def resume(self, peer: PeerCredentials) -> bool:
-        """End the pause; return False if there was none.
+        """Allow this paused node to become the leader again; return False if it was not paused.
 
         Raises:
-            Refused: the pause could not be removed.
+            Refused: the saved pause could not be removed.
         """
 
     async def forget(self, node: str, peer: PeerCredentials) -> None:
@@ -191,7 +194,10 @@ class NodeControlInterface(Protocol):
         """Return the local jobs that must finish before a graceful hand-over of this election."""
 
     def is_draining(self, election: str) -> bool:
-        """Return whether a hand-over is waiting for jobs to finish, so `leader run` may start no new ones."""
+        """Return whether this node is waiting for its jobs to finish before it gives up leadership.
+
+        During that time, `leader run` may not start new jobs.
+        """
 
 
 class ApiBackendInterface(Protocol):
@@ -207,9 +213,9 @@ class ApiBackendInterface(Protocol):
         """Return the names of the configured elections."""
 
     def is_known(self, election: str) -> bool:
-        """Return whether the agent knows if this node leads the election.
+        """Return whether the agent has determined this node's leadership status in the election.
 
-        It does not while it tries to resume its lease after a restart (rule R5 in DESIGN.md).
+        The status is unknown while a restarted agent tries to recover its lease (rule R5 in DESIGN.md).
         """
 
     async def wait_until_known(self, election: str) -> None:
@@ -231,10 +237,19 @@ class ApiBackendInterface(Protocol):
         """Fetch the recent runs of all jobs from Redis."""
 
     async def send_test_alert(self) -> list[str]:
-        """Send a test notification and return each receiver's error; raise Refused without receivers."""
+        """Send a test notification to every configured alert receiver.
+
+        Return one string per receiver: an error message, or "" if the delivery succeeded.
+
+        Raises:
+            Refused: no receiver is configured.
+        """
 
     def uncertain_runs(self) -> tuple[PossiblyMissedRunsReport, ...]:
-        """Return the runs of `is-leader` crontab lines that were due while no node led, newest first."""
+        """Return reports of cron runs that may have been missed while there was no leader, newest first.
+
+        They cover crontab lines that use `leader is-leader`, whose runs are not recorded.
+        """
 
     def history(self) -> LeadershipHistoryView:
         """Return the past leaders and this node's incidents, such as process freezes and clock jumps."""
@@ -252,20 +267,26 @@ class ApiBackendInterface(Protocol):
         """Return whether the agent's background tasks are still running, for the liveness check."""
 
     def subscribe(self, listener: EventListener) -> Unsubscribe:
-        """Call `listener` on the event loop for each change; return a function that unsubscribes."""
+        """Register `listener` for the agent's events, such as leader changes.
+
+        The listener is called on the event loop. Return a function that cancels the subscription.
+        """
 
     def guard(self, election: str, listener: EventListener) -> Unsubscribe:
-        """Register a running job and call `listener` when it must stop; return a function to unregister it.
+        """Register a job that may run only while this node leads `election`.
 
-        A planned hand-over waits for all registered jobs, at most until the lease expires (rule R4 in
-        DESIGN.md).
+        `listener` is called when the job must stop. A planned leadership hand-over waits for all registered
+        jobs, at most until the lease expires (rule R4 in DESIGN.md). Return a function to unregister the job.
         """
 
     def control_denial_reason(self, peer: PeerCredentials | None) -> str:
-        """Explain why a client process may not control the agent, with a remedy; return "" if it may."""
+        """Return an error message if the client process may not control the agent, or else "".
+
+        The message tells the user how to get permission.
+        """
 
     def claim_denial_reason(self, peer: PeerCredentials | None) -> str:
-        """Explain why a client process may not claim scheduled runs; return "" if it may."""
+        """Return an error message if the client process may not run jobs with `leader once`, or else ""."""
 
     def control(self) -> NodeControlInterface:
         """Return the interface for operator actions."""
@@ -277,16 +298,25 @@ class ApiBackendInterface(Protocol):
         """Return whether clients should send the output of failed runs."""
 
     async def claim(self, request: JobClaimRequest) -> ScheduledRunClaimer | None:
-        """Try to claim a scheduled run and return the decision, or None if the agent stops first."""
+        """Request the exclusive right to execute a scheduled job run, and wait for the decision.
+
+        Return the object that holds the decision, or None if the agent shuts down first.
+        """
 
     def unclaimed_reason(self, election: str) -> str:
         """Explain why no node claimed a scheduled run under this election."""
 
     def run_connected(self, run: RunRecord) -> Unsubscribe:
-        """Record that the process running a job is connected; return a callback for when it disconnects."""
+        """Record that the process running a job is connected to the agent.
+
+        Return a function that the caller must call when the process disconnects.
+        """
 
     def run_ended(self, run: RunRecord) -> asyncio.Event:
-        """Record a job run's result; return an event set once a majority of the Redis servers stores it."""
+        """Record the result of a finished job run.
+
+        The returned event is set once a majority of the Redis servers has stored the result.
+        """
 
     async def jobs(self, only: str = "") -> tuple[JobView, ...]:
         """Read all jobs, or just the one named `only`, from the Redis servers."""

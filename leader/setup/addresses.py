@@ -32,10 +32,11 @@ def _is_loopback(address: str) -> bool:
 
 
 def _is_assigned(address: str) -> bool:
-    """Return whether this machine has the IP address, using a route lookup that sends no packet.
+    """Return whether the IP address belongs to this machine.
 
-    `bind` alone accepts any address under `ip_nonlocal_bind`, and listing the interfaces needs netlink, which
-    the server's systemd unit forbids.
+    The check is a route lookup, which sends no packet. Binding alone proves nothing, because Linux can
+    allow binding to any address (`ip_nonlocal_bind`). Listing the interfaces needs a netlink socket, which
+    the Redis server's systemd unit forbids.
     """
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
     try:

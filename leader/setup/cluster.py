@@ -58,7 +58,9 @@ def create_cluster(
 ) -> None:
     """Write the configuration and secrets for a new cluster with Redis servers at `addresses`.
 
-    Running it again with other addresses replaces the server list, unless another node has joined.
+    If this machine is already configured with other addresses, the cluster is recreated, provided that it
+    is not in use yet. `has_had_leader` helps to decide that. `read_password` is called only for externally
+    managed servers.
     """
     if len(addresses) not in SERVER_COUNTS:
         raise UsageError(
@@ -91,11 +93,13 @@ def create_cluster(
 
 
 def _check_alone(own: Config, new_count: int, *, had_leader: bool) -> None:
-    """Refuse to recreate the cluster if another node may have joined, which would leave two clusters.
+    """Raise `Refused` if the existing cluster may be in use, because recreating it could split it in two.
 
-    An unreachable Redis server may hide such a node, so a cluster that has had a leader is refused too.
-    The exception is replacing its only server, if reachable, with one other (`new_count` is 1). Adding
-    servers this way would stop the cluster's jobs.
+    A cluster counts as in use if another node has joined or its quorum settings were ever changed. Having
+    had a leader also counts, because an unreachable Redis server could hide other nodes.
+
+    A past leader is ignored if the cluster's only server is reachable and the new number of servers,
+    `new_count`, is also 1. Adding servers this way would stop the cluster's jobs.
     """
     local = find_local_server(own)
     answering = {name for name, reply in query_servers(own).items() if isinstance(reply, HeartbeatReply)}
@@ -144,7 +148,7 @@ def install_files(new_files: files.SetupFiles, check: Callable[[Config], None]) 
 
 
 def server_url(address: str) -> str:
-    """Return the URL of the Redis server that setup runs at this address."""
+    """Build the URL of a Redis server managed by `leader setup` from its host name or IP address."""
     if with_port := re.fullmatch(r"(\[.*\]|[^:]*):\d+", address):
         raise UsageError(
             f"leave out the port and write {with_port[1]}: setup's servers always use port {PORT}"

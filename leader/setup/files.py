@@ -53,7 +53,11 @@ SetupFiles = Mapping[str, str]
 
 
 def render_configuration(urls: Sequence[str], username: str, *, password: bool, certificate: bool) -> str:
-    """Render a configuration file for these Redis servers."""
+    """Return the text of a `leader` configuration file that uses the Redis servers at `urls`.
+
+    `password` adds the path of the password file. `certificate` adds the path of the pinned TLS certificate
+    and enables storing job output.
+    """
     text = CONFIG_TEMPLATE.format(instances=json.dumps(urls))
     text += f"username = {json.dumps(username)}\n" if username else ""
     text += f'password_file = "{FOLDER}/{PASSWORD}"\n' if password else ""
@@ -97,10 +101,10 @@ def staged_config(files: SetupFiles) -> Iterator[Config]:
 
 
 def check_conflicts(files: SetupFiles) -> None:
-    """Check that none of the files already exists with different content.
+    """Check that this machine has no configuration or secret file from another cluster.
 
     Raises:
-        Refused: an existing file differs.
+        Refused: an existing file is missing from `files` or has different content there.
     """
     for name, text in read_existing().items():
         if text != files.get(name):
@@ -108,7 +112,10 @@ def check_conflicts(files: SetupFiles) -> None:
 
 
 def write(files: SetupFiles) -> None:
-    """Write each changed file atomically. An existing file keeps its owner and mode; a new one is private."""
+    """Write the configuration and secret files to /etc/leader, skipping unchanged ones.
+
+    Each write is atomic. Existing files keep their owner and mode, and new files get mode 600.
+    """
     existing = read_existing()
     with suppress(FileExistsError):
         Path(FOLDER).mkdir()
@@ -147,7 +154,10 @@ def _replace(path: Path, text: str) -> None:
 
 
 def grant_service_access() -> None:
-    """Give the service's group read access to the files that are not world-readable."""
+    """Let the `leader` group read the configuration and secret files, so that the services can use them.
+
+    Files that are already world-readable are left unchanged.
+    """
     for path in (Path(FOLDER, name) for name in NAMES):
         if path.exists() and not path.stat().st_mode & 0o004:
             with suppress(LookupError):  # there is no package, so there is no group

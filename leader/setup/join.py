@@ -49,7 +49,9 @@ def _supersedes(offered: Config, own: Config) -> bool:
 def _check_same_cluster(own: Config, offered: Config, token: files.SetupFiles, *, rotate: bool) -> None:
     """Check that a join token belongs to this node's cluster.
 
-    The certificate or a shared Redis server identifies it, since setup gives all clusters the same name.
+    A matching cluster name is not enough, because setup gives every cluster the same name. The token must
+    also share the TLS certificate or a Redis server with this node. Its secrets may differ from this node's
+    only if `rotate` is true.
     """
     existing = files.read_existing()
     secrets = set(token) - {files.CONFIGURATION}

@@ -19,7 +19,10 @@ QuorumStep = Mapping[str, Any]
 
 
 def read_step(text: str) -> QuorumStep:
-    """Return the [quorum] settings that a reconfiguration changes, from valid configuration text."""
+    """Parse a configuration file's text, and return the settings that a quorum change edits.
+
+    These include the Redis server list and the lease duration.
+    """
     quorum = tomllib.loads(merge_jobs_tables(text)).get("quorum", {})
     return {key: quorum[key] for key in STEP_KEYS if key in quorum}
 
@@ -65,7 +68,10 @@ def _update_array(array: list[str], values: list[str]) -> None:
 
 
 def _inline(value: object) -> object:
-    """Convert mappings to inline TOML tables, since removing a section also removes the comments after it."""
+    """Convert a mapping to an inline TOML table, and return any other value unchanged.
+
+    A regular [section] is avoided because deleting it later would also delete the comments that follow it.
+    """
     if not isinstance(value, Mapping):
         return value
     table = tomlkit.inline_table()

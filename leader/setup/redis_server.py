@@ -143,15 +143,18 @@ def render_settings(config: Config, address: str, port: int) -> str:
 
 
 def runs_servers(config: Config) -> bool:
-    """Return whether the nodes run their own Redis servers, with a shared certificate."""
+    """Return whether `leader` manages the cluster's Redis servers, rather than using external ones.
+
+    Managed servers are recognized by the pinned TLS certificate in the configuration.
+    """
     return bool(config.quorum.tls.pinned_file)
 
 
 def find_local_server(config: Config) -> tuple[RedisServerConfig, str] | None:
-    """Return the configured Redis server that belongs on this machine and its bind address, or None.
+    """Find the configured Redis server that should run on this machine.
 
-    A server that matches by host name but not by IP address binds to all interfaces, because the address
-    that other nodes use to reach it is unknown.
+    Return the server and the address to listen on, or None if there is no such server. If only its host
+    name matches this machine, it listens on all interfaces, because its external IP address is unknown.
     """
     listed = config.quorum.all_instances if runs_servers(config) else ()
     for instance in listed:

@@ -104,12 +104,13 @@ def check_voters(config: Config) -> None:
 
 
 def check_cluster(config: Config) -> None:
-    """Check that the Redis servers of the cluster being joined accept the credentials and settings.
+    """Check that this machine can join the cluster described by `config`.
 
-    Reaching no server is allowed if this machine will host one, since it may be the first to start.
+    At least one Redis server must accept the credentials, and none may store conflicting settings. All
+    servers may be unreachable if this machine will host one, because it may be the first to start.
 
     Raises:
-        Refused: the join token belongs to another cluster, or no server is reachable.
+        Refused: the join token is outdated or from another cluster, or no server is reachable.
     """
     found = query_servers(config).values()
     replies = [result for result in found if isinstance(result, HeartbeatReply)]

@@ -25,10 +25,10 @@ def has_systemd_units() -> bool:
 
 
 def systemctl(arguments: str) -> None:
-    """Run systemctl. The last argument is a unit.
+    """Run systemctl with the space-separated `arguments`, which must end with a unit name.
 
     Raises:
-        Refused: it failed; the message quotes the unit's log.
+        Refused: the command failed; the message quotes the unit's log.
     """
     done = _run(f"systemctl {arguments}")
     if done.returncode:
@@ -53,9 +53,10 @@ def start_agent(*, reload: bool) -> None:
 
 
 def start_server(config: Config, name: str) -> None:
-    """Enable and start this machine's Redis server, and wait until it answers.
+    """Enable and start this machine's Redis server, called `name`, and wait until it answers.
 
-    A running server is restarted only if it rejects this configuration, because a restart loses its data.
+    A restart loses the server's data. A running server is therefore restarted only if a test request fails
+    with an error other than a timeout.
 
     Raises:
         LeaderError: the server does not work; the message quotes its log.
@@ -76,7 +77,10 @@ def start_server(config: Config, name: str) -> None:
 
 
 def _server_problem(config: Config, name: str) -> RedisProblem | None:
-    """Return the named Redis server's error, or None. Other servers are skipped to avoid their timeouts."""
+    """Send a test request to the Redis server `name`, and return the error, or None on success.
+
+    The other servers are not contacted, so their timeouts cause no delay.
+    """
     listed = tuple(instance for instance in config.quorum.all_instances if instance.name == name)
     result = query_servers(replace(config, quorum=replace(config.quorum, instances=listed, previous=None)))[
         name

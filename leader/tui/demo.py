@@ -53,7 +53,10 @@ class DemoRedisServerState:
 
 @dataclass(frozen=True, slots=True)
 class DemoDisplayFrame:
-    """One frame of the demo's live display; `recent` lists the nodes that ran each recent scheduled run."""
+    """The data for one frame of the demo's live display.
+
+    `recent` has one entry per recent scheduled run, listing the nodes that executed it.
+    """
 
     headline: str
     lease_ms: int
@@ -158,7 +161,7 @@ def _event(text: str) -> Text:
 
 
 def cell(text: str, style: str = "") -> Text:
-    """Create literal rich text; empty text becomes `-`."""
+    """Create a Rich table cell without interpreting markup; empty text is shown as `-`."""
     return Text(printable(text) or EMPTY_VALUE, style=style)
 
 

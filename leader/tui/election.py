@@ -138,9 +138,10 @@ def _describe_role(node: str, election: ElectionView) -> str:
 
 
 def _describe_takeover(view: ClusterStatusView, election: ElectionView) -> list[str]:
-    """Describe when this node's lease expires or, if it is not the leader, when it could take over.
+    """Describe how soon the leadership could change, from this node's point of view.
 
-    A node that is not eligible to lead gets no description.
+    For the leader, the message gives the time left on its lease. For a candidate, it gives the earliest
+    time to take over. The list is empty if this node is not eligible to lead.
     """
     if election.role is ElectionRole.HOLDER:
         return [f"its lease lasts {short_duration(election.remaining_ms)} more unless it is renewed"]
@@ -169,7 +170,7 @@ def _has_cron_fault(node: NodeView, election: str) -> bool:
 
 
 def _ineligibility_reason(view: ClusterStatusView, election: ElectionView, node: NodeView) -> str:
-    """Return why a node cannot lead regardless of the other nodes, or "" if it can."""
+    """Return the reason why a node is not eligible to lead, such as being paused, or "" if it is eligible."""
     if node.priority[election.election] == 0:
         return "it only observes: its priority is 0"
     suffix = f": {node.reason}" if node.reason else ""

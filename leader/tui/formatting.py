@@ -66,7 +66,10 @@ def leader_cell(election: ElectionView) -> StyledText:
 
 
 def role_cell(role: str) -> StyledText:
-    """Return a coloured table cell for a node's role; piped output keeps the API's `holder` for `leader`."""
+    """Return a coloured table cell for a node's role in an election.
+
+    The API calls the leader's role `holder`. A terminal shows "leader", while piped output keeps "holder".
+    """
     if role == "holder":
         return StyledText("leader", ROLE_STYLES[role], piped_text=role)
     return cell(role, ROLE_STYLES.get(role, ""))

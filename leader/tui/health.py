@@ -21,7 +21,10 @@ def evaluate_health(view: ClusterStatusView, report: ProblemReport) -> tuple[Nag
 
 
 def format_plugin_output(severity: NagiosCheckSeverity, summary: str, performance: Iterable[str] = ()) -> str:
-    """Format a Nagios plugin line, replacing any `|` in `summary`, as it would start performance data."""
+    """Format a health check result as one line of Nagios plugin output.
+
+    Any `|` in `summary` becomes `/`, because Nagios reads the text after `|` as performance data.
+    """
     text = f"LEADER {severity.name} - {printable(summary).replace('|', '/')}"
     return " ".join([text, "|", *performance]) if performance else text
 

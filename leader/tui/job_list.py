@@ -52,14 +52,18 @@ class JobStatusPresenter(NamedTuple):
 
     @property
     def displayed_run(self) -> JobRunStatus | None:
-        """The run to show: the failure behind the job's current problem, even if older, else the latest."""
+        """The run to show in the job's table row.
+
+        If the job is reported as failing, this is the failed run. Otherwise it is the latest run that was
+        not skipped.
+        """
         if self.problem and self.problem.kind in FAILURE_KINDS and self.status.failure:
             return self.status.failure
         return self.last_run
 
     @property
     def is_untracked(self) -> bool:
-        """Whether the job has no run history because it uses only `is-leader`, which records none."""
+        """Whether the job's runs are not recorded, because all its crontab lines use `leader is-leader`."""
         job = self.status
         return not job.recent and {line.guard for line in job.lines} == {"is-leader"}
 
@@ -114,7 +118,10 @@ class JobStatusPresenter(NamedTuple):
         )
 
     def describe_run(self) -> str:
-        """Return text such as "3m ago on web1" for the displayed run, omitting the node if it was missed."""
+        """Describe when and where the displayed run started, for example "3m ago on web1".
+
+        For a missed run, only the time is given.
+        """
         run = self.displayed_run
         if run is None:
             return ""
@@ -132,7 +139,10 @@ class JobStatusPresenter(NamedTuple):
 
 
 def summarize_jobs(report: JobStatusReport, problems: Iterable[Problem] = ()) -> list[JobStatusPresenter]:
-    """Pair each job with its problem, and sort: jobs with problems, disabled, healthy, then removed."""
+    """Return a presenter for each job in `report`, with the job's current problem attached.
+
+    Jobs with problems come first, followed by disabled jobs, healthy jobs and removed jobs.
+    """
     by_job = {(problem.job, problem.election): problem for problem in problems}
     jobs = [
         JobStatusPresenter(job, by_job.get((job.job, job.election)), report.now_ms) for job in report.jobs

@@ -63,7 +63,7 @@ def job_table(jobs: Sequence[JobStatusPresenter], commands: CrontabCommands) -> 
 
 
 def piped_job_table(jobs: Iterable[JobStatusPresenter]) -> TableData:
-    """Build the table of jobs for scripts."""
+    """Build the table that `leader jobs` prints when its output is piped to a script or file."""
     titles = "MISSED", "INTERRUPTED", "PROBLEM", "NEXT", "ELECTION", "LINE", "SCHEDULE"
     table = TableData(TableColumn("JOB"), *RUN_COLUMNS, *map(TableColumn, titles))
     for job in jobs:
@@ -130,7 +130,10 @@ def job_details(job: JobStatusPresenter, commands: CrontabCommands) -> list[Outp
 
 
 def run_table(*jobs: JobStatusPresenter) -> TableData:
-    """Build a table of recent runs, newest first; `jobs` are same-named jobs from different elections."""
+    """Build a table of the jobs' recent runs, grouped by job and newest first within each job.
+
+    Several jobs are passed when the same job name exists in more than one election.
+    """
     table = TableData(
         TableColumn("STARTED", piped_title="TICK"),
         *RUN_COLUMNS,

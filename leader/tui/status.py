@@ -41,7 +41,8 @@ def status_report(view: ClusterStatusView) -> list[OutputPart]:
 def summary_lines(view: ClusterStatusView) -> list[OutputPart]:
     """Return the summary of the cluster's health, followed by any warnings.
 
-    Warnings cover a paused node, its health check, alerts, clocks and the cluster name.
+    A warning appears if this node is paused, fails its health check or cannot deliver alerts. Clock skew
+    between nodes and a possibly mistyped cluster name also cause warnings.
     """
     lines: list[OutputPart] = [verdict_line(view)]
     if view.pause:

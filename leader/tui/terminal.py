@@ -50,7 +50,7 @@ def print_page(parts: Iterable[OutputPart], width: int, *, colour: bool) -> None
 
 
 def to_text(cell: StyledText) -> Text:
-    """Convert a cell to literal rich text."""
+    """Convert a table cell to a Rich `Text` object without interpreting markup."""
     return Text(cell.text, style=cell.style)
 
 
@@ -92,9 +92,10 @@ def _total(widths: Collection[int]) -> int:
 
 
 def _table(console: Console, table: TableData, width: int) -> Iterator[list[Segment]]:
-    """Yield a table's lines, moving last-column notes below their rows if they do not fit in `width`.
+    """Render a table as terminal lines that fit in `width`.
 
-    A moved note that is identical for all rows appears only once.
+    If the last column holds notes and does not fit, each note is printed below its row. If those notes are
+    all identical, the note is printed once below the table instead.
     """
     widths = fit_columns(table, width)
     header, *lines = _grid(console, table, widths)

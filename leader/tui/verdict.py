@@ -18,7 +18,11 @@ class NagiosCheckSeverity(IntEnum):
 
 
 def verdict(view: ClusterStatusView, report: ProblemReport) -> tuple[NagiosCheckSeverity, list[str]]:
-    """Return the cluster's worst severity and messages on its problems or, if healthy, on its leaders."""
+    """Return the cluster's overall health as a severity and a list of messages.
+
+    The severity is that of the worst problem, and the messages describe the problems. If there are no
+    problems, the messages name the current leaders and give the Redis quorum status.
+    """
     if not report.problems:
         return NagiosCheckSeverity.OK, _healthy_summary(view)
     by_kind: dict[str, list[Problem]] = {}

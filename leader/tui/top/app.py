@@ -135,7 +135,10 @@ ModalScreen { align: center middle; background: ansi_default; }
             self.draw()
 
     def draw(self) -> None:
-        """Redraw the screen, except during shutdown, when the timer still fires but the widgets are gone."""
+        """Redraw the screen and record how long that took.
+
+        Do nothing during shutdown, when the redraw timer can fire after the widgets have been removed.
+        """
         if not self.is_running:
             return
         before = self._now()
@@ -212,7 +215,11 @@ ModalScreen { align: center middle; background: ansi_default; }
         return line if view is not None or not self.state.is_online else Text("")
 
     def _status_line(self, verdict: Text) -> Text:
-        """Return the latest notification if recent and the agent is online, else the health summary."""
+        """Return the text for the dashboard's status line.
+
+        This is normally `verdict`, the health summary. A recent notification replaces it, unless the agent
+        is offline.
+        """
         is_new = self._notification and self._now() - self._notification_ns < NOTIFICATION_S * SECOND_NS
         return Text(self._notification, style="bold") if is_new and self.state.is_online else verdict
 
@@ -252,7 +259,10 @@ ModalScreen { align: center middle; background: ansi_default; }
         self.draw()
 
     def _open_selected_block(self) -> None:
-        """Switch from the overview, if it is showing, to the detail pane of its selected section."""
+        """Open the detail pane for the section that is selected in the overview.
+
+        Do nothing if the overview is not the current pane.
+        """
         if self._pane == OVERVIEW:
             self.action_pane(self._selected_block)
 
@@ -347,7 +357,11 @@ ModalScreen { align: center middle; background: ansi_default; }
         return TerminalReportRenderer(election_report(view, election))
 
     def _selected_election(self) -> ElectionView | None:
-        """Return the election under the cursor or, in the overview, the cluster's only election."""
+        """Return the election that the user has selected, or None.
+
+        In the elections pane, this is the row under the cursor. In the overview, an election counts as
+        selected if it is the only one.
+        """
         view = self.state.status_at(self._now())
         if self._pane == OVERVIEW and view is not None and len(view.elections) == 1:
             return view.elections[0]

@@ -18,7 +18,10 @@ from leader.tui.job_list import RUN_MARKS_LEGEND
 
 
 def step_down_error(view: ClusterStatusView, election: ElectionView) -> str:
-    """Explain why this node cannot step down and which node can; return "" if it is the leader."""
+    """Return the error message for trying to step down on a node that is not the leader.
+
+    The message names the actual leader, if known. Return "" if this node is the leader.
+    """
     if election.role is ElectionRole.HOLDER:
         return ""
     name, leader = election.election, election.leader

@@ -54,7 +54,10 @@ class DashboardAgentClient(Protocol):
         """Request the cluster's current problems; return None if the agent is too old to report them."""
 
     async def job_action(self, job: str, election: str, action: str) -> Mapping[str, Any]:
-        """Disable, enable or clear a job, or request its output (`logs`)."""
+        """Ask the agent to perform an action on a job.
+
+        `action` is "disable", "enable", "clear" (acknowledge its failures) or "logs" (fetch its output).
+        """
 
     def read_commands(self, report: JobStatusReport) -> CrontabCommands:
         """Read the jobs' commands from the local crontabs."""
@@ -121,7 +124,10 @@ class DashboardAgentPoller:
             await asyncio.sleep(RETRY_S)
 
     async def _status(self) -> Mapping[str, Any]:
-        """Request the status. This also detects a frozen agent, whose event stream stays open."""
+        """Request the agent's status, and mark the agent as offline if it does not respond.
+
+        The event stream alone cannot reveal a frozen agent, because its connection stays open.
+        """
         try:
             return await self._agent.status()
         except AgentOfflineError:

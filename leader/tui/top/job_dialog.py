@@ -69,9 +69,10 @@ class JobDialog(TextDialog):
             await asyncio.sleep(REFRESH_S)
 
     async def _fetch(self, job: JobStatus) -> None:
-        """Fetch the job's recent runs from the agent and, if its failures have changed, its output.
+        """Refresh the job's recent runs, commands and saved output.
 
-        The output is not requested on every poll, because the agent logs each unauthorized request.
+        The output is requested only when its availability or the list of failed runs changes. Otherwise, a
+        user without permission would fill the agent's log with denied requests.
         """
         document = await self._agent.job_status(job.job)
         if document is None:

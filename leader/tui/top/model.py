@@ -61,7 +61,9 @@ class DashboardStateCache:
         self.view, self.status_ns, self.is_online = read_agent(document), now, True
 
     def update_history(self, document: Mapping[str, Any], now: int) -> None:
-        """Store a history response; the first one also backfills the event list.
+        """Cache the agent's history of leaders and incidents.
+
+        The first call also adds events from before the dashboard started to its event log.
 
         Raises:
             ValueError: The response is incompatible with this version.
@@ -90,7 +92,10 @@ class DashboardStateCache:
         self.problems = None if document is None else read_problems(document)
 
     def problems_at(self, view: ClusterStatusView, now: int, wall_ms: int) -> ProblemReport:
-        """Return the current problems."""
+        """Return the cluster's current problems, such as failed jobs.
+
+        If the agent has sent no problem report, they are derived from its status, `view`.
+        """
         return self.problems or report_from_status(
             view, self.with_earlier_runs(view.jobs, now), self.history_at(now).incidents, wall_ms
         )
@@ -121,7 +126,10 @@ class DashboardStateCache:
         return LeadershipHistoryView(tuple(leaderships), tuple(incidents))
 
     def with_earlier_runs(self, jobs: Iterable[JobView], now: int) -> tuple[JobView, ...]:
-        """Return `jobs` with their older runs appended from the cache, with ages computed for `now`."""
+        """Return copies of `jobs` that also include their older runs from the cache.
+
+        The ages of the cached runs are updated to the time `now`.
+        """
         elapsed_ms = _elapsed_ms(self.jobs_ns, now)
         cached = {(job.job, job.election): _advance_job(job, elapsed_ms).runs for job in self.jobs}
         return tuple(_with_earlier(job, cached.get((job.job, job.election), ())) for job in jobs)

@@ -77,7 +77,10 @@ class DashboardOverviewBlock:
         return 1 + self.count
 
     def lines(self, height: int, width: int, selected: int) -> list[ScreenLine]:
-        """Render the section's title and as many rows as fit, noting in the title how many are hidden."""
+        """Render the section's title and as many rows as fit in `height` lines.
+
+        The title shows the number of hidden rows. It is highlighted if `selected` is this section's key.
+        """
         rows, shown = self._rows(height - 1, width)
         name, key = self.title, f" press {self.key}"
         width -= len(key)
@@ -169,7 +172,11 @@ def _block(  # noqa: PLR0913, PLR0917 - one argument per property of a block
     row: Callable[[Item], TableRow],
     note: str = "",
 ) -> DashboardOverviewBlock:
-    """Build an overview section with a `row(item)` per item, sorted by `rank`; `key` is its shortcut."""
+    """Build a section of the dashboard's overview, with one table row per item.
+
+    `row` converts an item to a row, and `rank` is an optional sort key function. `key` is the number key
+    that opens the section's detail pane. `note` appears beside the title.
+    """
     in_order = items if rank is None else sorted(items, key=rank)
 
     def first(number: int) -> TableData:
@@ -182,7 +189,10 @@ def _block(  # noqa: PLR0913, PLR0917 - one argument per property of a block
 
 
 def _heading(data: DashboardOverviewData, width: int, max_lines: int) -> list[ScreenLine]:
-    """Summarize the cluster's health in at most `max_lines`, with node and time on the right."""
+    """Render the overview's heading, which summarizes the cluster's health in at most `max_lines` lines.
+
+    The node name and the current time appear in the top right corner.
+    """
     agent = data.agent
     problems = [(severity_of(each), describe_problem(each, data.wall_ms)) for each in data.problems.problems]
     if data.offline_message:
@@ -235,7 +245,8 @@ def _stack(
 ) -> list[ScreenLine]:
     """Lay out the overview's sections vertically within `height` lines.
 
-    Spare lines go first to wrapped rows and the timeline, then between the sections.
+    Extra space is used to wrap long rows and show more recent events. If enough space remains, blank lines
+    separate the sections.
     """
     shares = fair_shares(_requested_heights(blocks)[: max(0, height // MIN_BLOCK_HEIGHT)], height)
     spare, sections = height - sum(shares), []

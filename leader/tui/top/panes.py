@@ -146,7 +146,10 @@ def _event_row(event: StreamEvent) -> DashboardPaneRow:
 
 
 def job_key(job: JobStatusPresenter) -> str:
-    """Return the key of a job's row. Several elections can have a job with the same name."""
+    """Return a unique key for a job's table row, in the form "job/election".
+
+    The job name alone is not unique, because several elections can use it.
+    """
     return f"{job.status.job}/{job.status.election}"
 
 

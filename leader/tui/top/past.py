@@ -57,13 +57,20 @@ def past_events(history: LeadershipHistoryView) -> list[StreamEvent]:
 
 
 def clock_time(at: str, today: str) -> str:
-    """Shorten an ISO 8601 UTC timestamp to the time of day, with month and day unless it is today."""
+    """Shorten the ISO 8601 UTC timestamp `at` for display.
+
+    The result is "HH:MM:SS" if it has the same date as `today`, and "MM-DD HH:MM" otherwise.
+    """
     day, _, time = at.partition("T")
     return time.rstrip("Z") if today.startswith(day) else f"{day[5:]} {time[:5]}"
 
 
 def _leadership_entries(leaderships: Iterable[LeadershipPeriodView]) -> Iterator[DashboardTimelineEntry]:
-    """Yield a timeline entry for each time a leader stopped leading, and for each election's first leader."""
+    """Yield the dashboard's timeline entries for leader changes.
+
+    There is one entry for the end of each leadership. One more per election marks the start of its oldest
+    listed leadership. `leaderships` must be ordered newest first.
+    """
     successors: dict[str, LeadershipPeriodView] = {}
     for entry in leaderships:
         if entry.ended:

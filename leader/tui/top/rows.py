@@ -139,7 +139,7 @@ def _vacancy(agent: ClusterStatusView, leaders: LeadershipSummary, view: Electio
 def lease_left_ms(agent: ClusterStatusView, view: ElectionView) -> int:
     """Return the time until the leader's lease expires.
 
-    If another node leads, this is estimated from the expiry times on a majority of the Redis servers.
+    If another node leads, this is estimated from its last renewal on a majority of the Redis servers.
     """
     if view.role is ElectionRole.HOLDER:
         return view.remaining_ms
@@ -153,7 +153,7 @@ def lease_left_ms(agent: ClusterStatusView, view: ElectionView) -> int:
 
 
 def node_rank(agent: ClusterStatusView, leaders: LeadershipSummary, view: NodeView) -> int:
-    """Return a sort key that puts nodes that cannot lead first, then leaders."""
+    """Return a node's sort key: 0 if it cannot lead, 1 if it is a leader, and 2 otherwise."""
     if node_state(view, agent.lease_ms) is not NodeEligibilityState.READY:
         return 0
     return 1 if view.name in leaders.elections else 2

@@ -165,7 +165,10 @@ class LiveTable(IncrementalRepaintWidget):
         return self._highlight([[self._line(cells, widths)] for cells in rows])
 
     def _wrapped_lines(self, header: Sequence[StyledText], widths: Sequence[int]) -> list[ScreenLine]:
-        """Lay out the table with overflowing columns below each row; return [] if the screen is too short."""
+        """Render a table that is too wide by continuing each row on extra lines.
+
+        Return an empty list if the result does not fit in the widget.
+        """
         ends = accumulate(width + len(GAP) for width in widths)
         count = sum(end - len(GAP) <= self.size.width for end in ends)
         if not count or len(self._rows) >= self.size.height:
@@ -226,7 +229,11 @@ def update_if_changed(widget: Static, text: Text) -> None:
 
 
 def is_utf8(environment: Mapping[str, str]) -> bool:
-    """Return whether the terminal supports UTF-8, reading the variables in the order of locale(7)."""
+    """Return whether the locale environment variables indicate a UTF-8 terminal.
+
+    The first non-empty one of LC_ALL, LC_CTYPE and LANG decides. The Linux console (TERM=linux) is always
+    treated as ASCII-only.
+    """
     named = (environment.get(name) for name in ("LC_ALL", "LC_CTYPE", "LANG"))
     locale = next(filter(None, named), "")
     return "utf" in locale.lower() and environment.get("TERM") != "linux"
