@@ -122,7 +122,10 @@ class RuntimeFileRestorer:
             Refused: the operating system does not allow creating a file.
         """
         self._paths.create_directories()
-        self._resources.locks = tuple(map(_reacquire, self._paths.locked, self._resources.locks))
+        locks = list(self._resources.locks)
+        for index, path in enumerate(self._paths.locked):
+            locks[index] = _reacquire(path, locks[index])
+            self._resources.locks = tuple(locks)  # keeps this lock if the next one fails
         if _inode(self._paths.socket) != self._socket:
             self._resources.listening = bind_socket(
                 self._paths.socket, self._api.socket_mode, self._api.group

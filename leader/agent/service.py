@@ -218,8 +218,9 @@ class AgentProcessRunner:
                     log.error("%s or its directory cannot be recreated: %s", self._paths.socket, error)
                 last_error = str(error)
                 continue
-            if resources.listening is not before:
-                server.serve(resources.listening)
+            finally:
+                if resources.listening is not before:
+                    server.serve(resources.listening)
             log.warning("%s or its directory was removed and has been recreated", self._paths.socket)
 
     # Signals.

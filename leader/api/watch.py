@@ -148,6 +148,8 @@ class LeadershipLossNotifier:
 
     def _watch(self) -> None:
         try:
+            if self._guard is not None:
+                self._read_guard(self._guard)  # a stop request may have arrived with the handshake
             while not self._left.is_set() and self._policy.stop_reason is None:
                 self._step(*self._policy.next_action(now_ns()))
         finally:

@@ -157,7 +157,7 @@ def _read_server_list(table: TomlTableReader, diagnostics: ConfigDiagnostics) ->
 def _entries(given: object, key: str, diagnostics: ConfigDiagnostics) -> list[ServerListEntry]:
     """Parse a list of URLs, or a table of names and URLs."""
     match given:
-        case []:
+        case list() | dict() if not given:
             diagnostics.add_value_error(
                 key, given, "must list the URL of at least one Redis server, better three"
             )

@@ -293,7 +293,7 @@ def _shell_line_argument(words: list[ShellToken], call: ParsedLeaderCommand | No
         if word.text[:1] == "-" and word.text[:2] != "--":
             if "c" in word.text:
                 return line
-        elif program_name(words[index]) in SHELLS and before.text[-1:] != "o":
+        elif program_name(words[index]) in SHELLS and before.text[-1:] != "o" and word.text[:2] != "--":
             return None  # a script's name; the word after -o is an option name
     return None
 
@@ -308,7 +308,9 @@ def _parse_quoted(
     """
     unquoted = unquote(text, line.start, line.end)
     stops_on_error = any(
-        word.text[:1] == "-" and "e" in word.text for word in words if word.end <= line.start
+        word.text[:1] == "-" and word.text[:2] != "--" and "e" in word.text
+        for word in words
+        if word.end <= line.start
     )
     shell = _shell_name(words)
     is_dash = is_dash if shell in ("", "sh") else shell == "dash"

@@ -267,8 +267,8 @@ def check_ticks(cluster: DemoCluster, leader: ObservedLeader, first: int, ticks:
         START_TIMEOUT_MS,
         invariant=cluster.same_leader_check(leader),
     )
-    tally = cluster.crontab.tally()
     finished = range(first, cluster.crontab.finished)
+    tally = cluster.crontab.tally()  # read second, so that it covers all of those ticks
     for tick in finished:
         if tally.nodes(tick) != [leader.node]:
             raise DemoCheckError(

@@ -103,7 +103,14 @@ def _no_op_commands(caller: ClusterRedisKeyspace, elections: list[str]) -> list[
         ("hlen", "HLEN", caller.jobs_key),
         ("hexists", "HEXISTS", caller.jobs_key, ""),
         ("publish", "PUBLISH", f"{caller.channel}:doctor", ""),
-        ("subscribe", "SUBSCRIBE", caller.channel, caller.jobs_channel, caller.successors_channel),
+        (
+            "subscribe",
+            "SUBSCRIBE",
+            caller.channel,
+            caller.jobs_channel,
+            caller.successors_channel,
+            caller.shared_record_channel,
+        ),
     ]
 
 

@@ -63,7 +63,8 @@ def identify_client(client: socket.socket, address: object) -> ClientId:
     """Identify a client by its local user ID, its IPv4 address or its IPv6 /64 network."""
     match address:
         case (str(host), int(), int(), int()):
-            return int(IPv6Address(host.partition("%")[0])) >> IPV6_HOST_BITS if ":" in host else host
+            ipv6 = IPv6Address(host.partition("%")[0])
+            return str(ipv6.ipv4_mapped) if ipv6.ipv4_mapped else int(ipv6) >> IPV6_HOST_BITS
         case (str(host), int()):
             return host
         case _:

@@ -16,7 +16,7 @@ SO_PEERGROUPS = 59
 GROUPS_BYTES = 1024
 """The largest buffer that Python takes: 256 groups."""
 
-CREDENTIALS = struct.Struct("3i")
+CREDENTIALS = struct.Struct("iII")
 
 
 @dataclass(frozen=True, slots=True)

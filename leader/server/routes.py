@@ -148,7 +148,7 @@ def page(source: ApiBackendInterface, query: str) -> HttpResponse:
     headers = [("Content-Security-Policy", POLICY)]
     if query:
         name, _, every = query.partition("=")
-        if name != "every" or not every.isdecimal() or not 0 < int(every) <= MAX_REFRESH_S:
+        if name != "every" or not every.isdecimal() or not 0 < float(every) <= MAX_REFRESH_S:
             return error_response(
                 400, f"/?{query} is not a page: use /, or /?every=10 for one that reloads itself"
             )

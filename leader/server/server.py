@@ -144,9 +144,13 @@ def check_remote_request(request: HttpRequest, parts: list[str]) -> HttpResponse
             return None
 
 
+JOB_PATH_PREFIXES = (["", "v1", "jobs"], ["", "v1", "job-status"])
+"""A job name follows these, and it may equal the name of a probe."""
+
+
 def is_cheap(parts: list[str]) -> bool:
     """Return whether the path is a health probe, which is cheap enough to need no rate limit."""
-    return parts[-1] in ("leader", "livez", "readyz")
+    return parts[-1] in ("leader", "livez", "readyz") and parts[:-1] not in JOB_PATH_PREFIXES
 
 
 def is_stream(request: HttpRequest, parts: list[str]) -> bool:

@@ -49,6 +49,7 @@ table { border-collapse: collapse; width: 100% }
 th, td { padding: .25rem 1rem .25rem 0; text-align: left; vertical-align: top; white-space: nowrap }
 tr { border-bottom: 1px solid #8886 }
 td:last-child { min-width: 15rem; white-space: normal }
+[aria-label=Jobs] td:is(:first-child, :last-child) { min-width: 10rem; white-space: normal }
 th, .dim { font-weight: normal; color: light-dark(#555, #aaa) }
 .bold { font-weight: bold }
 .red { color: light-dark(#b00020, #ff8a80) }

@@ -54,9 +54,7 @@ def value(node: Node, name: str, /, **labels: str) -> float:
 
 def promtool(*arguments: str, given: str = "") -> subprocess.CompletedProcess[str]:
     """What promtool makes of it."""
-    return subprocess.run(
-        ["promtool", *arguments], input=given, capture_output=True, text=True, timeout=PATIENCE_S, check=False
-    )
+    return subprocess.run(["promtool", *arguments], input=given, capture_output=True, text=True, check=False)
 
 
 def test_a_leader_and_a_standby_say_what_they_are(cluster: Cluster) -> None:
@@ -121,6 +119,7 @@ def test_the_metrics_keep_prometheus_conventions(cluster: Cluster) -> None:
 
 
 @pytest.mark.needs("promtool")
+@pytest.mark.timeout(300)  # 7 s of pure computation, on cores that all other tests share
 def test_the_rules_are_sound_and_each_alert_fires_when_it_should() -> None:
     """`promtool` checks them, and runs the tests beside them, which have each alert fire and not fire."""
     rules, tests = PROMETHEUS / "alerts.yml", PROMETHEUS / "alerts_test.yml"

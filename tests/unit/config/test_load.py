@@ -262,6 +262,7 @@ class TestWhatIsRefused:
             ({"lease": 10}, "quorum.lease = 10: must be a duration in quotes"),
             ({"generation": 0}, "quorum.generation = 0: must be a whole number from 1"),
             ({"instances": []}, "quorum.instances = []: must list the URL of at least one"),
+            ({"instances": {}}, "must list the URL of at least one"),
             ({"instances": "redis://h"}, 'quorum.instances = "redis://h": must be a list'),
             ({"instances": [3]}, "quorum.instances[0] = 3: must be a non-empty string"),
             (

@@ -291,6 +291,11 @@ CASES = [
     ),
     Case(
         "guard-ends",
+        EVERY + 'bash --login -c "leader is-leader && a; b"\n',
+        EVERY + "bash --login -c 'leader is-leader && { a; b; }'\n",
+    ),
+    Case(
+        "guard-ends",
         EVERY + "leader is-leader && if a; then b; fi; c\n",
         EVERY + "if leader is-leader; then b; fi; c\n",
     ),

@@ -126,5 +126,12 @@ def test_the_page_renews_itself_only_if_asked_to() -> None:
         "Content-Security-Policy",
     ]
     assert ("Refresh", "10") in respond(source, HttpRequest("GET", "/?every=10")).headers
-    for query in ("every=0", "every=-1", "every=10;url=//x.example", "every=99999", "other=10"):
+    for query in (
+        "every=0",
+        "every=-1",
+        "every=10;url=//x.example",
+        "every=99999",
+        "every=" + "9" * 5000,
+        "other=10",
+    ):
         assert respond(source, HttpRequest("GET", f"/?{query}")).status == 400
