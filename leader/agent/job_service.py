@@ -21,10 +21,8 @@ from leader.protocol.job_status import (
     JobStatus,
     JobStatusReport,
     escape_output,
-    job_status,
-    lines_by_job,
-    run_status,
 )
+from leader.protocol.job_status_builder import job_status, lines_by_job, run_status
 from leader.protocol.runs import JobKey, RunRecord
 from leader.protocol.tick_claim import JobClaimRequest
 from leader.sanitize import printable

@@ -3,13 +3,9 @@
 These classes are the JSON of `/v1/job-status`. Points in time are Unix milliseconds.
 """
 
-from collections.abc import Collection, Iterable, Mapping
-from dataclasses import dataclass, replace
+from collections.abc import Mapping
+from dataclasses import dataclass
 from typing import Any, TypeVar
-
-from leader.protocol.inventory import GuardedCrontabLine, NodeCronSnapshot
-from leader.protocol.job_history import END_STATES, JobHistory, JobHistoryEntry
-from leader.protocol.runs import MAX_STORED_RUNS, JobKey, RunState
 
 MAX_REASON_CHARS = 200
 
@@ -143,62 +139,6 @@ def _decode_field(model: type, value: Any) -> object:  # noqa: ANN401 - JSON
     if isinstance(value, list):
         return tuple([decode_job_document(model, item) for item in value])
     return decode_job_document(model, value)
-
-
-def run_status(run: JobHistoryEntry) -> JobRunStatus:
-    """Convert a job history entry to the form used in status output."""
-    duration_ms, code = (run.duration_ms, run.code) if run.state in END_STATES else (None, None)
-    return JobRunStatus(
-        run.nonce, run.state, run.node, run.term, run.tick_ms, duration_ms, code, run.is_manual
-    )
-
-
-def job_status(history: JobHistory, alive: Collection[str], *, with_runs: bool) -> JobStatus:
-    """Summarize a job's history for status output.
-
-    An unfinished run is shown as interrupted if its node is not in `alive`. `with_runs` adds the full list of
-    runs.
-    """
-    if lost := [run for run in history.running if run.node not in alive]:
-        history = history.with_runs(run._replace(state=RunState.INTERRUPTED) for run in lost)
-    runs = [run for run in history.runs if run.state != RunState.TAKEN]
-    result = next((run for run in runs if run.state in END_STATES), None)
-    success = history.last_success
-    return JobStatus(
-        *history.key,
-        failure=run_status(history.failure) if history.failure else None,
-        cleared_ms=history.cleared_ms or None,
-        running=tuple(map(run_status, history.running)),
-        last_result=run_status(result) if result else None,
-        last_call_ms=next((run.tick_ms for run in runs if not run.is_manual), None),
-        last_success_ms=success.tick_ms + success.duration_ms if success else None,
-        longest_success_ms=history.longest_success_ms if success else None,
-        skips_in_a_row=history.skips_in_a_row,
-        skipped_total=history.skipped_total,
-        recent=tuple(run.state for run in runs[:MAX_STORED_RUNS]),
-        runs=tuple(map(run_status, runs)) if with_runs else (),
-    )
-
-
-def lines_by_job(
-    nodes: Iterable[NodeCronSnapshot], now_ms: int
-) -> dict[JobKey, tuple[JobCrontabLineView, ...]]:
-    """Group the crontab lines of all nodes by job, listing a line that several nodes share only once."""
-    by_inventory: dict[object, tuple[tuple[GuardedCrontabLine, ...], list[str]]] = {}
-    for node in nodes:
-        if node.inventory is not None:
-            identity = node.status.digest or id(node.inventory)
-            by_inventory.setdefault(identity, (node.inventory.lines, []))[1].append(node.node)
-    jobs: dict[JobKey, dict[JobCrontabLineView, list[str]]] = {}
-    for lines, names in by_inventory.values():
-        for line in lines:
-            source = line.file, line.number, line.user, line.guard, line.schedule.text, line.zone.name
-            status = JobCrontabLineView(*source, line.may_claim, line.next_run_ms(now_ms), ())
-            jobs.setdefault((line.job, line.election), {}).setdefault(status, []).extend(names)
-    return {
-        key: tuple(replace(line, nodes=tuple(sorted(set(names)))) for line, names in statuses.items())
-        for key, statuses in jobs.items()
-    }
 
 
 def escape_output(data: bytes) -> str:

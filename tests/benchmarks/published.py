@@ -28,6 +28,9 @@ COMPARISONS = (
     PublishedRow(
         "Memory and CPU of an idle agent", "footprint-3-instances", "1 election, 3 instances", RESOURCES
     ),
+    PublishedRow(
+        "Memory and CPU of an idle agent, 500 lines", "footprint-500-lines", "500 guarded lines", RESOURCES
+    ),
     PublishedRow("Memory and CPU of one server", "footprint-3-instances", "one of 3 servers", RESOURCES),
 )
 OTHERS = (
@@ -75,6 +78,12 @@ OTHERS = (
         "1,000 nodes, as one server has them",
         ("CPU of it",),
     ),
+    PublishedRow(
+        "200 MB of text with `keep_output`, against the plain shell",
+        "output",
+        "200 MB of text, relative to the shell",
+    ),
+    PublishedRow("`leader jobs` with 500 jobs, against 50", "jobs", "500 jobs against 50, on a terminal"),
     PublishedRow("`leader status` on a terminal", "commands", "leader status", MEDIAN),
     PublishedRow(
         "The same with generated data for 50 elections and 200 nodes", "status", "50 x 200 on a terminal"

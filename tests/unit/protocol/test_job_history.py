@@ -9,7 +9,8 @@ import pytest
 from leader.agent.job_records import HISTORY_SCHEMA
 from leader.agent.record_table import ReplicatedRecordTable
 from leader.protocol.job_history import MAX_RUNNING_RUNS, JobHistory, JobHistoryEntry
-from leader.protocol.job_status import escape_output, job_status
+from leader.protocol.job_status import escape_output
+from leader.protocol.job_status_builder import job_status
 
 EMPTY = JobHistory(("job", "default"))
 MINUTE = 60_000
