@@ -88,7 +88,7 @@ rpm: $(TOOLS)/.installed ## the same as an RPM; needs rpmbuild
 	@$(TOOLS)/bin/python packaging/build.py rpm $(PACKAGE_OPTIONS)
 
 lock: ## update packaging/lock from pyproject.toml (UPGRADE=1 takes the newest versions); needs uv
-	@$(LOCK) pyproject.toml --constraint packaging/lock/constraints.txt --output-file packaging/lock/runtime.txt
+	@$(LOCK) pyproject.toml --output-file packaging/lock/runtime.txt
 	@echo hatchling | $(LOCK) - --constraint packaging/lock/runtime.txt --output-file packaging/lock/build.txt
 
 packages-test: $(STAMP) ## the slow package and browser tests; as root
