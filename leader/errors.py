@@ -72,7 +72,7 @@ class LeadershipLost(LeaderError):
 
 
 class Undecided(LeaderError):
-    """The cluster could not decide in time which node executes a scheduled run of a job.
+    """Raised when the cluster cannot decide in time which node executes a scheduled run of a job.
 
     The caller must not start the job, because another process may already have started it.
     """

@@ -57,7 +57,7 @@ from leader.agent.pause import PauseStore
 from leader.agent.record_store import SharedRecordStore
 from leader.agent.run_reports import RedisJobRequestWorker
 from leader.agent.runs import ClusterStateCallbacks, JobCoordinator, JobCoordinatorContext
-from leader.agent.scheduling import HeartbeatSchedule
+from leader.agent.scheduling import RedisHeartbeatSchedule
 from leader.agent.shutdown import HandoverBlockingJobs, ShutdownPlan, ShutdownSignal, shut_down
 from leader.agent.stalls import FreezeAndClockJumpDetector, FreezeOrClockJump
 from leader.agent.store import ResumableLeaseStore, TermStore, boot_id, directory_id, machine_id
@@ -121,7 +121,7 @@ class Agent:
         self.shutdown_signal = ShutdownSignal()
         self._is_reloaded = False
         self._started_at = clock.now_ns()
-        self.heartbeats = HeartbeatSchedule(self._started_at, self._lease_ns // 3)
+        self.heartbeats = RedisHeartbeatSchedule(self._started_at, self._lease_ns // 3)
         self._duplicate_check_deadline = self._started_at + self._lease_ns
         environment = {
             "LEADER_NODE": config.node.name,

@@ -7,7 +7,7 @@ from typing import Any
 from leader import clock
 from leader.agent.record_store import SharedRecordStore
 from leader.instances.wire import require_name
-from leader.protocol.alert_engine import AlertTables, ClusterAlertingState
+from leader.protocol.alert_engine import AlertTables, SharedAlertEngineState
 from leader.protocol.job_history import MAX_JOB_HISTORIES
 from leader.protocol.missed_runs import DueRun, MissedRunCheckpoint
 from leader.protocol.notification_policy import MAX_DELIVERIES, Alert, AlertDeliveryRecord, AlertResolution
@@ -66,9 +66,9 @@ def _decode_checkpoint(values: list[Any]) -> MissedRunCheckpoint:
     return MissedRunCheckpoint(_number(checked_ms), runs)
 
 
-def _decode_baseline(values: list[Any]) -> ClusterAlertingState:
+def _decode_baseline(values: list[Any]) -> SharedAlertEngineState:
     since_ms, has_lines, senders = values
-    return ClusterAlertingState(_number(since_ms), bool(has_lines), tuple(map(require_name, senders)))
+    return SharedAlertEngineState(_number(since_ms), bool(has_lines), tuple(map(require_name, senders)))
 
 
 ALERT_SCHEMA = ReplicatedTableSchema(
@@ -82,6 +82,6 @@ ALERT_SCHEMA = ReplicatedTableSchema(
 CHECKPOINT_SCHEMA: ReplicatedTableSchema[MissedRunCheckpoint] = ReplicatedTableSchema(
     "schedule-checks", 1000, MAX_CHECKPOINT_CHARS, list, _decode_checkpoint
 )
-BASELINE_SCHEMA: ReplicatedTableSchema[ClusterAlertingState] = ReplicatedTableSchema(
+BASELINE_SCHEMA: ReplicatedTableSchema[SharedAlertEngineState] = ReplicatedTableSchema(
     "alert-baseline", 1, 1000, list, _decode_baseline
 )

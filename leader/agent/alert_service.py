@@ -14,7 +14,7 @@ from leader.agent.job_service import JobManagementService
 from leader.agent.membership import NodeRegistry
 from leader.agent.notifications import AlertCommandRunner
 from leader.agent.record_store import SharedRecordStore
-from leader.agent.scheduling import HeartbeatSchedule
+from leader.agent.scheduling import RedisHeartbeatSchedule
 from leader.config.model import Config
 from leader.errors import Refused
 from leader.instances.node_entry import JOB_CONTROL, NOTIFICATIONS
@@ -90,7 +90,7 @@ class AlertService:
         text = f"test alert from {self._node} in cluster {self._context.config.cluster}: no action is needed"
         return await asyncio.gather(*(receiver.send(text, text) for receiver in self._receivers))
 
-    async def run(self, heartbeats: HeartbeatSchedule) -> None:
+    async def run(self, heartbeats: RedisHeartbeatSchedule) -> None:
         """Check for problems periodically and send alerts, until cancelled.
 
         Alert commands run concurrently, so one that hangs delays nothing else.

@@ -21,11 +21,12 @@ def check_claim(
 ) -> JobClaimClusterState:
     """Reject an attempt to start a job (`tick`) if the job's history forbids the start.
 
-    The reasons are a disabled job, a scheduled run that has already started, and a forbidden overlap with an
-    earlier run. An attempt that may already have succeeded in Redis is never rejected.
+    The attempt is rejected if the job is disabled, this scheduled run has already started, or it would cause
+    a forbidden overlap with an earlier run. An attempt that may have succeeded in Redis is never rejected.
 
-    Return the cluster state for the attempt's next step, which is normally `context`. If a reboot may have
-    ended the earlier run, the returned state says that this node does not lead, so that the attempt waits.
+    Return `context`, the cluster state for the attempt's next step. There is one exception: just after a
+    reboot, it may be unclear whether the earlier run is still active. In that case, return a copy of
+    `context` without this node's lease, which makes the attempt wait.
     """
     request = tick.request
     if tick.decision is not None or tick.is_in_flight or store.get(request.job_key).find(request.nonce):

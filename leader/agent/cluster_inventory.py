@@ -52,7 +52,7 @@ class ClusterCrontabInventory:
         local.subscribe(self._rebuild)
 
     def nodes(self) -> Mapping[str, NodeCronSnapshot]:
-        """Return the inventory of this node and of every registered node, alive or not."""
+        """Return the cron jobs and cron status of this node and of every registered node, alive or not."""
         return self._nodes
 
     def subscribe(self, callback: Callable[[], None]) -> None:

@@ -16,7 +16,7 @@ from leader.agent.instance_worker import RedisElectionWorker, responding_workers
 from leader.agent.inventory import LocalCrontabInventory
 from leader.agent.membership import NodeRegistry
 from leader.agent.runs import JobCoordinator
-from leader.agent.scheduling import CoalescingTimer, HeartbeatSchedule
+from leader.agent.scheduling import CoalescingTimer, RedisHeartbeatSchedule
 from leader.config.model import Config
 from leader.instances.problems import RedisNoReplyError, RedisRefusalError
 from leader.protocol.calls import HandoverAnnouncement
@@ -38,7 +38,7 @@ class CronReadinessDependencies:
     jobs: JobCoordinator
     registry: NodeRegistry
     event_bus: AgentEventBus
-    heartbeats: HeartbeatSchedule
+    heartbeats: RedisHeartbeatSchedule
 
 
 class CronReadinessMonitor:
@@ -70,7 +70,7 @@ class CronReadinessMonitor:
         context.jobs.call_listeners.append(self._on_call)
 
     async def run(self) -> None:
-        """Report cron's state to the elections periodically and on crontab changes, until cancelled."""
+        """Check whether cron can start jobs, periodically and after crontab changes, until cancelled."""
         self._context.inventory.subscribe(self._timer.flush)
         try:
             while True:
@@ -102,9 +102,9 @@ class CronReadinessMonitor:
             detector.on_call(request.job, now, leads=self._electors[request.election].leads(now))
 
     def _update(self) -> None:
-        """Check whether cron can start this node's jobs, inform the elections and schedule the next check.
+        """Check whether cron can start this node's jobs, and schedule the next check.
 
-        An election is informed only if the result changed or a leadership handover is pending.
+        Send the result to each election's state machine if it changed or a leadership handover is pending.
         """
         now, wall_ms = clock.now_ns(), clock.wall_ms()
         if self._cron_pid != self._context.inventory.cron_pid:

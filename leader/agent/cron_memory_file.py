@@ -19,9 +19,10 @@ MAX_BYTES = 4 * 1024 * 1024
 
 @dataclass(frozen=True, slots=True)
 class SavedCronFailoverState:
-    """One election's evidence of cron failures and the resulting handovers, kept across agent restarts.
+    """The state for moving one election's leadership away from a broken cron, kept across agent restarts.
 
-    Both fields are updated in place.
+    `evidence` holds the observations of this node's cron, and `handovers` tracks the resulting leader
+    changes. Both are updated in place.
     """
 
     evidence: SavedCronObservations = field(default_factory=SavedCronObservations)

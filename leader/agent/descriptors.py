@@ -77,7 +77,10 @@ def connection_limits(files: int, instances: int) -> tuple[HttpServerLimits, Htt
 
 
 def _scale_limits(limits: HttpServerLimits, connections: int) -> HttpServerLimits:
-    """Scale all limits proportionally to the given number of connections."""
+    """Return HTTP server limits for at most `connections` connections.
+
+    The limits on streams and on pending requests are scaled by the same factor as the connection limit.
+    """
     share = connections / limits.connections
     return replace(
         limits,

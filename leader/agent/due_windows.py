@@ -7,7 +7,7 @@ from leader import clock
 from leader.agent.election_driver import ElectionDriver
 from leader.agent.inventory import LocalCrontabInventory
 from leader.agent.logs import log
-from leader.agent.scheduling import HeartbeatSchedule
+from leader.agent.scheduling import RedisHeartbeatSchedule
 from leader.protocol.events import NS_PER_MS, PreemptionDeferred
 from leader.protocol.handover import (
     AFTER_DUE_MS,
@@ -37,11 +37,11 @@ class HandoverBlackoutMonitor:
         self._logged: HandoverBlackoutWindow | None = None
         inventory.subscribe(self._update_electors)
 
-    async def run(self, heartbeats: HeartbeatSchedule) -> None:
-        """Periodically tell the elections when the next cron job starts, until cancelled.
+    async def run(self, heartbeats: RedisHeartbeatSchedule) -> None:
+        """Periodically pass the next cron job's start time to the election state machines, until cancelled.
 
-        The leader does not yield to a higher-priority node around that time. Return at once if no election
-        has `preempt` enabled.
+        Around that time, the leader does not hand over to a higher-priority node. Return at once if no
+        election enables such hand-overs with the `preempt` setting.
         """
         while self._preempting:
             await heartbeats.sleep(UPDATE_INTERVAL_NS)
@@ -83,9 +83,9 @@ class HandoverBlackoutMonitor:
         return window is not None
 
     async def wait(self, elections: Collection[str]) -> None:
-        """Wait until no due cron job delays a handover of these elections.
+        """Delay a leadership handover while cron is about to start a job in one of these elections.
 
-        The wait is limited to the length of one blackout window, even if the system clock changes.
+        The wait lasts at most `BEFORE_DUE_MS + AFTER_DUE_MS`, even if the system clock changes.
         """
         deadline = clock.now_ns() + (BEFORE_DUE_MS + AFTER_DUE_MS) * NS_PER_MS
         while any(map(self.must_wait, elections)) and clock.now_ns() < deadline:  # noqa: ASYNC110 - cron's exit raises no event

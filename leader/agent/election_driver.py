@@ -82,7 +82,7 @@ class ElectionDriver:
         self._disk_fails = False
 
     def start(self, workers: Mapping[str, RedisElectionWorker]) -> None:
-        """Start the electors, sending their requests through the given workers."""
+        """Start each election's state machine. `workers` send the requests, one worker per Redis server."""
         self.workers = dict(workers)
         self._writer.start()
         for election in self.electors:
@@ -148,7 +148,7 @@ class ElectionDriver:
 
     @property
     def wake_at(self) -> Instant:
-        """The earliest time at which an elector needs a timer event."""
+        """The time at which the next timer of any election's state machine is due."""
         return self.member.wake_at
 
     async def run_timers(self) -> None:

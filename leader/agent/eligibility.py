@@ -25,7 +25,10 @@ class ElectionEligibility:
     """Track the reasons that keep this node out of elections, such as a pause or bad health."""
 
     def __init__(self, feed: Callable[[EligibilityChanged], None]) -> None:
-        """Start as eligible. `feed` passes each change to all elections."""
+        """Set up the tracker, with this node initially eligible to lead.
+
+        `feed` is the callback that sends each change of eligibility to all election state machines.
+        """
         self._feed = feed
         self._reasons: dict[LeadershipEndCause, str] = {}
 

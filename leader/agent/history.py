@@ -356,7 +356,11 @@ def _view(entry: LeadershipHistoryEntry, next_began_ms: int | None, now: Instant
 
 
 def _check(texts: Iterable[object], numbers: Iterable[object]) -> None:
-    """Raise ValueError unless all texts are strings and all numbers are integers in range."""
+    """Validate the fields of a line from the history file.
+
+    Raises:
+        ValueError: a text is not a string, or a number is not an integer from 0 to `MAX_NUMBER`.
+    """
     are_texts = all(isinstance(text, str) for text in texts)
     if not are_texts or not all(isinstance(n, int) and 0 <= n <= MAX_NUMBER for n in numbers):
         raise ValueError("a damaged line")

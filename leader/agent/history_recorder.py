@@ -72,9 +72,10 @@ class LeadershipHistoryRecorder:
     def _observe(
         self, elector: Elector, holder: LeaseHolder | None, now: Instant
     ) -> LeaseRenewalObservation | None:
-        """Return when the lease was last renewed and whether this node may have missed changes.
+        """Return the leader's last lease renewal, and whether this node may have missed a change of leader.
 
-        Return None until a majority of the Redis servers has replied, and during a short outage.
+        Return None until a majority of the Redis servers has replied for the first time. Also return None
+        during the first lease period after losing contact with that majority.
         """
         election = elector.settings.election
         saw_at = self._majority_seen_at.get(election)
@@ -88,8 +89,8 @@ class LeadershipHistoryRecorder:
     def _on_release(self, election: str, term: int) -> None:
         """Record that a leader released its lease.
 
-        If that leadership is not in the history yet, update the history first. The other Redis servers may
-        not have reported the release yet, so their records can still identify the leader.
+        If the history has no entry for that leader's term, try to add one first. The leader can still be
+        identified from the Redis servers that have not yet reported the release.
         """
         if not self._history.contains(election, term):
             self.update()

@@ -30,7 +30,10 @@ from leader.protocol.events import (
 
 
 class NodeRegistryReader(Protocol):
-    """A worker that can read the node registry. `problem` is its server's current error, if any."""
+    """The interface of a background task that reads the list of nodes from one Redis server.
+
+    `problem` is that server's current error, if any.
+    """
 
     problem: RedisProblem | None
 
@@ -164,7 +167,10 @@ class RedisElectionWorker:
         return self._idle.is_set()
 
     def wake(self) -> None:
-        """Wake the worker, so that it reads the list of nodes if its Redis server is next in the rotation."""
+        """Wake the worker to check whether it should read the list of nodes from its Redis server.
+
+        The workers take turns reading that list.
+        """
         self._wakeup.set()
 
     async def wait_idle(self) -> None:

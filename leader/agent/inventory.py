@@ -13,7 +13,7 @@ from leader.agent.cron_process import CronDaemonMonitor
 from leader.agent.crontab_watcher import CrontabFileVersions
 from leader.agent.logs import log
 from leader.agent.scan_client import CrontabScanResult, scan
-from leader.agent.scheduling import HeartbeatSchedule, run_in_thread
+from leader.agent.scheduling import RedisHeartbeatSchedule, run_in_thread
 from leader.clock import MILLISECOND_NS, MINUTE_NS, SECOND_NS
 from leader.config.model import Config, JobsConfig
 from leader.errors import ConfigurationError
@@ -46,7 +46,7 @@ class LocalCrontabInventory:
     `current` is the latest state, and `text` the inventory encoded for other nodes.
     """
 
-    def __init__(self, config: Config, socket: Path, heartbeats: HeartbeatSchedule) -> None:
+    def __init__(self, config: Config, socket: Path, heartbeats: RedisHeartbeatSchedule) -> None:
         """Start without an inventory; `run` performs the first crontab scan.
 
         Raises:

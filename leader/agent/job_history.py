@@ -117,10 +117,10 @@ class JobHistoryStore:
         return history.failure is not None and not history.is_expired(now_ms)
 
     def start_within_gap(self, request: JobClaimRequest, called_at: Instant) -> JobHistoryEntry | None:
-        """Return the job's latest run if it started too recently to allow another run, or else None.
+        """Return the job's last scheduled run if it started too recently to allow another run, or else None.
 
-        `request.gap_ms` is the minimum interval between two runs. In case the wall clock was set back, the
-        interval is also measured on the boot clock, on which `called_at` is the time of the request.
+        `request.gap_ms` is the minimum interval between two runs. The wall clock may have been set back, so
+        the boot clock must also show a shorter interval. `called_at` is the request's time on the boot clock.
         """
         start = self.get(request.job_key).last_start
         if start is None or abs(request.tick_ms - start.tick_ms) >= request.gap_ms:
@@ -129,17 +129,19 @@ class JobHistoryStore:
         return start if called_at - seen_at < request.gap_ms * clock.MILLISECOND_NS else None
 
     def may_be_stale(self, run: JobHistoryEntry, now: Instant) -> bool:
-        """Return whether a job run that is recorded as running may have been ended by a reboot.
+        """Return whether a job run's "running" state was just loaded from disk and may be out of date.
 
-        This applies to runs loaded from disk, for a short time after the agent starts.
+        The machine may have rebooted and killed the job since the state was saved. The result is True only
+        for a short time after the agent starts.
         """
         return run.nonce in self._restored_nonces and now - self._opened_at < RESTORE_PERIOD_NS
 
     def overlapping_run(self, request: JobClaimRequest, nodes: Collection[str]) -> JobHistoryEntry | None:
         """Return another run of the requested job that is still running on one of `nodes`, or None.
 
-        A run from an older agent version counts only if the request is manual, because that run's result may
-        have been lost. Scheduled requests are checked against such runs later, in Redis.
+        A run from an older agent version may only seem active, because its result may have been lost.
+        Such a run is ignored when the job starts on schedule, since Redis is checked for overlaps later.
+        It does count when the job is started manually.
         """
         is_manual = request.nonce.startswith(MANUAL_NONCE_PREFIX)
         running = (run for run in self.get(request.job_key).running if run.gap_ms >= 0 or is_manual)
@@ -148,7 +150,7 @@ class JobHistoryStore:
     # Updates.
 
     def observe(self, runs: Iterable[RunRecord]) -> None:
-        """Add runs that a Redis server returned or published."""
+        """Update the job histories with new or changed runs from a Redis reply or Pub/Sub message."""
         for key, group in groupby(runs, lambda run: (run.job, run.election)):
             history = self.get(key)
             states = {run.nonce: run.state for run in history.runs}
@@ -171,10 +173,10 @@ class JobHistoryStore:
         self.record(run, DEFAULT_GAP_MS)
 
     def record_skip(self, request: JobClaimRequest, state: str, *, leads: bool) -> None:
-        """Record that a scheduled run was skipped, unless that is already recorded.
+        """Add a skipped run to the job's history, unless it is already there.
 
-        `state` is the run's state in the history, such as disabled. If this node is not the leader (`leads`
-        is false), the entry is delayed, so that the leader's report takes precedence.
+        `state` says why the run was skipped, for example because the job is disabled. A node that is not the
+        leader (`leads` is false) adds its entry after a delay, so that the leader's entry takes precedence.
         """
         skip = self._new_run(request.run(RunState.TAKEN), request.gap_ms)._replace(state=state)
         history = self.get(request.job_key)
@@ -213,7 +215,7 @@ class JobHistoryStore:
         return self._records.replicated() if self._records else asyncio.Event()
 
     def update_protection(self, key: JobKey) -> None:
-        """Rewrite a job's history if it has gained or lost its protection from eviction."""
+        """Update the stored flag that protects a job's history from eviction when the store is full."""
         name = record_key(key)
         self._table.put(name, self.get(key))
 

@@ -66,8 +66,8 @@ class JobHistoryMaintainer:
     def interrupt(self, key: JobKey, nonce: str, lasted_ms: int) -> None:
         """Mark the unfinished job run with the ID `nonce` as interrupted.
 
-        `lasted_ms` is the run's estimated duration. The job counts as recovered only if another run succeeds
-        after that duration has passed.
+        `lasted_ms` is the run's estimated duration, which determines its end time. A successful run that
+        ended before that time does not clear this failure.
         """
         history = self._history.get(key)
         if (run := history.find(nonce)) and run.state == RunState.RUNNING:

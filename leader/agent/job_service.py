@@ -120,7 +120,7 @@ class JobManagementService:
         return tuple(sorted(node for node in alive if JOB_CONTROL_FEATURE not in nodes[node][1].features))
 
     def limit_warning(self) -> str:
-        """Return a warning if the history is nearly full, or an empty string."""
+        """Return a warning if the job history is close to its maximum number of jobs, or an empty string."""
         keys = self.history.jobs()
         if len(keys) < JOB_COUNT_WARNING:
             return ""

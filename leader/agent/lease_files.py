@@ -151,9 +151,9 @@ class LeaseFileWriter:
             self._directory.rmdir()
 
     def _withdraw_if_possible(self, election: str) -> None:
-        """Remove the election's lease file, and log a failure instead of raising it.
+        """Try to remove the file that tells `leader is-leader` that this node leads `election`.
 
-        This is safe because the removal is retried before the lease is released.
+        A failure is only logged, because the removal is retried before the lease is released to other nodes.
         """
         try:
             self.withdraw(election)

@@ -14,7 +14,7 @@ from leader.agent.fitness import HealthChecker
 from leader.agent.instance_worker import RedisElectionWorker, responding_workers
 from leader.agent.inventory import LocalCrontabInventory
 from leader.agent.logs import log
-from leader.agent.scheduling import HeartbeatSchedule
+from leader.agent.scheduling import RedisHeartbeatSchedule
 from leader.clock import SECOND_NS
 from leader.config.model import Config
 from leader.instances.instance import RedisServerClient
@@ -242,7 +242,7 @@ class NodeRegistryEntryBuilder:
     _vitals_at: Instant = 0
 
     def text(self) -> str:
-        """Return this node's current registry entry, encoded."""
+        """Return the status that this node publishes to the other nodes through Redis, as JSON."""
         now = clock.now_ns()
         if not self._text or now - self._built_at > ENTRY_CACHE_NS:
             entry, self._built_at = self._build(now), now
@@ -309,7 +309,7 @@ class ClusterNameTypoDetector:
         cluster: str,
         instances: Sequence[RedisServerClient],
         alive: Callable[[], Collection[str]],
-        heartbeats: HeartbeatSchedule,
+        heartbeats: RedisHeartbeatSchedule,
         lease_ns: int,
     ) -> None:
         """Set up the detector. `alive` returns this cluster's live nodes, including this one."""

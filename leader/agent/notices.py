@@ -44,7 +44,7 @@ class LeaseNotificationBatcher:
         deliver: Callable[[Sequence[ReceivedNotification]], None],
         on_other_successor: Callable[[], None],
     ) -> None:
-        """Start empty. `deliver` receives each batch of notifications.
+        """Set up the batching of lease change notifications. `deliver` is called with each batch.
 
         `on_other_successor` is called when a leader is first seen handing over to another node.
         """
@@ -58,11 +58,11 @@ class LeaseNotificationBatcher:
         self._timer = CoalescingTimer(self._flush)
 
     def put(self, instance: str, notification: PublishedLeaseRecord) -> None:
-        """Queue a lease notification from the Redis server `instance` for delivery.
+        """Queue a Pub/Sub message about a lease change from the Redis server `instance`.
 
-        A release that lets this node take over is delivered at once. A renewal is not delayed either, because
-        handling it costs less than an extra timer wakeup. Other changes are batched. Notifications about
-        unknown elections are ignored.
+        Most messages are delivered in batches. One that lets this node take over a released lease is
+        delivered at once. Lease renewals also skip the delay, because handling them is cheaper than waking
+        up for a timer. Messages about unknown elections are ignored.
         """
         if notification.election not in self._electors:
             return
@@ -83,9 +83,9 @@ class LeaseNotificationBatcher:
                 self._on_other_successor()
 
     def _holds_other_election(self, instance: str, notification: PublishedLeaseRecord) -> bool:
-        """Return whether the node that released a lease still leads another election on this Redis server.
+        """Return whether the node that released a lease holds another election's lease on server `instance`.
 
-        If so, it may be about to hand that election over to this node.
+        If so, that node may release the other lease next, and this node may be its successor.
         """
         holder = notification.record.holder
         others = (
@@ -167,7 +167,10 @@ class HandoverAnnouncer:
         await asyncio.sleep(0)  # lets the announcements leave before the release
 
     def on_announcement(self, elections: Iterable[str], announcement: HandoverAnnouncement) -> None:
-        """Prepare to take over the elections in which the announcement names this node as successor."""
+        """Handle a leader's advance notice that it will hand over its leadership.
+
+        If this node is the successor, notify the affected electors so that they save their next term early.
+        """
         ours = [election for election in elections if announcement.successors.get(election) == self._node]
         if ours:
             self._feed([(election, HandoverAnnounced()) for election in ours])

@@ -41,7 +41,7 @@ class NodePause:
         return f"by {self.by}{until}" + (f": {self.reason}" if self.reason else "")
 
     def view(self) -> NodePauseView:
-        """Return the pause for display."""
+        """Return the reason, requester, start and remaining time of this node's pause, for status output."""
         return NodePauseView(self.reason, self.by, clock.utc_iso(self.since_ms), self.remaining_ms)
 
 

@@ -92,7 +92,7 @@ class SharedRecordFile:
             await self._attempted.wait()
 
     async def run(self) -> None:
-        """Save changes in batches until cancelled."""
+        """Write changes to the replicated records to disk in batches, until cancelled."""
         while True:
             await self._changed.wait()
             await wait_for_event(self._urgent, RETRY_DELAY_S if self._write_error else WRITE_DELAY_S)

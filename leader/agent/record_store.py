@@ -32,7 +32,7 @@ MAX_QUEUED_READS = 20_000
 
 @dataclass(slots=True)
 class ServerReplicationState:
-    """The progress of replicating shared records to one Redis server: queued requests and sync status."""
+    """The queued requests and sync status for replicating data, such as job histories, to a Redis server."""
 
     instance: RedisServerClient
     queue: dict[str, SharedRecordRequest] = field(default_factory=dict)
@@ -54,7 +54,7 @@ class ServerReplicationState:
 
     @property
     def is_current(self) -> bool:
-        """Whether no request or sync is outstanding."""
+        """Whether this Redis server is in sync: no record is queued, and no full sync is due or running."""
         return not (self.queue or self.needs_sync or self.is_syncing)
 
 
@@ -84,7 +84,7 @@ class SharedRecordStore:
         """Whether a majority of the servers has been read since the agent started."""
 
     def table(self, schema: ReplicatedTableSchema[Value]) -> ReplicatedRecordTable[Value]:
-        """Create a table with its saved records. Call this before `run`."""
+        """Create a replicated table and fill it with its records from disk. Call this before `run`."""
         table = self._tables[schema.name] = ReplicatedRecordTable(schema, self._on_change)
         self._is_loading = True
         for record in self._loaded:
@@ -108,7 +108,7 @@ class SharedRecordStore:
                 group.create_task(self._replicate(replica), name=f"records {name}")
 
     def request_sync(self) -> None:
-        """Start comparing all records with every server."""
+        """Start a full sync of the replicated records, such as job histories, with every Redis server."""
         for replica in self._replicas.values():
             replica.needs_sync = True
             replica.wakeup.set()

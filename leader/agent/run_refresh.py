@@ -24,13 +24,13 @@ class CacheRefreshFlags(NamedTuple):
 
 
 class RunCacheRefreshSchedule:
-    """The schedule for rereading job runs and shared records from Redis.
+    """The schedule for rereading job runs and replicated records, such as job histories, from Redis.
 
     Both are normally read once a minute. If there are many runs and all servers respond, the runs are read
     less often. A server that does not reply is retried.
 
-    A server that lost its data triggers an immediate refresh. The loss is detected from the server's lease
-    record, which stays marked as recreated for a whole lease period.
+    Both are read at once if a server has lost its data. Such a server is recognized by its lease record,
+    which had to be recreated and carries a flag that says so for one lease period.
     """
 
     def __init__(self, voters: JointQuorum) -> None:
@@ -43,9 +43,10 @@ class RunCacheRefreshSchedule:
     def poll(
         self, now: Instant, responding: Collection[str], recreated: RecreatedRecords
     ) -> CacheRefreshFlags:
-        """Return which data is due to be reread from Redis. Call `on_refreshed` after fetching the runs.
+        """Return two flags: whether to reread the shared records, and the job runs, from Redis now.
 
-        `recreated` identifies the servers that lost their data.
+        `recreated` identifies the servers that lost their data; a new loss sets both flags. The caller must
+        call `on_refreshed` after fetching the job runs.
         """
         has_lost_data = bool(recreated - self._handled)
         if has_lost_data or not self._servers.issubset(responding):
@@ -58,10 +59,13 @@ class RunCacheRefreshSchedule:
     def on_refreshed(
         self, now: Instant, replied: Collection[str], recreated: RecreatedRecords, run_count: int
     ) -> None:
-        """Schedule the next fetch of job runs after one has finished.
+        """Schedule the next fetch of job runs from Redis after one has finished.
 
         If the servers in `replied` are not a majority, a retry is due at once. If all servers replied, the
-        delay grows with `run_count`. `recreated` identifies the servers that had lost their data.
+        delay grows with the number of runs (`run_count`), to limit the CPU time spent decoding them.
+
+        `recreated` identifies the servers that lost their data. Once such a server has replied, that loss
+        triggers no further fetch.
         """
         self._handled = frozenset(item for item in recreated if item in self._handled or item[0] in replied)
         if self._servers.issubset(replied):

@@ -68,8 +68,8 @@ class RedisJobRequestWorker:
     async def _send_batch(self, calls: Sequence[JobRunsRedisRequest]) -> Sequence[RedisJobReply | None]:
         """Send a batch of job requests to the Redis server; return each reply, or None for a failure.
 
-        Writes fail without being sent until the server has reported its current time. Without that time, a
-        write delayed by a hung server would get too late a timestamp.
+        A write carries its send time on the server's clock, so that its timestamp is right even if a hung
+        server processes it late. While the server's time is unknown, writes therefore fail and are not sent.
         """
         knows_clock = self._instance.wall_ms() > 0
         sendable = [call for call in calls if knows_clock or isinstance(call.operation, ReadRuns)]
@@ -92,7 +92,7 @@ MAX_PENDING_REPORTS = 1000
 
 @dataclass(slots=True)
 class PendingJobRunReport:
-    """A run report and the Redis servers that have stored it."""
+    """A job run's status update that is being sent to Redis, and the servers that have stored it so far."""
 
     report: ReportRunOutcome
     since: Instant
@@ -102,8 +102,8 @@ class PendingJobRunReport:
     queued_at: Instant = field(default_factory=clock.now_ns)
 
 
-class RunReportSender:
-    """Deliver run reports to all Redis servers, with retries."""
+class RedisRunReportWriter:
+    """A queue that writes the states and results of job runs to all Redis servers, with retries."""
 
     def __init__(self, heartbeat_ns: int, voters: JointQuorum) -> None:
         self._voters = voters
@@ -145,7 +145,10 @@ class RunReportSender:
                 group.create_task(self._deliver(worker), name=f"reports {worker.name}")
 
     async def _deliver(self, worker: RedisJobRequestWorker) -> None:
-        """Send new reports to one server, and retry failed ones at each heartbeat."""
+        """Send queued job run updates to one Redis server until cancelled.
+
+        Failed writes are retried every heartbeat interval.
+        """
         wakeup = self._wakeup[worker.name]
         while True:
             await wait_for_event(wakeup, self._heartbeat_s if self._undelivered(worker) else None)

@@ -16,8 +16,8 @@ from leader.agent.job_history_maintenance import JobHistoryMaintainer, JobRunLiv
 from leader.agent.record_store import SharedRecordStore
 from leader.agent.run_ledger import RecentJobRunStats
 from leader.agent.run_refresh import RunCacheRefreshSchedule
-from leader.agent.run_reports import RedisJobReply, RedisJobRequestWorker, RunReportSender
-from leader.agent.scheduling import HeartbeatSchedule, wait_for_event
+from leader.agent.run_reports import RedisJobReply, RedisJobRequestWorker, RedisRunReportWriter
+from leader.agent.scheduling import RedisHeartbeatSchedule, wait_for_event
 from leader.agent.shutdown import HandoverBlockingJobs
 from leader.errors import Refused
 from leader.protocol.calls import LeaseHolder, LeaseRecordVersion
@@ -102,7 +102,7 @@ class JobCoordinator:
         cluster: ClusterStateCallbacks,
         guards: HandoverBlockingJobs,
         event_bus: AgentEventBus,
-        heartbeats: HeartbeatSchedule,
+        heartbeats: RedisHeartbeatSchedule,
     ) -> None:
         self._run_cache = RunCache()
         self.history = JobHistoryStore(quorum.records)
@@ -116,7 +116,7 @@ class JobCoordinator:
         self._guards = guards
         self._event_bus = event_bus
         self._heartbeats = heartbeats
-        self._reports = RunReportSender(heartbeats.interval_ns, quorum.voters)
+        self._reports = RedisRunReportWriter(heartbeats.interval_ns, quorum.voters)
         self._claims: dict[ScheduledRunClaimer, asyncio.Event] = {}
         self._active_claims: dict[JobKey, ScheduledRunClaimer] = {}
         """The claim that may currently proceed, by job."""
@@ -180,9 +180,9 @@ class JobCoordinator:
                 event.set()
 
     def _is_recorded_locally(self, run: RunRecord) -> bool:
-        """Return whether this agent records the job run itself, so that the copy from Redis is redundant.
+        """Return whether a job run reported by Redis is this agent's own, and so need not be recorded again.
 
-        This includes a run that the agent is still claiming, which it records once the outcome is known.
+        A run that the agent is still trying to reserve also counts. It is recorded when that attempt ends.
         """
         known, claim = self._run_cache.find(run), self._active_claims.get((run.job, run.election))
         if claim is not None and claim.request.nonce == run.nonce:
@@ -223,10 +223,10 @@ class JobCoordinator:
         return tick.decision is not None or (self._stopping and not tick.is_in_flight)
 
     def _advance(self, tick: ScheduledRunClaimer, unregister: Unregister | None) -> Unregister | None:
-        """Send the next Redis requests of an attempt (`tick`) to claim a scheduled job run.
+        """Send the next Redis requests needed to reserve a scheduled job run; `tick` tracks that attempt.
 
-        Leadership handovers are blocked while the claim is in flight. Return the function that unblocks them,
-        or None if they are not blocked. The caller must pass that value as `unregister` in the next call.
+        Leadership hand-overs are blocked while the reservation is in progress. Return a callback that removes
+        the block, or None if there is no block. `unregister` must be the previous call's return value.
         """
         context, now = self._claim_context(tick), clock.now_ns()
         for request in tick.step(check_claim(tick, context, self.history, self._run_cache, now), now):
@@ -301,7 +301,10 @@ class JobCoordinator:
         )
 
     def _report_not_started(self, tick: ScheduledRunClaimer) -> None:
-        """Report the outcome of a scheduled run that did not start on this node, if other nodes need it."""
+        """Record in Redis and in the job history that a run was missed or its reservation failed.
+
+        Do nothing if this node just left the run to another node, or if the missed run is a false alarm.
+        """
         report = tick.report(clock.now_ns())
         if report is None:
             return
@@ -430,7 +433,8 @@ class JobCoordinator:
     def starting(self, election: str) -> set[str]:
         """Return the names of the election's jobs that are about to start on this node.
 
-        Such a job is either being claimed in Redis, or is claimed but has no connected client process.
+        This covers runs that are still being reserved in Redis. It also covers reserved runs whose
+        `leader once` process has not yet connected to the agent to report that the job is running.
         """
         requests = [tick.request for tick in self._claims if tick.is_in_flight]
         runs = [local.run for local in self._local_runs.values() if not local.connected]

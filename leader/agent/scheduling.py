@@ -47,7 +47,7 @@ async def wait_for_event(event: asyncio.Event, timeout_s: float | None) -> None:
 
 
 @dataclass(frozen=True, slots=True)
-class HeartbeatSchedule:
+class RedisHeartbeatSchedule:
     """The times of the agent's Redis heartbeats, with which other periodic tasks align their wakeups.
 
     Waking together saves CPU time, because wakeups are most of an idle agent's cost.

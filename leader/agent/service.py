@@ -283,7 +283,10 @@ class AgentProcessRunner:
         agent.shutdown_signal.trigger(plan)
 
     def _prepare_handover(self, agent: Agent, resources: SocketsAndLocks, config: Config) -> None:
-        """Start a task that validates a quorum change, waits until another node can lead, and reloads."""
+        """Schedule a configuration reload for when another node is ready to take over as leader.
+
+        The background task first checks the quorum settings in `config`, and rejects an unsafe reload.
+        """
 
         async def restart_later() -> None:
             try:

@@ -151,7 +151,7 @@ class HandoverBlockingJobs:
         return unregister
 
     def begin_term(self, election: str) -> None:
-        """Stop waiting for the previous term's jobs, because a new leadership has begun."""
+        """Cancel the request for an election's jobs to stop, because this node has become leader again."""
         self._terms.pop(election, None)
 
     def stop_jobs(self, election: str, term: int) -> None:

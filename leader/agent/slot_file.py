@@ -130,7 +130,10 @@ def _encode_slot(number: int, text: str, slot_bytes: int) -> bytes | None:
 
 
 def _parse_slot(slot: bytes) -> tuple[int, str] | None:
-    """Return a slot's sequence number and text, or None if it is corrupt."""
+    """Parse one of the two copies in a double-buffered file.
+
+    Return its sequence number and text, or None if it is corrupt.
+    """
     try:
         number, checksum, text = slot.decode().rstrip().split(" ", 2)
         is_valid = int(checksum, 16) == _checksum(int(number), text)

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from leader import clock
-from leader.agent.scheduling import HeartbeatSchedule
+from leader.agent.scheduling import RedisHeartbeatSchedule
 from leader.protocol.events import NS_PER_MS, Instant, LeadershipEndCause
 
 MAX_CHECK_INTERVAL_NS = 5_000_000_000
@@ -75,14 +75,15 @@ def detect_stalls(
 ) -> list[FreezeOrClockJump]:
     """Return the process freezes, suspends and clock jumps that occurred between two clock readings.
 
-    `sleep_ns` is the time that the caller intended to sleep between the readings.
+    `sleep_ns` is the time that the caller intended to sleep between the readings. The fractions below refer
+    to the lease duration unless stated otherwise.
 
-    A freeze or suspend is reported if it exceeds both 1 s and 1/4 of the lease. It forces the leader to step
-    down if it also exceeds 5/12 of the lease. The sleep can hide 1/3 of a lease, so this threshold catches
-    every freeze of 3/4 of a lease. It still tolerates one lost heartbeat.
+    A freeze or suspend is reported if it exceeds both 1 s and 1/4. The leader must step down after any freeze
+    longer than 3/4. Up to 1/3 can overlap the sleep and go unmeasured, so the step-down threshold is
+    3/4 - 1/3 = 5/12. That still tolerates one lost heartbeat.
 
-    A wall clock jump forces a step-down if it exceeds 1/10 of the lease, the margin allowed for clock error.
-    It must also exceed 1/10 of the elapsed time, which excludes NTP slewing (at most 8.3 %, with chrony).
+    A wall clock jump forces a step-down if it exceeds 1/10, the margin allowed for clock error. It must also
+    exceed 10 % of the elapsed time, so that gradual NTP corrections (up to 8.3 % with chrony) do not count.
     """
     stalls = []
     elapsed = after.boot - before.boot
@@ -108,7 +109,7 @@ class FreezeAndClockJumpDetector:
 
     def __init__(
         self,
-        heartbeats: HeartbeatSchedule,
+        heartbeats: RedisHeartbeatSchedule,
         lease_ns: int,
         on_heartbeat: Callable[[], None],
         on_stall: Callable[[FreezeOrClockJump], None],

@@ -95,9 +95,13 @@ class PendingStepDown:
     def _remaining_work(self, backlog: DrainingJobRuns) -> RunningJobsSummary:
         """Return the jobs that must finish before this node steps down.
 
-        These are the unfinished runs in `backlog`, which were active when the step-down was requested, and
-        runs that are just starting. Jobs that would be stopped by a loss of leadership (`--stop-on-loss`)
-        also count. If a job requested the step-down, that job is excluded.
+        These are:
+
+        - Unfinished jobs that were already running when the step-down was requested (`backlog`).
+        - Jobs that are just starting.
+        - Jobs that a loss of leadership would stop, such as those with `--stop-on-loss`.
+
+        If a job requested the step-down, that job is excluded.
         """
         request, election = self.request, self.request.election
         work, tenure = running_work(election, self.driver, self.jobs), self.driver.electors[election].tenure

@@ -247,7 +247,7 @@ class BackgroundTermWriter:
             self._timer = asyncio.get_running_loop().call_later(DEFERRED_WRITE_DELAY_S, self.flush)
 
     def flush(self) -> None:
-        """Queue all deferred terms for writing now."""
+        """Pass all buffered election term numbers to the writer thread now, without the usual delay."""
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None

@@ -19,7 +19,7 @@ from leader.agent.event_bus import AgentEvent, AgentEventBus
 from leader.agent.history_recorder import last_renewal, sees_majority
 from leader.agent.inventory import LocalCrontabInventory
 from leader.agent.logs import log
-from leader.agent.scheduling import HeartbeatSchedule, run_in_thread
+from leader.agent.scheduling import RedisHeartbeatSchedule, run_in_thread
 from leader.config.model import Config
 from leader.files import MAX_STATE_FILE_BYTES, read_limited, replace
 from leader.protocol.calls import LeaseHolder, LeaseRecord, LeaseState
@@ -81,7 +81,7 @@ class PossiblyMissedRunRecorder:
         """Return the reports of cron jobs that may have been skipped for lack of a leader, newest first."""
         return tuple(reversed(self._reports))
 
-    async def run(self, heartbeats: HeartbeatSchedule, *, is_reloaded: bool) -> None:
+    async def run(self, heartbeats: RedisHeartbeatSchedule, *, is_reloaded: bool) -> None:
         """Check at each heartbeat for jobs that were scheduled while no node led, until cancelled.
 
         `is_reloaded` means that this process was started by a reload, which does not count as downtime.
@@ -196,8 +196,9 @@ class PossiblyMissedRunRecorder:
     def _is_file_outdated(self) -> bool:
         """Return whether the file that records when each leader was last seen must be rewritten.
 
-        A restarted agent uses the file to find skipped `is-leader` jobs. It therefore needs a rewrite only if
-        the leader or the crontabs changed, or if such a job was due since the last check.
+        After a restart, the agent uses those times to find `leader is-leader` cron jobs that were due while
+        there was no leader. A rewrite affects that result only if the leader or the crontabs have changed,
+        or if such a job was due since the last check.
         """
         inventory, is_outdated = self._inventory.current, False
         if inventory is not self._checked_inventory:
@@ -232,9 +233,10 @@ class PossiblyMissedRunRecorder:
 
 
 def _progress(leader: LastKnownLeader) -> tuple[int, int]:
-    """Return a comparison key that changes with each new leader and with each minute of its leadership.
+    """Return a key for detecting that the leader has changed or has led for another minute.
 
-    The key is the term and the last minute whose cron jobs certainly started under that leader.
+    The key holds the election term and the minute in which the leader was last seen. `MAX_CALL_DELAY_MS` is
+    first subtracted from that time, because cron may start a minute's jobs late.
     """
     return leader.term, (leader.until_ms - MAX_CALL_DELAY_MS) // MINUTE_MS
 

@@ -97,11 +97,13 @@ class WatchdogController:
             self._check_device()
 
     def close(self, *, keeps_leading: bool, is_reload: bool = False) -> None:
-        """Disarm the watchdog as the agent exits, unless jobs are still running.
+        """Disarm the watchdog when the agent exits or reloads, or pass it on to the reloaded agent.
 
-        In two cases the device stays armed and is passed to the reloaded agent, which continues the
-        keepalives. One is that this node remains the leader (`keeps_leading`). The other is a reload
-        (`is_reload`) with a device that cannot be disarmed.
+        If this node remains the leader (`keeps_leading`), the reloaded agent inherits the armed device and
+        continues the keepalives. Otherwise, the outcome depends on the jobs:
+
+        - If jobs are still running, the device stays armed and reboots the machine.
+        - If not, the device is disarmed. If that fails during a reload (`is_reload`), it is passed on.
         """
         self._context.driver.on_change = None
         self._set_timer(None)

@@ -29,7 +29,10 @@ class WatchdogDevice:
     """A Linux watchdog device. Once opened, it resets the machine unless it is kept alive."""
 
     def __init__(self, path: str, inherited: int | None = None) -> None:
-        """Wrap a device path. `inherited` is the descriptor of a running device after a reload."""
+        """Store the path of the watchdog device without opening it.
+
+        `inherited` is the device's open file descriptor, if the previous agent passed it on at a reload.
+        """
         self.path = path
         self.identity = ""
         self._descriptor = inherited

@@ -8,7 +8,7 @@ from typing import Self
 from leader.api.guard import (
     MAX_GREETING_BYTES,
     STOP_EVENT,
-    HandoverGuardHandshake,
+    HandoverGuardGreeting,
     build_guard_request,
     guard_error,
     parse_greeting,
@@ -70,7 +70,7 @@ async def hold_stream(path: str, data: bytes) -> None:
 class AsyncHandoverGuard:
     """An asyncio connection to the agent that delays a leadership hand-over while a task is working."""
 
-    def __init__(self, sock: socket.socket, greeting: HandoverGuardHandshake, received: bytes) -> None:
+    def __init__(self, sock: socket.socket, greeting: HandoverGuardGreeting, received: bytes) -> None:
         self.lease_ms = greeting.lease_ms
         self._socket = sock
         self._received = received
@@ -158,7 +158,7 @@ async def _exchange(sock: socket.socket, data: bytes, max_bytes: int | None) -> 
     return bytes(response)
 
 
-async def _read_greeting(sock: socket.socket, election: str) -> tuple[HandoverGuardHandshake, bytes]:
+async def _read_greeting(sock: socket.socket, election: str) -> tuple[HandoverGuardGreeting, bytes]:
     loop = asyncio.get_running_loop()
     await loop.sock_sendall(sock, build_guard_request(election))
     received = b""

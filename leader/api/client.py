@@ -147,23 +147,28 @@ class Client(ReadOnlyAgentClient, SyncAsyncClientBase[HandoverGuardConnection]):
         overlap: Overlap = "allow",
         rerun_interrupted: bool = False,
     ) -> Iterator[ClaimedTick | None]:
-        """Claim a scheduled run for this block, once across the cluster; yield None if it must be skipped.
+        """Choose one node of the cluster to execute a scheduled run of `job` in a `with` block.
 
-        Every node calls this at the same scheduled time, as with `leader once`. The leader claims the run and
-        the others get None. With `overlap="skip"`, the leader also gets None while the previous run is
-        active. Without a leader, the call waits `wait` seconds (default: two leases, at most `gap` minus 15
-        s). The claim outlives the block and prevents a second start for `gap` seconds.
+        Every node calls `with client.once(job) as tick:` at the same scheduled time, as with `leader once`.
+        The leader claims the run and gets it as `tick`. The other nodes get None and must skip the work.
+        With `overlap="skip"`, the leader also gets None while the previous run is active.
+
+        Without a leader, the call waits up to `wait` seconds. The default is two lease periods, but at most
+        `gap` minus 15 s. A claim prevents a second start for `gap` seconds, even after the block has ended.
 
         The run is recorded as done if the block returns, stopped if it raises LeadershipLost, and failed
-        otherwise; exceptions propagate. Recording waits up to 10 s for an unreachable agent. If the program
-        dies, the run is shown as interrupted, and another node runs it only with `rerun_interrupted`, which
-        may start it twice. The block keeps running if its node loses the leadership; to prevent that, call
+        otherwise. Exceptions propagate. Recording waits up to 10 s for an unreachable agent. If the program
+        dies, the run is shown as interrupted. Another node retries it only with `rerun_interrupted`, so that
+        option can make a run start twice.
+
+        The block keeps running if its node loses the leadership. To prevent that, call
         `check(tick.election, term=tick.term)` before each step.
 
         Raises:
             Undecided: no node claimed the run in time, or the outcome is unknown; a retry may succeed.
-            Refused: this user may not claim; the message says what to do.
-            UsageError: a value is wrong; UnknownElection: there is no election of that name.
+            Refused: this user may not run jobs; the message explains the fix.
+            UsageError: an argument is invalid.
+            UnknownElection: the election does not exist.
             AgentUnreachable: the agent never responded before the timeout.
         """
         call = JobInvocation(self.socket_path, job, election)

@@ -15,7 +15,7 @@ STOP_EVENT = b'"ends"'
 """Marks the event that tells guards to stop their work."""
 
 
-class HandoverGuardHandshake:
+class HandoverGuardGreeting:
     """The agent's first message to a job that has asked it to delay leadership hand-overs.
 
     It holds the cluster name, the node name and the lease duration.
@@ -37,11 +37,13 @@ def build_guard_request(election: str, *, for_claimed_run: bool = False) -> byte
     return build_request("GET", f"/v1/elections/{quote(election)}/guard{query}")
 
 
-def parse_greeting(received: bytes) -> tuple[HandoverGuardHandshake, bytes] | None:
-    """Parse the agent's handshake; return it and the remaining bytes, or None if it is incomplete.
+def parse_greeting(received: bytes) -> tuple[HandoverGuardGreeting, bytes] | None:
+    """Parse the agent's first message on a connection that delays leadership hand-overs for a job.
+
+    Return the message and the bytes after it, or None if the message is incomplete.
 
     Raises:
-        ValueError: the response is not a guard stream.
+        ValueError: the response is an error, is malformed or is too large.
     """
     try:
         body = parse_response(received)[2]
@@ -54,7 +56,7 @@ def parse_greeting(received: bytes) -> tuple[HandoverGuardHandshake, bytes] | No
         return None
     event = json.loads(first)
     try:
-        return HandoverGuardHandshake(str(event["cluster"]), str(event["node"]), int(event["lease_ms"])), rest
+        return HandoverGuardGreeting(str(event["cluster"]), str(event["node"]), int(event["lease_ms"])), rest
     except (KeyError, TypeError) as error:
         raise ValueError(event.get("error", error) if isinstance(event, dict) else error) from error
 
@@ -94,7 +96,7 @@ class HandoverGuardConnection:
         self.cluster, self.node, self.lease_ms = greeting.cluster, greeting.node, greeting.lease_ms
         self._socket.setblocking(False)
 
-    def _read_greeting(self, deadline_ns: int) -> tuple[HandoverGuardHandshake, bytes]:
+    def _read_greeting(self, deadline_ns: int) -> tuple[HandoverGuardGreeting, bytes]:
         received = b""
         while not (response := parse_greeting(received)):
             self._socket.settimeout(remaining_timeout_s(deadline_ns))

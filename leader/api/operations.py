@@ -69,7 +69,7 @@ class LeadershipWaitState:
         return until_ns if self._is_single_request else min(until_ns, self._until_ns)
 
     def record_response(self, leadership: LeadershipStatus) -> None:
-        """Record the latest response."""
+        """Remember the latest leadership status from the agent, for use if the wait times out."""
         self._last = leadership
 
     def record_error(self, error: AgentUnreachable) -> None:

@@ -90,7 +90,10 @@ OnLoss = Callable[[str], object]
 
 
 class Leading(HeldLeadership):
-    """The handle that `Client.run_while_leader` yields: term, lease deadline and a `lost` event."""
+    """A handle that tells the code in a `Client.run_while_leader` block when it must stop.
+
+    It holds the election term, the lease deadline and the `lost` event.
+    """
 
     def __init__(self, won: LeadershipResponse, vigil: JobStopPolicy) -> None:
         super().__init__(won, vigil)

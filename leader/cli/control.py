@@ -67,15 +67,16 @@ def step_down(
     election: str = typer.Argument("default", help="The election to hand over.", metavar="ELECTION"),
     to: str | None = typer.Option(None, "--to", help="The node that should lead next.", metavar="NODE"),
     drain: bool = typer.Option(False, "--drain", help="Wait for the jobs that are running here now."),
-    force: bool = typer.Option(False, "--force", help="Even if a line is due or no other node can lead."),
+    force: bool = typer.Option(False, "--force", help="Even if a cron job is due or no other node can lead."),
     socket: SocketOption = "",
     timeout: TimeoutOption = "5m",
 ) -> None:
-    """Hand leadership over to the best candidate or the named node, then stand back for one lease.
+    """Hand leadership over to the best candidate or the named node.
 
-    Waits up to 8 s while a `leader is-leader` line is due. Jobs under `leader run` are stopped first. --drain
-    instead waits for them and for the running `leader once` jobs; scheduled jobs still start meanwhile. The
-    command fails if this node is not the leader or no other node can take over.
+    This node then does not run for leader for one lease period. If a cron job that uses `leader is-leader` is
+    due, the handover waits up to 8 s. Jobs under `leader run` are stopped first. --drain instead waits for
+    them and for the running `leader once` jobs; scheduled jobs still start meanwhile. The command fails if
+    this node is not the leader or no other node can take over.
     """
     successor = None if to is None else validate_name(to, "--to")
     agent = make_client(socket, QUERY_TIMEOUT)

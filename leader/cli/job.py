@@ -95,9 +95,9 @@ def run(
 ) -> None:
     """Run a job's line from this machine's crontab now, with cron's user, environment and shell.
 
-    Run it on the leader, as root or the line's user. The run is recorded as manual, replaces no scheduled
-    run, and is possible while the job is disabled. The exit code is the job's, or 75 if the line did not
-    start it, as when it would overlap.
+    Use this command on the leader, as root or as the job's user. It works even if the job is disabled. The
+    run is recorded as manual and does not replace a scheduled run. The command exits with the job's exit
+    code, or with 75 if the job did not start, for example because its previous run is still active.
     """
     raise typer.Exit(run_job(make_client(socket, timeout), name, election, line))
 

@@ -13,7 +13,7 @@ from leader.errors import LeaderError, Refused, UsageError
 from leader.jobs.crontab_shell import current_user
 from leader.jobs.once import UNDECIDED
 from leader.protocol.inventory import CronGuardCommand
-from leader.protocol.job_status import JobRunStatus, JobStatus
+from leader.protocol.job_status import JobRunSummary, JobStatus
 from leader.protocol.runs import RunState
 from leader.sanitize import printable
 from leader.tui.formatting import short_duration
@@ -45,7 +45,7 @@ def run_job(agent: Client, name: str, election: str | None, location: str) -> in
     return _report_result(agent, job, run_line(local))
 
 
-def describe_run(name: str, run: JobRunStatus) -> str:
+def describe_run(name: str, run: JobRunSummary) -> str:
     """Describe a run's result, node and time."""
     verb = RESULT_VERBS.get(run.state, f"was {run.state}")
     code = f" with exit code {run.code}" if run.state == RunState.FAILED else ""

@@ -26,7 +26,7 @@ COMMANDS = {
     "jobs": ("leader.cli.quick_help", "Show what `once` ran, and what was missed."),
     "job": ("leader.cli.job", "Show a job's output; run, disable or clear it."),
     "history": ("leader.cli.quick_help", "Show past leaderships and why each ended."),
-    "fence": ("leader.cli.quick_help", "Run a command only if FILE has not seen a higher term."),
+    "fence": ("leader.cli.quick_help", "Run a command unless a newer leader has used FILE."),
     "wait": ("leader.cli.control", "Wait until this node leads."),
     "status": ("leader.cli.quick_help", "Show leaders, Redis servers and nodes."),
     "health": ("leader.cli.quick_help", "Check the cluster, for monitoring systems."),
@@ -152,5 +152,5 @@ def flush() -> None:
 
 
 def discard_output() -> None:
-    """Discard any remaining output."""
+    """Redirect standard output to /dev/null after a write error, so that the flush at exit cannot fail."""
     os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())

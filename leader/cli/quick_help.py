@@ -119,11 +119,11 @@ def fence(
     timeout: str = typer.Option("", "--timeout", help="How long to wait for FILE's lock.", metavar="D"),
     refused_exit: str = typer.Option("1", "--refused-exit", help="Exit code if it is refused.", metavar="N"),
 ) -> None:
-    """Run a command only if FILE has not seen a higher term than LEADER_TERM, holding FILE's lock.
+    """Run a command under FILE's lock, unless a newer leader has already used FILE.
 
-    The term is on disk before the command starts, and FILE's lock lasts as long as the command and its
-    children. A refusal is one line on standard error. The exit code is the command's own; 126 and 127 as in
-    a shell.
+    FILE stores the highest election term so far, and a lower LEADER_TERM is refused with one line on standard
+    error. The term is saved before the command starts. The lock is held until the command and its children
+    exit. The exit code is the command's own, or 126 if it cannot be executed and 127 if it is not found.
     """
     raise NotImplementedError
 
@@ -172,11 +172,12 @@ def status(
 
 
 def health(election: OneOrAll = "", socket: SocketOption = "", timeout: TimeoutOption = LONG_TIMEOUT) -> None:
-    """Exit 0 OK, 1 WARNING, 2 CRITICAL, 3 UNKNOWN, with one line and performance data.
+    """Print a Nagios status line with performance data; exit 0 OK, 1 WARNING, 2 CRITICAL or 3 UNKNOWN.
 
-    CRITICAL: no leader, no majority of the Redis servers, or a leader that cannot run the jobs. WARNING: a
-    Redis server or cron down, this node paused or unhealthy, a failing or stuck job, broken or differing
-    crontabs, undelivered alerts, a job history that is nearly full or cannot be saved; in the last hour a
-    missed or interrupted run, a freeze or a clock jump. Otherwise OK.
+    CRITICAL: there is no leader or no majority of the Redis servers, or the leader cannot run the jobs.
+    WARNING: a Redis server or cron is down; this node is paused or unhealthy; a job is failing or stuck;
+    crontabs are broken or differ between nodes; alerts cannot be delivered; or the job history is nearly
+    full or cannot be saved. A missed or interrupted run, a process freeze or a clock jump also causes a
+    WARNING for one hour. Otherwise the status is OK.
     """
     raise NotImplementedError

@@ -61,10 +61,11 @@ def quorum(  # noqa: PLR0913 - one for each option
 ) -> None:
     """Show or change the Redis servers and the lease of a running cluster.
 
-    Without options, it shows the generation on each server and node, and exits 0 if a next step may begin.
+    Without options, it shows the configuration version (generation) on each server and node. It exits 0 if
+    the cluster is ready for a change, or for the next step of a change in progress.
 
     With --set or --lease, it changes this node and those given with --ssh, and exits 0 once all nodes are
-    done. If it stops earlier, run it again: it continues from where the cluster stands.
+    done. If it stops earlier, run it again to resume the change.
     """
     has_target = set_servers or lease is not None
     is_change = bool(has_target or abort or ssh or forget)

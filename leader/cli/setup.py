@@ -58,11 +58,12 @@ def setup(
     observer: ObserverOption = False,
     rotate: RotateOption = False,
 ) -> None:
-    """Make this machine a node of a cluster, and one of its Redis servers if it is listed.
+    """Add this machine to a cluster, and start a Redis server on it if the cluster needs one here.
 
     On the first machine, give the addresses of the 1, 3 or 5 machines that will run a Redis server, or the
-    URLs of existing servers. On all others, use --join. With neither, it starts the services configured in
-    /etc/leader. On a member, --join takes only a newer [quorum] from the token.
+    URLs of existing servers. On all others, use --join and paste the token that --token prints. Without
+    addresses or --join, setup starts the services configured in /etc/leader. On a machine that has already
+    joined, --join only updates the [quorum] settings, if the token has newer ones.
     """
     if os.geteuid() != 0:
         raise Refused("setup writes to /etc and starts services: run it as root, as in `sudo leader setup`")

@@ -237,7 +237,11 @@ class ApiConfig:
 
 @dataclass(frozen=True, slots=True)
 class JobsConfig:
-    """Additional users allowed to run `leader once`, and the alert commands for failing jobs."""
+    """The settings of the [jobs] configuration section.
+
+    `users` lists additional users who may run `leader once`. `on_trouble` lists the commands that send
+    alerts. `keep_output` enables storing the output of failed runs.
+    """
 
     users: tuple[str, ...] = ()
     on_trouble: tuple[str, ...] = ()

@@ -26,7 +26,7 @@ _PREVIOUS = "quorum.previous"
 
 
 class ServerListEntry(NamedTuple):
-    """An entry of the server list: its name, configuration key and parsed URL."""
+    """A Redis server listed in the configuration: its name, configuration key and parsed URL."""
 
     name: str
     key: str
@@ -155,7 +155,7 @@ def _read_server_list(table: TomlTableReader, diagnostics: ConfigDiagnostics) ->
 
 
 def _entries(given: object, key: str, diagnostics: ConfigDiagnostics) -> list[ServerListEntry]:
-    """Parse a list of URLs, or a table of names and URLs."""
+    """Parse the configured Redis servers: a list of URLs, or a TOML table that maps names to URLs."""
     match given:
         case list() | dict() if not given:
             diagnostics.add_value_error(

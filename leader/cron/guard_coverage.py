@@ -31,7 +31,7 @@ FILTERS = {"logger", "systemd-cat", "tee", "cat", "ts", "grep", "egrep", "sed", 
 
 
 @dataclass(frozen=True)
-class PartlyGuardedCommandList:
+class IncompleteCrontabGuard:
     """A leadership check in a crontab line that fails to protect a later command.
 
     For example, in `leader is-leader && a; b`, the command `b` runs on every node.
@@ -50,7 +50,7 @@ class PartlyGuardedCommandList:
     """Whether that operator directly follows the guard."""
 
 
-def find_incomplete_guards(script: ParsedShellLine) -> Iterator[PartlyGuardedCommandList]:
+def find_incomplete_guards(script: ParsedShellLine) -> Iterator[IncompleteCrontabGuard]:
     """Yield the leadership checks that leave a later command running on every node.
 
     An example is `leader is-leader && a; b`, where `b` is unprotected.
@@ -61,7 +61,7 @@ def find_incomplete_guards(script: ParsedShellLine) -> Iterator[PartlyGuardedCom
     yield from _in_script(script, on_leader.executed & on_follower.executed)
 
 
-def _in_script(script: ParsedShellLine, executed: set[int]) -> Iterator[PartlyGuardedCommandList]:
+def _in_script(script: ParsedShellLine, executed: set[int]) -> Iterator[IncompleteCrontabGuard]:
     if not script.stops_on_error:
         yield from _in_command_list(script, script.tree, executed)
     for inner in script.nested.values():
@@ -70,7 +70,7 @@ def _in_script(script: ParsedShellLine, executed: set[int]) -> Iterator[PartlyGu
 
 def _in_command_list(
     script: ParsedShellLine, commands: ShellCommandList, executed: set[int]
-) -> Iterator[PartlyGuardedCommandList]:
+) -> Iterator[IncompleteCrontabGuard]:
     """Yield the first leadership check in `commands` that fails to protect a later command.
 
     `executed` holds the IDs of the commands that may run on both the leader and other nodes. Nested command
@@ -106,7 +106,7 @@ def _in_command_list(
                 for command in _simple_commands(other.parts)
                 for word in command.words
             ):
-                yield PartlyGuardedCommandList(
+                yield IncompleteCrontabGuard(
                     script, call, pipeline, later, operator, is_next=first == index + 1
                 )
             return  # a line that uses $? checks the result itself

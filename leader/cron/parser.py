@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 
 from leader.cron.dialects import CronDialect
-from leader.cron.guard_coverage import HARMLESS, PartlyGuardedCommandList, find_incomplete_guards
+from leader.cron.guard_coverage import HARMLESS, IncompleteCrontabGuard, find_incomplete_guards
 from leader.cron.guarded_lines import (
     COMMANDS,
     GUARDS,
@@ -151,7 +151,7 @@ class CrontabLine:
         return self.job.shell.rpartition("/")[2] if self.job and self.job.shell else "sh"
 
     @cached_property
-    def incomplete_guards(self) -> list[PartlyGuardedCommandList]:
+    def incomplete_guards(self) -> list[IncompleteCrontabGuard]:
         """The leadership checks that protect only part of this line.
 
         For example, in `leader is-leader && a; b`, the command `b` still runs on every node.
@@ -280,7 +280,7 @@ class ParsedCrontab:
             )
 
     def _is_command(self, entry: CronEntry) -> bool:
-        """Return whether the user column holds the start of the command instead of a user."""
+        """Return whether a system crontab entry omits the user name, so its command starts in that column."""
         after = entry.line[entry.start :].split(maxsplit=1)
         if after and ARGUMENT_START.match(after[0]):
             return True

@@ -21,9 +21,10 @@ def resolve_call(
     arguments: Sequence[str],
     fallback: Callable[[str, list[str]], LeaderCommandArguments] | None = None,
 ) -> LeaderCommandArguments:
-    """Parse the arguments of a `leader` subcommand; a usage error is returned in the result.
+    """Parse the arguments of a `leader` subcommand in a crontab line.
 
-    Subcommands other than is-leader, once, run and fence are passed to `fallback`, if given.
+    Invalid arguments set the result's `error` field instead of raising an exception. `fallback` is an
+    optional parser for subcommands other than `is-leader`, `once`, `run` and `fence`.
     """
     args = list(arguments)
     try:

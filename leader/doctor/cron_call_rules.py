@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterator
 from difflib import get_close_matches
 
-from leader.cron.guard_coverage import PartlyGuardedCommandList
+from leader.cron.guard_coverage import IncompleteCrontabGuard
 from leader.cron.guarded_lines import (
     COMMANDS,
     GUARDS,
@@ -224,7 +224,7 @@ def _suggest_once_shell(crontab: ParsedCrontab) -> str:
     return f"put these lines into a file of their own below SHELL={shell}, without leader once JOB --; or "
 
 
-def _join_to_guard(guard: PartlyGuardedCommandList) -> tuple[TextEdit, ...]:
+def _join_to_guard(guard: IncompleteCrontabGuard) -> tuple[TextEdit, ...]:
     """Return edits that make the rest of a crontab line conditional on its leadership check.
 
     The commands are attached with `&&`, and grouped in braces if needed.
@@ -246,7 +246,7 @@ def _join_to_guard(guard: PartlyGuardedCommandList) -> tuple[TextEdit, ...]:
     return tuple(edits)
 
 
-def _ends_at_bash_redirect(guard: PartlyGuardedCommandList) -> bool:
+def _ends_at_bash_redirect(guard: IncompleteCrontabGuard) -> bool:
     """Return whether `&>` accidentally separates a leadership check from the commands after it.
 
     In bash, `&>` is a redirection. The dash shell instead reads the `&` as the end of the command.

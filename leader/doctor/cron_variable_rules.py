@@ -100,9 +100,10 @@ def check_variable_position(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
 
 
 def _late_setting(script: ParsedShellLine) -> tuple[ShellToken, ShellToken] | None:
-    """Find the first job setting that follows a command, as in `cd /app && LEADER_JOB=x backup`.
+    """Find the first `leader-once` variable that is set after a command instead of at the start of the line.
 
-    Return the assignment and the word after it, or None.
+    An example is LEADER_JOB in `cd /app && LEADER_JOB=x backup`. Return the assignment and the word after it,
+    or None if there is no such variable.
     """
     has_command = False
     for simple, _ in simple_commands(script.tree):

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from leader.protocol.calls import MAX_TERM
-from leader.protocol.cron_readiness import CronReadiness, CronReadinessReport, HandoverBlockReason
+from leader.protocol.cron_readiness import CronHandoverBlockReason, CronReadiness, CronReadinessReport
 
 OTHER_ELECTIONS = "*"
 
@@ -49,7 +49,7 @@ def _decode_report(fields: list[Any]) -> CronReadinessReport:
             return CronReadinessReport(
                 CronReadiness(state),
                 bool(ranks_last),
-                HandoverBlockReason(blocker) if blocker else None,
+                CronHandoverBlockReason(blocker) if blocker else None,
                 term,
             )
     except (ValueError, TypeError):

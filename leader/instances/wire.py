@@ -124,7 +124,7 @@ class ClusterRedisKeyspace:
 
 
 @dataclass(frozen=True, slots=True)
-class RefusedHeartbeatReply:
+class RefusedRedisHeartbeatReply:
     """A Redis server's reply that it rejected a heartbeat because it cannot vote in elections.
 
     `eligibility` is the reason code, such as "replica".
@@ -134,7 +134,7 @@ class RefusedHeartbeatReply:
 
 
 @dataclass(frozen=True, slots=True)
-class AcceptedHeartbeatReply:
+class AcceptedRedisHeartbeatReply:
     """A Redis server's reply to a heartbeat that it accepted and executed.
 
     `publish_error` is set if the server could not announce the lease changes over Pub/Sub.
@@ -215,7 +215,9 @@ def _encode_operation(call: LeaseRequest) -> tuple[str, str, str, int, str]:
     assert_never(call.operation)
 
 
-def decode(reply: object, calls: Sequence[LeaseRequest]) -> AcceptedHeartbeatReply | RefusedHeartbeatReply:
+def decode(
+    reply: object, calls: Sequence[LeaseRequest]
+) -> AcceptedRedisHeartbeatReply | RefusedRedisHeartbeatReply:
     """Decode the heartbeat script's reply.
 
     Raises:
@@ -226,10 +228,10 @@ def decode(reply: object, calls: Sequence[LeaseRequest]) -> AcceptedHeartbeatRep
         raise ValueError(f"a reply of {len(parts)} parts")
     eligibility = require_printable(require_string(parts[1]))
     if eligibility != "ok":
-        return RefusedHeartbeatReply(eligibility)
+        return RefusedRedisHeartbeatReply(eligibility)
     configuration, configured_by = _decode_configuration(tuple(require_strings(parts[4])))
     answers = _decode_answers(require_list(parts[5]), calls)
-    return AcceptedHeartbeatReply(
+    return AcceptedRedisHeartbeatReply(
         HeartbeatReply(
             process=require_process_id(require_string(parts[2])),
             wall_ms=parse_timestamp_ms(require_string(parts[3])),

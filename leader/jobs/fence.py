@@ -66,7 +66,7 @@ def parse_term(text: str) -> int:
     return term
 
 
-class FencingTokenFile:
+class HighestFencingTokenFile:
     """A locked file that stores the highest election term seen, so that outdated leaders can be rejected.
 
     The lock is held until the file descriptor and all of its inherited copies are closed.
@@ -303,7 +303,7 @@ def run(args: ParsedArguments) -> int:
     path, term, code = file_argument(args), term_argument(args), refused_exit(args)
     timeout_ms = args.milliseconds("--timeout")
     try:
-        file = FencingTokenFile(path, timeout_ms)
+        file = HighestFencingTokenFile(path, timeout_ms)
         file.admit(term)
         file.make_inheritable()
         start_lock_holder(file)
@@ -353,7 +353,7 @@ def refused_exit(args: ParsedArguments) -> int:
     return args.exit_code("--refused-exit", REFUSED)
 
 
-def start_lock_holder(file: FencingTokenFile) -> None:
+def start_lock_holder(file: HighestFencingTokenFile) -> None:
     """Start a helper process that keeps `file` locked until the current process exits.
 
     The current process goes on to exec the user's command, which might close its own copy of the lock.

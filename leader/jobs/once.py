@@ -272,9 +272,10 @@ def create_policy(
 ) -> "tuple[JobStopPolicy, JobLeadershipClient | None] | None":
     """Create the policy that decides when a running job must be stopped.
 
-    Without `--stop-on-loss`, return (policy, None). With it, return (policy, client), where the client
-    checks that this node still leads. If that option is set and the leadership with the election term
-    `term` has already ended, return None.
+    Return the policy and a client for checking that this node still leads. The client is None unless
+    `--stop-on-loss` is set.
+
+    Return None instead of a pair if `--stop-on-loss` is set and this node no longer leads in `term`.
     """
     if not options.stops_on_loss:
         policy, lease = (

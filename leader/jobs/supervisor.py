@@ -384,7 +384,8 @@ class JobSupervisor:
     def _terminate(self) -> None:
         """Send SIGTERM to the job's process tree.
 
-        If the job needs no lease and exited by itself, its background processes are left running.
+        No signal is sent if the job exited by itself and is allowed to outlast this node's leadership.
+        Its background processes then keep running.
         """
         self._policy.stop_signalled(now_ns())
         if self._lease is None and not self._policy.stop_reason:

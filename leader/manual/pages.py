@@ -78,7 +78,7 @@ def _paragraphs(command: CliCommandSpec) -> Iterator[str]:
 
 
 def _parameters(command: CliCommandSpec) -> Iterator[str]:
-    """Yield the sections on arguments and options."""
+    """Yield the lines of the ARGUMENTS and OPTIONS sections of a command's man page."""
     if command.arguments:
         yield heading("arguments")
         yield from _arguments(command)

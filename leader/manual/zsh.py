@@ -42,7 +42,7 @@ def script(tree: CliCommandSpec) -> str:
 
 
 def _level(command: CliCommandSpec, indent: str) -> Iterator[str]:
-    """Yield the completion code for a command with subcommands."""
+    """Yield the lines of the zsh completion script for a command that has subcommands."""
     yield f"{indent}_arguments -C \\"
     yield from (f"{indent}    {_option(option)} \\" for option in command.options)
     yield f"{indent}    '1: :->command' '*:: :->rest' && return"
@@ -95,7 +95,7 @@ def _action(kind: ShellCompletionSource) -> str:
 
 
 def _plain(text: str) -> str:
-    """Make help text safe for use in an `_arguments` spec."""
+    """Escape brackets, colons and backslashes in help text for a zsh completion script."""
     return re.sub(r"([\[\]:\\])", r"\\\1", text)
 
 

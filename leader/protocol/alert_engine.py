@@ -57,7 +57,7 @@ BASELINE_KEY = "cluster"
 NO_JOBS = Problem(ProblemKind.NO_JOBS, "no node has a guarded crontab line any more", command="leader doctor")
 
 
-class ClusterAlertingState(NamedTuple):
+class SharedAlertEngineState(NamedTuple):
     """The alerting state that all nodes share. It is persisted, so field changes must be compatible."""
 
     since_ms: int
@@ -74,7 +74,7 @@ class ReplicatedTable(Protocol[Value]):
         """Return the value stored under `key`, or None."""
 
     def values(self) -> Iterable[Value]:
-        """Return all values."""
+        """Return all values stored in this replicated key-value table."""
 
     def put(self, key: str, value: Value) -> None:
         """Store `value` under `key`."""
@@ -86,7 +86,7 @@ class AlertTables:
 
     alerts: ReplicatedTable[Alert]
     checkpoints: ReplicatedTable[MissedRunCheckpoint]
-    baseline: ReplicatedTable[ClusterAlertingState]
+    baseline: ReplicatedTable[SharedAlertEngineState]
 
 
 class AlertEngine:
@@ -211,20 +211,20 @@ class AlertEngine:
     def _update_baseline(self, state: ClusterState, uptime_ms: int) -> None:
         if not self._is_sender(state, NO_JOBS):
             return
-        old = self._tables.baseline.get(BASELINE_KEY) or ClusterAlertingState(state.now_ms - HOUR_MS)
+        old = self._tables.baseline.get(BASELINE_KEY) or SharedAlertEngineState(state.now_ms - HOUR_MS)
         has_lines = _has_lines(state) or (old.has_lines and not self._is_raised(NO_JOBS, uptime_ms))
         # Not `alive`: as an outage begins, each node can briefly see only itself alive.
         recent = {node.name for node in state.view.nodes if node.seen_ms_ago < SENDER_EXPIRY_MS}
         senders = old.outage_senders
         if self._is_settled or not senders:
             senders = _choose_outage_senders(recent.intersection(state.notifiers))
-        baseline = ClusterAlertingState(min(old.since_ms, state.now_ms), has_lines, senders)
+        baseline = SharedAlertEngineState(min(old.since_ms, state.now_ms), has_lines, senders)
         self._tables.baseline.put(BASELINE_KEY, baseline)
 
     def _raise_overtaken_failures(self, state: ClusterState) -> None:
         """Raise an alert for each job that failed and then succeeded before the failure was noticed.
 
-        A job's history always keeps its last failure.
+        Such a failure can still be found because a job's history always keeps the last failed run.
         """
         baseline = self._tables.baseline.get(BASELINE_KEY)
         if baseline is None:

@@ -26,7 +26,7 @@ def run_id_of(process: str) -> str:
 
 
 class LeaseState(StrEnum):
-    """The state of a lease record."""
+    """The state of a lease on one Redis server: newly created (FRESH), held by a node, or released."""
 
     FRESH = "fresh"
     HELD = "held"
@@ -91,18 +91,24 @@ class LeaseRecord:
 class ObserveLease:
     """A request to read an election's lease record from a Redis server.
 
-    A record that is missing, or was written by another Redis process, is first reset to the state `fresh`.
+    If the record is missing or was written by another Redis process, the server may have lost data. It then
+    first creates a new record in the state `fresh`, which means that the lease holder is unknown.
     """
 
 
 @dataclass(frozen=True, slots=True)
 class TakeLease:
-    """A compare-and-set request that gives the lease to `holder` if its record has the `expected` version.
+    """A request to a Redis server to grant the leader lease to `holder`.
 
-    - `released`: succeed only if the last leader released the lease, as the caller did not await its expiry.
-    - `incumbent`: the caller already leads and wants one more Redis server's vote. Its term may be lower than
-      the stored one, and it overwrites a different configuration if the record is `fresh`.
-    - `updates_configuration`: overwrite the outdated configuration that the Redis server stores.
+    It is a compare-and-set: it succeeds only if the stored lease record has the `expected` version.
+
+    Attributes:
+        released: Whether the previous leader must have released the lease. It is set if the caller has not
+            waited for the lease to expire.
+        incumbent: Whether the caller already leads and only needs this server's vote in addition. If so, the
+            server accepts a term lower than the stored one. A server with a newly created (`fresh`) lease
+            record also replaces its stored configuration with the caller's.
+        updates_configuration: Whether to overwrite the outdated configuration that the server stores.
     """
 
     expected: LeaseRecordVersion
@@ -135,7 +141,7 @@ class ResumeLease:
 
 @dataclass(frozen=True, slots=True)
 class ReleaseLease:
-    """Mark the lease record `released` if `holder` still holds it."""
+    """A request that a Redis server mark the lease as released, provided that `holder` still owns it."""
 
     holder: LeaseHolder
     successor: str | None = None
@@ -224,7 +230,7 @@ class QuorumConfiguration:
 
 @dataclass(frozen=True, slots=True)
 class LeaseOperationResult:
-    """The verdict on one lease operation and the resulting record."""
+    """A Redis server's decision on one lease request, with the lease record that it stores afterwards."""
 
     verdict: LeaseVerdict
     record: LeaseRecord

@@ -68,7 +68,7 @@ class ClusterState:
         return self.are_inventories_known if job.was_in_crontab else job.is_expired(self.now_ms)
 
     def candidates(self, election: str) -> list[NodeCronSnapshot]:
-        """Return the crontab inventories of the live nodes that may lead an election."""
+        """Return the cron jobs and cron status of each live node that is a candidate in `election`."""
         names = {node.name for node in self.view.nodes if node.priority.get(election)}
         return [node for node in self.live_inventories if node.node in names]
 

@@ -25,7 +25,7 @@ MAX_EXTERNAL_JOBS, MAX_KNOWN_JOBS = 20, 2000
 
 @dataclass(slots=True)
 class SavedCronObservations:
-    """The observations of cron's activity for one election, saved across agent restarts."""
+    """The state used to judge whether cron starts an election's jobs, saved across agent restarts."""
 
     silent_at: Instant | None = None
     """When cron last failed to call, unless it has called since."""
@@ -50,8 +50,8 @@ class CronReadinessDetector:
     def on_call(self, job: str, now: Instant, *, leads: bool) -> None:
         """Record that a scheduler or script invoked `leader once` for `job`.
 
-        For a job in a crontab, this shows that cron works. Any other job is remembered as started outside
-        cron, if this node is the leader (`leads`).
+        If the job is in a crontab, the call shows that cron works. Otherwise, the leader (`leads`) records
+        that it runs a job for another scheduler, which a leadership handover could disturb.
         """
         self._expects_calls_after = now + CLOCK_TOLERANCE_NS
         if job in self._known_jobs:
@@ -64,7 +64,10 @@ class CronReadinessDetector:
                 del jobs[next(iter(jobs))]
 
     def on_job_running(self, now: Instant) -> None:
-        """Record that a job is still running, since some cron daemons then skip its next run."""
+        """Record that a job is still running, so that cron is not reported as broken for skipping it.
+
+        Some cron daemons do not start a job while its previous run is active.
+        """
         self._running_at = now
 
     def on_cron_restarted(self, now: Instant) -> None:
@@ -96,9 +99,10 @@ class CronReadinessDetector:
         return CronReadiness.SILENT if is_silent and state is CronReadiness.READY else state
 
     def _record_jobs(self, jobs: set[str]) -> None:
-        """Remember these jobs as crontab jobs, and stop counting them as started outside cron.
+        """Record the names of the jobs that a crontab scan found.
 
-        Cron may have run a new crontab line before it was scanned.
+        Also remove them from the list of jobs started by other schedulers. A new job is put on that list by
+        mistake if cron runs it before its crontab line has been scanned.
         """
         self._known_jobs = jobs | self._known_jobs if len(self._known_jobs) < MAX_KNOWN_JOBS else jobs
         for job in jobs & self.evidence.external_jobs.keys():

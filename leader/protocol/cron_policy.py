@@ -3,7 +3,7 @@
 1. A candidate that is known not to be cron-ready ranks last, and no leader is preempted for it. Each node
    decides this for itself and publishes it, so all nodes use the same order.
 2. A leader that stays not cron-ready for a grace period hands over to a node that has been ready for 30 s.
-3. Where that could do harm, it keeps leading and publishes a `HandoverBlockReason`, which raises an alert.
+3. Where that could do harm, it keeps leading and publishes a `CronHandoverBlockReason`, which raises an alert.
 
 No rule makes a node ineligible, so none leaves an election without a leader, and safety depends on none.
 Leadership cannot circle: rule 2 moves it only to a ready node, and rule 1 keeps preemption from moving it
@@ -12,7 +12,7 @@ back. An older agent does not know rule 1, which is why it blocks rule 2.
 
 from dataclasses import dataclass
 
-from leader.protocol.cron_readiness import CronReadiness, CronReadinessReport, HandoverBlockReason
+from leader.protocol.cron_readiness import CronHandoverBlockReason, CronReadiness, CronReadinessReport
 from leader.protocol.events import NS_PER_MS, CandidateNode, CronReadinessObserved, Instant
 from leader.protocol.successors import PreemptionPolicy, is_live
 
@@ -27,7 +27,7 @@ RANK_HOLD_NS = 30_000 * NS_PER_MS
 
 @dataclass(slots=True)
 class SavedCronHandoverState:
-    """Past decisions on moving leadership away from a broken cron, saved across agent restarts."""
+    """The state used to decide whether a leader with a broken cron steps down; it survives agent restarts."""
 
     pinned_term: int = 0
     """The term for which an operator chose this node although it was not ready."""
@@ -56,7 +56,10 @@ class CronHandoverPolicy:
     # Inputs.
 
     def observe(self, observed: CronReadinessObserved, term: int, now: Instant) -> None:
-        """Record whether this node's cron can start jobs. `term` is 0 unless this node leads."""
+        """Record whether this node's cron can start jobs.
+
+        `term` is the current election term number if this node is the leader, and 0 otherwise.
+        """
         if observed.state.is_fault and self._fault_since is None:
             self._fault_since = now
         self._observed = observed
@@ -68,7 +71,11 @@ class CronHandoverPolicy:
         self._update_rank(now)
 
     def update_candidates(self, candidates: tuple[CandidateNode, ...], now: Instant) -> None:
-        """Record which other candidates for leader have a working cron, and update this node's rank."""
+        """Record which other candidates for leader have a working cron.
+
+        If this node's cron is broken and a live candidate's cron is more likely to work, this node becomes
+        the last choice for leader.
+        """
         self._candidates = candidates
         self._ready = [c for c in candidates if c.cron and c.cron.state is CronReadiness.READY]
         self.successors.update_candidates(self._ready, now)
@@ -101,9 +108,10 @@ class CronHandoverPolicy:
             self.memory.ranks_last_until = now + 2 * hold_ns  # renewed halfway, as each change is saved
 
     def _is_better(self, other: CronReadinessReport | None) -> bool:
-        """Return whether another node's cron is more likely than ours to start the jobs.
+        """Return whether another node's cron is more likely than this node's cron to start the jobs.
 
-        A cron that only missed a run may have recovered, so it beats a stopped cron or a missing crontab.
+        That is so if the other node reports no cron fault. It is also so if the other cron only missed a run
+        and may have recovered, while this node has a definite fault such as a stopped cron.
         """
         if other is None or not other.state.is_fault:
             return True
@@ -128,10 +136,11 @@ class CronHandoverPolicy:
     # Rules 2 and 3.
 
     def handover_at(self, led_since: Instant) -> Instant | None:
-        """Return when this leader should step down because its cron is broken, or None without a fault.
+        """Return when this leader should step down because its cron is broken, or None if cron works.
 
-        A grace period follows `led_since`, the start of the leadership. It lets the node learn of reasons
-        to stay: an operator may have chosen it, or the previous leader's cron may also have missed a run.
+        A new leader first waits for a grace period after `led_since`, the time at which it became leader.
+        News that cancels the step-down may still arrive: an operator may have chosen this node on purpose,
+        or the previous leader's cron may also have missed a run.
         """
         if self._fault_since is None or not self._has_fault():
             return None
@@ -170,17 +179,17 @@ class CronHandoverPolicy:
         due_at = self.handover_at(led_since)
         return due_at is not None and now >= due_at
 
-    def _blocker(self, term: int, led_since: Instant, now: Instant) -> HandoverBlockReason | None:
+    def _blocker(self, term: int, led_since: Instant, now: Instant) -> CronHandoverBlockReason | None:
         observed, is_silent = self._observed, self._observed.state is CronReadiness.SILENT
         alive = (c for c in self._candidates if c.priority > 0 and now - c.seen_at < self._lease_ns)
         conditions = {
-            HandoverBlockReason.OPERATOR: term == self.memory.pinned_term,
-            HandoverBlockReason.HOOKS: observed.has_hooks,
-            HandoverBlockReason.GUARD: observed.has_guard,
-            HandoverBlockReason.EXTERNAL_JOBS: observed.has_external_jobs,
-            HandoverBlockReason.OLDER_NODE: any(other.cron is None for other in alive),
-            HandoverBlockReason.NO_SUCCESSOR: self._successor(led_since, now) is None,
-            HandoverBlockReason.RATE_LIMIT: is_silent and now < self.memory.silent_limit_until,
+            CronHandoverBlockReason.OPERATOR: term == self.memory.pinned_term,
+            CronHandoverBlockReason.HOOKS: observed.has_hooks,
+            CronHandoverBlockReason.GUARD: observed.has_guard,
+            CronHandoverBlockReason.EXTERNAL_JOBS: observed.has_external_jobs,
+            CronHandoverBlockReason.OLDER_NODE: any(other.cron is None for other in alive),
+            CronHandoverBlockReason.NO_SUCCESSOR: self._successor(led_since, now) is None,
+            CronHandoverBlockReason.RATE_LIMIT: is_silent and now < self.memory.silent_limit_until,
         }
         return next((blocker for blocker, applies in conditions.items() if applies), None)
 

@@ -28,7 +28,7 @@ class CronReadiness(StrEnum):
 
     @property
     def has_lines(self) -> bool:
-        """Whether the node's crontabs are known to contain a job of the election."""
+        """Whether the node is known to have a crontab line that runs only on this election's leader."""
         return self not in (CronReadiness.UNKNOWN, CronReadiness.NO_LINES)
 
     def describe(self, node: str, election: str) -> str:
@@ -43,7 +43,7 @@ _CAUSES = {
 }
 
 
-class HandoverBlockReason(StrEnum):
+class CronHandoverBlockReason(StrEnum):
     """The reason why a leader does not hand over leadership although its cron cannot start jobs."""
 
     OPERATOR = "operator"
@@ -56,13 +56,13 @@ class HandoverBlockReason(StrEnum):
 
 
 _BLOCKERS = {
-    HandoverBlockReason.OPERATOR: "an operator chose it with `leader step-down --to`",
-    HandoverBlockReason.HOOKS: "a hand-over would run the election's hooks",
-    HandoverBlockReason.GUARD: "a hand-over would stop work under `leader run` or --stop-on-loss",
-    HandoverBlockReason.EXTERNAL_JOBS: "it has recently run jobs that are in none of its crontabs",
-    HandoverBlockReason.OLDER_NODE: "another candidate runs an older version of leader",
-    HandoverBlockReason.RATE_LIMIT: "leadership already moved for this reason in the last 10 minutes",
-    HandoverBlockReason.NO_SUCCESSOR: "no other node is ready to take over the jobs",
+    CronHandoverBlockReason.OPERATOR: "an operator chose it with `leader step-down --to`",
+    CronHandoverBlockReason.HOOKS: "a hand-over would run the election's hooks",
+    CronHandoverBlockReason.GUARD: "a hand-over would stop work under `leader run` or --stop-on-loss",
+    CronHandoverBlockReason.EXTERNAL_JOBS: "it has recently run jobs that are in none of its crontabs",
+    CronHandoverBlockReason.OLDER_NODE: "another candidate runs an older version of leader",
+    CronHandoverBlockReason.RATE_LIMIT: "leadership already moved for this reason in the last 10 minutes",
+    CronHandoverBlockReason.NO_SUCCESSOR: "no other node is ready to take over the jobs",
 }
 
 
@@ -72,7 +72,7 @@ class CronReadinessReport:
 
     state: CronReadiness = CronReadiness.UNKNOWN
     ranks_last: bool = False
-    blocker: HandoverBlockReason | None = None
+    blocker: CronHandoverBlockReason | None = None
     """Set only on a leader whose hand-over is overdue."""
     silent_term: int = 0
     """The term that this node recently gave up because its cron was silent, or 0."""
@@ -88,7 +88,7 @@ class NodeCronReadinessFault:
     election: str
     node: str
     state: CronReadiness
-    blocker: HandoverBlockReason | None = None
+    blocker: CronHandoverBlockReason | None = None
 
     @property
     def message(self) -> str:
@@ -122,9 +122,9 @@ def describe_cron_faults(node: str, reports: Mapping[str, CronReadinessReport]) 
 
 
 def mentions_cron_fault(summary: str, node: str, election: str) -> bool:
-    """Return whether a summary from `describe_cron_faults` has a fault that affects this election.
+    """Return whether the status text `summary` says that cron on `node` cannot start the election's jobs.
 
-    The text is searched because the status schema has no field for this.
+    The text comes from `describe_cron_faults`. It is searched because the status has no field for this.
     """
     causes = summary.replace(";", ",").split(", ")
     return any(state.describe(node, election) in causes for state in _CAUSES)

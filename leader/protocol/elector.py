@@ -253,12 +253,12 @@ class Elector:
 
     @property
     def allowed(self) -> bool:
-        """Whether this node's own state allows it to run for leader."""
+        """Whether this node is eligible to lead; false while it is paused or unhealthy, for example."""
         return self._eligibility.allowed
 
     @property
     def is_resuming(self) -> bool:
-        """Whether an attempt to resume the previous process's lease is in progress."""
+        """Whether the agent is trying to recover the leader lease that it held before it restarted."""
         return self.tenure is not None and self.tenure.stage in (
             TenureStage.SAVING_RESUME,
             TenureStage.RESUMING,
@@ -266,7 +266,10 @@ class Elector:
 
     @property
     def is_handing_over(self) -> bool:
-        """Whether a hand-over is in progress, or will begin as soon as the lease is resumed."""
+        """Whether this node is in the process of giving up its leadership.
+
+        This includes a restarted agent that is still recovering its lease but is no longer eligible to lead.
+        """
         if self.tenure is None:
             return not self.is_released
         return self.tenure.stage in (TenureStage.YIELDING, TenureStage.ERASING) or (
@@ -290,7 +293,7 @@ class Elector:
         return self._effects
 
     def handle(self, event: ElectorEvent, now: Instant) -> list[ElectorEffect]:
-        """Process one event and return the effects to apply, in order."""
+        """Process an election event, and return the actions that the caller must perform, in order."""
         self._effects = []
         self._expire(now)
         self._dispatch(event, now)
@@ -405,10 +408,10 @@ class Elector:
                 self._on_released(tracker, event.record, now)
 
     def _on_released(self, tracker: ServerLeaseTracker, record: LeaseRecord, now: Instant) -> None:
-        """React to the news that the previous leader has released its lease on one Redis server.
+        """Speed up this node's takeover when one Redis server reports that the lease was released.
 
-        If this node is already collecting votes, it asks that server too. Otherwise, if it was named as the
-        successor, it saves its next term number in advance.
+        If this node is already running for leader, request that server's vote. Otherwise, if this node is
+        the named successor, save its next term number to disk in advance.
         """
         tenure = self.tenure
         if tenure is not None and tenure.stage is TenureStage.CLAIMING:
@@ -427,7 +430,10 @@ class Elector:
         reply: LeaseReplyReceived,
         now: Instant,
     ) -> None:
-        """Count a Redis server's reply as a vote for or against this node's lease, where applicable."""
+        """Record whether a Redis server's reply grants or refuses this node's lease.
+
+        If the server stores this node's lease but has not voted for it yet, its next request is due at once.
+        """
         if tenure.counts_as_vote(pending.operation):
             if reply.result.verdict is LeaseVerdict.GRANTED:
                 tenure.grant(tracker.name, reply.process, pending.sent_at)
@@ -576,9 +582,10 @@ class Elector:
             self._backoff_until = now + self.heartbeat_ns
 
     def _resolve_stage(self, tenure: LeaseTenure, now: Instant) -> None:
-        """Become leader if a majority has granted the lease, or give up if the attempt has failed.
+        """Advance an attempt to acquire or hand over the lease, once it is decided or has timed out.
 
-        During a hand-over, stop waiting for the jobs to exit once the lease has expired.
+        When acquiring or resuming, become leader if a majority has granted the lease, or give up on failure.
+        When handing over, stop waiting for the jobs to exit once the lease has expired.
         """
         end = self._stage_deadline(tenure)
         if tenure.stage is TenureStage.YIELDING:
@@ -595,7 +602,7 @@ class Elector:
             self._win(tenure, now)
 
     def _stage_deadline(self, tenure: LeaseTenure) -> Instant | None:
-        """Return when the current stage times out, or None if it has no timeout."""
+        """Return when the lease's current stage, such as claiming or leading, times out, or None if never."""
         match tenure.stage:
             case TenureStage.LEADING:
                 return tenure.deadline
@@ -759,7 +766,8 @@ class Elector:
     def _on_holder_not_saved(self, now: Instant) -> None:
         """Handle a failure to update the file from which a restarted agent resumes its lease.
 
-        The file may still list a lease that is being given up, so that lease must expire, not be released.
+        If this node was giving up its lease, it lets the lease expire instead of releasing it. The file may
+        still list the lease, so a restarted agent could otherwise resume it after the release.
         """
         tenure = self.tenure
         if tenure is not None and tenure.stage is TenureStage.LEADING:

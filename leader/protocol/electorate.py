@@ -68,10 +68,10 @@ class ElectionStateTracker:
             )
 
     def record_term(self, tracker: ServerLeaseTracker, record: LeaseRecord) -> None:
-        """Update the highest known election term from a lease record.
+        """Update the highest known election term from a lease record, ignoring implausibly high terms.
 
-        Terms follow Unix milliseconds, so one that is ten years in the future is ignored (rule R2 in
-        DESIGN.md).
+        Term numbers are derived from the Unix time in milliseconds. A term is implausible if it corresponds
+        to a time more than ten years from now (rule R2 in DESIGN.md).
         """
         term = max(record.term, record.holder.term if record.holder else 0)
         tracker.plausible = term <= self.known_term or term <= self._highest_plausible_term()
@@ -150,11 +150,14 @@ class ElectionStateTracker:
         return max(self.known_term + 1, self.median_ms())
 
     def accepts_configuration(self, now: Instant) -> bool:
-        """Return whether the Redis servers accept this node's quorum settings (rule R10 in DESIGN.md).
+        """Return whether this node's quorum settings are consistent with those stored in Redis.
 
-        They do if no server stores conflicting settings, or if a majority stores the same settings as this
-        node. Outdated settings on a server are ignored on two conditions: a majority stores compatible
-        settings, and no live node is more than one configuration generation behind.
+        Any one of these conditions is enough (rule R10 in DESIGN.md):
+
+        - No Redis server stores conflicting settings.
+        - A majority of the servers stores the same settings as this node.
+        - The conflicting settings are only outdated, and the cluster has moved on. That is, a majority stores
+          compatible settings, and no live node is more than one configuration version behind.
         """
         if (
             not self._refusing
@@ -180,8 +183,9 @@ class ElectionStateTracker:
     def ambiguous_instances(self, now: Instant) -> list[str]:
         """Return the Redis server names that lead to different servers on different nodes (DESIGN.md, R7).
 
-        The mismatch must have lasted one lease period. Newly started servers are left out: one in a restart
-        loop also looks different to each node, but never gets a vote.
+        A name is reported once the mismatch has lasted one lease period. Recently started servers are
+        ignored, because a server that keeps restarting also shows each node a different ID. Such a server
+        is harmless: it never runs long enough to vote.
         """
         if not self.conflicts:
             return []
@@ -244,7 +248,7 @@ class ElectionStateTracker:
         )
 
     def _instances_by_holder(self, now: Instant) -> dict[LeaseHolder, list[str]]:
-        """Group the Redis servers with unexpired lease records by holder."""
+        """Map each lease owner to the names of the Redis servers that store an unexpired lease for it."""
         named: dict[LeaseHolder, list[str]] = defaultdict(list)
         for tracker in self.trackers.values():
             if tracker.record and tracker.record.holder and tracker.is_held(now):
@@ -264,11 +268,15 @@ class ElectionStateTracker:
     def claim_delay_ns(
         self, election: str, node: str, priority: int, opens: Instant, *, ranks_last: bool = False
     ) -> int:
-        """Return how long `node` lets better candidates go first after the lease becomes free at `opens`.
+        """Return how long `node` must wait before claiming a free lease, so that better candidates go first.
 
-        A successor named by the last leader does not wait. Others wait briefly per better candidate, plus a
-        tenth of the lease if a successor was named. A node whose cron cannot start jobs (`ranks_last`) adds
-        another tenth, so that it reliably loses the race.
+        `opens` is the time at which the lease becomes free. If the last leader named `node` as its successor,
+        there is no delay. Otherwise these delays add up:
+
+        - A short delay for each live candidate that ranks higher.
+        - A tenth of the lease duration if another node was named as the successor.
+        - Another tenth if this node's cron cannot start jobs (`ranks_last`), so that a working node wins.
+        - At cluster startup, up to one heartbeat interval for better candidates that started later.
         """
         successors = self.successors()
         if node in successors:
@@ -295,10 +303,11 @@ class ElectionStateTracker:
         return wait + (self.lease_ns // 10 if successors else self._head_start_ns(rivals(), opens))
 
     def _head_start_ns(self, rivals: Iterable[CandidateNode], opens: Instant) -> int:
-        """Return the extra time to wait at cluster startup for better candidates that started later.
+        """Return the extra delay before this node first tries to become leader at cluster startup.
 
-        Without it, the first node to start would win every election. It is at most one heartbeat interval,
-        and 0 in a failover, where all nodes have already waited a full lease period.
+        The delay lets higher-ranked nodes (`rivals`) win even if they started slightly later. Otherwise the
+        first node to start would win every election. The delay is at most one heartbeat interval.
+        A failover needs no delay, because all nodes have already waited a full lease period.
         """
         began, heartbeat_ns = opens - self.lease_ns, self.lease_ns // 3
         if not self._began <= began <= self._began + heartbeat_ns:

@@ -183,8 +183,10 @@ class StepDownRequested:
 class CronReadinessObserved:
     """The event that reports whether the local cron can start jobs.
 
-    The `has_*` flags indicate work that a leader change would disturb. A leader with a broken cron steps down
-    only on this event, so that it never acts on outdated information.
+    A leader with a broken cron steps down only on this event, so that it never acts on outdated information.
+
+    A leader change would also disturb leadership hooks (`has_hooks`), running jobs that need the leadership
+    (`has_guard`) and jobs that are started outside cron (`has_external_jobs`).
     """
 
     state: CronReadiness
@@ -195,7 +197,10 @@ class CronReadinessObserved:
 
 @dataclass(frozen=True, slots=True)
 class OperatorChoseThisNode:
-    """The event that an operator chose this node as the next leader, although its cron cannot start jobs."""
+    """The event that an operator has named this node as the next leader.
+
+    It keeps the node from stepping down again just because its cron cannot start jobs.
+    """
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,7 +15,8 @@ MAX_OUTPUT_BYTES = 8192
 def max_wait_ms(gap_ms: int) -> int:
     """Return the longest time that `leader once` may wait for a leader to start its job.
 
-    This stays below `gap_ms`, the minimum time between two runs, or a scheduled run could start twice.
+    Duplicate starts are detected only within `gap_ms`, the minimum time between two runs. The wait must be
+    shorter than that, or the same scheduled run could start twice.
     """
     return max(0, gap_ms - MAX_CLOCK_LAG_MS)
 

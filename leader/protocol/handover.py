@@ -50,11 +50,12 @@ def window_minute_ms(now_ms: int) -> int:
 
 
 def due_windows(node: NodeCronSnapshot, now_ms: int) -> dict[str, HandoverBlackoutWindow]:
-    """Return, by election, the current or upcoming time window in which the leader should not change.
+    """Return, by election, the time window in which a leader change could make cron skip a job.
 
-    A window covers a few seconds around a full minute at which a `leader is-leader` crontab line may be due.
-    Only one minute is checked. The result is empty if cron is not running on `node`, since only a new leader
-    could then start the job.
+    The window spans a few seconds around the scheduled start of a `leader is-leader` crontab line. Only
+    starts at the next full minute count, or at the current minute if it has just begun.
+
+    The result is empty if cron is not running on `node`, since only a new leader could then start the job.
     """
     if node.status.cron_running is False:
         return {}
@@ -67,15 +68,18 @@ def due_windows(node: NodeCronSnapshot, now_ms: int) -> dict[str, HandoverBlacko
 
 
 class DrainingJobRuns:
-    """The `leader once` jobs that a node waits for before a planned hand-over (a drain).
+    """The `leader once` jobs that must finish before this node hands over its leadership.
 
-    Only jobs that were running when the drain began count. Later jobs still start, or they would be lost,
-    but waiting for them too could take forever.
+    Only jobs that were running when the wait began are included, so that the wait cannot last forever.
+    Jobs that become due during the wait still start on this node, because no other node would run them.
     """
 
     def __init__(self, nonces: Iterable[str]) -> None:
         self._nonces = frozenset(nonces)
 
     def remaining(self, running: Mapping[str, str]) -> set[str]:
-        """Return the names of the awaited jobs that are still running. `running` maps run IDs to names."""
+        """Return the names of the jobs that were running when the hand-over was requested and still are.
+
+        `running` maps the IDs of the currently active runs to their job names.
+        """
         return {job for nonce, job in running.items() if nonce in self._nonces}

@@ -176,9 +176,10 @@ class ServerLeaseTracker:
     def record_configuration(
         self, configuration: QuorumConfiguration | None, own: QuorumConfiguration
     ) -> None:
-        """Record how the `configuration` stored on the Redis server compares with this node's `own`.
+        """Record whether the quorum settings on this Redis server are compatible with this node's (`own`).
 
-        See rule R10 in DESIGN.md.
+        Incompatible settings can bar this node from leading (rule R10 in DESIGN.md). Also track the longest
+        lease duration that the server has reported.
         """
         self.configuration_match = (
             QuorumConfigComparison.NONE

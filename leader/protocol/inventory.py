@@ -108,7 +108,7 @@ class CrontabIssue:
 
 @dataclass(frozen=True)
 class CrontabInventory:
-    """The result of scanning one machine's crontabs. Machines with the same crontabs share one."""
+    """The result of scanning one machine's crontabs. Nodes with equal results share one copy in Redis."""
 
     lines: tuple[GuardedCrontabLine, ...] = ()
     zone: TimeZone = UTC
@@ -131,7 +131,7 @@ class CrontabInventory:
 
     @cached_property
     def elections(self) -> frozenset[str]:
-        """The names of the elections used in the crontab lines of authorized users."""
+        """The names of the elections in the crontabs, ignoring lines of users who may not run jobs."""
         return frozenset(line.election for line in self.lines if line.may_claim)
 
 
@@ -186,8 +186,8 @@ class NodeCronSnapshot:
     ) -> Iterator[int]:
         """Yield the times in (`after_ms`, `until_ms`] at which a working cron is certain to run `line`.
 
-        Doubtful times are left out, such as those near a clock change. Pass `is_running` if the previous run
-        may still have been active, since some cron daemons then skip the line.
+        Times that cron might skip are omitted, such as those near a clock change. `is_running` means that
+        the job's previous run may still be active. Some cron daemons skip the line in that case.
         """
         if self.inventory is None or not (self.is_known and line.may_claim and line.is_predictable):
             return

@@ -60,7 +60,10 @@ class JobHistoryEntry(NamedTuple):
 
     @property
     def ended_ms(self) -> int:
-        """The end time used for sorting: the run's sort timestamp (`order_ms`) plus its duration."""
+        """The run's end time in Unix milliseconds.
+
+        It is computed from `order_ms`, the start time adjusted to keep runs in order despite clock errors.
+        """
         return self.order_ms + self.duration_ms
 
     @property
@@ -147,7 +150,10 @@ class JobHistory:
 
     @property
     def was_in_crontab(self) -> bool:
-        """Whether the job's latest scheduled run came from a line that the crontab scan had found."""
+        """Whether the job was listed in a crontab at the time of its latest scheduled run.
+
+        This distinguishes a job that was removed from the crontabs from one that is started outside cron.
+        """
         return next((run.in_crontab for run in self.runs if run.gap_ms >= 0 and not run.is_manual), False)
 
     def is_expired(self, now_ms: int) -> bool:
@@ -171,9 +177,10 @@ class JobHistory:
         return self.merge(JobHistory(self.key, tuple(runs)))
 
     def with_skip(self, run: JobHistoryEntry) -> "JobHistory":
-        """Return the history with a skipped run added.
+        """Return a copy of the job's history with a skipped run added.
 
-        Skips get sequential IDs, so that a skip which several nodes record is counted once.
+        The run's ID is derived from the number of skips so far. Nodes that record the same skip therefore
+        give it the same ID, and it is counted only once.
         """
         number = self.skipped_total + 1
         streak = self.skips_in_a_row + 1 if run.state == SKIPPED else 0

@@ -26,7 +26,7 @@ class JobDisableRecord:
 
 
 @dataclass(frozen=True, slots=True)
-class JobRunStatus:
+class JobRunSummary:
     """One run of a job, for display. `duration_ms` and the exit `code` are None if it reported no result."""
 
     id: str
@@ -64,10 +64,10 @@ class JobStatus:
     next_run_ms: int | None = None
     removed: bool = False
     disabled: JobDisableRecord | None = None
-    failure: JobRunStatus | None = None
+    failure: JobRunSummary | None = None
     cleared_ms: int | None = None
-    running: tuple[JobRunStatus, ...] = ()
-    last_result: JobRunStatus | None = None
+    running: tuple[JobRunSummary, ...] = ()
+    last_result: JobRunSummary | None = None
     last_call_ms: int | None = None
     last_success_ms: int | None = None
     longest_success_ms: int | None = None
@@ -75,7 +75,7 @@ class JobStatus:
     skipped_total: int = 0
     has_output: bool = False
     recent: tuple[str, ...] = ()
-    runs: tuple[JobRunStatus, ...] = ()
+    runs: tuple[JobRunSummary, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,7 +97,7 @@ class JobOutputView:
 
     job: str
     election: str
-    run: JobRunStatus
+    run: JobRunSummary
     is_last_failure: bool
     truncated: bool
     text: str
@@ -108,7 +108,7 @@ FIELD_MODELS: dict[str, type] = {
     "jobs": JobStatus,
     "lines": JobCrontabLineView,
     "disabled": JobDisableRecord,
-    **dict.fromkeys(("failure", "running", "last_result", "run", "runs"), JobRunStatus),
+    **dict.fromkeys(("failure", "running", "last_result", "run", "runs"), JobRunSummary),
 }
 """The dataclass of each field that holds objects."""
 

@@ -8,14 +8,14 @@ from dataclasses import replace
 
 from leader.protocol.inventory import GuardedCrontabLine, NodeCronSnapshot
 from leader.protocol.job_history import END_STATES, JobHistory, JobHistoryEntry
-from leader.protocol.job_status import JobCrontabLineView, JobRunStatus, JobStatus
+from leader.protocol.job_status import JobCrontabLineView, JobRunSummary, JobStatus
 from leader.protocol.runs import MAX_STORED_RUNS, JobKey, RunState
 
 
-def run_status(run: JobHistoryEntry) -> JobRunStatus:
+def run_status(run: JobHistoryEntry) -> JobRunSummary:
     """Convert a job history entry to the form used in status output."""
     duration_ms, code = (run.duration_ms, run.code) if run.state in END_STATES else (None, None)
-    return JobRunStatus(
+    return JobRunSummary(
         run.nonce, run.state, run.node, run.term, run.tick_ms, duration_ms, code, run.is_manual
     )
 

@@ -53,7 +53,10 @@ class RunLeadershipHooks:
 
     @property
     def hook_term(self) -> int:
-        """The leadership term that will still need an `on_lost` hook: `term` if gained, 0 if lost."""
+        """The election term to save, so that a restarted agent knows that `on_lost` has yet to run.
+
+        This is `term` after gaining leadership, and 0 (nothing pending) after losing it.
+        """
         return self.term if self.event == "gained" else 0
 
 
@@ -64,8 +67,8 @@ MemberEffect = ElectorEffect | RunLeadershipHooks
 class NodeElectionCoordinator:
     """The state machine for one node's participation in all elections, including its leadership hooks.
 
-    `hook_terms` maps each election with hooks to the term for which `on_gained` has run and `on_lost` has
-    not, or 0. It persists across restarts.
+    `hook_terms` lets a restarted agent know which hook to run next. For each election with hooks, it holds
+    the term in which `on_gained` last ran. The value is 0 before the first `on_gained` and after `on_lost`.
     """
 
     def __init__(self, electors: Mapping[str, Elector], hook_terms: Mapping[str, int]) -> None:
@@ -145,7 +148,7 @@ class NodeElectionCoordinator:
     # Drains.
 
     def begin_drain(self, election: str) -> None:
-        """Stop starting `leader run` commands in this election until the matching `end_drain` call."""
+        """Prepare for a leadership hand-over: block new `leader run` commands until `end_drain` is called."""
         self._drains[election] += 1
 
     def end_drain(self, election: str) -> None:
@@ -167,6 +170,6 @@ class NodeElectionCoordinator:
 
     @property
     def unpersisted_elections(self) -> list[str]:
-        """The elections that a restart could not resume, because no lease holder is saved for them."""
+        """The elections with no lease saved on disk, in which a restarted agent could not keep leading."""
         tenures = {election: elector.tenure for election, elector in self.electors.items()}
         return [election for election, tenure in tenures.items() if tenure is None or not tenure.persisted]

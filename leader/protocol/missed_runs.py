@@ -36,10 +36,10 @@ class DueRun(NamedTuple):
 
 
 class MissedRunCheckpoint(NamedTuple):
-    """The progress of the search for missed runs in one election.
+    """The progress of the search for missed job runs in one election.
 
-    Runs due up to `checked_ms` have been checked. Those in `deferred` will be checked again, because a
-    crontab change may not have reached all nodes yet.
+    Runs scheduled up to the Unix time `checked_ms` have been checked. The runs in `deferred` seem missed, but
+    the cause may be a crontab change that has not reached all nodes. They will be checked again.
     """
 
     checked_ms: int
@@ -119,7 +119,7 @@ def _find_sources(nodes: Sequence[NodeCronSnapshot], election: str, run: DueRun)
 
 
 def _is_call_for(call: JobHistoryEntry, line: GuardedCrontabLine, due_ms: int) -> bool:
-    """Return whether the history entry `call` covers the run that `line` scheduled for `due_ms`.
+    """Return whether the history entry `call` counts as the run that a crontab line had due at `due_ms`.
 
     An entry from shortly before `due_ms` also counts, because the minimum gap between two runs would have
     kept the job from starting again.
@@ -132,8 +132,12 @@ def _is_call_for(call: JobHistoryEntry, line: GuardedCrontabLine, due_ms: int) -
 def _is_accounted_for(state: ClusterState, run: DueRun, sources: Sources) -> bool:
     """Return whether there is a reason not to report a scheduled run as missed.
 
-    The reasons are: the history has the run, the job was disabled, the history no longer reaches back that
-    far, or the run may have been skipped without a record.
+    Any of these reasons is enough:
+
+    - The run is in the job's history.
+    - The job was disabled at the time.
+    - The history no longer reaches back that far.
+    - An earlier run was still active, so cron or an older agent may have skipped this one silently.
     """
     line = next(iter(sources.values()))
     key = run.job, line.election
@@ -161,9 +165,10 @@ def _may_skip_silently(state: ClusterState, call: JobHistoryEntry, due_ms: int) 
 
 
 def _has_other_version_run(state: ClusterState, run: DueRun, sources: Sources) -> bool:
-    """Return whether a node with a different crontab ran the job at another time or under another name.
+    """Return whether `run` only seems missed because the nodes have different versions of the crontab.
 
-    `sources` holds, by node, the crontab lines that scheduled the seemingly missed `run`.
+    That is the case if a node with another version ran the job at another time or under another name.
+    `sources` maps node names to the crontab lines that scheduled `run`.
     """
     name, line = next(iter(sources.items()))
     others = {node for node in state.inventories if node not in sources and state.inventories[node].is_known}
@@ -194,11 +199,13 @@ def _leader_has_other_lines(state: ClusterState, run: DueRun, sources: Sources) 
 def is_false_miss(
     key: JobKey, called_ms: int, own: NodeCronSnapshot, leader: NodeCronSnapshot | None
 ) -> bool:
-    """Return whether a run that the leader did not start should be ignored rather than reported as missed.
+    """Return whether reporting a run as missed would be a false alarm.
 
-    The job `key` was invoked on this node at `called_ms`. `own` and `leader` hold the two nodes' crontabs.
-    The run is ignored if it was outside the job's schedule, or if a crontab change has not reached both nodes
-    yet. If the run was really due, `check_schedule` still reports it.
+    The job `key` was invoked on this node at `called_ms`, but the leader did not start it. That is expected
+    if the job was not due then, or if a crontab change has reached only one of the two nodes. `own` and
+    `leader` hold their crontabs.
+
+    A run that really was due is still reported when `check_schedule` compares schedules with job histories.
     """
     job, election = key
     lines = [line for line in own.lines(election) if line.job == job]

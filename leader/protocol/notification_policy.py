@@ -91,7 +91,10 @@ class Alert:
 
 
 class Notification(NamedTuple):
-    """A notification that a problem has begun, has ended, or both. One message can carry several."""
+    """A notification about a problem's start (`reports_problem`), its end (`is_final`), or both at once.
+
+    Several notifications can be sent in one message.
+    """
 
     alert: Alert
     reports_problem: bool

@@ -124,7 +124,8 @@ class JointQuorum:
     def has_any_majority(self, names: Iterable[str]) -> bool:
         """Return whether the named Redis servers are a majority of the current or the previous server list.
 
-        That is enough to elect a node that uses only one of the two lists.
+        While the list is being changed, some nodes may be configured with only one of the two lists. A
+        majority of that list is enough to elect such a node.
         """
         given = set(names)
         return any(len(given.intersection(members)) >= majority(len(members)) for members in self.lists)

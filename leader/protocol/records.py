@@ -40,8 +40,11 @@ class ReplicatedTableSchema(Generic[Value]):
 class SharedRecord(NamedTuple):
     """One version of a key-value record shared by all nodes. `path` is `table/key` and `text` is JSON.
 
-    `stamp` orders the versions: it has a fixed length, and the greater string is newer. It consists of the
-    version number, a checksum that also breaks ties, and 1 if the record is pinned (evicted last).
+    `stamp` is a fixed-length string of digits; the version with the greater stamp is newer. Its parts are:
+
+    - the version number;
+    - a checksum, which also breaks ties between equal version numbers;
+    - a final digit, which is 1 if the record is pinned (evicted last from a full table) and 0 otherwise.
     """
 
     path: str
@@ -70,7 +73,7 @@ class SharedRecord(NamedTuple):
 
     @property
     def is_pinned(self) -> bool:
-        """Whether this record is among the last to be evicted when its table is full."""
+        """Whether this replicated record is pinned: when storage is full, unpinned ones are evicted first."""
         return self.stamp.endswith("1")
 
     def is_intact(self) -> bool:

@@ -39,11 +39,11 @@ class TermWriteTracker:
         return term <= self._requested_term
 
     def on_requested(self, term: int) -> None:
-        """Note that this term is being written."""
+        """Record that the election term number `term` is being written to disk."""
         self._requested_term = max(self._requested_term, term)
 
     def on_saved(self, term: int) -> None:
-        """Note that this term is on disk."""
+        """Record that the election term number `term` has been saved to disk."""
         self.fails = False
         self.highest_term = max(self.highest_term, term)
 
@@ -55,8 +55,9 @@ class TermWriteTracker:
 
 @dataclass(frozen=True, slots=True)
 class LeaseResumeScope:
-    """The boot, machine, directory and configuration that must match for a saved lease to be resumed.
+    """The environment in which an agent saved its leader lease to disk.
 
+    A restarted agent may reuse the lease only if its boot ID, machine, directory and configuration match.
     `directory` is the device and inode of the runtime directory, so a lease file copied elsewhere is ignored.
     """
 
@@ -116,10 +117,13 @@ def _newest(holders: tuple[LeaseHolder, ...], node: str) -> tuple[LeaseHolder, .
 
 
 def read_hook_terms(text: str, scope: LeaseResumeScope, elections: Iterable[str]) -> dict[str, int]:
-    """Return, by election, the leadership term that still needs its `on_lost` hook, or 0 if none does.
+    """Find the leadership terms for which a restarted agent has not yet run the `on_lost` hook.
 
-    `text` is the content of the saved lease file. It is ignored unless its boot, machine and directory match
-    `scope`. If the file has no hook entry for an election, the term of that election's saved lease is used.
+    Return a mapping from election name to term number, with 0 if no hook is outstanding.
+
+    `text` is the content of the lease file that the previous agent saved. It is ignored unless it has the
+    same boot ID, machine and directory as `scope`. If it lists a lease but no hook state for an election,
+    the hook is assumed to be outstanding for that lease.
     """
     found = dict.fromkeys(elections, 0)
     try:

@@ -46,12 +46,12 @@ class RunState(StrEnum):
 
     @property
     def is_start(self) -> bool:
-        """Whether the job may have been started, so that the same scheduled run must not start again."""
+        """Whether this state counts as a started run when preventing duplicates; only `MISSED` does not."""
         return self is not RunState.MISSED
 
     @property
     def is_end(self) -> bool:
-        """Whether the job definitely started and reported its result."""
+        """Whether the run has ended with a known result: done, failed or stopped."""
         return self in (RunState.DONE, RunState.FAILED, RunState.STOPPED)
 
     @property
@@ -88,16 +88,17 @@ class RunRecord:
 
 @dataclass(frozen=True, slots=True)
 class ReadRuns:
-    """Read a job's stored runs."""
+    """A request to read a job's stored runs from a Redis server."""
 
 
 @dataclass(frozen=True, slots=True)
 class ClaimScheduledRun:
     """The Redis operation with which the leader reserves a scheduled run, so that it starts only once.
 
-    `cleared` lists the IDs of the job's other runs that the leader has checked and found not to conflict with
-    `run`. A server refuses if it stores a started run that is not listed. On success, "missed" entries within
-    `gap_ms` of `run` no longer count.
+    A server refuses if it stores another started run of the job, unless that run's ID is in `cleared`. The
+    leader lists there the runs that it knows are not duplicates of `run`.
+
+    On success, the server deletes the job's "missed" records within `gap_ms` of `run`.
     """
 
     holder: LeaseHolder
@@ -178,9 +179,10 @@ class CachedRun:
     """The first call time reported by each instance."""
 
     def record_call_time(self, instance: str, since: Instant) -> None:
-        """Update the estimate of when this run was invoked, using the time `since` from one Redis server.
+        """Record that this run was invoked at the time `since`, according to the Redis server `instance`.
 
-        The estimate is the median of the first value from each server.
+        The invocation time is estimated as the median across servers. Repeated reports from the same server
+        are ignored.
         """
         self.is_confirmed = True
         if instance not in self._call_times and not self.is_own:
@@ -197,12 +199,12 @@ class RunCache:
     # Updates.
 
     def on_reply(self, instance: str, runs: Iterable[RunRecord], now: Instant) -> None:
-        """Merge the runs from a Redis server's reply."""
+        """Update the cache with the job runs that the Redis server `instance` returned."""
         for run in runs:
             self._merge(run, now).record_call_time(instance, now - run.age_ms * NS_PER_MS)
 
     def on_published(self, run: RunRecord, now: Instant) -> None:
-        """Merge a run that a Redis server published."""
+        """Update the cache with a job run received over Redis Pub/Sub."""
         self._merge(run, now)
 
     def add_own(self, run: RunRecord, since: Instant) -> None:

@@ -66,11 +66,11 @@ class ServerLeaseView:
 
 @dataclass(frozen=True, slots=True)
 class ElectionView:
-    """One election as this node sees it.
+    """The status of one election as this node sees it.
 
-    `leader` is the node named by a majority of Redis servers, or empty. `since_ms` is how long this node has
-    had its role, and `reason` explains why it does not lead. `takeover_in_ms` is the time until it could
-    claim, or None if unknown.
+    `leader` is the lease holder on a majority of the Redis servers, or empty. `since_ms` is how long this
+    node has had its role, and `reason` explains why it does not lead. `takeover_in_ms` is the time until this
+    node could try to acquire the lease, or None if unknown.
     """
 
     election: str
@@ -201,10 +201,11 @@ class ClusterStatusView:
 
 @dataclass(frozen=True, slots=True)
 class RunView:
-    """One scheduled run of a job; `tick` is the UTC time at which it was called on `node`.
+    """One scheduled run of a job, as shown in status output.
 
-    `state` is running, done, failed, stopped, interrupted or missed. For a missed run, `node` is the
-    reporter. `duration_ms` and `code` are None until the run ends.
+    `tick` is the UTC time at which the job was invoked on `node`. For a missed run, `node` is the node that
+    reported the miss. `state` is running, done, failed, stopped, interrupted or missed. `duration_ms` and
+    the exit `code` are None until the run ends.
     """
 
     tick: str
@@ -265,12 +266,15 @@ class StallOrClockJumpView:
 
 @dataclass(frozen=True, slots=True)
 class LeadershipHistoryView:
-    """The leaderships and incidents that a node has recorded, newest first."""
+    """A node's record of leadership periods and of its own freezes and clock jumps, newest first."""
 
     leaderships: tuple[LeadershipPeriodView, ...]
     incidents: tuple[StallOrClockJumpView, ...]
 
     def filtered(self, election: str, limit: int | None) -> "LeadershipHistoryView":
-        """Filter leaderships by election, if one is given, and cut both lists to `limit` entries."""
+        """Return a copy with at most `limit` leadership periods and at most `limit` incidents.
+
+        If `election` is not empty, the leadership periods of other elections are left out.
+        """
         wanted = tuple(leadership for leadership in self.leaderships if election in ("", leadership.election))
         return LeadershipHistoryView(wanted[:limit], self.incidents[:limit])

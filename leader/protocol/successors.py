@@ -65,7 +65,10 @@ def best_candidate(election: str, rivals: Iterable[CandidateNode]) -> str | None
 
 
 def step_ns(round_trip_ns: int) -> int:
-    """Return how long a candidate waits per better-ranked node: four Redis round trips, at least 10 ms."""
+    """Return the delay between successive candidates' requests for a free lease.
+
+    The delay gives the better candidate a head start. It is four Redis round trips, and at least 10 ms.
+    """
     return max(4 * round_trip_ns, MIN_STEP_NS)
 
 
@@ -75,10 +78,10 @@ def rank_wait_ns(rank: int, round_trip_ns: int, lease_ns: int) -> int:
 
 
 def max_rank(round_trip_ns: int) -> int:
-    """Return the maximum number of better candidates that a node needs to count.
+    """Return the candidate rank at which the delay before trying to become leader stops growing.
 
-    Each better candidate delays the node's attempt to become leader. The delay is capped, so further
-    candidates make no difference.
+    A node waits a little longer for each candidate that ranks above it, up to `MAX_RANK_WAIT_NS`. Callers
+    can therefore stop counting higher-ranked candidates at this number.
     """
     return MAX_RANK_WAIT_NS // step_ns(round_trip_ns) + 1
 
@@ -120,8 +123,8 @@ class SuccessorSelector:
     def ready(self, watch_ns: int) -> list[CandidateNode]:
         """Return the eligible nodes that could take over now, having run for at least `watch_ns`.
 
-        Nodes that are waiting to restart are used only if there are no others. In that case their names must
-        sort after this node's, so that the nodes restart in order of name.
+        If all of them are waiting to restart, return only those whose names sort after this node's. This
+        makes the nodes restart in order of name. Otherwise, leave out the nodes that are waiting to restart.
         """
         ready = [
             candidate
@@ -138,7 +141,7 @@ class SuccessorSelector:
         return [candidate for candidate in eligible if not candidate.ranks_last] or eligible
 
     def named(self, node: str) -> SuccessorChoice:
-        """Choose the given node, or explain why it cannot lead."""
+        """Select `node` as the next leader, or return the reason why it cannot take over."""
         candidate = next((other for other in self.candidates if other.node == node), None)
         if candidate is None:
             known = ", ".join(sorted(other.node for other in self.candidates)) or "none"
@@ -237,7 +240,7 @@ class PreemptionPolicy:
     def update_candidates(self, candidates: Iterable[CandidateNode], now: Instant) -> None:
         """Track how long each higher-priority node has been continuously eligible to lead.
 
-        A node's count restarts if it is missing from `candidates` or was not seen for one lease period.
+        That duration is reset if the node is missing from `candidates` or was not seen for one lease period.
         """
         self._streaks = {c.node: self._streak(c, now) for c in self._better(candidates, now)}
 
@@ -279,11 +282,11 @@ class PreemptionPolicy:
         self._attempt = PreemptionAttempt(successor, term, now)
 
     def evaluate_attempt(self, holder: LeaseHolder | None, now: Instant) -> None:
-        """Record whether the last hand-over to a higher-priority node worked, given the lease `holder`.
+        """Update the retry backoff from the result of the last handover to a higher-priority node.
 
-        It failed if a different node took over. It succeeded once `current_delay_ns` has passed and the
-        successor has led for a full lease period. That wait is needed because Redis can briefly show a lease
-        holder that never learned that it won.
+        The backoff grows if the new lease `holder` is not the intended successor. It is reset once the
+        successor has led for a full lease period and the handover is at least `current_delay_ns` old. That
+        wait is needed because Redis can briefly show a lease holder that never learned that it won.
         """
         attempt = self._attempt
         if attempt is None or holder is None or holder.term <= attempt.term:

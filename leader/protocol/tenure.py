@@ -46,7 +46,10 @@ COLLECTING = frozenset({TenureStage.CLAIMING, TenureStage.RESUMING, TenureStage.
 
 @dataclass(slots=True)
 class LeaseTenure:
-    """One attempt to claim, hold and release a lease; `began` is the start of the current stage."""
+    """The state of this node's leader lease, from the attempt to acquire it until its release.
+
+    `stage` is the current step of that lifecycle, and `began` is the time at which the step started.
+    """
 
     holder: LeaseHolder
     stage: TenureStage
@@ -76,7 +79,10 @@ class LeaseTenure:
         return self.configuration.held_lease_ms
 
     def enter(self, stage: TenureStage, now: Instant) -> None:
-        """Move to `stage`, and discard the votes unless the lease is being acquired, resumed or held."""
+        """Move the lease to another stage of its lifecycle, and recompute its expiry time.
+
+        The Redis servers' votes are kept only while the lease is being acquired, resumed or held.
+        """
         self.stage = stage
         self.began = now
         if stage not in COLLECTING:
@@ -138,7 +144,7 @@ class LeaseTenure:
         return self.stage in COLLECTING and (tracker.is_held_by(self.holder) or self.can_resume(tracker))
 
     def due_operation(self, tracker: ServerLeaseTracker, now: Instant) -> LeaseOperation:
-        """Return the operation to send to a Redis server at its next heartbeat."""
+        """Choose the lease request for the next heartbeat to a Redis server: read, renew, resume or take."""
         record = tracker.record
         if record is None or self.stage not in COLLECTING:
             return ObserveLease()
@@ -178,8 +184,9 @@ class LeaseTenure:
     def publishable_deadline(self, now: Instant) -> Instant | None:
         """Return the lease expiry time that clients may rely on without querying the agent.
 
-        Return None unless this node leads and its lease is saved on disk. A saved lease is safe to publish
-        because it is always deleted from disk before an early release (rules R4 and R5 in DESIGN.md).
+        Return None unless this node leads and its lease is saved on disk. The agent always deletes a saved
+        lease from disk before releasing it early, so clients cannot read the expiry time of a released lease
+        (rules R4 and R5 in DESIGN.md).
         """
         return self.deadline if self.persisted and self.leads(now) else None
 

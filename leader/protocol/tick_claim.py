@@ -54,7 +54,7 @@ class JobClaimVoteTally:
             self._already_stored[instance] = server
 
     def _is_stored(self, result: RunOperationResult) -> bool:
-        """Return whether a Redis reply shows that this run was reserved earlier and is marked as running."""
+        """Return whether a Redis reply shows that the server already stores this request's run as running."""
         return result.verdict in (RunOperationVerdict.YOURS, RunOperationVerdict.SEEN) and any(
             run.nonce == self.nonce and run.state is RunState.RUNNING for run in result.runs
         )
@@ -71,8 +71,8 @@ class JobClaimVoteTally:
     def is_won(self, *, leads: bool) -> bool:
         """Return whether a majority of Redis servers has reserved the scheduled run for this request.
 
-        New votes count only while this node `leads`. A reservation that a majority had already stored counts
-        regardless: it succeeded earlier, and only the response was lost.
+        This node must also still be the leader (`leads`), unless a majority already had the reservation.
+        In that case an earlier attempt succeeded, and only its response was lost.
         """
         stored = self._already_stored
         return self.quorum.has_majority(stored | self._granted) and (
@@ -125,7 +125,7 @@ class JobClaimRequest:
 
 @dataclass(frozen=True, slots=True)
 class PerServerRunOperation:
-    """An operation on a job's runs, addressed to one Redis server."""
+    """A request to one Redis server to read a job's runs, reserve a run or store a run's outcome."""
 
     instance: str
     operation: TickOperation
@@ -269,8 +269,8 @@ class ScheduledRunClaimer:
     def _conflicting_start(self) -> RunRecord | None:
         """Return the record showing that another process has started this scheduled run, if any.
 
-        A majority of Redis servers must have been read first. For a run known only from Pub/Sub, that read
-        must be newer than the message, since it may reveal the run's outcome.
+        Return None until a majority of the Redis servers has been queried. If the record came only from a
+        Pub/Sub message, they must be queried after that message, because they may know how the run ended.
         """
         for known in self._starts():
             if self._is_same_tick(known) and self.has_read_majority(
@@ -280,9 +280,9 @@ class ScheduledRunClaimer:
         return None
 
     def _cleared_nonces(self) -> set[str]:
-        """Return the IDs of this job's other runs that do not conflict with the requested run.
+        """Return the IDs of this job's runs that Redis should ignore when checking for a duplicate start.
 
-        They belong to other scheduled times, or they were interrupted and may be retried.
+        These runs belong to other scheduled times, or they were interrupted and may be retried.
         """
         cleared = {known.run.nonce for known in self._starts() if not self._is_same_tick(known)}
         return cleared | self._evicted
@@ -312,8 +312,8 @@ class ScheduledRunClaimer:
     def report(self, now: Instant) -> ReportRunOutcome | None:
         """Return the Redis operation that records why the job was not started, or None if none is needed.
 
-        A run that no node reserved is recorded as missed. A run that this node reserved on too few servers
-        is recorded as interrupted, or as taken if another process won it.
+        The recorded state is MISSED if no node reserved the run. It is INTERRUPTED if this node reserved the
+        run on too few servers. If another process then ran the job instead, the state is TAKEN.
         """
         seen = self._cache.find(self.request.run(RunState.RUNNING))
         is_written = self._tally.is_written or (seen is not None and seen.run.state.is_start)
@@ -369,9 +369,10 @@ class ScheduledRunClaimer:
         return JobClaimDecision.TAKEN if self.conflicting_run else JobClaimDecision.MISSED
 
     def _may_be_rerun(self, start: RunRecord) -> bool:
-        """Return whether this request might have to retry `start`, a run that another process began.
+        """Return whether the job may need to run again although another process has already started it.
 
-        Retries of interrupted runs must be enabled, and that run must be interrupted or still running.
+        That is the case if retries of interrupted runs are enabled, and the other process's run (`start`)
+        was interrupted or has not finished yet.
         """
         return self.request.reruns_interrupted and start.state in (RunState.RUNNING, RunState.INTERRUPTED)
 
@@ -386,8 +387,9 @@ class ScheduledRunClaimer:
     def _overlapping_run(self, context: JobClaimClusterState) -> RunRecord | None:
         """Return another run of the job that is still active, if the job forbids overlapping runs.
 
-        A cached run is ignored unless a Redis server also reports it as running. Redis may have lost a
-        finished run's result, whereas a run that is really active would have been stored again by its node.
+        A Redis server must confirm that the run is active. The local cache is not enough, because it still
+        shows a finished run as active if Redis lost the result. Data loss does not hide a run that is really
+        active, because its node writes it to Redis again.
         """
         if self.request.overlaps or not self.has_read_majority():
             return None
@@ -408,10 +410,11 @@ class ScheduledRunClaimer:
     def _build_request(
         self, instance: str, context: JobClaimClusterState, now: Instant
     ) -> PerServerRunOperation:
-        """Build the next request for a Redis server: the leader reserves the run, and followers only read.
+        """Build the next request to the Redis server `instance` for claiming a scheduled job run.
 
-        If overlapping runs are forbidden, the leader also reads first. The following request is delayed, so
-        that an immediate failure does not cause a busy loop.
+        The leader asks to reserve the run, while followers only read the job's stored runs. If overlapping
+        runs are forbidden, the leader must first read from a majority. Requests to the same server are
+        spaced out, so that an immediate failure does not cause a busy loop.
         """
         operation: TickOperation = ReadRuns()
         if context.holder is not None and (self.request.overlaps or self.has_read_majority()):

@@ -111,8 +111,8 @@ class LeaderlessPeriodTracker:
     def on_renewal(self, term: int, at_ms: int) -> None:
         """Record another node's lease renewal as evidence that it was still the leader at `at_ms`.
 
-        After a long silence two renewals are required. The first could be a dead leader's old record, or a
-        request that a hung Redis server executed late.
+        After an agent restart or a whole lease period without renewals, a second renewal must confirm the
+        first. A single one could be a dead leader's old record, or a request that Redis executed late.
         """
         last = self.last
         if last is None or last.term != term or last.has_ended or at_ms <= last.until_ms:
@@ -127,8 +127,9 @@ class LeaderlessPeriodTracker:
     def on_end(self, term: int, at_ms: int) -> None:
         """Record that the leadership of `term` has ended, which starts a leaderless period.
 
-        The end is dated at most half a lease period after the last renewal. The release at `at_ms` can be
-        much later, because a former leader first waits for its jobs and hooks (rule R4 in DESIGN.md).
+        `at_ms` is when the lease was released. The node may have stopped leading much earlier, because it
+        waits for its jobs and hooks before the release (rule R4 in DESIGN.md). The recorded end time is
+        therefore capped at half a lease period after the last renewal.
         """
         last = self.last
         if last is None or last.term != term or last.has_ended:

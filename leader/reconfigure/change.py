@@ -28,7 +28,7 @@ from leader.reconfigure.cluster_state import STILL_RUNNING_LEASES, NodeAndRedisS
 from leader.reconfigure.job_copy import copy_jobs
 from leader.reconfigure.machine import QuorumChangeHost
 from leader.reconfigure.plan import ParsedConfigFile, QuorumChangePlan
-from leader.reconfigure.preflight import PreflightCheckedMachine
+from leader.reconfigure.preflight import HostWithPreflightReport
 
 POLL_INTERVAL_S = 0.5
 START_TIMEOUT_MS = 30_000
@@ -116,7 +116,7 @@ class QuorumChangeExecutor:
 
     def _inspect(
         self, machines: Iterable[QuorumChangeHost], file: ParsedConfigFile
-    ) -> list[PreflightCheckedMachine]:
+    ) -> list[HostWithPreflightReport]:
         self._progress.show_wait("checking the machines and the Redis servers")
         return [preflight.inspect_machine(machine, file) for machine in machines]
 
@@ -129,7 +129,7 @@ class QuorumChangeExecutor:
         return file.generation in generations and min(generations) >= file.generation - 1
 
     def _exclude_dead_nodes(
-        self, state: NodeAndRedisSnapshot, forget: Sequence[str], machines: Sequence[PreflightCheckedMachine]
+        self, state: NodeAndRedisSnapshot, forget: Sequence[str], machines: Sequence[HostWithPreflightReport]
     ) -> NodeAndRedisSnapshot:
         """Unregister the dead nodes named in `forget`, and return the updated cluster snapshot.
 
@@ -160,7 +160,7 @@ class QuorumChangeExecutor:
         asyncio.run(request_all(config, remove))
         return read_cluster_state(config)
 
-    def _announce_plan(self, machines: Sequence[PreflightCheckedMachine]) -> None:
+    def _announce_plan(self, machines: Sequence[HostWithPreflightReport]) -> None:
         nodes = dict.fromkeys(m.node if m.configuration else f"{m.node} (will be started)" for m in machines)
         if self._plan.has_joint_step:
             self._progress.announce(f"From: {_describe(self._plan.old)}")
@@ -173,7 +173,7 @@ class QuorumChangeExecutor:
     # Stages.
 
     def _run_joint_step(
-        self, machines: Sequence[PreflightCheckedMachine], state: NodeAndRedisSnapshot
+        self, machines: Sequence[HostWithPreflightReport], state: NodeAndRedisSnapshot
     ) -> None:
         old, joint = self._plan.old, self._plan.joint
         if not self._has_begun(joint, state):
@@ -202,7 +202,7 @@ class QuorumChangeExecutor:
         following = self._plan.joint if file is self._plan.old else self._plan.new
         return [] if self._has_begun(following, state) else state.blockers()
 
-    def _start_new_servers(self, machines: Sequence[PreflightCheckedMachine]) -> None:
+    def _start_new_servers(self, machines: Sequence[HostWithPreflightReport]) -> None:
         """Start the Redis servers that are being added, and wait until every machine can reach them.
 
         On failure, the new servers are stopped and their hosts' settings are restored. This rollback is
@@ -231,7 +231,7 @@ class QuorumChangeExecutor:
                         host.machine.stop_retired_server()
             raise
 
-    def _switch(self, file: ParsedConfigFile, machines: Sequence[PreflightCheckedMachine]) -> None:
+    def _switch(self, file: ParsedConfigFile, machines: Sequence[HostWithPreflightReport]) -> None:
         """Apply the quorum settings in `file` to `machines`, and wait until their agents use them.
 
         Raises:
@@ -263,7 +263,7 @@ class QuorumChangeExecutor:
                 + " ".join(f"--ssh USER@{node}" for node in others)
             )
 
-    def _finish(self, file: ParsedConfigFile, machines: Sequence[PreflightCheckedMachine]) -> None:
+    def _finish(self, file: ParsedConfigFile, machines: Sequence[HostWithPreflightReport]) -> None:
         self._switch(file, machines)
         self._wait(lambda: read_cluster_state(file.config).blockers())
         for machine in machines:

@@ -20,8 +20,8 @@ from leader.protocol.runs import JobRunsRedisRequest, ReadRuns, ReportRunOutcome
 def copy_jobs(old: Config, new: Config) -> None:
     """Copy the records of job runs from the old Redis servers to the new ones.
 
-    Unfinished runs from the last `DEFAULT_GAP_MS` are not copied. They were already written to both sets of
-    servers, and the vote on starting them may still be open.
+    Unfinished runs that began in the last 45 seconds (`DEFAULT_GAP_MS`) are not copied. They were already
+    written to both sets of servers, and a node may still be collecting the majority it needs to start them.
 
     Raises:
         Refused: no majority of the old or of the new servers responds.

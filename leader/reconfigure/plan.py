@@ -67,7 +67,7 @@ class QuorumChangePlan:
     def has_joint_step(self) -> bool:
         """Whether the plan has a transition phase in which nodes use both the old and the new settings.
 
-        Without one, other nodes only need to catch up with the local configuration.
+        If not, this machine already has the new settings, and only other nodes may still need them.
         """
         return self.joint.config.quorum.previous is not None
 

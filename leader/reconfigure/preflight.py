@@ -15,7 +15,7 @@ from leader.setup.redis_server import runs_servers
 
 
 @dataclass(frozen=True, slots=True)
-class PreflightCheckedMachine:
+class HostWithPreflightReport:
     """A machine together with the result of inspecting it before a quorum change."""
 
     machine: QuorumChangeHost
@@ -44,7 +44,7 @@ def join_files(file: ParsedConfigFile) -> files.SetupFiles:
     return {**shared, files.CONFIGURATION: write_step(shared[files.CONFIGURATION], file.step)}
 
 
-def inspect_machine(machine: QuorumChangeHost, file: ParsedConfigFile) -> PreflightCheckedMachine:
+def inspect_machine(machine: QuorumChangeHost, file: ParsedConfigFile) -> HostWithPreflightReport:
     """Check that a machine can use the quorum settings in `file`, and return its current state.
 
     The cluster's secrets are sent only to a machine that is not configured yet.
@@ -54,10 +54,10 @@ def inspect_machine(machine: QuorumChangeHost, file: ParsedConfigFile) -> Prefli
         raise Refused(
             f"{report['node']} belongs to cluster {report['cluster']}, not {file.config.cluster}: check --ssh"
         )
-    return PreflightCheckedMachine(machine, report)
+    return HostWithPreflightReport(machine, report)
 
 
-def check_majority(file: ParsedConfigFile, machines: Sequence[PreflightCheckedMachine]) -> None:
+def check_majority(file: ParsedConfigFile, machines: Sequence[HostWithPreflightReport]) -> None:
     """Check that every machine can reach a majority of the Redis servers listed in `file`."""
     voters = file.config.quorum.voters()
     for machine in machines:
@@ -67,7 +67,7 @@ def check_majority(file: ParsedConfigFile, machines: Sequence[PreflightCheckedMa
             raise Refused(f"a change needs a majority of the servers, which {machine.node} lacks: {cause}")
 
 
-def check_local_file(plan: QuorumChangePlan, local: PreflightCheckedMachine) -> None:
+def check_local_file(plan: QuorumChangePlan, local: HostWithPreflightReport) -> None:
     """Check that the local configuration file has no manual edit that the agent would refuse to load."""
     running = local.configuration
     if running and running not in plan.configurations and not plan.configurations[0].follows(running):
@@ -78,7 +78,7 @@ def check_local_file(plan: QuorumChangePlan, local: PreflightCheckedMachine) -> 
 
 
 def check_no_other_change(
-    plan: QuorumChangePlan, machines: Sequence[PreflightCheckedMachine], state: NodeAndRedisSnapshot
+    plan: QuorumChangePlan, machines: Sequence[HostWithPreflightReport], state: NodeAndRedisSnapshot
 ) -> None:
     """Check that no node or Redis server is in the middle of a quorum change other than `plan`."""
     configurations = {f"node {machine.node}": machine.configuration for machine in machines}
@@ -102,7 +102,7 @@ def check_no_other_change(
 
 
 def check_new_servers(
-    plan: QuorumChangePlan, machines: Sequence[PreflightCheckedMachine], state: NodeAndRedisSnapshot
+    plan: QuorumChangePlan, machines: Sequence[HostWithPreflightReport], state: NodeAndRedisSnapshot
 ) -> None:
     """Check that each Redis server that `plan` adds is usable.
 

@@ -144,7 +144,7 @@ class FairRequestScheduler:
         self.has_budget()
 
     def _begin(self) -> None:
-        """Start a new time budget and run queued callbacks, round-robin by client, until it is spent."""
+        """Process queued requests, round-robin by client, up to this event loop iteration's time limit."""
         self._until_ns = None
         while self._waiting and self.has_budget():
             client_id, queue = next(iter(self._waiting.items()))

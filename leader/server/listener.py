@@ -339,7 +339,7 @@ class HttpListener:
                 self._start_connection(client, client_id)
 
     def promote(self, pending: SocketAwaitingRequest) -> None:
-        """Turn a pending socket into an HTTP connection now that it is readable."""
+        """Start HTTP handling on an accepted socket that was waiting for the client's first data."""
         self._forget(pending)
         self._start_connection(pending.client, pending.client_id)
 

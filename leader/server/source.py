@@ -295,7 +295,7 @@ class ApiBackendInterface(Protocol):
         """Return the interface for the status and control of jobs."""
 
     def keeps_output(self) -> bool:
-        """Return whether clients should send the output of failed runs."""
+        """Return whether the agent stores the output of failed job runs, so clients should upload it."""
 
     async def claim(self, request: JobClaimRequest) -> ScheduledRunClaimer | None:
         """Request the exclusive right to execute a scheduled job run, and wait for the decision.
@@ -304,7 +304,7 @@ class ApiBackendInterface(Protocol):
         """
 
     def unclaimed_reason(self, election: str) -> str:
-        """Explain why no node claimed a scheduled run under this election."""
+        """Explain why no node obtained the right to start a scheduled job run, such as a lack of quorum."""
 
     def run_connected(self, run: RunRecord) -> Unsubscribe:
         """Record that the process running a job is connected to the agent.

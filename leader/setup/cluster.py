@@ -98,8 +98,8 @@ def _check_alone(own: Config, new_count: int, *, had_leader: bool) -> None:
     A cluster counts as in use if another node has joined or its quorum settings were ever changed. Having
     had a leader also counts, because an unreachable Redis server could hide other nodes.
 
-    A past leader is ignored if the cluster's only server is reachable and the new number of servers,
-    `new_count`, is also 1. Adding servers this way would stop the cluster's jobs.
+    As an exception, a cluster with a single, reachable server may be recreated despite a past leader. The new
+    cluster must also have a single server (`new_count`), because recreating it with more would stop its jobs.
     """
     local = find_local_server(own)
     answering = {name for name, reply in query_servers(own).items() if isinstance(reply, HeartbeatReply)}

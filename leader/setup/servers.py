@@ -130,13 +130,15 @@ def check_cluster(config: Config) -> None:
 
 
 def check_step(own: Config, offered: Config) -> None:
-    """Check that this node can safely switch from its `own` quorum settings to the `offered` ones.
+    """Check that this node can safely adopt the quorum settings from a join token.
 
-    The offered settings must be the next stage of a reconfiguration, or already be active on the Redis
-    servers, as happens when this node was offline during the change.
+    `own` is the current configuration, and `offered` is the token's. The token's settings must be the next
+    stage of a quorum change, or already be active on a Redis server. The latter happens when this node was
+    offline during the change.
 
     Raises:
-        Refused: the switch would lock this node out, or is too early.
+        Refused: this node could not take part in elections with the new settings, or other nodes have not
+            completed the previous stage.
     """
     check_cluster(offered)
     current, new = own.configuration(), offered.configuration()

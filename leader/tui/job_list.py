@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from typing import NamedTuple
 
 from leader.clock import SECOND_MS
-from leader.protocol.job_status import JobRunStatus, JobStatus, JobStatusReport
+from leader.protocol.job_status import JobRunSummary, JobStatus, JobStatusReport
 from leader.protocol.problems import FAILURE_KINDS, Problem, ProblemKind
 from leader.protocol.snapshot import JobView
 from leader.tui.formatting import cell, short_duration
@@ -32,7 +32,7 @@ class JobStatusPresenter(NamedTuple):
     now_ms: int
 
     @property
-    def last_run(self) -> JobRunStatus | None:
+    def last_run(self) -> JobRunSummary | None:
         """The job's newest run that was not skipped, if any.
 
         If the run's details are gone because an operator cleared its alert, this is a placeholder with only
@@ -44,14 +44,14 @@ class JobStatusPresenter(NamedTuple):
                 for run in (*job.running, job.last_result, job.failure, *job.runs):
                     if run and run.state == state:
                         return run
-                return JobRunStatus(
+                return JobRunSummary(
                     "", state, "", 0, job.last_call_ms or self.now_ms, None, None, manual=False
                 )
         runs = filter(None, (*job.running, job.last_result, job.failure))
         return max(runs, key=lambda run: run.started_ms, default=None)
 
     @property
-    def displayed_run(self) -> JobRunStatus | None:
+    def displayed_run(self) -> JobRunSummary | None:
         """The run to show in the job's table row.
 
         If the job is reported as failing, this is the failed run. Otherwise it is the latest run that was
@@ -93,7 +93,7 @@ class JobStatusPresenter(NamedTuple):
             return cell("removed" if job.removed else "")
         return StyledText(prefix + short_duration(max(SECOND_MS, job.next_run_ms - self.now_ms)))
 
-    def age(self, run: JobRunStatus | None) -> str:
+    def age(self, run: JobRunSummary | None) -> str:
         """Format the time since a run started, showing zero if clock skew puts the start in the future."""
         return short_duration(max(0, self.now_ms - run.started_ms) if run else None)
 
@@ -157,7 +157,7 @@ def report_from_views(node: str, views: Iterable[JobView], now_ms: int) -> JobSt
     jobs = []
     for view in views:
         runs = tuple(
-            JobRunStatus(
+            JobRunSummary(
                 r.tick, r.state, r.node, r.term, parse_utc(r.tick), r.duration_ms, r.code, manual=False
             )
             for r in view.runs

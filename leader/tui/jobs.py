@@ -6,7 +6,7 @@ Scripts read the piped tables by position, so new columns are only appended, and
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from leader.clock import utc_iso
-from leader.protocol.job_status import JobCrontabLineView, JobRunStatus, JobStatusReport
+from leader.protocol.job_status import JobCrontabLineView, JobRunSummary, JobStatusReport
 from leader.protocol.problems import Problem, ProblemKind, list_names
 from leader.tui.formatting import cell, short_duration
 from leader.tui.job_list import STATE_STYLES, JobStatusPresenter
@@ -149,7 +149,7 @@ def run_table(*jobs: JobStatusPresenter) -> TableData:
     return table
 
 
-def _run_cells(job: JobStatusPresenter, run: JobRunStatus) -> tuple[StyledText, ...]:
+def _run_cells(job: JobStatusPresenter, run: JobRunSummary) -> tuple[StyledText, ...]:
     return (
         cell(run.state, STATE_STYLES.get(run.state, "")),
         cell(run.node),

@@ -246,7 +246,7 @@ def _priority_range(priority: Mapping[str, int]) -> str:
 
 
 def _vitals(vitals: HostResourceUsage | None) -> tuple[StyledText, StyledText, StyledText]:
-    """Return cells for load per CPU, memory in use and free space on the fullest disk."""
+    """Return a node's table cells for load per CPU, memory usage and free space on its fullest disk."""
     if vitals is None:
         return cell(""), cell(""), cell("")
     path, free = min(vitals.free_disk_percent.items(), key=lambda disk: disk[1], default=("", 0.0))

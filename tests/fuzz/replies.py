@@ -146,7 +146,7 @@ def check_beat(reply: object) -> bool:
         outcome = wire.decode(reply, CALLS)
     except ValueError:
         return False
-    if isinstance(outcome, wire.AcceptedHeartbeatReply):
+    if isinstance(outcome, wire.AcceptedRedisHeartbeatReply):
         _check_reply(outcome.reply)
     return True
 

@@ -13,7 +13,7 @@ from leader.agent.store import TermStore, make_directory
 from leader.errors import ConfigurationError, LeaderError, Refused
 from leader.files import FileLock, check_directory_owner, open_regular_file, replace
 from leader.instances.dev import locked
-from leader.jobs.fence import FencingTokenFile
+from leader.jobs.fence import HighestFencingTokenFile
 from leader.server.binding import bind_socket
 from tests.support.lone import lone
 from tests.support.node import Settings
@@ -96,10 +96,10 @@ def test_a_fence_does_not_follow_a_link_of_another_user(place: Path, precious: P
     planted.symlink_to(place / "elsewhere")
     os.lchown(planted, NOBODY, NOBODY)
     with pytest.raises(Refused, match="is a symlink owned by another user"):
-        FencingTokenFile(str(planted))
+        HighestFencingTokenFile(str(planted))
     assert not (place / "elsewhere").exists()
     os.lchown(planted, 0, 0)
-    FencingTokenFile(str(planted)).admit(7)
+    HighestFencingTokenFile(str(planted)).admit(7)
     assert (place / "elsewhere").read_text() == "7\n"
     assert is_untouched(precious)
 

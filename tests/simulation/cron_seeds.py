@@ -5,7 +5,7 @@ from functools import partial
 from random import Random
 
 from leader.clock import SECOND_NS
-from leader.protocol.cron_readiness import HandoverBlockReason
+from leader.protocol.cron_readiness import CronHandoverBlockReason
 from leader.protocol.events import NS_PER_MS, OperatorChoseThisNode
 from tests.simulation.clock import BootClock
 from tests.simulation.cron_agent import ELECTION, CronAgent, CronHost, OlderAgent
@@ -32,7 +32,7 @@ MAX_MOVES = 3
 """Per fault: a failover or step-down, a hand-over to a ready node, and a preemption."""
 MUST_HAPPEN = (
     *(f"cron fault: {fault}" for fault in FAULTS),
-    *(f"cron blocker: {blocker}" for blocker in HandoverBlockReason),
+    *(f"cron blocker: {blocker}" for blocker in CronHandoverBlockReason),
     "cron: a silent leader hands over",
     "cron: a broken leader hands over",
     "cron: a run depends on a hand-over",

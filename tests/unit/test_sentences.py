@@ -47,7 +47,7 @@ from leader.instances import dev, embedded
 from leader.instances.dev import join_dev_quorum
 from leader.instances.embedded import LocalRedisServers
 from leader.instances.executable import PROGRAM_VARIABLE
-from leader.jobs.fence import FencingTokenFile
+from leader.jobs.fence import HighestFencingTokenFile
 from leader.protocol.member import RunLeadershipHooks
 from leader.server.binding import TcpListener
 from tests.support.fake_server import answering
@@ -92,7 +92,7 @@ def test_a_file_of_terms_that_cannot_be_locked_says_why(
     with saying(
         Refused, f"{path} cannot be locked: No locks available; name a file on a file system with locks"
     ):
-        FencingTokenFile(str(path), 0)
+        HighestFencingTokenFile(str(path), 0)
 
 
 def test_directories_and_terms_that_cannot_be_written_say_so(tmp_path: Path) -> None:

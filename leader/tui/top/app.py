@@ -192,7 +192,7 @@ ModalScreen { align: center middle; background: ansi_default; }
             )
 
     def _overview(self, view: ClusterStatusView) -> Callable[[Size], list[ScreenLine]]:
-        """Return a function that lays out the overview for a given size."""
+        """Return a function that renders the dashboard's cluster overview for a given widget size."""
         now = self._now()
         agent = replace(view, jobs=self.state.with_earlier_runs(view.jobs, now))
         data = DashboardOverviewData(

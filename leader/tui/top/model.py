@@ -140,7 +140,7 @@ def _elapsed_ms(since: int, now: int) -> int:
 
 
 def _with_earlier(job: JobView, cached: Sequence[RunView]) -> JobView:
-    """Append the cached runs that the job does not already contain."""
+    """Return a copy of `job` with the `cached` runs appended to its list of runs, skipping duplicates."""
     newest = {(run.tick, run.node) for run in job.runs}
     return replace(job, runs=(*job.runs, *(run for run in cached if (run.tick, run.node) not in newest)))
 

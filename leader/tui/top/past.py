@@ -42,7 +42,7 @@ def build_timeline(history: LeadershipHistoryView, jobs: Iterable[JobView]) -> l
 
 
 def past_events(history: LeadershipHistoryView) -> list[StreamEvent]:
-    """Convert the history to the format of the agent's event stream, newest first."""
+    """Convert past leader changes, freezes and clock jumps to the agent's event format, newest first."""
     entries: list[StreamEvent] = [
         {"event": entry.kind, "at": entry.at, "reason": entry.sentence} for entry in history.incidents
     ]
@@ -86,7 +86,7 @@ def _leadership_entries(leaderships: Iterable[LeadershipPeriodView]) -> Iterator
 
 
 def _job_entries(job: JobView) -> Iterator[DashboardTimelineEntry]:
-    """Yield an entry for each known run at which the job started failing or recovered."""
+    """Yield a dashboard timeline entry for each time that the job started failing or recovered."""
     was_ok = True
     for run in reversed(job.runs):
         if run.state == "running":

@@ -61,7 +61,7 @@ class LeadershipSummary:
     def from_views(
         cls, agent: ClusterStatusView, history: LeadershipHistoryView, wall_ms: int
     ) -> "LeadershipSummary":
-        """Build the summary from an agent's status and history."""
+        """Summarize which node leads each election and for how long, from an agent's status and history."""
         elections: dict[str, list[str]] = {}
         for view in agent.elections:
             elections.setdefault(view.leader, []).append(view.election)

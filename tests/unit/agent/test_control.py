@@ -21,7 +21,7 @@ from leader.agent.lease_files import LeaseFileWriter
 from leader.agent.membership import NodeRegistry
 from leader.agent.pause import NodePause, PauseStore
 from leader.agent.runs import ClusterStateCallbacks, JobCoordinator, JobCoordinatorContext
-from leader.agent.scheduling import HeartbeatSchedule
+from leader.agent.scheduling import RedisHeartbeatSchedule
 from leader.agent.shutdown import HandoverBlockingJobs, ShutdownSignal
 from leader.agent.store import ResumableLeaseStore, TermStore, directory_id
 from leader.config.load import load
@@ -71,11 +71,11 @@ class ControlHarness:
             cluster_state,
             guards,
             self.changes,
-            HeartbeatSchedule(0, 1),
+            RedisHeartbeatSchedule(0, 1),
         )
         (directory / "leader.toml").write_text(Settings(["redis://127.0.0.1:1"]).text("a"))
         config = replace(load(str(directory / "leader.toml"), {}), elections={})
-        heartbeats = HeartbeatSchedule(0, 1)
+        heartbeats = RedisHeartbeatSchedule(0, 1)
         inventory = LocalCrontabInventory(config, directory / "s", heartbeats)
         context = CronReadinessDependencies(
             config, driver, inventory, jobs, NodeRegistry(), self.changes, heartbeats

@@ -9,7 +9,7 @@ from leader.agent import runs as desk
 from leader.agent.event_bus import AgentEventBus
 from leader.agent.run_reports import RedisJobReply, RedisJobRequestWorker
 from leader.agent.runs import ClusterStateCallbacks, JobCoordinator, JobCoordinatorContext
-from leader.agent.scheduling import HeartbeatSchedule
+from leader.agent.scheduling import RedisHeartbeatSchedule
 from leader.agent.shutdown import HandoverBlockingJobs
 from leader.protocol.calls import LeaseHolder
 from leader.protocol.quorum import JointQuorum
@@ -26,7 +26,7 @@ from leader.protocol.tick_claim import JobClaimRequest
 from tests.support.polling import PATIENCE_S, eventually
 
 NAMES = ("1", "2", "3")
-BEATS = HeartbeatSchedule(0, 10_000_000)
+BEATS = RedisHeartbeatSchedule(0, 10_000_000)
 
 
 class HandmadeLane(RedisJobRequestWorker):

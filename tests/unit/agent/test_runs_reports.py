@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager
 import pytest
 
 from leader.agent import run_reports as module
-from leader.agent.run_reports import RedisJobReply, RedisJobRequestWorker, RunReportSender
+from leader.agent.run_reports import RedisJobReply, RedisJobRequestWorker, RedisRunReportWriter
 from leader.clock import now_ns
 from leader.protocol.quorum import JointQuorum
 from leader.protocol.runs import (
@@ -52,10 +52,10 @@ def report(state: RunState) -> ReportRunOutcome:
 
 
 @asynccontextmanager
-async def writing(beat_ns: int = BEAT_NS) -> AsyncIterator[tuple[RunReportSender, list[HandmadeLane]]]:
+async def writing(beat_ns: int = BEAT_NS) -> AsyncIterator[tuple[RedisRunReportWriter, list[HandmadeLane]]]:
     """Reports on their way to three instances."""
     reports, lanes = (
-        RunReportSender(beat_ns, JointQuorum((tuple("123"),))),
+        RedisRunReportWriter(beat_ns, JointQuorum((tuple("123"),))),
         [HandmadeLane(name) for name in "123"],
     )
     task = asyncio.create_task(reports.run({lane.name: lane for lane in lanes}))
@@ -78,7 +78,7 @@ async def test_an_end_is_not_replaced_by_news_from_before_it() -> None:
         assert [lane.states for lane in lanes] == [[RunState.DONE]] * 3
 
 
-async def end_while_told(reports: RunReportSender, lanes: list[HandmadeLane]) -> None:
+async def end_while_told(reports: RedisRunReportWriter, lanes: list[HandmadeLane]) -> None:
     """Let a run end while the instances are still being told that it runs; return when its end is written."""
     for lane in lanes:
         lane.answers.clear()

@@ -3,7 +3,7 @@
 import pytest
 
 from leader import clock
-from leader.agent.scheduling import HeartbeatSchedule
+from leader.agent.scheduling import RedisHeartbeatSchedule
 
 MS = 1_000_000
 
@@ -13,7 +13,7 @@ MS = 1_000_000
 )
 async def test_moments_are_a_number_of_beats_apart_or_a_part_of_one(most_ms: int, apart_ms: int) -> None:
     """With a beat of 30 ms: as far apart as may be, and the end of each beat is always among them."""
-    beats = HeartbeatSchedule(clock.now_ns() - 7 * MS, 30 * MS)
+    beats = RedisHeartbeatSchedule(clock.now_ns() - 7 * MS, 30 * MS)
     before = (clock.now_ns() - beats.started_at) // (apart_ms * MS)
     pause_ns = await beats.sleep(most_ms * MS)
     assert 0 < pause_ns <= apart_ms * MS

@@ -5,14 +5,14 @@ import json
 import pytest
 
 from leader.instances.readiness_wire import decode_readiness, encode_readiness
-from leader.protocol.cron_readiness import CronReadiness, CronReadinessReport, HandoverBlockReason
+from leader.protocol.cron_readiness import CronHandoverBlockReason, CronReadiness, CronReadinessReport
 
 
 def test_many_elections_need_little_space() -> None:
     """The exact text is a format that other versions read."""
     reports = {f"e{number}": CronReadinessReport(CronReadiness.NO_LINES) for number in range(500)}
     reports["e7"] = CronReadinessReport(
-        CronReadiness.SILENT, ranks_last=True, blocker=HandoverBlockReason.HOOKS, silent_term=3
+        CronReadiness.SILENT, ranks_last=True, blocker=CronHandoverBlockReason.HOOKS, silent_term=3
     )
     text = json.dumps(encode_readiness(reports))
     assert text == '{"*": ["no-lines", 0, "", 0], "e7": ["silent", 1, "hooks", 3]}'

@@ -4,9 +4,9 @@ import pytest
 
 from leader.instances.wire import (
     REMOVE_REGISTRATION,
-    AcceptedHeartbeatReply,
+    AcceptedRedisHeartbeatReply,
     ClusterRedisKeyspace,
-    RefusedHeartbeatReply,
+    RefusedRedisHeartbeatReply,
     decode,
     decode_announcement,
     decode_notice,
@@ -114,7 +114,7 @@ def test_a_reply_is_read_back_whole() -> None:
         configuration=["2", "f" * 16, "", "10000", "n2"],
     )
     outcome = decode(raw, [call(ObserveLease())])
-    assert isinstance(outcome, AcceptedHeartbeatReply)
+    assert isinstance(outcome, AcceptedRedisHeartbeatReply)
     assert outcome.reply.configuration == QuorumConfiguration(2, "f" * 16, 10_000)
     assert outcome.reply.configured_by == "n2"
     assert outcome.reply.results[0].verdict is LeaseVerdict.OBSERVED
@@ -131,7 +131,9 @@ def test_another_text_has_another_stamp_and_a_farewell_has_none() -> None:
 
 def test_an_instance_that_cannot_vote_answers_with_no_record() -> None:
     """Its word is handed on."""
-    assert decode(reply(eligibility="replica"), [call(ObserveLease())]) == RefusedHeartbeatReply("replica")
+    assert decode(reply(eligibility="replica"), [call(ObserveLease())]) == RefusedRedisHeartbeatReply(
+        "replica"
+    )
 
 
 @pytest.mark.parametrize(

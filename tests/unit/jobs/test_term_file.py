@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from leader.errors import Refused
-from leader.jobs.fence import MAX_TERM, FencingTokenFile, parse_term
+from leader.jobs.fence import MAX_TERM, HighestFencingTokenFile, parse_term
 from leader.protocol import calls
 
 TERMS = st.integers(0, MAX_TERM)
@@ -18,7 +18,7 @@ TERMS = st.integers(0, MAX_TERM)
 
 def admit(path: Path, term: int) -> bool:
     """Whether the file lets this term in."""
-    file = FencingTokenFile(str(path), 0)
+    file = HighestFencingTokenFile(str(path), 0)
     try:
         file.admit(term)
     except Refused:

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from leader.protocol.cron_readiness import CronReadiness, HandoverBlockReason, NodeCronReadinessFault
+from leader.protocol.cron_readiness import CronHandoverBlockReason, CronReadiness, NodeCronReadinessFault
 from leader.protocol.inventory import CrontabIssue
 from leader.protocol.job_status import JobDisableRecord
 from leader.protocol.missed_runs import is_false_miss
@@ -192,7 +192,9 @@ def test_three_nodes_report_an_outage_but_not_soon_after_boot() -> None:
         (
             {
                 "cron_faults": [
-                    NodeCronReadinessFault("default", "a", CronReadiness.SILENT, HandoverBlockReason.HOOKS)
+                    NodeCronReadinessFault(
+                        "default", "a", CronReadiness.SILENT, CronHandoverBlockReason.HOOKS
+                    )
                 ]
             },
             ["leader-not-ready"],
@@ -212,7 +214,7 @@ def test_followers_send_if_the_leader_has_no_receiver(
 
 def test_a_new_term_does_not_resolve_a_leader_that_is_still_not_ready(cluster: AlertCluster) -> None:
     """During its grace period it reports no blocker."""
-    for blocker, expected in ((HandoverBlockReason.NO_SUCCESSOR, ["leader-not-ready"]), (None, [])):
+    for blocker, expected in ((CronHandoverBlockReason.NO_SUCCESSOR, ["leader-not-ready"]), (None, [])):
         cluster.overrides["cron_faults"] = [
             NodeCronReadinessFault("default", "a", CronReadiness.SILENT, blocker)
         ]

@@ -5,7 +5,7 @@ from dataclasses import replace
 from leader.protocol.job_status import (
     JobCrontabLineView,
     JobDisableRecord,
-    JobRunStatus,
+    JobRunSummary,
     JobStatus,
     JobStatusReport,
 )
@@ -17,7 +17,7 @@ NEXT_MS = WALL_MS + 3_600_000
 LINE = JobCrontabLineView(
     "/etc/cron.d/jobs", 2, "root", "once", "0 2 * * *", "UTC", True, NEXT_MS, ("web-2",)
 )
-FAILED = JobRunStatus("run", "failed", "web-1", 7, WALL_MS - 61_000, 900, 75, False)
+FAILED = JobRunSummary("run", "failed", "web-1", 7, WALL_MS - 61_000, 900, 75, False)
 SCHEDULED = JobStatus("archive", lines=(LINE,), next_run_ms=NEXT_MS)
 JOBS = JobStatusReport(
     "web-2",
