@@ -10,7 +10,6 @@ import logging
 import secrets
 import stat
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from random import SystemRandom
@@ -65,6 +64,7 @@ from leader.agent.uncertain_runs import PossiblyMissedRunRecorder
 from leader.agent.watchdog import WatchdogContext, WatchdogController, configured_device
 from leader.config.model import Config
 from leader.errors import ConfigurationError
+from leader.immutable import immutable
 from leader.instances.instance import RedisServerClient
 from leader.instances.problems import RedisNoReplyError, RedisRefusalError
 from leader.protocol.calls import (
@@ -93,7 +93,7 @@ async def _no_clients() -> None:
     """Do nothing: an agent without an API server has no clients to disconnect."""
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class AgentDirectories:
     """The paths of the agent's runtime and state directories, which must be locked before use."""
 

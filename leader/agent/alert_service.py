@@ -3,7 +3,6 @@
 import asyncio
 import logging
 from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass
 from functools import cache, partial
 
 from leader import clock
@@ -17,6 +16,7 @@ from leader.agent.record_store import SharedRecordStore
 from leader.agent.scheduling import RedisHeartbeatSchedule
 from leader.config.model import Config
 from leader.errors import Refused
+from leader.immutable import immutable
 from leader.instances.node_entry import JOB_CONTROL, NOTIFICATIONS
 from leader.protocol import notification_policy
 from leader.protocol.alert_engine import AlertEngine
@@ -33,7 +33,7 @@ from leader.protocol.tick_claim import JobClaimRequest
 CHECKS_PER_MINUTE = 4
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class AlertServiceContext:
     """The agent components and queries that alerting uses."""
 

@@ -7,7 +7,7 @@ state here.
 import asyncio
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from leader import __version__, clock
 from leader.agent import view
@@ -25,6 +25,7 @@ from leader.agent.reload_check import describe_running_quorum
 from leader.agent.runs import JobCoordinator
 from leader.agent.uncertain_runs import PossiblyMissedRunRecorder
 from leader.config.model import Config
+from leader.immutable import immutable
 from leader.protocol.events import NS_PER_MS, Instant
 from leader.protocol.gap import MAX_CLOCK_LAG_MS
 from leader.protocol.inventory import NodeCronSnapshot
@@ -38,7 +39,7 @@ from leader.server.peers import PeerCredentials, claim_denial_reason, control_de
 from leader.server.source import INCIDENTS, AgentIdentity, AgentMetricCounters, NodeControlInterface
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class ApiBackendDependencies:
     """The agent components that the API backend reads from."""
 

@@ -8,7 +8,7 @@ import asyncio
 import contextlib
 import logging
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Any, TypeVar
 
 from leader import clock
@@ -27,6 +27,7 @@ from leader.agent.step_down import PendingStepDown, running_work
 from leader.clock import SECOND_MS
 from leader.durations import format_duration
 from leader.errors import Refused
+from leader.immutable import immutable
 from leader.protocol import successors
 from leader.protocol.calls import LeaseHolder
 from leader.protocol.events import Instant, LeadershipEndCause, StepDownRequested
@@ -47,7 +48,7 @@ AnnounceHandover = Callable[[Mapping[str, str]], Awaitable[None]]
 """Notifies the successors, given by election, so that they can prepare for a handover."""
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class OperatorCommandContext:
     """The agent components needed to execute operator commands such as step-down and pause.
 

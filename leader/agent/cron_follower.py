@@ -6,7 +6,6 @@ The decisions are in `leader/protocol/cron_detector.py` and `cron_policy.py`.
 import asyncio
 import contextlib
 import logging
-from dataclasses import dataclass
 
 from leader import clock
 from leader.agent.cron_memory_file import CronFailoverStateFile, SavedCronFailoverState
@@ -18,6 +17,7 @@ from leader.agent.membership import NodeRegistry
 from leader.agent.runs import JobCoordinator
 from leader.agent.scheduling import CoalescingTimer, RedisHeartbeatSchedule
 from leader.config.model import Config
+from leader.immutable import immutable
 from leader.instances.problems import RedisNoReplyError, RedisRefusalError
 from leader.protocol.calls import HandoverAnnouncement
 from leader.protocol.cron_detector import CronReadinessDetector, next_call_timeout
@@ -28,7 +28,7 @@ from leader.protocol.tick_claim import JobClaimRequest
 MAX_INTERVAL_NS = 4 * clock.SECOND_NS
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class CronReadinessDependencies:
     """The agent components needed to monitor whether cron can start this node's jobs."""
 

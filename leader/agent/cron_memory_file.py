@@ -4,12 +4,13 @@ Its times are on the boot clock, so it is valid for one boot.
 """
 
 import json
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, field
 from pathlib import Path
 from typing import Any
 
 from leader import files
 from leader.agent.logs import log
+from leader.immutable import immutable
 from leader.protocol.cron_detector import SavedCronObservations
 from leader.protocol.cron_policy import SavedCronHandoverState
 
@@ -17,7 +18,7 @@ FILE_NAME = "cron-memory.json"
 MAX_BYTES = 4 * 1024 * 1024
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class SavedCronFailoverState:
     """The state for moving one election's leadership away from a broken cron, kept across agent restarts.
 

@@ -2,16 +2,16 @@
 
 import contextlib
 import os
-from dataclasses import dataclass
 from pathlib import Path
 
+from leader.immutable import immutable
 from leader.paths import CRON_D, CRON_SPOOLS, SYSTEM_CRONTAB
 
 FILES = (SYSTEM_CRONTAB, "/etc/localtime", "/etc/passwd", "/etc/group")
 MAX_QUICK_PATHS = 200
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class CrontabFileVersions:
     """The inode, change time and size of the crontab, user and time zone files, for detecting changes.
 

@@ -11,6 +11,7 @@ from dataclasses import asdict, dataclass, fields
 
 from leader import clock
 from leader.agent.history_file import HistoryLine, LeadershipHistoryFile
+from leader.immutable import immutable
 from leader.instances.node_entry import MAX_NUMBER, PublishedLeadershipEndCause, trim_ends
 from leader.protocol.calls import LeaseHolder
 from leader.protocol.events import NS_PER_MS, Instant, LeadershipEndCause
@@ -68,7 +69,7 @@ _SAVED_FIELDS = tuple(
 )
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class StallHistoryEntry:
     """A freeze, suspend or clock jump of this node, as stored in the history."""
 
@@ -78,7 +79,7 @@ class StallHistoryEntry:
     sentence: str
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class LeaseRenewalObservation:
     """The time at which this node last saw the leader renew its lease.
 

@@ -9,7 +9,6 @@ import asyncio
 import logging
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass
 from random import SystemRandom
 from typing import Protocol
 
@@ -17,6 +16,7 @@ from leader import clock
 from leader.agent.event_bus import AgentEventBus
 from leader.agent.latency import RoundTripStats
 from leader.agent.logs import log
+from leader.immutable import immutable
 from leader.instances.instance import RedisServerClient
 from leader.instances.problems import RedisNoReplyError, RedisProblem, RedisRefusalError
 from leader.protocol.calls import HeartbeatReply, LeaseRequest, RawNodeRegistryEntry, ReleaseLease, TakeLease
@@ -88,7 +88,7 @@ DEREGISTRATION = "-"
 """The registration that removes this node's entry."""
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class RedisElectionWorkerContext:
     """The callbacks and settings shared by the workers that send election requests to Redis.
 

@@ -1,10 +1,10 @@
 """Periodic upkeep of the job histories: abandoned runs, delayed writes and protection from eviction."""
 
 from collections.abc import Callable, Collection
-from dataclasses import dataclass
 
 from leader import clock
 from leader.agent.job_history import JobHistoryStore
+from leader.immutable import immutable
 from leader.protocol.events import Instant
 from leader.protocol.job_history import JobHistoryEntry
 from leader.protocol.runs import JobKey, RunRecord, RunState
@@ -14,7 +14,7 @@ ABANDON_TIMEOUT_NS = 5 * clock.SECOND_NS
 PROTECTION_INTERVAL_NS = 10 * clock.MINUTE_NS
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class JobRunLivenessEvidence:
     """The data for deciding whether job runs are still alive: local run IDs, live nodes and cached runs."""
 

@@ -5,10 +5,11 @@ Each is a JSON array under the key `job:election`. Decoders get untrusted data.
 
 import sys
 from base64 import b64decode, b64encode
-from dataclasses import astuple, dataclass
+from dataclasses import astuple
 from typing import Any
 
 from leader import clock
+from leader.immutable import immutable
 from leader.instances.wire import require_name, require_string
 from leader.protocol.gap import MAX_GAP_MS, MAX_OUTPUT_BYTES
 from leader.protocol.job_history import (
@@ -29,7 +30,7 @@ _MAX_RUNS = MAX_RUNNING_RUNS + 3 * MAX_STORED_RUNS
 _MAX_NUMBER, _MAX_EXIT_CODE = 2**63, 255
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class FailedRunOutput:
     """The end of a failed run's output, and the user that the run belongs to."""
 

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from leader import clock
 from leader.agent.event_bus import AgentEventBus
@@ -12,6 +12,7 @@ from leader.agent.record_store import SharedRecordStore
 from leader.agent.runs import JobCoordinator
 from leader.config.model import Config
 from leader.errors import Refused
+from leader.immutable import immutable
 from leader.protocol.inventory import CronGuardCommand, NodeCronSnapshot
 from leader.protocol.job_history import FAILURE_STATES, MAX_JOB_HISTORIES, JobHistoryEntry
 from leader.protocol.job_status import (
@@ -35,7 +36,7 @@ CLOSE_TIMEOUT_S = 0.5
 JOB_COUNT_WARNING = MAX_JOB_HISTORIES * 9 // 10
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class JobManagementContext:
     """The agent components that job operations use."""
 

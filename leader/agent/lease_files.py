@@ -28,13 +28,13 @@ import os
 import secrets
 import threading
 from collections.abc import Mapping
-from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 
 from leader import clock
 from leader.agent.logs import log
 from leader.files import check_directory_owner
+from leader.immutable import immutable
 from leader.protocol.events import NS_PER_MS, Instant
 from leader.threads import start_with_signals_blocked
 
@@ -53,7 +53,7 @@ MIN_EXTENSION_DIVISOR = 10
 """A file is not renamed for an extension shorter than the lease divided by this."""
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class LeaseDeadline:
     """The time until which this node is certain to remain the leader, with its election term number."""
 

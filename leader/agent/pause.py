@@ -1,18 +1,19 @@
 """An operator's pause of this node, saved so that it survives restarts."""
 
 import json
-from dataclasses import asdict, dataclass
+from dataclasses import asdict
 from pathlib import Path
 
 from leader import clock
 from leader.errors import ConfigurationError
 from leader.files import MAX_STATE_FILE_BYTES, read_limited, remove_durably, replace
+from leader.immutable import immutable
 from leader.protocol.snapshot import NodePauseView
 
 FILE = "pause.json"
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class NodePause:
     """An operator's request to keep this node out of elections.
 

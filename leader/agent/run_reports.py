@@ -10,6 +10,7 @@ from dataclasses import dataclass, field, replace
 
 from leader import clock
 from leader.agent.scheduling import wait_for_event
+from leader.immutable import immutable
 from leader.instances.instance import RedisServerClient
 from leader.instances.problems import RedisNoReplyError, RedisRefusalError
 from leader.protocol.events import NS_PER_MS, Instant
@@ -25,7 +26,7 @@ MAX_BATCH_SIZE = 100
 """The maximum requests per script call, which blocks the server's other clients."""
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class RedisJobReply:
     """A Redis server's reply to a job request, with the id of the server process."""
 

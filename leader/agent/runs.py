@@ -20,6 +20,7 @@ from leader.agent.run_reports import RedisJobReply, RedisJobRequestWorker, Redis
 from leader.agent.scheduling import RedisHeartbeatSchedule, wait_for_event
 from leader.agent.shutdown import HandoverBlockingJobs
 from leader.errors import Refused
+from leader.immutable import immutable
 from leader.protocol.calls import LeaseHolder, LeaseRecordVersion
 from leader.protocol.events import NS_PER_MS, Instant
 from leader.protocol.gap import MANUAL_NONCE_PREFIX
@@ -57,7 +58,7 @@ SKIP_STATES = {JobClaimDecision.OVERLAPS: SKIPPED, JobClaimDecision.DISABLED: DI
 Unregister = Callable[[], None]
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class JobCoordinatorContext:
     """The job coordinator's node name, Redis workers, quorum, lease duration and shared record store."""
 
@@ -68,7 +69,7 @@ class JobCoordinatorContext:
     records: SharedRecordStore | None = None
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class ClusterStateCallbacks:
     """Callbacks that give the job coordinator the current cluster state.
 

@@ -13,6 +13,7 @@ from leader.agent.logs import log
 from leader.agent.store import make_directory
 from leader.config.model import ApiConfig
 from leader.files import FileLock
+from leader.immutable import immutable
 from leader.server.binding import TcpListener, bind_socket, make_socket_directory, set_permissions
 from leader.server.peers import group_id
 
@@ -52,7 +53,7 @@ def _group_of(path: Path) -> int | None:
 RUNTIME_MODE = STATE_MODE = 0o755
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class AgentPaths:
     """The paths of the agent's socket and directories."""
 

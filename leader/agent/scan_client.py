@@ -10,10 +10,11 @@ import json
 import os
 import socket
 import sys
-from dataclasses import asdict, dataclass
+from dataclasses import asdict
 from pathlib import Path
 
 from leader.agent.logs import log
+from leader.immutable import immutable
 from leader.instances.inventory_wire import MAX_INVENTORY_BYTES, decode_inventory
 from leader.protocol.inventory import SCAN_TIMEOUT_S, CrontabInventory, CrontabScanSettings
 
@@ -21,7 +22,7 @@ SCAN_SOCKET = "/run/leader-scan.sock"
 CHUNK_BYTES = 65_536
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class CrontabScanResult:
     """The crontab lines that a scan found, their encoded form, and when the crontabs last changed."""
 

@@ -4,11 +4,11 @@ import asyncio
 import contextlib
 import threading
 from collections.abc import Callable
-from dataclasses import dataclass
 from functools import partial
 from typing import TypeVar
 
 from leader import clock
+from leader.immutable import immutable
 from leader.protocol.events import Instant
 from leader.threads import start_with_signals_blocked
 
@@ -46,7 +46,7 @@ async def wait_for_event(event: asyncio.Event, timeout_s: float | None) -> None:
             await event.wait()
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class RedisHeartbeatSchedule:
     """The times of the agent's Redis heartbeats, with which other periodic tasks align their wakeups.
 

@@ -16,18 +16,18 @@ is notified when its job must stop, and closes once the job is gone.
 import asyncio
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterable
-from dataclasses import dataclass
 from typing import Protocol, TypeVar
 
 from leader import clock
 from leader.agent.event_bus import EventListener
+from leader.immutable import immutable
 from leader.protocol.events import Instant
 from leader.protocol.member import ElectionWithdrawn, MemberEvent, NodeElectionCoordinator
 
 ResultT = TypeVar("ResultT")
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class ShutdownPlan:
     """A description of why and how the agent shuts down.
 

@@ -8,10 +8,10 @@ sequence number and a checksum, so a torn write leaves the other one valid. Sour
 import errno
 import os
 import zlib
-from dataclasses import dataclass
 from pathlib import Path
 
 from leader.files import MAX_STATE_FILE_BYTES, open_regular_file, read_limited, replace
+from leader.immutable import immutable
 
 BLOCK_BYTES = 4096
 """The file system block size. A slot is one or more blocks."""
@@ -19,7 +19,7 @@ BLOCK_BYTES = 4096
 SLOTS = 2
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class _DoubleBufferedFileState:
     """The write state of a file that holds two alternating copies (slots) of its content.
 

@@ -6,10 +6,10 @@ how much time passed, since its clocks may have stopped too, so it steps down an
 """
 
 from collections.abc import Callable
-from dataclasses import dataclass
 
 from leader import clock
 from leader.agent.scheduling import RedisHeartbeatSchedule
+from leader.immutable import immutable
 from leader.protocol.events import NS_PER_MS, Instant, LeadershipEndCause
 
 MAX_CHECK_INTERVAL_NS = 5_000_000_000
@@ -19,7 +19,7 @@ MAX_READ_TIME_NS = 2_000_000
 MAX_READ_ATTEMPTS = 10
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class ClockReadings:
     """Simultaneous readings of the boot, monotonic and wall clocks, in nanoseconds."""
 
@@ -28,7 +28,7 @@ class ClockReadings:
     wall: int
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class FreezeOrClockJump:
     """A detected process freeze, system suspend or clock jump, with its duration.
 

@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 from collections.abc import Callable
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from typing import TypeVar
 
 from leader import clock
@@ -14,6 +14,7 @@ from leader.agent.runs import JobCoordinator
 from leader.agent.shutdown import ShutdownSignal, drain
 from leader.durations import format_duration
 from leader.errors import Refused
+from leader.immutable import immutable
 from leader.protocol.events import NS_PER_MS, Instant
 from leader.protocol.handover import DrainingJobRuns
 from leader.server.peers import PeerCredentials
@@ -31,7 +32,7 @@ def running_work(election: str, driver: ElectionDriver, jobs: JobCoordinator) ->
     )
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class PendingStepDown:
     """A request to give up the leadership that is waiting for running or imminent jobs.
 

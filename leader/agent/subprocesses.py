@@ -9,9 +9,9 @@ import errno
 import os
 import signal
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 
 from leader.agent.descriptors import with_original_limit
+from leader.immutable import immutable
 from leader.sanitize import printable
 
 KILL_GRACE_S = 1.0
@@ -34,7 +34,7 @@ exec "$0" "$@" </dev/null 3<&-
 parent-death signal would need code between fork and exec, which threads make unsafe."""
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class SubprocessResult:
     """A command's exit code (negative for a signal, None on timeout) and last line of output."""
 

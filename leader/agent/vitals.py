@@ -9,7 +9,6 @@ import math
 import os
 import threading
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
@@ -17,6 +16,7 @@ import psutil
 
 from leader.clock import MINUTE_NS, now_ns
 from leader.config.model import HealthCheckConfig
+from leader.immutable import immutable
 from leader.protocol.snapshot import HostResourceUsage
 
 CGROUP = Path("/sys/fs/cgroup")
@@ -103,7 +103,7 @@ MAX_PROCESS_NAME_LENGTH = 15
 DEAD_STATUSES = frozenset({psutil.STATUS_ZOMBIE, psutil.STATUS_DEAD})
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class ResourceUsageSample:
     """One sample of load, memory and disk space. None marks a value hidden from this process."""
 

@@ -7,7 +7,6 @@ leading a margin before that (`reserve_ms`).
 
 import asyncio
 import os
-from dataclasses import dataclass
 
 from leader import clock
 from leader.agent.election_driver import ElectionDriver
@@ -19,6 +18,7 @@ from leader.agent.watchdog_device import (
 )
 from leader.clock import SECOND_NS
 from leader.config.model import WatchdogConfig, WatchdogMode
+from leader.immutable import immutable
 from leader.protocol.elector import Elector
 from leader.protocol.events import NS_PER_MS, Instant, LeadershipEndCause, StepDownRequested
 from leader.protocol.tenure import TenureStage
@@ -32,7 +32,7 @@ RETRY_S = 5.0
 TOO_LATE = "its renewals came too late to keep the watchdog alive"
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class WatchdogContext:
     """The agent components and timing that the watchdog controller depends on."""
 

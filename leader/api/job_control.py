@@ -2,7 +2,6 @@
 
 import json
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Literal, TypeVar
 
 from leader.api.queries import AgentClientBase
@@ -16,6 +15,7 @@ from leader.api.transport import (
 from leader.clock import SECOND_NS, now_ns
 from leader.errors import Refused, UsageError
 from leader.fastpath import quote
+from leader.immutable import immutable
 from leader.protocol.job_status import JobOutputView, JobStatus, JobStatusReport, decode_job_document
 
 METHOD_NOT_ALLOWED = 405
@@ -31,7 +31,7 @@ class OutdatedAgentError(Refused):
     """The running agent is too old to have the API routes for job status and control."""
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class JobChangeResult:
     """The outcome of disabling, enabling or clearing a job."""
 

@@ -2,14 +2,14 @@
 
 import os
 from collections.abc import Mapping
-from dataclasses import dataclass
 
 from leader.clock import SECOND_MS
 from leader.errors import UsageError
+from leader.immutable import immutable
 from leader.protocol.snapshot import LeadershipStatus
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class FencingToken:
     """An election's name and term (increasing leadership number), used to reject work of a former leader."""
 

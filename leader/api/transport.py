@@ -8,7 +8,7 @@ import contextlib
 import json
 import socket
 from collections.abc import Iterator, Mapping
-from dataclasses import MISSING, dataclass, fields, replace
+from dataclasses import MISSING, fields, replace
 from typing import Any
 
 from leader.clock import MILLISECOND_NS, now_ns
@@ -22,6 +22,7 @@ from leader.fastpath import (
     receive_headers,
     remaining_timeout_s,
 )
+from leader.immutable import immutable
 from leader.protocol.snapshot import LeadershipStatus
 
 READ_BYTES = 65_536
@@ -102,7 +103,7 @@ def parse_complete_response(response: bytes) -> tuple[int, bytes]:
 # Response decoding.
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class LeadershipResponse:
     """The agent's response to "does this node lead?", with the time at which the lease expires.
 

@@ -24,6 +24,7 @@ def run(arguments: list[str], names: Iterable[str]) -> object:
     """
     command = build(names)
     explain_durations(command)
+    gc.freeze()
     gc.enable()  # imports are done, and some commands run for days
     try:
         return command(args=arguments, standalone_mode=False, prog_name="leader")

@@ -7,10 +7,12 @@ later by its process identity (rule R7).
 
 import re
 import socket
-from dataclasses import dataclass, field
+from dataclasses import field
 from ipaddress import IPv6Address, ip_address
 from posixpath import normpath
 from urllib.parse import SplitResult, parse_qsl, unquote, urlsplit
+
+from leader.immutable import immutable
 
 SCHEMES = ("redis", "rediss", "unix")
 DEFAULT_PORT = 6379
@@ -33,7 +35,7 @@ _LOOPBACK = "127.0.0.1"
 _LOCAL_NAMES = frozenset({"localhost", "ip6-localhost", "ip6-loopback"})
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class RedisAddress:
     """A parsed Redis URL, with the password in plain text. For `unix://`, `path` replaces `host`."""
 

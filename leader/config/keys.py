@@ -4,10 +4,10 @@
 the parser's.
 """
 
-from dataclasses import dataclass
+from leader.immutable import immutable
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class ConfigKeyDoc:
     """The documentation of one configuration key, also used to generate the example file.
 
@@ -25,7 +25,7 @@ class ConfigKeyDoc:
     variable: str = ""
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class ConfigSectionDoc:
     """The documentation of one section of the configuration file; `name` is empty for the top level.
 

@@ -4,16 +4,17 @@ Durations are in milliseconds. Parsing is in `leader/config/load.py`.
 """
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import StrEnum
 from hashlib import sha256
 
 from leader.durations import format_duration
+from leader.immutable import immutable
 from leader.protocol.calls import QuorumConfiguration
 from leader.protocol.quorum import JointQuorum, majority
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class TlsConfig:
     """The paths of the TLS certificates and key for connections to Redis servers.
 
@@ -26,7 +27,7 @@ class TlsConfig:
     pinned_file: str = ""
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class RedisServerConfig:
     """The settings for one Redis server of the quorum.
 
@@ -65,7 +66,7 @@ class RedisServerConfig:
         return f"{self.scheme}://{host}:{self.port}/{self.db}"
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class PreviousQuorumConfig:
     """The old Redis server list and lease duration, kept while the cluster migrates to new ones.
 
@@ -76,7 +77,7 @@ class PreviousQuorumConfig:
     lease_ms: int
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class QuorumConfig:
     """The Redis servers, and the settings that all agents using them must share."""
 
@@ -146,7 +147,7 @@ def fingerprint_of(instances: Iterable[RedisServerConfig]) -> str:
     return sha256(text.encode()).hexdigest()[:16]
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class NodeConfig:
     """The [node] section: this machine's identity and role."""
 
@@ -154,7 +155,7 @@ class NodeConfig:
     observer: bool = False
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class ElectionConfig:
     """Settings for one election. With priority 0 this node only observes."""
 
@@ -168,7 +169,7 @@ class ElectionConfig:
     follow_cron: bool = True
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class HealthCheckConfig:
     """Settings for the health checks that a node must pass to be the leader.
 
@@ -202,7 +203,7 @@ class WatchdogMode(StrEnum):
     REQUIRED = "required"
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class WatchdogConfig:
     """Settings for the watchdog device, which reboots this machine if its agent hangs while leading.
 
@@ -226,7 +227,7 @@ class WatchdogConfig:
         return lease_ms * 9 // 10 - (self.timeout_s * 1_000 - self.margin_ms)
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class ApiConfig:
     """The listen address and access control of the agent's API."""
 
@@ -235,7 +236,7 @@ class ApiConfig:
     socket_mode: int = 0o666
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class JobsConfig:
     """The settings of the [jobs] configuration section.
 
@@ -248,7 +249,7 @@ class JobsConfig:
     keep_output: bool = False
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class Config:
     """A node's complete configuration. `source` names the file or other origin.
 

@@ -6,12 +6,13 @@ the code of Debian's cron 3.0pl1-162, cronie 1.7 and BusyBox 1.35.
 
 import re
 from collections.abc import Iterable
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import lru_cache
 from itertools import pairwise, repeat
 from pathlib import Path
 
 from leader.files import read_limited
+from leader.immutable import immutable
 
 PROGRAMS = ("/usr/sbin/cron", "/usr/sbin/crond", "/sbin/crond", "/usr/bin/crond", "/bin/busybox")
 GENERATOR = "systemd-crontab-generator"
@@ -27,7 +28,7 @@ MAX_OPTIONS_BYTES = 100_000
 LSB_OPTION = re.compile(rb"""^[ \t]*EXTRA_OPTS=(?:.*[ \t"'])?-[a-z]*l""", re.MULTILINE)
 
 
-@dataclass(frozen=True)
+@immutable
 class CronDialect:
     """The parsing rules and limits of one cron implementation; `name` is used in messages."""
 
@@ -157,7 +158,7 @@ MONTHS = ("jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", 
 DAYS = ("sun", "mon", "tue", "wed", "thu", "fri", "sat")
 
 
-@dataclass(frozen=True)
+@immutable
 class CronScheduleField:
     """One of the five schedule fields: its name, range and symbolic values."""
 
@@ -200,7 +201,7 @@ class CronSyntaxError(Exception):
     """Cron cannot parse a line; the message gives a short reason."""
 
 
-@dataclass(frozen=True)
+@immutable
 class CronSchedule:
     """A parsed schedule: the sorted minutes of the day and the days on which it fires."""
 

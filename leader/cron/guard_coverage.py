@@ -5,7 +5,6 @@ and runs on both is unguarded.
 """
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 
 from leader.cron.guarded_lines import (
     GUARDS,
@@ -15,6 +14,7 @@ from leader.cron.guarded_lines import (
     simple_commands,
 )
 from leader.cron.shell_parser import CompoundShellCommand, ShellCommandList, ShellPipeline, SimpleShellCommand
+from leader.immutable import immutable
 
 OK, FAILED = frozenset({0}), frozenset({1})
 EITHER = OK | FAILED
@@ -30,7 +30,7 @@ FILTERS = {"logger", "systemd-cat", "tee", "cat", "ts", "grep", "egrep", "sed", 
 """Programs that do nothing when their piped input is empty."""
 
 
-@dataclass(frozen=True)
+@immutable
 class IncompleteCrontabGuard:
     """A leadership check in a crontab line that fails to protect a later command.
 

@@ -20,6 +20,7 @@ from leader.cron.shell_parser import (
     unquote,
 )
 from leader.durations import parse_duration_ms
+from leader.immutable import immutable
 
 COMMANDS = ("is-leader", "run", "once", "wait", "fence", "status", "health", "jobs", "history")
 OTHER_COMMANDS = (
@@ -43,7 +44,7 @@ ASSIGNMENT = re.compile(r"[A-Za-z_]\w*=")
 MAX_DEPTH = 8
 
 
-@dataclass(frozen=True)
+@immutable
 class LeaderCommandArguments:
     """The parsed arguments of a `leader` command in a crontab: names, options and any usage error.
 
@@ -67,7 +68,7 @@ class LeaderCommandArguments:
 CallResolver = Callable[[str, Sequence[str]], LeaderCommandArguments]
 
 
-@dataclass(frozen=True)
+@immutable
 class ParsedLeaderCommand:
     """An invocation of `leader` in a shell line, with its subcommand and arguments."""
 

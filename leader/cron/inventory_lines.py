@@ -2,13 +2,13 @@
 
 import os
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
 
 from leader.cron.dialects import HOUR, NAMED, CronDialect, shortest_period_ms
 from leader.cron.guarded_lines import ASSIGNMENT, ParsedLeaderCommand, ParsedShellLine, simple_commands
 from leader.cron.parser import ONCE_SHELL, CrontabLine, ParsedCrontab
 from leader.cron.syntax import CronEntry
 from leader.cron.time_zones import named_zone
+from leader.immutable import immutable
 from leader.jobs.line_name import job_name_for_line
 from leader.paths import choose_client_socket
 from leader.protocol.gap import DEFAULT_GAP_MS
@@ -24,7 +24,7 @@ class UnresolvableCronLineError(Exception):
     """
 
 
-@dataclass(frozen=True)
+@immutable
 class _CronLineGuardSettings:
     kind: CronGuardCommand
     job: str

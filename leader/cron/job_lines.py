@@ -8,7 +8,6 @@ import contextlib
 import os
 import stat
 import subprocess
-from dataclasses import dataclass
 from pathlib import Path
 
 from leader.cron.crontab_file import decode_crontab, load_crontab
@@ -18,6 +17,7 @@ from leader.cron.inventory_lines import UnresolvableCronLineError, inventory_lin
 from leader.cron.parser import CrontabLine
 from leader.cron.scanner import has_valid_name, has_valid_permissions, spool_owner
 from leader.errors import Refused
+from leader.immutable import immutable
 from leader.jobs.crontab_shell import current_user
 from leader.paths import CRON_D, SYSTEM_CRONTAB
 from leader.protocol.inventory import GuardedCrontabLine
@@ -29,7 +29,7 @@ CRONTAB_COMMAND = ("/usr/bin/crontab", "-l")
 CRONTAB_TIMEOUT_S = 10
 
 
-@dataclass(frozen=True)
+@immutable
 class LocalJobCrontabLine:
     """A line in this machine's crontabs that runs a job, with the agent socket that the line uses."""
 

@@ -6,7 +6,7 @@ This module does no I/O: facts about the machine come from a `CronHostEnvironmen
 import os
 import re
 from collections.abc import Callable, Collection, Iterable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import cached_property
 
 from leader.cron.dialects import CronDialect
@@ -27,6 +27,7 @@ from leader.cron.syntax import (
     CrontabContents,
     parse_crontab,
 )
+from leader.immutable import immutable
 from leader.jobs.crontab_shell import FROM_CRONTAB
 from leader.jobs.line_name import leading_assignments
 
@@ -72,7 +73,7 @@ JobIndex = dict[tuple[str, ...], list[tuple[str, CronEntry, int]]]
 """Maps a job's identity to the (file, entry, gap in ms) of each line that runs it."""
 
 
-@dataclass(frozen=True)
+@immutable
 class CronHostEnvironment:
     """The properties of a machine that determine how its crontabs behave."""
 
@@ -114,7 +115,7 @@ class CronHostEnvironment:
     """The jobs of all crontabs checked so far; None to check each crontab separately."""
 
 
-@dataclass(frozen=True)
+@immutable
 class CrontabLine:
     """A crontab entry with its parsed shell command."""
 
@@ -185,7 +186,7 @@ class CrontabLine:
         return not CHANGES_PATH.search(self.entry.line, self.entry.start)
 
 
-@dataclass(frozen=True)
+@immutable
 class ParsedCrontab:
     """A lazily parsed crontab; `has_users` means that it has a user column, like /etc/crontab."""
 

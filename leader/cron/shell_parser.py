@@ -9,6 +9,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 
+from leader.immutable import immutable
+
 OPERATOR = re.compile(
     r"(?P<redirect>\d*+(?:>>|>\||>&|<&|<<<|<<|<>|>|<))|(?P<operator>&&|\|\||;;|[;|&()\n])", re.DOTALL
 )
@@ -27,7 +29,7 @@ class ShellSyntaxError(Exception):
     """A shell line is invalid or uses syntax that this parser does not support."""
 
 
-@dataclass(frozen=True)
+@immutable
 class TextEdit:
     """A replacement for a range of characters in a line."""
 
@@ -36,7 +38,7 @@ class TextEdit:
     text: str
 
 
-@dataclass(frozen=True)
+@immutable
 class SourceMappedText:
     """Shell text extracted from a crontab line, with each character's position in that line."""
 
@@ -59,7 +61,7 @@ class SourceMappedText:
         return TextEdit(offset, offset, text)
 
 
-@dataclass(frozen=True)
+@immutable
 class ShellToken:
     """A word, operator or redirection as written, with its offsets."""
 

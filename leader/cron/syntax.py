@@ -5,9 +5,9 @@ Sources: load_env and load_entry of Debian's cron and cronie, load_crontab and c
 
 import re
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
 
 from leader.cron.dialects import FIELDS, CronDialect, CronSchedule, CronSyntaxError, parse_schedule
+from leader.immutable import immutable
 
 SPACE = r"[ \t\r\f\v]"
 SETTING = re.compile(
@@ -24,7 +24,7 @@ PLAIN_SETTING = re.compile(r"(?P<name3>[^ \t=#]+)=(?P<value3>[^ \t#]*).*")
 WORD = re.compile(r"[^ \t]+[ \t]*")
 
 
-@dataclass(frozen=True)
+@immutable
 class CrontabVariable:
     """A crontab line that sets a variable for the entries below it."""
 
@@ -34,7 +34,7 @@ class CrontabVariable:
     value: str
 
 
-@dataclass(frozen=True)
+@immutable
 class CronEntry:
     """A crontab line that schedules a command.
 
@@ -52,7 +52,7 @@ class CronEntry:
     settings: Mapping[str, str]
 
 
-@dataclass(frozen=True)
+@immutable
 class InvalidCrontabLine:
     """A line that cron cannot read."""
 
@@ -63,7 +63,7 @@ class InvalidCrontabLine:
     """Whether the line looks like an entry with an invalid schedule."""
 
 
-@dataclass(frozen=True)
+@immutable
 class CrontabContents:
     """The entries, variables and invalid lines of one crontab."""
 

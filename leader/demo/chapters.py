@@ -5,7 +5,6 @@ The two chapters on losing the majority do so only as a pair.
 """
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 from functools import partial
 
 from leader import clock
@@ -24,6 +23,7 @@ from leader.demo.stage import (
     ObservedLeader,
     elapsed_ms,
 )
+from leader.immutable import immutable
 from leader.tui.formatting import short_duration
 
 HEARTBEAT_MS = LEASE_MS // 3
@@ -40,7 +40,7 @@ FAULT_DURATION_MS = LEASE_MS * 11 // 10
 ORDINARY_TICKS = 8
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class DemoMeasurement:
     """A measured duration and the maximum allowed for it."""
 
@@ -49,7 +49,7 @@ class DemoMeasurement:
     limit_ms: int
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class DemoChapter:
     """A titled step of the demo and the function that runs it."""
 

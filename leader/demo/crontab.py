@@ -15,11 +15,12 @@ from pathlib import Path
 from leader import clock
 from leader.clock import SECOND_NS
 from leader.demo.nodes import DemoNode, clean_environment
+from leader.immutable import immutable
 
 RECENT_TICKS = 60
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class DemoRunTotals:
     """Statistics on how often the demo job ran.
 

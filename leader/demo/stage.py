@@ -7,7 +7,6 @@ that ends with the demo, even if the demo is killed.
 import threading
 from collections.abc import Callable, Iterable
 from contextlib import ExitStack
-from dataclasses import dataclass
 from pathlib import Path
 from types import TracebackType
 from typing import Any, Self, TypeVar
@@ -16,6 +15,7 @@ from leader import clock
 from leader.clock import MILLISECOND_NS
 from leader.demo.crontab import DemoCronScheduler
 from leader.demo.nodes import DemoNode, render_config
+from leader.immutable import immutable
 from leader.instances.embedded import KillOnExitProcessGroup, LocalRedisServers
 
 LEASE_MS = 2000
@@ -39,7 +39,7 @@ class DemoStoppedError(Exception):
     """Raised to abort a wait when the demo shuts down."""
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class ObservedLeader:
     """The name and term of a node that reported being the leader."""
 

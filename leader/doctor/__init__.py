@@ -5,8 +5,9 @@ must be enough to fix the problem.
 """
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 from enum import StrEnum
+
+from leader.immutable import immutable
 
 
 class FindingSeverity(StrEnum):
@@ -17,7 +18,7 @@ class FindingSeverity(StrEnum):
     CRITICAL = "critical"
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class DoctorFinding:
     """A diagnostic result: the observation (`what`), its impact (`why`) and the fix (`remedy`).
 

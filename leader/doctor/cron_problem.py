@@ -1,17 +1,17 @@
 """The result type of the crontab rules, and helpers for their messages."""
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 
 from leader.cron.parser import CrontabLine
 from leader.cron.shell_parser import TextEdit
 from leader.doctor import FindingSeverity
+from leader.immutable import immutable
 
 CRITICAL, WARNING, INFO = FindingSeverity.CRITICAL, FindingSeverity.WARNING, FindingSeverity.INFO
 USUAL_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 
-@dataclass(frozen=True)
+@immutable
 class CrontabProblem:
     """A problem found in a crontab, with a suggested fix as advice, text edits or both.
 

@@ -6,7 +6,7 @@ wall clocks.
 
 import re
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from itertools import combinations
 from math import ceil
 from statistics import median
@@ -14,6 +14,7 @@ from statistics import median
 from leader.config.quorum import MIN_LEASE_MS
 from leader.doctor import DoctorFinding, FindingSeverity
 from leader.durations import format_duration
+from leader.immutable import immutable
 from leader.instances.error_replies import RedisProblemKind
 from leader.instances.executable import MIN_VERSION
 from leader.instances.probe import RedisProbeResult
@@ -71,7 +72,7 @@ DAY_MS = 24 * 60 * 60 * 1000
 CERTIFICATE_DAYS = 14
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class QuorumProbeResults:
     """The probe results of all Redis servers, with this node's quorum settings."""
 

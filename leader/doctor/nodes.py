@@ -1,12 +1,12 @@
 """Rules for the other nodes, based on their registry entries on the Redis servers."""
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from itertools import groupby
 
 from leader.doctor import DoctorFinding, FindingSeverity
 from leader.doctor.cron_readiness import check_cron_readiness
 from leader.durations import format_duration
+from leader.immutable import immutable
 from leader.instances.node_entry import NodeRegistryEntry
 from leader.protocol.snapshot import describe_clock_skew
 
@@ -14,7 +14,7 @@ LIVE_LEASES = 3
 """A node that registered within this many leases is live; older entries may be stale."""
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class ObservedNodeRegistryEntry:
     """The status that a node registered on one Redis server, with the age of that entry."""
 
@@ -22,7 +22,7 @@ class ObservedNodeRegistryEntry:
     age_ms: int
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class ClusterDiagnosticData:
     """The data that `leader doctor` collects about the cluster to compare this node with the others.
 

@@ -4,11 +4,11 @@ The facts are collected by `leader/cli/host_facts.py`, so that tests can supply 
 """
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 
 from leader.config.model import Config
 from leader.doctor import DoctorFinding, FindingSeverity
 from leader.durations import format_duration
+from leader.immutable import immutable
 from leader.protocol.runs import MAX_JOBS
 from leader.protocol.snapshot import NO_LEADER_YET, ClusterStatusView, LeadershipHistoryView, NodeView
 
@@ -17,7 +17,7 @@ _START = "start it: systemctl start leader, or `leader agent`"
 _RELOAD = "reload the agent (systemctl reload leader, or SIGHUP), or restart it"
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class AgentDiagnosticData:
     """The agent's process and status, or the reason why it did not respond."""
 
@@ -190,7 +190,7 @@ MIN_OPEN_FILES = 1024
 BRIEF_SLEEP_MS = 1_000
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class HostDiagnosticData:
     """Facts about this machine's clock, limits and agent socket; None means unknown."""
 

@@ -6,17 +6,18 @@ a user name or password.
 
 import contextlib
 import ssl
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from pathlib import Path
 
 from leader.config.address import RedisAddress, hide_password, parse_address
 from leader.config.certificates import TlsFileError, client_context
 from leader.config.secrets import read_password_file
 from leader.errors import ConfigurationError
+from leader.immutable import immutable
 from leader.instances.problems import RedisTlsFileError
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class RedisCredentials:
     """The user name, password and TLS files for connecting to the Redis servers.
 
@@ -58,7 +59,7 @@ class RedisCredentials:
             raise RedisTlsFileError(message) from error
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class RedisEndpoint:
     """A Redis server's address and database, with the credentials to log in."""
 

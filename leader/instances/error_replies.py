@@ -5,8 +5,9 @@ errors and wording varies between versions. Templates can use the server's `{nam
 and `{user}`, our `{cluster}`, the pattern's groups, and `{COMMAND}` in upper case.
 """
 
-from dataclasses import dataclass
 from enum import StrEnum
+
+from leader.immutable import immutable
 
 MINIMAL_ACL = (
     "resetkeys ~leader:{cluster}:* resetchannels &leader:{cluster}:* -@all +evalsha +script|load "
@@ -55,7 +56,7 @@ class RedisProblemKind(StrEnum):
     TIMEOUT = "timeout"
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class RedisErrorMessageRule:
     """A rule that maps Redis errors matching `pattern` to a problem category and a user-facing message."""
 

@@ -3,10 +3,11 @@
 import json
 import math
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, field
 from itertools import accumulate
 from typing import Any
 
+from leader.immutable import immutable
 from leader.instances.inventory_wire import read_cron_status
 from leader.instances.readiness_wire import decode_readiness, encode_readiness
 from leader.protocol.cron_readiness import CronReadinessReport
@@ -21,7 +22,7 @@ MAX_ENDS_CHARS, END_OVERHEAD_CHARS = 16_384, 200
 MAX_NUMBER = 2**53
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class PublishedLeadershipEndCause:
     """The reason why a node stopped being leader, which that node publishes to the other nodes."""
 
@@ -70,7 +71,7 @@ FEATURES = (JOB_CONTROL,)
 """The features of this version that other nodes must check for, because older agents lack them."""
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class NodeRegistryEntry:
     """The status that a node publishes in Redis for the other nodes to read.
 

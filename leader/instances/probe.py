@@ -15,6 +15,7 @@ from dataclasses import dataclass, field
 from redis.exceptions import RedisError, ResponseError
 
 from leader import clock
+from leader.immutable import immutable
 from leader.instances.connection import RedisConnection
 from leader.instances.endpoint import RedisCredentials, RedisEndpoint
 from leader.instances.error_replies import RedisProblemKind
@@ -37,7 +38,7 @@ _NO_CHANNEL = "channel"
 _NO_KEY = "key"
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class MissingAclPermissions:
     """The commands, key pattern and channel pattern that an ACL user lacks."""
 
@@ -143,7 +144,7 @@ _WRITE_ERRORS = {
 }
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class RedisClockOffset:
     """How far a server's wall clock is ahead of ours, accurate to `uncertainty_ms`."""
 

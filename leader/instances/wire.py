@@ -6,11 +6,11 @@ so the server does not vote and its data goes no further.
 
 import hashlib
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
 from functools import lru_cache
 from typing import assert_never, cast
 
 from leader.clock import MAX_WALL_MS
+from leader.immutable import immutable
 from leader.protocol.calls import (
     MAX_TERM,
     RECORD_FORMAT,
@@ -46,7 +46,7 @@ _MAX_STRING_CHARS = 256
 _MAX_DIGITS = len(str(MAX_TERM))
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class ClusterRedisKeyspace:
     """The Redis key and channel names of one cluster.
 
@@ -123,7 +123,7 @@ class ClusterRedisKeyspace:
         return f"{self.channel}:jobs"
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class RefusedRedisHeartbeatReply:
     """A Redis server's reply that it rejected a heartbeat because it cannot vote in elections.
 
@@ -133,7 +133,7 @@ class RefusedRedisHeartbeatReply:
     eligibility: str
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class AcceptedRedisHeartbeatReply:
     """A Redis server's reply to a heartbeat that it accepted and executed.
 

@@ -4,18 +4,18 @@ It is read from the same declarations as `--help`, so they cannot disagree.
 """
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 from typing import Any
 
 from leader.cli.app import build
 from leader.cli.main import COMMANDS
+from leader.immutable import immutable
 
 NAMES = ("ELECTION", "NODE", "JOB")
 """Metavars that are completed with the names under these headings of `leader status` or `leader jobs`."""
 FILES = ("FILE", "PATH")
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class ShellCompletionSource:
     """The source of a value's completions: names from the agent, files, fixed choices, or none."""
 
@@ -24,7 +24,7 @@ class ShellCompletionSource:
     choices: tuple[str, ...] = ()
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class CliOptionSpec:
     """A command-line option: its names (short first), metavar (empty for a flag), help and default."""
 
@@ -38,7 +38,7 @@ HELP = CliOptionSpec(("-h", "--help"), "", "Show this message and exit.", "")
 """The option that typer adds automatically."""
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class CliArgumentSpec:
     """A positional argument: its metavar, whether it is optional or repeatable, and its default."""
 
@@ -49,7 +49,7 @@ class CliArgumentSpec:
     default: str
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class CliCommandSpec:
     """A command, such as `leader config check`, with its summary, help and parameters."""
 

@@ -6,9 +6,10 @@ a minute, stores the missed runs that it returns, sends `due` and reports each s
 
 import hashlib
 from collections.abc import Collection, Iterable, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import NamedTuple, Protocol
 
+from leader.immutable import immutable
 from leader.protocol import notification_policy
 from leader.protocol.cluster_state import ClusterState
 from leader.protocol.job_problems import failure_problem
@@ -80,7 +81,7 @@ class ReplicatedTable(Protocol[Value]):
         """Store `value` under `key`."""
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class AlertTables:
     """The persistent state of alerting."""
 

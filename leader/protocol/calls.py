@@ -10,6 +10,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import StrEnum
 
+from leader.immutable import immutable
+
 RECORD_FORMAT = 1
 """Version of the record format, so that agents of two releases can share a quorum."""
 
@@ -44,7 +46,7 @@ class LeaseRecordVersion:
         return f"{self.sequence}:{self.nonce}"
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class LeaseHolder:
     """The owner of a leader lease: node name, ID of the agent process (`incarnation`) and election term."""
 
@@ -66,7 +68,7 @@ class LeaseHolder:
         return cls(node, incarnation, int(term))
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class LeaseRecord:
     """The state of one election as stored on one Redis server.
 
@@ -87,7 +89,7 @@ class LeaseRecord:
         return self.state is LeaseState.HELD and self.holder is not None and self.holder == holder
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class ObserveLease:
     """A request to read an election's lease record from a Redis server.
 
@@ -96,7 +98,7 @@ class ObserveLease:
     """
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class TakeLease:
     """A request to a Redis server to grant the leader lease to `holder`.
 
@@ -119,7 +121,7 @@ class TakeLease:
     updates_configuration: bool = False
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class RenewLease:
     """A request to extend the lease on one Redis server, granted only if `holder` still owns it."""
 
@@ -127,7 +129,7 @@ class RenewLease:
     lease_ms: int
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class ResumeLease:
     """A request to keep a lease across an agent restart, granted only if `holder` still owns it.
 
@@ -139,7 +141,7 @@ class ResumeLease:
     lease_ms: int
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class ReleaseLease:
     """A request that a Redis server mark the lease as released, provided that `holder` still owns it."""
 
@@ -150,7 +152,7 @@ class ReleaseLease:
 LeaseOperation = ObserveLease | TakeLease | RenewLease | ResumeLease | ReleaseLease
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class LeaseRequest:
     """A request to read or change one election's lease on a Redis server, identified by a unique nonce.
 
@@ -180,7 +182,7 @@ class LeaseVerdict(StrEnum):
     """The instance stores a configuration with a different instance list or lease."""
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class QuorumConfiguration:
     """The settings that must be compatible for two agents to share a quorum (rule R10 in DESIGN.md).
 
@@ -228,7 +230,7 @@ class QuorumConfiguration:
         return ours == (earlier.fingerprint, earlier.lease_ms)
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class LeaseOperationResult:
     """A Redis server's decision on one lease request, with the lease record that it stores afterwards."""
 
@@ -236,7 +238,7 @@ class LeaseOperationResult:
     record: LeaseRecord
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class RawNodeRegistryEntry:
     """One unparsed entry in a Redis server's list of cluster nodes.
 
@@ -249,7 +251,7 @@ class RawNodeRegistryEntry:
     text: str
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class HeartbeatReply:
     """A Redis server's reply to a node's heartbeat, with one result for each lease request.
 
@@ -264,7 +266,7 @@ class HeartbeatReply:
     results: tuple[LeaseOperationResult, ...]
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class HandoverAnnouncement:
     """A leader's advisory message naming its intended successor in each election."""
 
@@ -272,7 +274,7 @@ class HandoverAnnouncement:
     successors: Mapping[str, str]
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class PublishedLeaseRecord:
     """A lease record published by its Redis server after a write."""
 

@@ -1,10 +1,11 @@
 """The cluster as one node sees it: the input of the problem rules. Times are Unix milliseconds."""
 
 from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from datetime import datetime
 from functools import cached_property
 
+from leader.immutable import immutable
 from leader.protocol.cron_readiness import NodeCronReadinessFault
 from leader.protocol.inventory import GuardedCrontabLine, NodeCronSnapshot
 from leader.protocol.job_history import JobHistory
@@ -13,7 +14,7 @@ from leader.protocol.runs import JobKey
 from leader.protocol.snapshot import ClusterStatusView, LeadershipPeriodView, StallOrClockJumpView
 
 
-@dataclass(frozen=True)
+@immutable
 class ClusterState:
     """A snapshot of the cluster's nodes, jobs and crontabs as one node sees them.
 

@@ -3,7 +3,7 @@
 1. A candidate that is known not to be cron-ready ranks last, and no leader is preempted for it. Each node
    decides this for itself and publishes it, so all nodes use the same order.
 2. A leader that stays not cron-ready for a grace period hands over to a node that has been ready for 30 s.
-3. Where that could do harm, it keeps leading and publishes a `CronHandoverBlockReason`, which raises an alert.
+3. If that could do harm, it keeps leading and publishes a `CronHandoverBlockReason`, which raises an alert.
 
 No rule makes a node ineligible, so none leaves an election without a leader, and safety depends on none.
 Leadership cannot circle: rule 2 moves it only to a ready node, and rule 1 keeps preemption from moving it

@@ -4,8 +4,9 @@
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from enum import StrEnum
+
+from leader.immutable import immutable
 
 MAX_DESCRIBED_FAULTS = 3
 
@@ -66,7 +67,7 @@ _BLOCKERS = {
 }
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class CronReadinessReport:
     """A node's report to the other nodes on whether its cron can start one election's jobs."""
 
@@ -78,7 +79,7 @@ class CronReadinessReport:
     """The term that this node recently gave up because its cron was silent, or 0."""
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class NodeCronReadinessFault:
     """The reason why one node's cron cannot start an election's jobs.
 

@@ -4,10 +4,10 @@ It does no I/O. Time, identity and the random generator are passed in, so it is 
 `leader/protocol/__init__.py` for the safety argument and rules R1 to R10.
 """
 
-from dataclasses import dataclass
 from random import Random
 from typing import assert_never
 
+from leader.immutable import immutable
 from leader.protocol import successors
 from leader.protocol.calls import (
     MAX_TERM,
@@ -65,7 +65,7 @@ from leader.protocol.successors import PreemptionPolicy, SuccessorChoice, Succes
 from leader.protocol.tenure import LeaseTenure, TenureStage
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class ElectorSettings:
     """The identity and configuration of one node in one election.
 

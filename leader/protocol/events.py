@@ -4,9 +4,9 @@ An event reports something that happened; an effect instructs the driver. Both a
 log can be replayed as a test.
 """
 
-from dataclasses import dataclass
 from enum import StrEnum
 
+from leader.immutable import immutable
 from leader.protocol.calls import (
     LeaseHolder,
     LeaseOperationResult,
@@ -22,7 +22,7 @@ Instant = int
 NS_PER_MS = 1_000_000
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class LeaseReplyReceived:
     """The event that a Redis server has replied to a lease request.
 
@@ -39,7 +39,7 @@ class LeaseReplyReceived:
     result: LeaseOperationResult
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class LeaseRequestUnanswered:
     """The event that a Redis request got no usable reply. The server may have executed it, or still may."""
 
@@ -47,7 +47,7 @@ class LeaseRequestUnanswered:
     nonce: str
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class LeaseRecordPublished:
     """The event that a Redis server has announced a change of the lease over Pub/Sub."""
 
@@ -55,38 +55,38 @@ class LeaseRecordPublished:
     record: LeaseRecord
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class HandoverAnnounced:
     """The leader intends to hand over to this node."""
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class TimerFired:
     """The elector's `wake_at` time has been reached."""
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class TermSaved:
     """The event that an election term number was durably written to disk."""
 
     term: int
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class TermNotSaved:
     """The event that writing an election term number to disk failed."""
 
     term: int
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class LeaseHolderSaved:
     """The event that the lease file was written. A restarted agent may resume the leases in `holders`."""
 
     holders: tuple[LeaseHolder, ...]
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class LeaseHolderSaveFailed:
     """The event that saving the lease holder to disk failed, so the file may still have its old content."""
 
@@ -119,7 +119,7 @@ class LeadershipEndCause(StrEnum):
     """The leadership ended while the reporting agent was down."""
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class CandidateNode:
     """Another node in the election, with its priority and its eligibility to lead.
 
@@ -151,14 +151,14 @@ class CandidateNode:
         return self.cron is not None and self.cron.ranks_last
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class NodeRegistryRead:
     """The event that the list of nodes was read from Redis. `candidates` excludes this node."""
 
     candidates: tuple[CandidateNode, ...]
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class EligibilityChanged:
     """The local node became eligible to lead, or ineligible (paused, unhealthy, stopping)."""
 
@@ -168,7 +168,7 @@ class EligibilityChanged:
     """The cause to report if this event ends a leadership."""
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class StepDownRequested:
     """A hand-over was requested, to `successor` or to the best-ranked candidate."""
 
@@ -179,7 +179,7 @@ class StepDownRequested:
     """Whether this node then refrains from claiming for one lease."""
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class CronReadinessObserved:
     """The event that reports whether the local cron can start jobs.
 
@@ -195,7 +195,7 @@ class CronReadinessObserved:
     has_external_jobs: bool = False
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class OperatorChoseThisNode:
     """The event that an operator has named this node as the next leader.
 
@@ -203,7 +203,7 @@ class OperatorChoseThisNode:
     """
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class PreemptionDeferred:
     """The event that postpones hand-overs to higher-priority nodes from `start` until `end`.
 
@@ -214,7 +214,7 @@ class PreemptionDeferred:
     end: Instant
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class LeaderJobsEnded:
     """The event that all jobs which depended on this node's leadership in `term` have exited."""
 
@@ -241,7 +241,7 @@ ElectorEvent = (
 )
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class SendLeaseRequest:
     """An instruction to the agent to send a lease request to one Redis server.
 
@@ -252,7 +252,7 @@ class SendLeaseRequest:
     call: LeaseRequest
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class SaveTerm:
     """An instruction to the agent to write an election term number durably to disk.
 
@@ -264,7 +264,7 @@ class SaveTerm:
     urgent: bool = False
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class SaveLeaseHolder:
     """An instruction to the agent to save its lease to disk, so that it can resume it after a restart.
 
@@ -275,7 +275,7 @@ class SaveLeaseHolder:
     holders: tuple[LeaseHolder, ...]
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class LeadershipGained:
     """The local node has become the leader."""
 
@@ -283,7 +283,7 @@ class LeadershipGained:
     resumed: bool
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class LeadershipEnded:
     """The notification that this node no longer leads. It precedes the release of the lease in Redis."""
 
@@ -292,7 +292,7 @@ class LeadershipEnded:
     cause: LeadershipEndCause
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class LeaseClaimFailed:
     """The notification that an attempt to become leader got no majority and will be retried later."""
 
@@ -302,7 +302,7 @@ class LeaseClaimFailed:
     unknown: int
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class StopLeaderJobs:
     """An instruction to the agent to stop all jobs that depend on its leadership in `term`.
 
@@ -321,7 +321,7 @@ class LeaseClaimBlockReason(StrEnum):
     """An instance's name leads to another server for another node (rule R7)."""
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class LeaseClaimsBlocked:
     """The notification that a misconfiguration bars this node from running for leader.
 
@@ -333,7 +333,7 @@ class LeaseClaimsBlocked:
     node: str = ""
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class LeaseClaimsUnblocked:
     """The local node may claim leadership again."""
 

@@ -6,8 +6,8 @@ such a line is due. `leader once` needs no wait, because its claim survives the 
 """
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
 
+from leader.immutable import immutable
 from leader.protocol.inventory import CronGuardCommand, GuardedCrontabLine, NodeCronSnapshot
 from leader.protocol.schedule import MINUTE_MS
 
@@ -17,7 +17,7 @@ AFTER_DUE_MS = 5_000
 """Covers a successor whose clock is 2 s behind, and a cron that calls up to 2 s into the minute."""
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class HandoverBlackoutWindow:
     """The seconds around a cron job's start time during which planned leader changes are postponed.
 

@@ -8,6 +8,7 @@ instances' clocks and disks.
 from dataclasses import dataclass, field
 from enum import Enum, auto
 
+from leader.immutable import immutable
 from leader.protocol.calls import (
     LeaseHolder,
     LeaseOperation,
@@ -52,7 +53,7 @@ def _compare_configurations(
     )
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class PendingLeaseRequest:
     """A lease request that was sent to a Redis server and has not been answered yet."""
 

@@ -5,10 +5,11 @@ causes no hand-over and no alert. An inventory holds no command text, because co
 """
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import StrEnum
 from functools import cached_property
 
+from leader.immutable import immutable
 from leader.protocol.schedule import EVERY_MINUTE, HOUR_MS, MAX_SEARCH_MS, MINUTE_MS, UTC, Schedule, TimeZone
 
 CLOCK_CHANGE_MARGIN_MS = 3 * HOUR_MS
@@ -39,7 +40,7 @@ class IncompleteScanReason(StrEnum):
     FAILED = "scan-failed"
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class CrontabScanSettings:
     """The parameters for scanning the crontabs for jobs that use this agent.
 
@@ -53,7 +54,7 @@ class CrontabScanSettings:
     agent_uid: int
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class GuardedCrontabLine:
     """A crontab line that is restricted to one node by `leader once`, `leader-once` or `leader is-leader`.
 
@@ -92,7 +93,7 @@ class GuardedCrontabLine:
         return next(self.due_times(now_ms, now_ms + MAX_SEARCH_MS), None)
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class CrontabIssue:
     """The code and location of a problem in a crontab. `number` is 0 for the whole file."""
 
@@ -106,7 +107,7 @@ class CrontabIssue:
         return f"{self.file}:{self.number}" if self.number else self.file
 
 
-@dataclass(frozen=True)
+@immutable
 class CrontabInventory:
     """The result of scanning one machine's crontabs. Nodes with equal results share one copy in Redis."""
 
@@ -135,7 +136,7 @@ class CrontabInventory:
         return frozenset(line.election for line in self.lines if line.may_claim)
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class NodeCronStatus:
     """The status of a node's cron daemon and crontabs, as published to other nodes.
 
@@ -155,7 +156,7 @@ class NodeCronStatus:
     """The digest of its `[jobs]` settings."""
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class NodeCronSnapshot:
     """A node's cron status and crontab inventory. The inventory is None if the node has published none."""
 

@@ -6,10 +6,11 @@ milliseconds.
 """
 
 from collections.abc import Iterable
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import cached_property
 from typing import NamedTuple
 
+from leader.immutable import immutable
 from leader.protocol.gap import DEFAULT_GAP_MS, MANUAL_NONCE_PREFIX
 from leader.protocol.runs import MAX_STORED_RUNS, JobKey, RunRecord, RunState
 
@@ -102,7 +103,7 @@ def _report_rank(run: JobHistoryEntry) -> tuple[object, ...]:
     return *precedence, run.state, run.node, run.term, run.tick_ms, run.code, run.streak
 
 
-@dataclass(frozen=True)
+@immutable
 class JobHistory:
     """A job's recent runs, newest first, and lifetime statistics such as the number of skipped runs."""
 

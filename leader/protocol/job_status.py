@@ -4,13 +4,14 @@ These classes are the JSON of `/v1/job-status`. Points in time are Unix millisec
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Any, TypeVar
+
+from leader.immutable import immutable
 
 MAX_REASON_CHARS = 200
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class JobDisableRecord:
     """An operator's order to skip a job's scheduled runs, until `until_ms` or until it is enabled."""
 
@@ -25,7 +26,7 @@ class JobDisableRecord:
         return self.until_ms is None or wall_ms < self.until_ms
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class JobRunSummary:
     """One run of a job, for display. `duration_ms` and the exit `code` are None if it reported no result."""
 
@@ -39,7 +40,7 @@ class JobRunSummary:
     manual: bool
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class JobCrontabLineView:
     """A crontab line that calls a job, and the nodes that have it."""
 
@@ -54,7 +55,7 @@ class JobCrontabLineView:
     nodes: tuple[str, ...]
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class JobStatus:
     """One job's schedule, results and disabled state; `manual/schemas/job-status.json` describes them."""
 
@@ -78,7 +79,7 @@ class JobStatus:
     runs: tuple[JobRunSummary, ...] = ()
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class JobStatusReport:
     """The status of all jobs as one node sees it, plus any errors in storing job data."""
 
@@ -91,7 +92,7 @@ class JobStatusReport:
     limit_warning: str = ""
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class JobOutputView:
     """The end of a failed run's output, with control characters and invalid UTF-8 escaped."""
 

@@ -11,8 +11,8 @@ contract and these rules:
 
 from collections import Counter
 from collections.abc import Mapping
-from dataclasses import dataclass
 
+from leader.immutable import immutable
 from leader.protocol.elector import Elector
 from leader.protocol.events import (
     ElectorEffect,
@@ -28,19 +28,19 @@ from leader.protocol.tenure import TenureStage
 NOT_RESUMED = "it could not be resumed after a restart"
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class HooksEnded:
     """The event that the `on_gained` or `on_lost` commands for one leadership change have all ended."""
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class ElectionWithdrawn:
     """The event that this agent process leaves an election permanently, stepping down if it leads."""
 
     reason: str
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class RunLeadershipHooks:
     """An instruction to run the operator's `on_gained` or `on_lost` commands after a leadership change.
 

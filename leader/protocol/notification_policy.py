@@ -7,10 +7,11 @@ Times are Unix milliseconds. A time in the future counts as long ago, so a wrong
 """
 
 from collections.abc import Collection, Iterable, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from enum import StrEnum
 from typing import NamedTuple
 
+from leader.immutable import immutable
 from leader.protocol.problems import EVENT_KINDS, Problem
 
 MINUTE_MS = 60_000
@@ -49,7 +50,7 @@ class AlertDeliveryRecord(NamedTuple):
     at_ms: int
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class Alert:
     """An alert about one problem, with the last notification that each receiver got about it."""
 

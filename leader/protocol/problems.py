@@ -4,9 +4,11 @@ These classes are the JSON of `/v1/problems`. `problem_rules.py` computes the li
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass, fields, replace
+from dataclasses import fields, replace
 from enum import StrEnum
 from typing import Any
+
+from leader.immutable import immutable
 
 WARNING, CRITICAL = "warning", "critical"
 MAX_LISTED_NAMES = 3
@@ -45,7 +47,7 @@ EVENT_KINDS = (ProblemKind.UNCERTAIN_RUNS, ProblemKind.NO_JOBS)
 """Events cause one notification. They are never listed and have no recovery."""
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class Problem:
     """A fault that needs an operator's attention, such as a failed job.
 
@@ -79,7 +81,7 @@ class Problem:
         return cls(*(document[field.name] for field in fields(cls)))
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class ProblemReport:
     """The problems that one node sees, critical ones first. `now_ms` is its Unix time."""
 

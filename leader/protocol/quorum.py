@@ -4,9 +4,9 @@ It implements rules R3 (deadline) and R7 (one server, one vote), the median of R
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from typing import TypeVar
 
+from leader.immutable import immutable
 from leader.protocol.events import NS_PER_MS, Instant
 
 T = TypeVar("T")
@@ -25,7 +25,7 @@ def validity_ns(lease_ms: int) -> int:
     return lease_ms * NS_PER_MS * 9 // 10
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class LeaseGrant:
     """One Redis server's vote for a lease. It is valid from `sent_at`, when the request was sent."""
 
@@ -66,7 +66,7 @@ def nth_earliest(moments: Iterable[tuple[str, Instant]], needed: int) -> Instant
     return ready[needed - 1] if len(ready) >= needed else None
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class JointQuorum:
     """The Redis servers that vote in elections, and the rules for counting a majority.
 

@@ -9,8 +9,9 @@ last. To delete a value, overwrite it; a node that was off would bring back a re
 
 import hashlib
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import Any, Generic, NamedTuple, TypeVar
+
+from leader.immutable import immutable
 
 Value = TypeVar("Value")
 
@@ -19,7 +20,7 @@ VERSION_DIGITS, CHECKSUM_DIGITS = 16, 10
 STAMP_DIGITS = VERSION_DIGITS + CHECKSUM_DIGITS + 1
 
 
-@dataclass(frozen=True)
+@immutable
 class ReplicatedTableSchema(Generic[Value]):
     """The name, limits and JSON format of one table of shared records.
 

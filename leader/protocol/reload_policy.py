@@ -5,12 +5,12 @@ adjacent to the stored one, so a cluster that reloaded such a configuration ever
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 
+from leader.immutable import immutable
 from leader.protocol.calls import QuorumConfiguration
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class ActiveQuorumConfig:
     """The quorum configuration that an agent currently uses, and the file that it came from.
 

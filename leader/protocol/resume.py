@@ -6,9 +6,10 @@ another machine, in another directory or from before a reboot is ignored. The ag
 
 import json
 from collections.abc import Iterable, Mapping
-from dataclasses import asdict, dataclass
+from dataclasses import asdict
 from functools import lru_cache
 
+from leader.immutable import immutable
 from leader.protocol.calls import LeaseHolder, QuorumConfiguration
 from leader.protocol.events import Instant
 
@@ -53,7 +54,7 @@ class TermWriteTracker:
         self._requested_term, self._retry_at = self.highest_term, retry_at
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class LeaseResumeScope:
     """The environment in which an agent saved its leader lease to disk.
 

@@ -12,6 +12,7 @@ from collections.abc import Container, Iterable, Iterator
 from dataclasses import dataclass, field
 from enum import StrEnum
 
+from leader.immutable import immutable
 from leader.protocol.calls import LeaseHolder
 from leader.protocol.events import NS_PER_MS, Instant
 from leader.protocol.gap import DEFAULT_GAP_MS
@@ -66,7 +67,7 @@ class RunState(StrEnum):
 _RANKS = {RunState.MISSED: 0, RunState.RUNNING: 1, RunState.INTERRUPTED: 2}
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class RunRecord:
     """One scheduled run of a job, as stored on a Redis server.
 
@@ -86,12 +87,12 @@ class RunRecord:
     code: int = 0
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class ReadRuns:
     """A request to read a job's stored runs from a Redis server."""
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class ClaimScheduledRun:
     """The Redis operation with which the leader reserves a scheduled run, so that it starts only once.
 
@@ -107,7 +108,7 @@ class ClaimScheduledRun:
     cleared: tuple[str, ...] = ()
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class ReportRunOutcome:
     """The Redis operation that stores a run's outcome.
 
@@ -121,7 +122,7 @@ class ReportRunOutcome:
 TickOperation = ReadRuns | ClaimScheduledRun | ReportRunOutcome
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class JobRunsRedisRequest:
     """A Redis request to read, claim or report the scheduled runs of one job."""
 
@@ -144,7 +145,7 @@ class RunOperationVerdict(StrEnum):
     """The record is not held by the holder that claims."""
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class RunOperationResult:
     """The result of one Redis operation on a job's runs: a status code and the stored runs, newest first."""
 
@@ -152,7 +153,7 @@ class RunOperationResult:
     runs: tuple[RunRecord, ...]
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class JobsLuaScriptReply:
     """A Redis server's reply to a batch of operations on job runs, with one result per operation."""
 

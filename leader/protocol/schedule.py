@@ -5,8 +5,9 @@ numbers, so other nodes need neither its cron dialect nor its time zone database
 """
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 from datetime import date, timedelta
+
+from leader.immutable import immutable
 
 MINUTE_MS = 60_000
 HOUR_MS = 60 * MINUTE_MS
@@ -18,7 +19,7 @@ MIN_MONTH_DAYS = 28
 EPOCH = date(1970, 1, 1)
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class TimeZone:
     """A time zone as an initial UTC offset and its later changes. The name is for display only."""
 
@@ -40,7 +41,7 @@ class TimeZone:
 UTC = TimeZone()
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class Schedule:
     """A cron schedule with each field as a bit mask. The defaults mean every minute.
 

@@ -8,6 +8,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import StrEnum
 
+from leader.immutable import immutable
+
 NO_LEADER_YET = "nobody leads yet: "
 """Prefix of the reason while a first election is under way."""
 NO_MAJORITY_SEEN = "this node sees no majority"
@@ -52,7 +54,7 @@ class LeadershipStatus:
         return f"{self.holder or 'nobody'} {verb}"
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class ServerLeaseView:
     """One Redis server's vote in an election (the lease that it stores), for status output."""
 
@@ -64,7 +66,7 @@ class ServerLeaseView:
     granted: bool
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class ElectionView:
     """The status of one election as this node sees it.
 
@@ -90,7 +92,7 @@ class ElectionView:
     """Why the leader is unknown. If this and `leader` are empty, there is no leader."""
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class RedisServerView:
     """One Redis server as this node sees it.
 
@@ -113,7 +115,7 @@ class RedisServerView:
     """The newest last."""
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class HostResourceUsage:
     """A machine's 1-minute load per CPU, memory usage and free disk space."""
 
@@ -123,7 +125,7 @@ class HostResourceUsage:
     """By mount point or path."""
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class NodeView:
     """The status of one cluster node, for display. `roles` maps each election to the node's role in it.
 
@@ -156,7 +158,7 @@ def describe_clock_skew(ahead_s: Mapping[str, int | None]) -> str:
     return f"the clock of {first} is {skew_s} s ahead of that of {last}" if skew_s > MAX_CLOCK_SKEW_S else ""
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class NodePauseView:
     """The details of a pause, during which a node may not lead.
 
@@ -169,7 +171,7 @@ class NodePauseView:
     remaining_ms: int | None
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class ClusterStatusView:
     """The full cluster status as one agent sees it.
 
@@ -199,7 +201,7 @@ class ClusterStatusView:
     """Why notifications about failing jobs cannot be delivered, or empty."""
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class RunView:
     """One scheduled run of a job, as shown in status output.
 
@@ -217,7 +219,7 @@ class RunView:
     code: int | None
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class JobView:
     """A job with its recent runs, newest first, and counts of the missed and interrupted ones."""
 
@@ -230,7 +232,7 @@ class JobView:
     """Whether the job is still scheduled and its latest finished run was unsuccessful."""
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class LeadershipPeriodView:
     """A period during which one node led an election, for display.
 
@@ -250,7 +252,7 @@ class LeadershipPeriodView:
     gap_ms: int | None
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class StallOrClockJumpView:
     """A stall or clock jump on this node; `kind` is frozen, suspended or clock-jumped.
 
@@ -264,7 +266,7 @@ class StallOrClockJumpView:
     sentence: str
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class LeadershipHistoryView:
     """A node's record of leadership periods and of its own freezes and clock jumps, newest first."""
 

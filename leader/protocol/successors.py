@@ -7,10 +7,11 @@ preemption. See "Quick elections without stampedes" in DESIGN.md.
 """
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import lru_cache
 from hashlib import sha256
 
+from leader.immutable import immutable
 from leader.protocol.calls import LeaseHolder
 from leader.protocol.events import NS_PER_MS, CandidateNode, Instant
 
@@ -91,7 +92,7 @@ def max_backoff_ns(failures: int, round_trip_ns: int, lease_ns: int) -> int:
     return min((1 << min(failures, 16)) * step_ns(round_trip_ns), lease_ns // 2)
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class SuccessorChoice:
     """The successor for a step-down or, if `node` is empty, the reason why there is none."""
 
@@ -99,7 +100,7 @@ class SuccessorChoice:
     refusal: str = ""
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class SuccessorSelector:
     """Choose a leader's successor from a snapshot of the other nodes."""
 
@@ -183,7 +184,7 @@ MAX_DOUBLINGS = 10
 """With three leases of ten seconds: about eight hours."""
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class EligibilityStreak:
     """The period during which a node has been eligible to lead without interruption or restart."""
 
@@ -192,7 +193,7 @@ class EligibilityStreak:
     seen_at: Instant
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class PreemptionAttempt:
     """A leadership hand-over to a higher-priority node whose outcome is not yet known.
 

@@ -15,6 +15,7 @@ agent first saw it.
 from dataclasses import dataclass, field
 from enum import StrEnum
 
+from leader.immutable import immutable
 from leader.protocol.calls import LeaseHolder, run_id_of
 from leader.protocol.events import NS_PER_MS, Instant
 from leader.protocol.quorum import JointQuorum
@@ -95,7 +96,7 @@ class JobClaimDecision(StrEnum):
     """An operator has disabled the job."""
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class JobClaimRequest:
     """A `leader once` process's request to start a scheduled run; `tick_ms` is when it was invoked."""
 
@@ -123,7 +124,7 @@ class JobClaimRequest:
         return RunRecord(self.job, self.nonce, state, self.node, self.election, term, self.tick_ms, age_ms)
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class PerServerRunOperation:
     """A request to one Redis server to read a job's runs, reserve a run or store a run's outcome."""
 
@@ -131,7 +132,7 @@ class PerServerRunOperation:
     operation: TickOperation
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class JobClaimClusterState:
     """The cluster information needed to decide whether this node may start a scheduled run.
 

@@ -6,9 +6,10 @@ the inventory. All times are by the local wall clock. No election decision depen
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass, fields, replace
+from dataclasses import fields, replace
 from typing import Any, Self
 
+from leader.immutable import immutable
 from leader.protocol.handover import is_leader_lines
 from leader.protocol.inventory import NodeCronSnapshot
 
@@ -16,7 +17,7 @@ MAX_CALL_DELAY_MS = 2_500
 """How far into the minute cron may call a guard. Debian's cron wakes between one and two seconds into it."""
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class LastKnownLeader:
     """The most recent known leader of an election. `until_ms` is the last time it was known to lead."""
 
@@ -26,7 +27,7 @@ class LastKnownLeader:
     has_ended: bool = False
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class LeaderlessPeriod:
     """A period in which an election may have had no leader.
 
@@ -40,7 +41,7 @@ class LeaderlessPeriod:
     term: int
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class PossiblyMissedRun:
     """A scheduled run that may not have happened, because it was due while the cluster had no leader."""
 
@@ -49,7 +50,7 @@ class PossiblyMissedRun:
     due_ms: int
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class PossiblyMissedRunsReport:
     """A report of the jobs that may not have run during one period without a leader. Times are ISO 8601."""
 

@@ -6,12 +6,12 @@ leader has renewed under it: then every later leader has a majority in common wi
 
 import asyncio
 from collections.abc import Mapping
-from dataclasses import dataclass
 
 from leader.agent.membership import NodeRegistry
 from leader.clock import MILLISECOND_NS, now_ns, wall_ms
 from leader.config.model import Config
 from leader.durations import format_duration
+from leader.immutable import immutable
 from leader.instances.fanout import REQUEST_TIMEOUT_NS, request_all
 from leader.instances.instance import RedisServerClient
 from leader.instances.node_entry import NodeRegistryEntry
@@ -24,7 +24,7 @@ STILL_RUNNING_LEASES = 3
 """A node that was seen within this many leases may still be running, or restarting."""
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class NodeAndRedisSnapshot:
     """A snapshot of the cluster for a quorum change: its nodes, and each Redis server's reply or error."""
 

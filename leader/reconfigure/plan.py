@@ -4,7 +4,6 @@ import os
 import re
 import tomllib
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 
 from leader.config.address import RedisAddress, hide_password, parse_address
 from leader.config.jobs_tables import merge_jobs_tables
@@ -13,13 +12,14 @@ from leader.config.model import Config, RedisServerConfig
 from leader.config.quorum import LEASE
 from leader.durations import format_duration
 from leader.errors import Refused, UsageError
+from leader.immutable import immutable
 from leader.protocol.calls import QuorumConfiguration
 from leader.setup.cluster import server_url
 from leader.setup.quorum_edit import QuorumStep, read_step, write_step
 from leader.setup.redis_server import runs_servers
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class ParsedConfigFile:
     """A valid configuration file, both as text and parsed."""
 
@@ -51,7 +51,7 @@ class ParsedConfigFile:
         )
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class QuorumChangePlan:
     """A plan for changing the cluster's Redis servers or lease duration.
 

@@ -1,9 +1,9 @@
 """Checks that reject a quorum change before anything is written. Each raises `Refused`."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 
 from leader.errors import Refused
+from leader.immutable import immutable
 from leader.protocol.calls import QuorumConfiguration, run_id_of
 from leader.reconfigure.cluster_state import NodeAndRedisSnapshot
 from leader.reconfigure.machine import MachinePreflightReport, QuorumChangeHost
@@ -14,7 +14,7 @@ from leader.setup.quorum_edit import write_step
 from leader.setup.redis_server import runs_servers
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class HostWithPreflightReport:
     """A machine together with the result of inspecting it before a quorum change."""
 

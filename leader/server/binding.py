@@ -11,12 +11,12 @@ import stat
 import threading
 from collections.abc import Iterator, Sequence
 from concurrent.futures import Future
-from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import Any, Self
 
 from leader.errors import AgentAlreadyRunningError, ConfigurationError, Refused
+from leader.immutable import immutable
 from leader.paths import MAX_SOCKET_PATH_BYTES
 from leader.server.peers import group_id
 from leader.threads import start_with_signals_blocked
@@ -181,7 +181,7 @@ PROBE_S = 10
 AddressInfo = Sequence[tuple[socket.AddressFamily, socket.SocketKind, int, str, Any]]
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class TcpListener:
     """The HTTP API's listening TCP socket and its configured address.
 

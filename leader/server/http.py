@@ -2,7 +2,7 @@
 
 import json
 from collections.abc import Awaitable, Callable, Collection
-from dataclasses import dataclass, fields
+from dataclasses import fields
 from functools import cache
 from http import HTTPStatus
 from typing import Any
@@ -10,6 +10,7 @@ from urllib.parse import unquote
 
 import h11
 
+from leader.immutable import immutable
 from leader.server.peers import PeerCredentials
 from leader.server.source import EventListener, Unsubscribe
 
@@ -17,7 +18,7 @@ READ_METHODS = ("GET", "HEAD", "OPTIONS")
 """Methods allowed on read-only routes; load balancers probe with HEAD or OPTIONS."""
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class HttpRequest:
     """A fully received HTTP request.
 
@@ -32,7 +33,7 @@ class HttpRequest:
     has_origin: bool = False
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class HttpResponse:
     """An HTTP response, which can be immediate, streaming or deferred.
 

@@ -7,11 +7,11 @@ import asyncio
 import socket
 from collections import deque
 from collections.abc import Callable, Hashable
-from dataclasses import dataclass
 from ipaddress import IPv6Address
 from typing import Generic, TypeVar
 
 from leader import clock
+from leader.immutable import immutable
 from leader.server.peers import peer_uid
 
 ClientId = Hashable
@@ -19,7 +19,7 @@ Member = TypeVar("Member")
 IPV6_HOST_BITS = 64
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class HttpServerLimits:
     """The HTTP server's limits on connections, memory and processing time, per listening socket.
 

@@ -10,7 +10,8 @@ import pwd
 import socket
 import struct
 from collections.abc import Collection
-from dataclasses import dataclass
+
+from leader.immutable import immutable
 
 SO_PEERGROUPS = 59
 GROUPS_BYTES = 1024
@@ -19,7 +20,7 @@ GROUPS_BYTES = 1024
 CREDENTIALS = struct.Struct("iII")
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class PeerCredentials:
     """A client process's credentials at connect time; `groups` includes its primary group."""
 

@@ -6,9 +6,9 @@ its responses equal those of h11 byte for byte.
 """
 
 import re
-from dataclasses import dataclass
 from http import HTTPStatus
 
+from leader.immutable import immutable
 from leader.server.http import HttpResponse, headers_of
 
 MAX_PROBE_BYTES = 2048
@@ -29,7 +29,7 @@ _REQUEST = re.compile(
 )
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class LeadershipProbeRequest:
     """An HTTP request that asks whether this node is the leader and is simple enough for a fast path.
 

@@ -6,9 +6,10 @@ The agent implements `ApiBackendInterface` and `NodeControlInterface`. A rejecte
 
 import asyncio
 from collections.abc import Callable, Collection, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Protocol
 
+from leader.immutable import immutable
 from leader.protocol.inventory import NodeCronSnapshot
 from leader.protocol.problems import ProblemReport
 from leader.protocol.reload_policy import ActiveQuorumConfig
@@ -33,7 +34,7 @@ Unsubscribe = Callable[[], None]
 """Cancels a subscription or registration."""
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class AgentIdentity:
     """The cluster name, node name and lease duration, which are fixed while an agent runs."""
 
@@ -48,7 +49,7 @@ INCIDENTS = ("frozen", "suspended", "clock-jumped")
 """Kinds of clock incident that can affect the process or the machine."""
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class LatencyHistogram:
     """A Prometheus-style latency histogram with cumulative buckets, a sample count and a sum in seconds."""
 
@@ -57,7 +58,7 @@ class LatencyHistogram:
     total_s: float
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class AgentMetricCounters:
     """Event totals since the agent started, such as leaderships won and lost, for Prometheus metrics."""
 
@@ -79,7 +80,7 @@ class AgentMetricCounters:
 # Operator requests: step down, pause, resume, and forget a node.
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class StepDownRequest:
     """A request that this node give up its leadership of an election.
 
@@ -100,7 +101,7 @@ class StepDownRequest:
     within_job: str = ""
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class HandoverResult:
     """The result of giving up leadership; `successor` is the node nominated to lead next, or ""."""
 
@@ -112,7 +113,7 @@ class HandoverResult:
     """Set if the successor cannot start the cron jobs."""
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class NodePauseResult:
     """The result of pausing a node; `warning` is set if no other node can become the leader."""
 
@@ -120,7 +121,7 @@ class NodePauseResult:
     warning: str
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class RunningJobsSummary:
     """The jobs running on this node that must finish before it gracefully hands over an election.
 

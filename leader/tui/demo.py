@@ -1,12 +1,12 @@
 """The result table and live display of `leader demo`, built from plain values without I/O."""
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
 
 from rich.console import Group
 from rich.table import Table as RichTable
 from rich.text import Text
 
+from leader.immutable import immutable
 from leader.sanitize import printable
 from leader.tui import formatting
 from leader.tui.formatting import short_duration
@@ -18,7 +18,7 @@ BAR_WIDTH = 20
 MAX_SHOWN_EVENTS = 8
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class DemoResultRow:
     """One row of the demo's result table: a measurement, its limit and whether the check passed."""
 
@@ -28,7 +28,7 @@ class DemoResultRow:
     passed: bool
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class DemoNodeRow:
     """One node's row in the demo's live display.
 
@@ -42,7 +42,7 @@ class DemoNodeRow:
     runs: int
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class DemoRedisServerState:
     """A Redis server's state in the demo's display: any simulated fault and the leader lease it stores."""
 
@@ -51,7 +51,7 @@ class DemoRedisServerState:
     record: str
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class DemoDisplayFrame:
     """The data for one frame of the demo's live display.
 

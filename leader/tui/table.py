@@ -5,9 +5,10 @@ and the agent's status page do not pay for loading it. `terminal.py` draws the s
 """
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 from typing import NamedTuple
 from unicodedata import combining, east_asian_width
+
+from leader.immutable import immutable
 
 EMPTY_VALUE = "-"
 GAP = "  "
@@ -25,7 +26,7 @@ class StyledText(NamedTuple):
 TableRow = tuple[StyledText, ...]
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class TableColumn:
     """A column's header and its behaviour on a narrow terminal.
 

@@ -32,7 +32,6 @@ get_context("forkserver").set_forkserver_preload(
     [
         __name__,
         "leader.cli.app",
-        "typer._adapters",
         *QUICK.values(),
         *(module for module, _ in COMMANDS.values()),
     ]

@@ -4,7 +4,6 @@ These are pure functions from the read model to lines. Each block lists its wors
 """
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 from functools import partial
 from itertools import zip_longest
 from typing import TypeVar
@@ -13,6 +12,7 @@ from rich.cells import cell_len, set_cell_size
 from rich.text import Text
 
 from leader.clock import utc_iso
+from leader.immutable import immutable
 from leader.protocol.problems import ProblemReport
 from leader.protocol.snapshot import ClusterStatusView, LeadershipHistoryView
 from leader.sanitize import printable
@@ -43,7 +43,7 @@ MIN_BLOCK_HEIGHT = 2
 Item = TypeVar("Item")
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class DashboardOverviewData:
     """The data shown on the dashboard's overview: cluster status, history, jobs and problems.
 
@@ -58,7 +58,7 @@ class DashboardOverviewData:
     offline_message: str = ""
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class DashboardOverviewBlock:
     """A titled section of the dashboard's overview, such as the jobs or the nodes.
 

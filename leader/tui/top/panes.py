@@ -1,8 +1,8 @@
 """The headers and rows of each pane, with filtering and sorting, independent of any widget."""
 
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass
 
+from leader.immutable import immutable
 from leader.protocol.snapshot import ClusterStatusView, ElectionRole, ElectionView, NodeView, RedisServerView
 from leader.tui.formatting import cell, leader_cell, role_cell, short_duration
 from leader.tui.job_list import JobStatusPresenter
@@ -12,7 +12,7 @@ from leader.tui.top.past import StreamEvent
 PLAIN_FIELDS = ("event", "node", "at", "election", "reason", "cause")
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class DashboardPaneRow:
     """A row of a pane; `key` identifies it across refreshes and `sort` holds a sort key per column."""
 
@@ -26,7 +26,7 @@ class DashboardPaneRow:
         return " ".join(cell.text for cell in self.cells).lower()
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class DashboardPaneData:
     """The cluster status, events and jobs from which the dashboard's panes build their tables."""
 
@@ -35,7 +35,7 @@ class DashboardPaneData:
     jobs: Sequence[JobStatusPresenter] = ()
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class DashboardPaneDefinition:
     """The definition of a dashboard pane: its name, column titles and a function that builds its rows.
 

@@ -4,9 +4,9 @@ These are pure functions of the read model. Times are UTC.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
 from typing import Any
 
+from leader.immutable import immutable
 from leader.protocol.snapshot import JobView, LeadershipHistoryView, LeadershipPeriodView
 from leader.tui.formatting import short_duration
 from leader.tui.history import CAUSE_STYLES
@@ -18,7 +18,7 @@ MAX_HAND_OVER_GAP_MS = 1000
 """A planned leader change with a shorter gap than this is shown as a hand-over."""
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class DashboardTimelineEntry:
     """A timestamped message in the dashboard's timeline, such as a leader change or a job failure.
 

@@ -2,10 +2,10 @@
 
 import math
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
 from datetime import datetime
 
 from leader.clock import SECOND_MS
+from leader.immutable import immutable
 from leader.protocol.snapshot import (
     ClusterStatusView,
     ElectionRole,
@@ -45,7 +45,7 @@ SPARKLINE_BASE_MS = 0.5
 """The latency at the sparkline's lowest level; each further level doubles it."""
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class LeadershipSummary:
     """A summary of the current leaders, for the dashboard.
 
