@@ -5,24 +5,25 @@ All tasks share one task group, so the agent exits if any of them fails.
 """
 
 import asyncio
-import contextlib
 import logging
 import secrets
 import stat
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Iterator, Mapping, Sequence
 from functools import partial
 from pathlib import Path
-from random import SystemRandom
+from typing import Any
 
 from leader import clock
 from leader.agent.alert_service import AlertService, AlertServiceContext
 from leader.agent.api_backend import AgentApiBackend, ApiBackendDependencies
+from leader.agent.cluster_callbacks import make_cluster_callbacks
 from leader.agent.cluster_inventory import ClusterCrontabInventory
 from leader.agent.control import OperatorCommandContext, OperatorCommandHandler
 from leader.agent.cron_follower import CronReadinessDependencies, CronReadinessMonitor
 from leader.agent.cron_memory_file import CronFailoverStateFile
 from leader.agent.due_windows import HandoverBlackoutMonitor
 from leader.agent.election_driver import ElectionDriver
+from leader.agent.elector_factory import make_electors, resume_scope
 from leader.agent.eligibility import ElectionEligibility
 from leader.agent.event_bus import AgentEventBus
 from leader.agent.fitness import HealthChecker
@@ -34,12 +35,10 @@ from leader.agent.instance_worker import (
     NodeRegistryReadRotation,
     RedisElectionWorker,
     RedisElectionWorkerContext,
-    responding_workers,
 )
 from leader.agent.inventory import LocalCrontabInventory
 from leader.agent.job_service import JobManagementContext, JobManagementService
 from leader.agent.lease_files import LeaseFileWriter
-from leader.agent.logs import log
 from leader.agent.membership import (
     ClusterNameTypoDetector,
     NodeRegistry,
@@ -47,7 +46,6 @@ from leader.agent.membership import (
     SuccessorWaiter,
 )
 from leader.agent.notices import (
-    BATCH_DELAY_S,
     HandoverAnnouncer,
     LeaseNotificationBatcher,
     ReceivedNotification,
@@ -55,27 +53,22 @@ from leader.agent.notices import (
 from leader.agent.pause import PauseStore
 from leader.agent.record_store import SharedRecordStore
 from leader.agent.run_reports import RedisJobRequestWorker
-from leader.agent.runs import ClusterStateCallbacks, JobCoordinator, JobCoordinatorContext
+from leader.agent.run_tracker import JobCoordinatorContext
+from leader.agent.runs import JobCoordinator
+from leader.agent.runtime_files import AgentDirectories
 from leader.agent.scheduling import RedisHeartbeatSchedule
 from leader.agent.shutdown import HandoverBlockingJobs, ShutdownPlan, ShutdownSignal, shut_down
 from leader.agent.stalls import FreezeAndClockJumpDetector, FreezeOrClockJump
-from leader.agent.store import ResumableLeaseStore, TermStore, boot_id, directory_id, machine_id
+from leader.agent.store import ResumableLeaseStore, TermStore, boot_id
 from leader.agent.uncertain_runs import PossiblyMissedRunRecorder
 from leader.agent.watchdog import WatchdogContext, WatchdogController, configured_device
+from leader.agent.worker_group import RedisWorkerGroup
 from leader.config.model import Config
-from leader.errors import ConfigurationError
-from leader.immutable import immutable
 from leader.instances.instance import RedisServerClient
-from leader.instances.problems import RedisNoReplyError, RedisRefusalError
 from leader.protocol.calls import (
     HandoverAnnouncement,
-    LeaseHolder,
-    LeaseRecordVersion,
-    LeaseState,
     RawNodeRegistryEntry,
-    run_id_of,
 )
-from leader.protocol.elector import Elector, ElectorSettings
 from leader.protocol.events import (
     NS_PER_MS,
     LeadershipEndCause,
@@ -83,22 +76,10 @@ from leader.protocol.events import (
     NodeRegistryRead,
     StepDownRequested,
 )
-from leader.protocol.resume import LeaseResumeScope
-
-MAX_SILENCE_LEASES, MIN_SILENCE_NS = 3, 8_000_000_000
-"""How long a job may still be running on a silent node: a crashed agent is usually restarted."""
 
 
 async def _no_clients() -> None:
     """Do nothing: an agent without an API server has no clients to disconnect."""
-
-
-@immutable
-class AgentDirectories:
-    """The paths of the agent's runtime and state directories, which must be locked before use."""
-
-    runtime: Path
-    state: Path
 
 
 class Agent:
@@ -119,10 +100,10 @@ class Agent:
         self.registry = NodeRegistry({address: name for name, address in addresses.items()})
         self._lease_ns = config.quorum.held_lease_ms * NS_PER_MS
         self.shutdown_signal = ShutdownSignal()
-        self._is_reloaded = False
         self._started_at = clock.now_ns()
         self.heartbeats = RedisHeartbeatSchedule(self._started_at, self._lease_ns // 3)
-        self._duplicate_check_deadline = self._started_at + self._lease_ns
+        self._servers = RedisWorkerGroup(config)
+        self.workers = self._servers.workers
         environment = {
             "LEADER_NODE": config.node.name,
             "LEADER_CLUSTER": config.cluster,
@@ -133,18 +114,22 @@ class Agent:
             instances,
             config.quorum.voters(),
             self._lease_ns,
-            self._responding_instances,
+            self._servers.responding,
         )
         self.inventory = LocalCrontabInventory(config, socket, self.heartbeats)
         self.hooks = LeadershipHookRunner(config.elections, environment)
         self.driver = self._make_driver(directories, socket)
+        self._cluster = make_cluster_callbacks(config, self.driver.electors, self._servers, self.registry)
         self._history_file = LeadershipHistoryFile(directories.state)
         self.history = LeadershipHistory(self._history_file, config.node.name, config.cluster)
         self._history_recorder = LeadershipHistoryRecorder(
             self.history, self.driver.electors, self.registry, self.event_bus
         )
         self._record_batcher = LeaseNotificationBatcher(
-            config.node.name, self.driver.electors, self._on_record_notifications, self._pause_subscriptions
+            config.node.name,
+            self.driver.electors,
+            self._on_record_notifications,
+            self._servers.pause_subscriptions,
         )
         self._stall_detector = FreezeAndClockJumpDetector(
             self.heartbeats, self._lease_ns, self._history_recorder.update, self._on_stall
@@ -157,12 +142,11 @@ class Agent:
         self.successor_waiter = SuccessorWaiter(
             config.node.name, self.driver.electors, self.registry, self._lease_ns
         )
-        self.workers: dict[str, RedisElectionWorker] = {}
         self._handovers = HandoverAnnouncer(
             config.node.name,
             self.workers,
             self.driver.feed_each,
-            self._pause_subscriptions,
+            self._servers.pause_subscriptions,
             self._lease_ns // 10,
         )
         context = self._make_worker_context(addresses)
@@ -170,18 +154,7 @@ class Agent:
         self.inventories = ClusterCrontabInventory(config, self.inventory, self.registry, self.workers)
         self._jobs = self._make_jobs(instances, context)
         self.job_service = self._make_job_service()
-        self.cron_follower = CronReadinessMonitor(
-            CronReadinessDependencies(
-                config,
-                self.driver,
-                self.inventory,
-                self._jobs,
-                self.registry,
-                self.event_bus,
-                self.heartbeats,
-            ),
-            CronFailoverStateFile(directories.runtime, boot_id()),
-        )
+        self.cron_follower = self._make_cron_monitor(directories.runtime)
         self._due_windows = HandoverBlackoutMonitor(self.driver, self.inventory)
         self.uncertain_runs = PossiblyMissedRunRecorder(
             config, directories.state, self.driver, self.inventory, self.event_bus
@@ -190,26 +163,9 @@ class Agent:
         self._controller = self._make_controller(PauseStore(directories.state))
         self._watchdog = self._make_watchdog()
         self._other_clusters = ClusterNameTypoDetector(
-            config.cluster, instances, self._alive_nodes, self.heartbeats, self._lease_ns
+            config.cluster, instances, self._cluster.alive, self.heartbeats, self._lease_ns
         )
-        self.api_backend: AgentApiBackend = AgentApiBackend(
-            ApiBackendDependencies(
-                config,
-                self.driver,
-                self.eligibility,
-                self.workers,
-                self.registry,
-                self._jobs,
-                self.job_service,
-                self.event_bus,
-                self.history,
-                self.uncertain_runs,
-                self._controller,
-                self._other_clusters,
-                self.inventories,
-                self._alerts,
-            )
-        )
+        self.api_backend: AgentApiBackend = self._make_api_backend()
 
     def _make_worker_context(self, addresses: Mapping[str, str]) -> RedisElectionWorkerContext:
         own_entry = NodeRegistryEntryBuilder(
@@ -228,7 +184,7 @@ class Agent:
         return RedisElectionWorkerContext(
             feed=self.driver.feed_each,
             registration=own_entry.text,
-            on_reply=self._check_distinct,
+            on_reply=self._servers.check_distinct,
             on_registry=self._on_registry,
             rotation=NodeRegistryReadRotation(self.workers, self._lease_ns // 3),
             event_bus=self.event_bus,
@@ -249,20 +205,48 @@ class Agent:
                 self.config.quorum.held_lease_ms,
                 self.records,
             ),
-            ClusterStateCallbacks(
-                self._holder,
-                self._responding_instances,
-                self._recreated_records,
-                self._alive_nodes,
-                self._recently_seen_nodes,
-            ),
+            self._cluster,
             self.driver.guards,
             self.event_bus,
             self.heartbeats,
         )
 
+    def _make_cron_monitor(self, runtime: Path) -> CronReadinessMonitor:
+        return CronReadinessMonitor(
+            CronReadinessDependencies(
+                self.config,
+                self.driver,
+                self.inventory,
+                self._jobs,
+                self.registry,
+                self.event_bus,
+                self.heartbeats,
+            ),
+            CronFailoverStateFile(runtime, boot_id()),
+        )
+
+    def _make_api_backend(self) -> AgentApiBackend:
+        return AgentApiBackend(
+            ApiBackendDependencies(
+                self.config,
+                self.driver,
+                self.eligibility,
+                self.workers,
+                self.registry,
+                self._jobs,
+                self.job_service,
+                self.event_bus,
+                self.history,
+                self.uncertain_runs,
+                self._controller,
+                self._other_clusters,
+                self.inventories,
+                self._alerts,
+            )
+        )
+
     def _make_job_service(self) -> JobManagementService:
-        cluster = self.registry, self.event_bus, self._alive_nodes, self.inventories.nodes
+        cluster = self.registry, self.event_bus, self._cluster.alive, self.inventories.nodes
         service = JobManagementService(JobManagementContext(self.config, self._jobs, self.records, *cluster))
         self.inventories.subscribe(service.on_inventory_change)
         return service
@@ -274,7 +258,7 @@ class Agent:
             self.job_service,
             self.registry,
             self.event_bus,
-            self._alive_nodes,
+            self._cluster.alive,
             self.inventories.nodes,
             self.cron_follower.faults,
             lambda: self.api_backend.view(with_jobs=False),
@@ -292,7 +276,7 @@ class Agent:
             self._jobs,
             self.registry,
             self.event_bus,
-            self._forget,
+            self._servers.forget,
             self._lease_ns,
             self._handovers.announce,
             self.cron_follower,
@@ -309,47 +293,16 @@ class Agent:
 
     def _make_driver(self, directories: AgentDirectories, socket: Path) -> ElectionDriver:
         terms = TermStore(directories.state, self.config.cluster)
-        holders = ResumableLeaseStore(
-            directories.runtime, self._resume_scope(directories.runtime), self.hooks.elections
-        )
+        scope = resume_scope(self.config, directories.runtime)
+        holders = ResumableLeaseStore(directories.runtime, scope, self.hooks.elections)
         resumable = holders.load()
-        electors = {
-            name: Elector(
-                ElectorSettings(
-                    election=name,
-                    node=self.config.node.name,
-                    incarnation=self._incarnation,
-                    quorum=self.config.quorum.voters(),
-                    configuration=self.config.configuration(),
-                    priority=election.priority,
-                    preempt=election.preempt,
-                    preempt_delay_ms=election.preempt_delay_ms,
-                    heartbeat_offset_ns=self.heartbeats.started_at % self.heartbeats.interval_ns,
-                    reserve_ms=self.config.watchdog.reserve_ms(self.config.quorum.held_lease_ms),
-                ),
-                self._started_at,
-                random=SystemRandom(),
-                highest_term=terms.highest(name),
-                resumable=resumable.get(name, ()),
-            )
-            for name, election in self.config.elections.items()
-        }
+        electors = make_electors(self.config, self._incarnation, self.heartbeats, terms, resumable)
         guards = HandoverBlockingJobs(
             reconnect_deadline=self._started_at + self._lease_ns // 10 if resumable else 0
         )
         open_to_all = self.config.api.socket_mode & stat.S_IWOTH != 0
         leases = LeaseFileWriter(socket, self.config.node.name, self._lease_ns, open_to_all=open_to_all)
         return ElectionDriver(electors, (terms, holders, leases), (guards, self.hooks), self.event_bus)
-
-    def _resume_scope(self, runtime: Path) -> LeaseResumeScope:
-        return LeaseResumeScope(
-            boot=boot_id(),
-            machine=machine_id(),
-            directory=directory_id(runtime),
-            cluster=self.config.cluster,
-            node=self.config.node.name,
-            configuration=self.config.configuration(),
-        )
 
     # Lifecycle.
 
@@ -364,38 +317,10 @@ class Agent:
         Raises:
             ExceptionGroup: a component of the agent failed.
         """
-        self._is_reloaded = is_reloaded
+        self._servers.is_reloaded = is_reloaded
         async with asyncio.TaskGroup() as group:
-            workers = self.workers.values()
-            tasks = [group.create_task(worker.run(), name=f"worker {worker.name}") for worker in workers]
-            tasks += [
-                group.create_task(
-                    worker.instance.listen(
-                        partial(self._record_batcher.put, worker.name),
-                        self._jobs.on_published_run,
-                        self._on_announcement,
-                        partial(self.records.on_message, worker.name),
-                    ),
-                    name=f"notices {worker.name}",
-                )
-                for worker in workers
-            ]
-            tasks.append(group.create_task(self._jobs.run(), name="jobs"))
-            tasks.append(group.create_task(self.records.run(), name="records"))
-            tasks.append(group.create_task(self.driver.run_timers(), name="time"))
-            tasks.append(group.create_task(self.hooks.run(), name="hooks"))
-            tasks.append(group.create_task(self.inventory.run(), name="inventory"))
-            tasks.append(group.create_task(self.cron_follower.run(), name="cron follower"))
-            tasks.append(group.create_task(self.inventories.run(), name="cluster inventory"))
-            tasks.append(group.create_task(self._alerts.run(self.heartbeats), name="alerts"))
-            tasks.append(group.create_task(self.health_checker.run(), name="fitness"))
-            tasks.append(group.create_task(self._controller.run(), name="control"))
-            tasks.append(group.create_task(self._stall_detector.run(), name="stalls"))
-            tasks.append(group.create_task(self._history_file.run(), name="history"))
-            tasks.append(group.create_task(self._other_clusters.run(), name="other clusters"))
-            tasks.append(group.create_task(self._due_windows.run(self.heartbeats), name="due windows"))
-            recording = self.uncertain_runs.run(self.heartbeats, is_reloaded=is_reloaded)
-            tasks.append(group.create_task(recording, name="uncertain runs"))
+            work = self._background_work(is_reloaded=is_reloaded)
+            tasks = [group.create_task(coroutine, name=name) for name, coroutine in work]
             self.driver.start(self.workers)
             if self._watchdog is not None:
                 self._watchdog.start()
@@ -408,6 +333,34 @@ class Agent:
             for task in tasks:
                 task.cancel()
         await self._close(plan)
+
+    def _background_work(self, *, is_reloaded: bool) -> Iterator[tuple[str, Coroutine[Any, Any, None]]]:
+        """Yield the name and coroutine of each task that runs for as long as the agent does."""
+        for name, worker in self.workers.items():
+            yield f"worker {name}", worker.run()
+        for name, worker in self.workers.items():
+            subscription = worker.instance.listen(
+                partial(self._record_batcher.put, name),
+                self._jobs.runs.on_published_run,
+                self._on_announcement,
+                partial(self.records.on_message, name),
+            )
+            yield f"notices {name}", subscription
+        yield "jobs", self._jobs.run()
+        yield "records", self.records.run()
+        yield "time", self.driver.run_timers()
+        yield "hooks", self.hooks.run()
+        yield "inventory", self.inventory.run()
+        yield "cron follower", self.cron_follower.run()
+        yield "cluster inventory", self.inventories.run()
+        yield "alerts", self._alerts.run(self.heartbeats)
+        yield "fitness", self.health_checker.run()
+        yield "control", self._controller.run()
+        yield "stalls", self._stall_detector.run()
+        yield "history", self._history_file.run()
+        yield "other clusters", self._other_clusters.run()
+        yield "due windows", self._due_windows.run(self.heartbeats)
+        yield "uncertain runs", self.uncertain_runs.run(self.heartbeats, is_reloaded=is_reloaded)
 
     async def _shut_down(self, plan: ShutdownPlan, drain_clients: Callable[[], Awaitable[None]]) -> None:
         """Hand this node's leaderships over to other nodes, and finish the open API requests.
@@ -432,9 +385,9 @@ class Agent:
             }
             await self._handovers.announce({name: node for name, node in successors.items() if node})
             self.eligibility.forbid(LeadershipEndCause.RELEASED, plan.reason)
-        await shut_down(plan, self.driver, self._wait_for_replies, stop_serving)
+        await shut_down(plan, self.driver, self._servers.wait_for_replies, stop_serving)
         if not plan.kept_elections:
-            await self._deregister(was_leader=was_leader)
+            await self._servers.deregister(was_leader=was_leader)
 
     async def _close(self, plan: ShutdownPlan) -> None:
         """Close all timers, files and connections."""
@@ -450,31 +403,6 @@ class Agent:
         for worker in self.workers.values():
             await worker.instance.close()
 
-    async def _deregister(self, *, was_leader: bool) -> None:
-        """Remove this node from the node registry on every Redis server.
-
-        If this node was a leader (`was_leader`), also warn about unresponsive servers, where its lease
-        remains until it expires.
-        """
-        for worker in self.workers.values():
-            worker.deregister()
-        await self._wait_for_replies()
-        unresponsive = [
-            worker.name for worker in self.workers.values() if worker.problem or not worker.is_idle
-        ]
-        if was_leader and unresponsive:
-            log.warning(
-                "%s did not respond during shutdown: this agent's lease there expires within one lease",
-                ", ".join(unresponsive),
-            )
-
-    async def _wait_for_replies(self) -> None:
-        """Wait until no Redis request is pending, for a quarter of a lease at most."""
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(self._lease_ns / 1e9 / 4):
-                while pending := [worker for worker in self.workers.values() if not worker.is_idle]:
-                    await pending[0].wait_idle()
-
     def _on_record_notifications(self, notifications: Sequence[ReceivedNotification]) -> None:
         self.driver.feed_each(
             (notification.election, LeaseRecordPublished(name, notification.record))
@@ -487,11 +415,6 @@ class Agent:
     def _on_announcement(self, announcement: HandoverAnnouncement) -> None:
         self._handovers.on_announcement(self.driver.electors, announcement)
         self.cron_follower.on_announcement(announcement)
-
-    def _pause_subscriptions(self) -> None:
-        """Pause Redis notifications briefly, so that handling them does not slow another node's takeover."""
-        for worker in self.workers.values():
-            worker.instance.pause_notices(BATCH_DELAY_S)
 
     def _on_registry(self, instance: str, registrations: Sequence[RawNodeRegistryEntry]) -> None:
         self.registry.update(instance, registrations, clock.now_ns())
@@ -509,69 +432,3 @@ class Agent:
         if stall.forces_step_down:
             reason = f"{stall.message}, and its lease may have expired on the other nodes' clocks"
             self.driver.feed_all(StepDownRequested(reason, cause=stall.cause, cooldown=False))
-
-    def _check_distinct(self, worker: RedisElectionWorker) -> None:
-        """Raise ConfigurationError if the worker's Redis server is also configured under another name.
-
-        Each server has only one vote (rule R7 in DESIGN.md). The check applies during the first lease period
-        after startup. After a reload it only warns, so that a misbehaving server cannot stop a running agent.
-        """
-        if clock.now_ns() >= self._duplicate_check_deadline:
-            return
-        server = run_id_of(worker.process)
-        duplicates = [
-            other.name
-            for other in self.workers.values()
-            if other is not worker and run_id_of(other.process) == server
-        ]
-        if not duplicates:
-            return
-        message = (
-            f"{self.config.source}: [quorum] lists one server twice, as {duplicates[0]} and as {worker.name}"
-        )
-        if not self._is_reloaded:
-            raise ConfigurationError(f"{message}: list each server once")
-        self._duplicate_check_deadline = 0
-        log.warning("%s: they have one vote together, so list each server once", message)
-
-    async def _forget(self, node: str, age_ms: int) -> dict[str, str]:
-        """Remove a node from every Redis server's node registry; return error messages by server name.
-
-        The node is recorded as having left `age_ms` ago.
-        """
-        timeout_ns = self._lease_ns // 10
-        failures = {}
-        for name, worker in self.workers.items():
-            try:
-                await worker.instance.forget(node, timeout_ns, age_ms)
-            except (RedisNoReplyError, RedisRefusalError) as error:
-                failures[name] = error.problem.message
-        return failures
-
-    # Cluster state for the job coordinator.
-
-    def _holder(self, election: str) -> LeaseHolder | None:
-        """Return this node's identity as the lease holder, or None unless it leads the election now."""
-        elector = self.driver.electors.get(election)
-        leads = elector is not None and elector.leads(clock.now_ns())
-        return elector.tenure.holder if leads and elector and elector.tenure else None
-
-    def _responding_instances(self) -> frozenset[str]:
-        return frozenset(worker.name for worker in responding_workers(self.workers, clock.now_ns()))
-
-    def _recreated_records(self) -> frozenset[tuple[str, LeaseRecordVersion]]:
-        electorates = (elector.quorum_tracker for elector in self.driver.electors.values())
-        trackers = (tracker for electorate in electorates for tracker in electorate.trackers.values())
-        records = ((tracker.name, tracker.record) for tracker in trackers)
-        return frozenset(
-            (name, r.version) for name, r in records if r is not None and r.state is LeaseState.FRESH
-        )
-
-    def _alive_nodes(self) -> frozenset[str]:
-        now = clock.now_ns()
-        seen = {node for node, (at, _) in self.registry.nodes().items() if now - at < self._lease_ns}
-        return frozenset(seen | {self.config.node.name})
-
-    def _recently_seen_nodes(self) -> frozenset[str]:
-        silence_ns = max(MAX_SILENCE_LEASES * self._lease_ns, MIN_SILENCE_NS)
-        return self.registry.seen_since(clock.now_ns() - silence_ns) | {self.config.node.name}

@@ -139,16 +139,16 @@ class AgentApiBackend:
 
         Return a function to call when that process disconnects.
         """
-        return self._jobs.connect(run)
+        return self._jobs.runs.connect(run)
 
     def run_ended(self, run: RunRecord) -> asyncio.Event:
         """Report a job run's result; return an event that is set once most Redis servers have stored it."""
-        return self._jobs.report_end(run)
+        return self._jobs.runs.report_end(run)
 
     async def jobs(self, only: str = "") -> tuple[JobView, ...]:
         """Fetch the recent runs of all jobs, or of the named job, from Redis."""
-        await self._jobs.refresh(only)
-        return self._jobs.views(only)
+        await self._jobs.runs.refresh(only)
+        return self._jobs.runs.views(only)
 
     def elections(self) -> Collection[str]:
         """Return the names of the elections that this node takes part in."""
@@ -194,7 +194,7 @@ class AgentApiBackend:
             elections=elections,
             instances=tuple(view.instance_view(worker, now) for worker in self._workers.values()),
             nodes=view.with_current_roles(self._registry.views(now), elections),
-            jobs=self._jobs.views(limit=1) if with_jobs else (),
+            jobs=self._jobs.runs.views(limit=1) if with_jobs else (),
             other_clusters=self._other_clusters.names,
             untold=self._alerts.delivery_problem,
         )
@@ -209,7 +209,7 @@ class AgentApiBackend:
 
     async def refresh_jobs(self) -> None:
         """Fetch the recent runs of all jobs from Redis."""
-        await self._jobs.refresh()
+        await self._jobs.runs.refresh()
 
     async def send_test_alert(self) -> list[str]:
         """Send a test alert through each alert command; return their errors, with "" for a success.

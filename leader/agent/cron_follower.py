@@ -128,7 +128,7 @@ class CronReadinessMonitor:
     def _observe(self, election: str, now: Instant, wall_ms: int) -> CronReadinessObserved:
         context, detector = self._context, self._detectors[election]
         node = context.inventory.current
-        if node.inventory and node.inventory.skips_running_lines and context.jobs.running(election):
+        if node.inventory and node.inventory.skips_running_lines and context.jobs.runs.running(election):
             detector.on_job_running(now)
         return CronReadinessObserved(
             detector.observe(node, now, wall_ms),

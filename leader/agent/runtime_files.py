@@ -8,7 +8,6 @@ import socket
 from dataclasses import dataclass
 from pathlib import Path
 
-from leader.agent.agent import AgentDirectories
 from leader.agent.logs import log
 from leader.agent.store import make_directory
 from leader.config.model import ApiConfig
@@ -51,6 +50,14 @@ def _group_of(path: Path) -> int | None:
 
 
 RUNTIME_MODE = STATE_MODE = 0o755
+
+
+@immutable
+class AgentDirectories:
+    """The paths of the agent's runtime and state directories, which must be locked before use."""
+
+    runtime: Path
+    state: Path
 
 
 @immutable

@@ -28,7 +28,7 @@ def running_work(election: str, driver: ElectionDriver, jobs: JobCoordinator) ->
     count = driver.guards.count(election)
     is_reconnecting = count == 0 and not driver.guards.are_gone(election)
     return RunningJobsSummary(
-        election, count, tuple(sorted(set(jobs.running(election).values()))), is_reconnecting
+        election, count, tuple(sorted(set(jobs.runs.running(election).values()))), is_reconnecting
     )
 
 
@@ -67,8 +67,8 @@ class PendingStepDown:
         """
         election = self.request.election
         fields = {"fields": {"election": election, "uid": peer.uid, "pid": peer.pid}}
-        await self.jobs.refresh()  # includes runs from before a restart
-        backlog = DrainingJobRuns(self.jobs.running(election))
+        await self.jobs.runs.refresh()  # includes runs from before a restart
+        backlog = DrainingJobRuns(self.jobs.runs.running(election))
 
         async def wait_until(is_drained: Callable[[], bool]) -> None:
             while not is_drained() or self._is_line_due():
@@ -106,7 +106,7 @@ class PendingStepDown:
         """
         request, election = self.request, self.request.election
         work, tenure = running_work(election, self.driver, self.jobs), self.driver.electors[election].tenure
-        jobs = backlog.remaining(self.jobs.running(election)) | self.jobs.starting(election)
+        jobs = backlog.remaining(self.jobs.runs.running(election)) | self.jobs.starting(election)
         if tenure is not None and tenure.holder.term == request.within_term:
             if request.within_job:
                 jobs.discard(request.within_job)

@@ -9,15 +9,7 @@ from typing import Any, Self
 
 from leader.api.async_transport import AsyncHandoverGuard, exchange, fetch, hold_stream
 from leader.api.async_watch import AsyncLeading, LeadershipLossCancelScope
-from leader.api.claims import (
-    LIVENESS_REQUEST,
-    LIVENESS_TIMEOUT_NS,
-    RECONNECT_INTERVAL_NS,
-    JobInvocation,
-    JobRunReportBuilder,
-    claim_with_retries,
-    report_end_with_retries,
-)
+from leader.api.claims import LIVENESS_REQUEST, LIVENESS_TIMEOUT_NS, JobInvocation, claim_with_retries
 from leader.api.once import (
     DEFAULT_GAP_S,
     ClaimedTick,
@@ -27,6 +19,7 @@ from leader.api.once import (
     decode_claimed_tick,
 )
 from leader.api.operations import DEFAULT_HANDOVER_TIMEOUT_S, LeadershipWaitState, SyncAsyncClientBase
+from leader.api.run_reporting import RECONNECT_INTERVAL_NS, JobRunReportBuilder, report_end_with_retries
 from leader.clock import SECOND_NS, now_ns
 from leader.fastpath import quote
 from leader.protocol.snapshot import LeadershipStatus

@@ -1,4 +1,4 @@
-"""The client side of `once`: claiming a tick, reporting the run as active, and reporting its result.
+"""The client side of `once`: claiming a scheduled run from the agent, with retries.
 
 All requests of a call carry the same nonce, so they can be retried after a lost response. `leader once` uses
 this module, so it imports little. In particular it avoids `json`: results are read from headers, and request
@@ -28,7 +28,7 @@ from leader.fastpath import (
     receive_headers,
     remaining_timeout_s,
 )
-from leader.protocol.gap import MANUAL_NONCE_PREFIX, MAX_OUTPUT_BYTES, default_wait_ms
+from leader.protocol.gap import MANUAL_NONCE_PREFIX, default_wait_ms
 from leader.sanitize import NAME_RULE, is_valid_name
 
 TYPE_CHECKING = False
@@ -40,16 +40,12 @@ if TYPE_CHECKING:
     SendRequest = Callable[[str, bytes, int], Awaitable[bytes]]
     Sleep = Callable[[float], Awaitable[None]]
 
-READ_BYTES = 65_536
 RequestFields = dict[str, object]
 """Fields of a request body: strings, numbers and booleans."""
 Headers = dict[str, str]
 """Response headers, with lower-case names."""
 
 OK, BAD_REQUEST, FORBIDDEN, NOT_FOUND, CONFLICT = 200, 400, 403, 404, 409
-ACCEPTED = 202
-FINAL_STATUSES = (OK, ACCEPTED, BAD_REQUEST, FORBIDDEN)
-"""The agent has taken a result, or never will."""
 DEFAULT_AGENT_WAIT_MS = 20_000
 """Default limit on waiting for an unreachable agent: two leases of the default duration."""
 
@@ -67,12 +63,6 @@ LIVENESS_TIMEOUT_NS = 10_000 * MILLISECOND_NS
 """Silence after which the agent gets a liveness probe, and also the timeout of that probe."""
 
 LIVENESS_REQUEST = build_request("HEAD", "/livez")
-END_REPORT_TIMEOUT_NS = 10_000 * MILLISECOND_NS
-"""How long a result report is retried: longer than a service manager needs to restart the agent."""
-LATE_REPORT_TIMEOUT_NS = 24 * 3600 * SECOND_NS
-"""How long the report is then retried in the background."""
-RECONNECT_INTERVAL_NS = 1_000 * MILLISECOND_NS
-"""Interval between attempts to reconnect to the agent."""
 
 
 class JobInvocation:
@@ -169,9 +159,6 @@ def read_head(path: str, head: bytes) -> tuple[int, Headers]:
         raise AgentUnreachable(f"the process at {path} is not a leader agent: check --socket") from None
 
 
-# The claim.
-
-
 class JobClaimRetryState:
     """The options, deadline and retry state of a client's attempt to claim one scheduled run."""
 
@@ -239,17 +226,19 @@ def run_blocking(coroutine: "Coroutine[Any, Any, Result]") -> "Result":
     raise AssertionError("a blocking operation awaited an event loop")
 
 
-async def _send_blocking(path: str, request: bytes, deadline_ns: int) -> bytes:
+async def send_blocking(path: str, request: bytes, deadline_ns: int) -> bytes:
+    """Send a request to the agent and return the response, without needing an event loop."""
     return exchange(path, request, deadline_ns)
 
 
-async def _sleep_blocking(delay_s: float) -> None:
+async def sleep_blocking(delay_s: float) -> None:
+    """Sleep without needing an event loop."""
     sleep(delay_s)  # noqa: ASYNC251 - runs without an event loop
 
 
 def claim_tick(attempt: JobClaimRetryState) -> Headers:
     """Claim a scheduled run, blocking and retrying as needed; return the agent's response headers."""
-    return run_blocking(claim_with_retries(attempt, _send_blocking, _sleep_blocking))
+    return run_blocking(claim_with_retries(attempt, send_blocking, sleep_blocking))
 
 
 async def claim_with_retries(attempt: JobClaimRetryState, send: "SendRequest", pause: "Sleep") -> Headers:
@@ -332,157 +321,3 @@ def wait_for_response(sock: _socket.socket, path: str, deadline_ns: int) -> None
             sock.recv(1, _socket.MSG_PEEK)
             return
         exchange(path, LIVENESS_REQUEST, min(now_ns() + LIVENESS_TIMEOUT_NS, deadline_ns))
-
-
-# The run.
-
-
-class JobRunReportBuilder:
-    """Builder of the requests that report a job run to the agent, first as active and then as ended."""
-
-    def __init__(self, call: JobInvocation, term: int) -> None:
-        """Record the current time as the start of the run."""
-        self.path = call.path
-        self.output: bytes | None = None
-        """The end of the job's output, which is reported if the run fails."""
-        self.output_truncated = False
-        self.retry_in_background = _retry_in_thread
-        self._call = call
-        self._term = term
-        self._started_ns = now_ns()
-
-    @property
-    def duration_ms(self) -> int:
-        """The time since the run started."""
-        return (now_ns() - self._started_ns) // MILLISECOND_NS
-
-    def build_run_request(self) -> bytes:
-        """Encode the request that tells the agent that the job is running.
-
-        The agent regards the job as running while the connection that sent this request stays open.
-        """
-        return self._call.request("run", {"term": self._term})
-
-    def build_end_request(self, state: str, code: int, duration_ms: int) -> bytes:
-        """Encode the request that reports the run's result and duration."""
-        payload: RequestFields = {
-            "state": state,
-            "code": code,
-            "duration_ms": duration_ms,
-            "term": self._term,
-        }
-        if self.output is not None and state != "done":
-            from binascii import b2a_base64  # noqa: PLC0415 - only failed runs need it
-
-            payload["output"] = b2a_base64(self.output[-MAX_OUTPUT_BYTES:], newline=False).decode()
-            payload["output_truncated"] = self.output_truncated or len(self.output) > MAX_OUTPUT_BYTES
-        return self._call.request("end", payload)
-
-
-def retry_end_report(path: str, request: bytes) -> None:
-    """Resend the request with a job's result until the agent accepts or rejects it.
-
-    Give up after 24 hours, or when the directory of the agent's socket (`path`) is removed.
-    """
-    deadline_ns = now_ns() + LATE_REPORT_TIMEOUT_NS
-    while now_ns() < deadline_ns and os.access(path.rpartition("/")[0] or ".", os.F_OK):
-        sleep(RECONNECT_INTERVAL_NS / SECOND_NS)
-        with contextlib.suppress(AgentUnreachable):
-            if (
-                read_head(path, exchange(path, request, now_ns() + END_REPORT_TIMEOUT_NS))[0]
-                in FINAL_STATUSES
-            ):
-                return
-
-
-def _retry_in_thread(path: str, request: bytes) -> None:
-    from threading import Thread  # noqa: PLC0415 - too slow to load for every job
-
-    with contextlib.suppress(RuntimeError):  # out of threads, or the interpreter is exiting
-        Thread(target=retry_end_report, args=(path, request), name="leader-result", daemon=True).start()
-
-
-def report_end(run: JobRunReportBuilder, state: str, code: int) -> None:
-    """Report a job run's final state and exit code to the agent, blocking and retrying as needed."""
-    run_blocking(report_end_with_retries(run, state, code, _send_blocking, _sleep_blocking))
-
-
-async def report_end_with_retries(
-    run: JobRunReportBuilder, state: str, code: int, send: "SendRequest", pause: "Sleep"
-) -> None:
-    """Report a job run's final state and exit code to the agent.
-
-    The request is retried until a majority of the Redis servers has stored the result, for up to 10 seconds,
-    which covers an agent restart. If the agent has neither accepted nor rejected it by then, retries continue
-    in the background. `send` sends one request, and `pause` sleeps between requests.
-    """
-    deadline_ns, request = (
-        now_ns() + END_REPORT_TIMEOUT_NS,
-        run.build_end_request(state, code, run.duration_ms),
-    )
-    status = 0
-    while True:
-        with contextlib.suppress(AgentUnreachable):
-            status = read_head(run.path, await send(run.path, request, deadline_ns))[0]
-        if status == OK or now_ns() >= deadline_ns:
-            break
-        await pause(RETRY_DELAY_S)
-    if status not in FINAL_STATUSES:
-        run.retry_in_background(run.path, request)
-
-
-class JobRunLivenessConnection:
-    """A connection held open to show the agent that a job still runs; reopened after an agent restart."""
-
-    def __init__(self, run: JobRunReportBuilder) -> None:
-        self._run = run
-        self._socket: _socket.socket | None = None
-        self._try_at_ns = 0
-
-    @property
-    def poll_timeout_ms(self) -> int:
-        """The maximum time to wait between calls to `maintain`: 1 hour if connected, else 1 second."""
-        return 3_600_000 if self._socket is not None else RECONNECT_INTERVAL_NS // MILLISECOND_NS
-
-    def maintain(self) -> int:
-        """Detect a disconnect and reconnect; return the descriptor, or -1 while disconnected.
-
-        Connection attempts are rate-limited.
-        """
-        if self._socket is not None and self._is_closed(self._socket):
-            self._socket.close()
-            self._socket = None
-        if self._socket is None and now_ns() >= self._try_at_ns:
-            self._try_at_ns = now_ns() + RECONNECT_INTERVAL_NS
-            with contextlib.suppress(OSError):
-                self._connect()
-        return -1 if self._socket is None else self._socket.fileno()
-
-    @staticmethod
-    def _is_closed(sock: _socket.socket) -> bool:
-        """Discard pending data and return whether the agent has closed the stream."""
-        try:
-            while sock.recv(READ_BYTES):
-                pass
-        except BlockingIOError:
-            return False
-        except OSError:
-            return True
-        return True
-
-    def _connect(self) -> None:
-        sock = _socket.socket(_socket.AF_UNIX, _socket.SOCK_STREAM)
-        try:
-            connect(sock, self._run.path, now_ns() + RECONNECT_INTERVAL_NS // 10)
-            sock.sendall(self._run.build_run_request())
-            sock.setblocking(False)
-        except OSError:
-            sock.close()
-            raise
-        self._socket = sock
-
-    def close(self) -> None:
-        """Close the connection, if there is one."""
-        with contextlib.suppress(OSError):
-            if self._socket is not None:
-                self._socket.close()

@@ -10,7 +10,7 @@ from http import HTTPStatus
 from time import sleep
 from typing import Any
 
-from leader.api.claims import JobInvocation, JobRunReportBuilder, claim_tick, run_blocking
+from leader.api.claims import JobInvocation, claim_tick, run_blocking
 from leader.api.guard import HandoverGuardConnection
 from leader.api.once import (
     DEFAULT_GAP_S,
@@ -22,6 +22,7 @@ from leader.api.once import (
 )
 from leader.api.operations import DEFAULT_HANDOVER_TIMEOUT_S, LeadershipWaitState, SyncAsyncClientBase
 from leader.api.queries import DEFAULT_TIMEOUT_S, ReadOnlyAgentClient
+from leader.api.run_reporting import JobRunReportBuilder
 from leader.api.transport import open_stream, parse_json_object, send_request, unreachable_error
 from leader.api.watch import LeadershipLossNotifier, Leading, OnLoss
 from leader.errors import AgentUnreachable

@@ -10,16 +10,8 @@ from dataclasses import dataclass
 from types import TracebackType
 from typing import Literal, Self
 
-from leader.api.claims import (
-    Headers,
-    JobClaimRetryState,
-    JobInvocation,
-    JobRunLivenessConnection,
-    JobRunReportBuilder,
-    RequestFields,
-    is_claim_granted,
-    report_end,
-)
+from leader.api.claims import Headers, JobClaimRetryState, JobInvocation, RequestFields, is_claim_granted
+from leader.api.run_reporting import JobRunLivenessConnection, JobRunReportBuilder, report_end
 from leader.clock import SECOND_MS
 from leader.errors import LeadershipLost, UsageError
 from leader.protocol.gap import DEFAULT_GAP_MS, max_wait_ms

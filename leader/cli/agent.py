@@ -7,9 +7,8 @@ import os
 import tempfile
 from pathlib import Path
 
-from leader.agent.agent import AgentDirectories
 from leader.agent.logs import log, set_up
-from leader.agent.runtime_files import AgentPaths
+from leader.agent.runtime_files import AgentDirectories, AgentPaths
 from leader.agent.service import AgentProcessRunner
 from leader.config.load import from_document, load
 from leader.errors import AgentAlreadyRunningError, UsageError

@@ -3,7 +3,7 @@
 import contextlib
 import os
 
-from leader.api.claims import retry_end_report
+from leader.api.run_reporting import retry_end_report
 
 
 def retry_in_process(path: str, request: bytes) -> None:

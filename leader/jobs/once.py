@@ -12,14 +12,12 @@ from leader.api.claims import (
     Headers,
     JobClaimRetryState,
     JobInvocation,
-    JobRunLivenessConnection,
-    JobRunReportBuilder,
     RequestFields,
     claim_tick,
     is_claim_granted,
-    report_end,
 )
 from leader.api.lease_policy import NEVER_NS, JobStopPolicy
+from leader.api.run_reporting import JobRunLivenessConnection, JobRunReportBuilder, report_end
 from leader.clock import MILLISECOND_NS, now_ns
 from leader.durations import format_duration
 from leader.errors import AgentUnreachable, LeaderError, Refused, UsageError

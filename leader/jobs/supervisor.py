@@ -22,7 +22,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import NoReturn, Self
 
-    from leader.api.claims import JobRunLivenessConnection
+    from leader.api.run_reporting import JobRunLivenessConnection
     from leader.jobs.lease import JobLeadershipClient
 
 SIGNALLED = 128

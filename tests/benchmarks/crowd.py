@@ -16,8 +16,9 @@ from collections.abc import Sequence
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
-from leader.agent.agent import Agent, AgentDirectories
+from leader.agent.agent import Agent
 from leader.agent.descriptors import raise_limit
+from leader.agent.runtime_files import AgentDirectories
 from leader.agent.shutdown import ShutdownPlan
 from leader.clock import now_ns
 from leader.config.load import from_document

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from leader.api.claims import JobRunLivenessConnection, report_end
+from leader.api.run_reporting import JobRunLivenessConnection, report_end
 from leader.api.transport import send_request
 from leader.clock import MINUTE_NS, now_ns
 from tests.e2e.released import install_release

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from leader.api.claims import JobRunLivenessConnection
+from leader.api.run_reporting import JobRunLivenessConnection
 from leader.errors import Refused
 from leader.protocol.job_history import MAX_JOB_HISTORIES
 from tests.e2e.released import install_release

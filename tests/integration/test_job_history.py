@@ -7,14 +7,8 @@ from contextlib import closing
 import pytest
 
 from leader import clock
-from leader.api.claims import (
-    JobClaimRetryState,
-    JobInvocation,
-    JobRunLivenessConnection,
-    JobRunReportBuilder,
-    claim_tick,
-    report_end,
-)
+from leader.api.claims import JobClaimRetryState, JobInvocation, claim_tick
+from leader.api.run_reporting import JobRunLivenessConnection, JobRunReportBuilder, report_end
 from leader.protocol.job_history import JOB_EXPIRY_MS
 from leader.protocol.schedule import DAY_MS
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory

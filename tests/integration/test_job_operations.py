@@ -6,7 +6,7 @@ from contextlib import closing
 
 import pytest
 
-from leader.api.claims import JobRunLivenessConnection, report_end
+from leader.api.run_reporting import JobRunLivenessConnection, report_end
 from leader.errors import Refused
 from leader.instances.embedded import LocalRedisServers
 from tests.support.agents import Cluster, Node, Settings, short_directory

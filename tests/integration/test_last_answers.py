@@ -6,7 +6,8 @@ from pathlib import Path
 import pytest
 
 from leader import clock
-from leader.agent.agent import Agent, AgentDirectories
+from leader.agent.agent import Agent
+from leader.agent.runtime_files import AgentDirectories
 from leader.agent.shutdown import ShutdownPlan
 from leader.config.load import from_document
 from leader.instances.embedded import LocalRedisServers

@@ -3,7 +3,7 @@
 import sys
 from pathlib import Path
 
-from leader.api.claims import report_end
+from leader.api.run_reporting import report_end
 from tests.support.inventories import CrontabTree, inventory_of
 from tests.support.job_api import claim, operate, run_job
 from tests.support.node import Node

@@ -3,14 +3,8 @@
 import json
 from typing import Any
 
-from leader.api.claims import (
-    Headers,
-    JobClaimRetryState,
-    JobInvocation,
-    JobRunReportBuilder,
-    claim_tick,
-    report_end,
-)
+from leader.api.claims import Headers, JobClaimRetryState, JobInvocation, claim_tick
+from leader.api.run_reporting import JobRunReportBuilder, report_end
 from leader.api.transport import send_request
 from leader.clock import SECOND_NS, now_ns
 from tests.support.node import Node

@@ -2,7 +2,8 @@
 
 from pathlib import Path
 
-from leader.agent.agent import Agent, AgentDirectories
+from leader.agent.agent import Agent
+from leader.agent.runtime_files import AgentDirectories
 from leader.config.load import from_document
 from leader.instances.factory import make_instances
 from leader.protocol.events import LeadershipEndCause

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from leader import clock
+from leader.agent.cluster_callbacks import ClusterStateCallbacks
 from leader.agent.control import OperatorCommandContext, OperatorCommandHandler
 from leader.agent.cron_follower import CronReadinessDependencies, CronReadinessMonitor
 from leader.agent.cron_memory_file import CronFailoverStateFile
@@ -20,7 +21,8 @@ from leader.agent.inventory import LocalCrontabInventory
 from leader.agent.lease_files import LeaseFileWriter
 from leader.agent.membership import NodeRegistry
 from leader.agent.pause import NodePause, PauseStore
-from leader.agent.runs import ClusterStateCallbacks, JobCoordinator, JobCoordinatorContext
+from leader.agent.run_tracker import JobCoordinatorContext
+from leader.agent.runs import JobCoordinator
 from leader.agent.scheduling import RedisHeartbeatSchedule
 from leader.agent.shutdown import HandoverBlockingJobs, ShutdownSignal
 from leader.agent.store import ResumableLeaseStore, TermStore, directory_id

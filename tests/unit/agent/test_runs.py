@@ -5,10 +5,12 @@ from dataclasses import replace
 
 import pytest
 
-from leader.agent import runs as desk
+from leader.agent import run_tracker
+from leader.agent.cluster_callbacks import ClusterStateCallbacks
 from leader.agent.event_bus import AgentEventBus
 from leader.agent.run_reports import RedisJobReply, RedisJobRequestWorker
-from leader.agent.runs import ClusterStateCallbacks, JobCoordinator, JobCoordinatorContext
+from leader.agent.run_tracker import JobCoordinatorContext
+from leader.agent.runs import JobCoordinator
 from leader.agent.scheduling import RedisHeartbeatSchedule
 from leader.agent.shutdown import HandoverBlockingJobs
 from leader.protocol.calls import LeaseHolder
@@ -64,7 +66,7 @@ class HangingLane(HandmadeLane):
 
 async def test_an_instance_that_hangs_does_not_hold_up_whoever_looks(monkeypatch: pytest.MonkeyPatch) -> None:
     """With a long lease its answer is waited for longer than anybody waits for the list of jobs."""
-    monkeypatch.setattr(desk, "FETCH_TIMEOUT_S", 0.01, raising=False)
+    monkeypatch.setattr(run_tracker, "FETCH_TIMEOUT_S", 0.01)
     lanes = {name: HangingLane(name, answers=False) for name in NAMES}
     sight = ClusterStateCallbacks(
         lambda _: None, lambda: frozenset(NAMES), frozenset, *2 * (lambda: frozenset("a"),)
@@ -77,14 +79,14 @@ async def test_an_instance_that_hangs_does_not_hold_up_whoever_looks(monkeypatch
         BEATS,
     )
     async with asyncio.timeout(PATIENCE_S):
-        await jobs.refresh()
+        await jobs.runs.refresh()
 
 
 async def test_a_tick_that_is_still_being_decided_is_not_called_interrupted(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """One instance has it, the others are slow: the job starts in the end, and may not be run again."""
-    monkeypatch.setattr(desk, "RECONNECT_TIMEOUT_NS", 1_000_000)
+    monkeypatch.setattr(run_tracker, "RECONNECT_TIMEOUT_NS", 1_000_000)
     lanes = {name: HandmadeLane(name, answers=name == "1") for name in NAMES}
     sight = ClusterStateCallbacks(
         *(lambda _: LeaseHolder("a", "i", 7), lambda: frozenset(NAMES), frozenset),
@@ -101,8 +103,8 @@ async def test_a_tick_that_is_still_being_decided_is_not_called_interrupted(
     deciding = asyncio.create_task(
         jobs.claim(JobClaimRequest("report", "mine", "a", "default", 0, 45_000, 20_000))
     )
-    await eventually(lambda: any(view.runs[0].ms_ago > 50 for view in jobs.views("report")))
-    assert [view.runs[0].state for view in jobs.views("report")] == [RunState.RUNNING]
+    await eventually(lambda: any(view.runs[0].ms_ago > 50 for view in jobs.runs.views("report")))
+    assert [view.runs[0].state for view in jobs.runs.views("report")] == [RunState.RUNNING]
     for lane in lanes.values():
         lane.lets_go.set()
     assert await deciding is not None
@@ -126,9 +128,9 @@ async def test_a_run_that_is_heard_of_after_its_end_has_ended() -> None:
     )
     caring = asyncio.create_task(jobs.run())
     run = RunRecord("report", "mine", RunState.RUNNING, "a", "default", 7, 0)
-    await jobs.report_end(replace(run, state=RunState.DONE)).wait()
-    jobs.connect(run)()
-    await jobs.report_end(replace(run, nonce="later", state=RunState.DONE)).wait()
+    await jobs.runs.report_end(replace(run, state=RunState.DONE)).wait()
+    jobs.runs.connect(run)()
+    await jobs.runs.report_end(replace(run, nonce="later", state=RunState.DONE)).wait()
     caring.cancel()
     assert {report.state for lane in lanes.values() for report in lane.reports} == {RunState.DONE}
-    assert [view.runs[0].state for view in jobs.views("report")] == [RunState.DONE]
+    assert [view.runs[0].state for view in jobs.runs.views("report")] == [RunState.DONE]

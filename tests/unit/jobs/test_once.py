@@ -5,7 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from leader.api.claims import JobInvocation, JobRunReportBuilder, report_end
+from leader.api.claims import JobInvocation
+from leader.api.run_reporting import JobRunReportBuilder, report_end
 from leader.jobs import once
 from leader.jobs.options import ParsedArguments
 from leader.protocol.snapshot import LeadershipStatus

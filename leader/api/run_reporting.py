@@ -1,0 +1,197 @@
+"""The client side of `once` after a successful claim: reporting the run as active, and then its result.
+
+Like `claims.py`, this module is loaded by every `leader once`, so it imports little.
+"""
+
+import _socket
+import contextlib
+import os
+from time import sleep
+
+from leader.api.claims import (
+    BAD_REQUEST,
+    FORBIDDEN,
+    OK,
+    RETRY_DELAY_S,
+    JobInvocation,
+    RequestFields,
+    exchange,
+    read_head,
+    run_blocking,
+    send_blocking,
+    sleep_blocking,
+)
+from leader.clock import MILLISECOND_NS, SECOND_NS, now_ns
+from leader.errors import (
+    AgentUnreachable,
+)
+from leader.fastpath import (
+    connect,
+)
+from leader.protocol.gap import MAX_OUTPUT_BYTES
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from leader.api.claims import SendRequest, Sleep
+
+READ_BYTES = 65_536
+ACCEPTED = 202
+FINAL_STATUSES = (OK, ACCEPTED, BAD_REQUEST, FORBIDDEN)
+"""The agent has taken a result, or never will."""
+END_REPORT_TIMEOUT_NS = 10_000 * MILLISECOND_NS
+"""How long a result report is retried: longer than a service manager needs to restart the agent."""
+LATE_REPORT_TIMEOUT_NS = 24 * 3600 * SECOND_NS
+"""How long the report is then retried in the background."""
+RECONNECT_INTERVAL_NS = 1_000 * MILLISECOND_NS
+"""Interval between attempts to reconnect to the agent."""
+
+
+class JobRunReportBuilder:
+    """Builder of the requests that report a job run to the agent, first as active and then as ended."""
+
+    def __init__(self, call: JobInvocation, term: int) -> None:
+        """Record the current time as the start of the run."""
+        self.path = call.path
+        self.output: bytes | None = None
+        """The end of the job's output, which is reported if the run fails."""
+        self.output_truncated = False
+        self.retry_in_background = _retry_in_thread
+        self._call = call
+        self._term = term
+        self._started_ns = now_ns()
+
+    @property
+    def duration_ms(self) -> int:
+        """The time since the run started."""
+        return (now_ns() - self._started_ns) // MILLISECOND_NS
+
+    def build_run_request(self) -> bytes:
+        """Encode the request that tells the agent that the job is running.
+
+        The agent regards the job as running while the connection that sent this request stays open.
+        """
+        return self._call.request("run", {"term": self._term})
+
+    def build_end_request(self, state: str, code: int, duration_ms: int) -> bytes:
+        """Encode the request that reports the run's result and duration."""
+        payload: RequestFields = {
+            "state": state,
+            "code": code,
+            "duration_ms": duration_ms,
+            "term": self._term,
+        }
+        if self.output is not None and state != "done":
+            from binascii import b2a_base64  # noqa: PLC0415 - only failed runs need it
+
+            payload["output"] = b2a_base64(self.output[-MAX_OUTPUT_BYTES:], newline=False).decode()
+            payload["output_truncated"] = self.output_truncated or len(self.output) > MAX_OUTPUT_BYTES
+        return self._call.request("end", payload)
+
+
+def retry_end_report(path: str, request: bytes) -> None:
+    """Resend the request with a job's result until the agent accepts or rejects it.
+
+    Give up after 24 hours, or when the directory of the agent's socket (`path`) is removed.
+    """
+    deadline_ns = now_ns() + LATE_REPORT_TIMEOUT_NS
+    while now_ns() < deadline_ns and os.access(path.rpartition("/")[0] or ".", os.F_OK):
+        sleep(RECONNECT_INTERVAL_NS / SECOND_NS)
+        with contextlib.suppress(AgentUnreachable):
+            if (
+                read_head(path, exchange(path, request, now_ns() + END_REPORT_TIMEOUT_NS))[0]
+                in FINAL_STATUSES
+            ):
+                return
+
+
+def _retry_in_thread(path: str, request: bytes) -> None:
+    from threading import Thread  # noqa: PLC0415 - too slow to load for every job
+
+    with contextlib.suppress(RuntimeError):  # out of threads, or the interpreter is exiting
+        Thread(target=retry_end_report, args=(path, request), name="leader-result", daemon=True).start()
+
+
+def report_end(run: JobRunReportBuilder, state: str, code: int) -> None:
+    """Report a job run's final state and exit code to the agent, blocking and retrying as needed."""
+    run_blocking(report_end_with_retries(run, state, code, send_blocking, sleep_blocking))
+
+
+async def report_end_with_retries(
+    run: JobRunReportBuilder, state: str, code: int, send: "SendRequest", pause: "Sleep"
+) -> None:
+    """Report a job run's final state and exit code to the agent.
+
+    The request is retried until a majority of the Redis servers has stored the result, for up to 10 seconds,
+    which covers an agent restart. If the agent has neither accepted nor rejected it by then, retries continue
+    in the background. `send` sends one request, and `pause` sleeps between requests.
+    """
+    deadline_ns, request = (
+        now_ns() + END_REPORT_TIMEOUT_NS,
+        run.build_end_request(state, code, run.duration_ms),
+    )
+    status = 0
+    while True:
+        with contextlib.suppress(AgentUnreachable):
+            status = read_head(run.path, await send(run.path, request, deadline_ns))[0]
+        if status == OK or now_ns() >= deadline_ns:
+            break
+        await pause(RETRY_DELAY_S)
+    if status not in FINAL_STATUSES:
+        run.retry_in_background(run.path, request)
+
+
+class JobRunLivenessConnection:
+    """A connection held open to show the agent that a job still runs; reopened after an agent restart."""
+
+    def __init__(self, run: JobRunReportBuilder) -> None:
+        self._run = run
+        self._socket: _socket.socket | None = None
+        self._try_at_ns = 0
+
+    @property
+    def poll_timeout_ms(self) -> int:
+        """The maximum time to wait between calls to `maintain`: 1 hour if connected, else 1 second."""
+        return 3_600_000 if self._socket is not None else RECONNECT_INTERVAL_NS // MILLISECOND_NS
+
+    def maintain(self) -> int:
+        """Detect a disconnect and reconnect; return the descriptor, or -1 while disconnected.
+
+        Connection attempts are rate-limited.
+        """
+        if self._socket is not None and self._is_closed(self._socket):
+            self._socket.close()
+            self._socket = None
+        if self._socket is None and now_ns() >= self._try_at_ns:
+            self._try_at_ns = now_ns() + RECONNECT_INTERVAL_NS
+            with contextlib.suppress(OSError):
+                self._connect()
+        return -1 if self._socket is None else self._socket.fileno()
+
+    @staticmethod
+    def _is_closed(sock: _socket.socket) -> bool:
+        """Discard pending data and return whether the agent has closed the stream."""
+        try:
+            while sock.recv(READ_BYTES):
+                pass
+        except BlockingIOError:
+            return False
+        except OSError:
+            return True
+        return True
+
+    def _connect(self) -> None:
+        sock = _socket.socket(_socket.AF_UNIX, _socket.SOCK_STREAM)
+        try:
+            connect(sock, self._run.path, now_ns() + RECONNECT_INTERVAL_NS // 10)
+            sock.sendall(self._run.build_run_request())
+            sock.setblocking(False)
+        except OSError:
+            sock.close()
+            raise
+        self._socket = sock
+
+    def close(self) -> None:
+        """Close the connection, if there is one."""
+        with contextlib.suppress(OSError):
+            if self._socket is not None:
+                self._socket.close()
