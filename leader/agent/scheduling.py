@@ -8,7 +8,6 @@ from functools import partial
 from typing import TypeVar
 
 from leader import clock
-from leader.immutable import immutable
 from leader.protocol.events import Instant
 from leader.threads import start_with_signals_blocked
 
@@ -46,15 +45,17 @@ async def wait_for_event(event: asyncio.Event, timeout_s: float | None) -> None:
             await event.wait()
 
 
-@immutable
 class RedisHeartbeatSchedule:
     """The times of the agent's Redis heartbeats, with which other periodic tasks align their wakeups.
 
     Waking together saves CPU time, because wakeups are most of an idle agent's cost.
     """
 
-    started_at: Instant
-    interval_ns: int
+    def __init__(self, started_at: Instant, interval_ns: int) -> None:
+        self.started_at = started_at
+        self.interval_ns = interval_ns
+        self._wakeups: dict[tuple[int, int], asyncio.Event] = {}
+        """The pending wakeups, by period and cycle. Tasks with the same period share one timer."""
 
     async def sleep(self, max_interval_ns: int) -> int:
         """Sleep for at most `max_interval_ns`; return the planned duration in nanoseconds.
@@ -64,8 +65,12 @@ class RedisHeartbeatSchedule:
         period_ns = max_interval_ns - max_interval_ns % self.interval_ns or self.interval_ns // -(
             -self.interval_ns // max_interval_ns
         )
-        sleep_ns = period_ns - (clock.now_ns() - self.started_at) % period_ns
-        await asyncio.sleep(sleep_ns / 1e9)
+        cycle, elapsed_ns = divmod(clock.now_ns() - self.started_at, period_ns)
+        key, sleep_ns = (period_ns, cycle), period_ns - elapsed_ns
+        if key not in self._wakeups:
+            self._wakeups[key] = asyncio.Event()
+            asyncio.get_running_loop().call_later(sleep_ns / 1e9, lambda: self._wakeups.pop(key).set())
+        await self._wakeups[key].wait()
         return sleep_ns
 
 

@@ -193,6 +193,8 @@ class AgentProcessRunner:
         During a shutdown, also ask systemd to extend its stop timeout.
         """
         interval_s = self._systemd.watchdog_seconds()
+        if interval_s is None:
+            await agent.shutdown_signal.wait()
         while True:
             if agent.api_backend.alive():
                 if interval_s is not None:

@@ -171,7 +171,7 @@ class RedisConnection(Connection):
     async def execute_pipeline(self, *commands: tuple[str, ...]) -> list[Any]:
         """Pipeline commands and return their replies, including error replies."""
         with self._translate_errors():
-            await self.send_packed_command(self.pack_commands(commands))
+            await self.send_packed_command(b"".join(map(_encode_command, commands)))
         replies = [await self.read_reply() for _ in commands]
         self._stream.prefix = b""
         return replies
@@ -181,8 +181,7 @@ class RedisConnection(Connection):
 
         The first argument must be a single word: pass `"SCRIPT", "LOAD"`, not `"SCRIPT LOAD"`.
         """
-        encoded: Any = [arg.encode(errors="replace") if isinstance(arg, str) else arg for arg in args]
-        return [hiredis.pack_command(tuple(encoded))]
+        return [_encode_command(args)]
 
     async def read_reply(self) -> Any:  # noqa: ANN401  any Redis value
         """Return the next reply, which may be a `ResponseError`. Cancellation closes the connection."""
@@ -294,6 +293,15 @@ class RedisConnection(Connection):
             self._new_protocol, sock=sock, ssl=tls, server_hostname=name
         )
         return transport
+
+
+def _encode_command(args: tuple[Any, ...]) -> bytes:
+    try:
+        return bytes(hiredis.pack_command(args))
+    except UnicodeEncodeError:  # a lone surrogate, as from an undecodable file name
+        return _encode_command(
+            tuple(arg.encode(errors="replace") if isinstance(arg, str) else arg for arg in args)
+        )
 
 
 def raise_on_error(replies: list[Any]) -> list[Any]:

@@ -37,7 +37,7 @@ REMOVE_REGISTRATION = "-"
 """The registration value that removes this node's entry. An empty value keeps the entry."""
 
 _MAX_GENERATION = 2**31 - 1
-_RECORD_FIELDS = 9
+_RECORD_FIELDS = 8
 _REPLY_PARTS = 6
 _DIGEST_BYTES = 6
 
@@ -245,8 +245,8 @@ def decode(
 
 def decode_notice(values: object) -> PublishedLeaseRecord:
     """Decode a published lease record change, or raise ValueError."""
-    election, *fields = require_strings(values)
-    return PublishedLeaseRecord(require_name(election), _decode_record(fields))
+    election, _format, *fields = require_strings(values)
+    return PublishedLeaseRecord(require_name(election), _decode_record(*fields))
 
 
 def encode_announcement(announcement: HandoverAnnouncement) -> list[str]:
@@ -276,14 +276,15 @@ def _decode_answers(values: list[object], calls: Sequence[LeaseRequest]) -> tupl
 
 
 def _decode_answer(fields: list[str]) -> LeaseOperationResult:
-    verdict, *record = fields
-    return LeaseOperationResult(LeaseVerdict(verdict), _decode_record(record))
+    verdict, _format, *record = fields
+    return LeaseOperationResult(LeaseVerdict(verdict), _decode_record(*record))
 
 
-def _decode_record(fields: list[str]) -> LeaseRecord:
+@lru_cache(maxsize=32)  # each version arrives twice: by Pub/Sub, and in a heartbeat reply
+def _decode_record(*fields: str) -> LeaseRecord:
     if len(fields) != _RECORD_FIELDS:
         raise ValueError(f"a record of {len(fields)} fields")
-    _, process, sequence, nonce, state, term, holder, lease_ms, successor = fields
+    process, sequence, nonce, state, term, holder, lease_ms, successor = fields
     return LeaseRecord(
         process=require_printable(process),
         version=LeaseRecordVersion(parse_unsigned(sequence), require_name(nonce)),

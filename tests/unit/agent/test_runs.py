@@ -28,7 +28,7 @@ from leader.protocol.tick_claim import JobClaimRequest
 from tests.support.polling import PATIENCE_S, eventually
 
 NAMES = ("1", "2", "3")
-BEATS = RedisHeartbeatSchedule(0, 10_000_000)
+HEARTBEAT_NS = 10_000_000
 
 
 class HandmadeLane(RedisJobRequestWorker):
@@ -76,7 +76,7 @@ async def test_an_instance_that_hangs_does_not_hold_up_whoever_looks(monkeypatch
         sight,
         HandoverBlockingJobs(),
         AgentEventBus("a"),
-        BEATS,
+        RedisHeartbeatSchedule(0, HEARTBEAT_NS),
     )
     async with asyncio.timeout(PATIENCE_S):
         await jobs.runs.refresh()
@@ -97,7 +97,7 @@ async def test_a_tick_that_is_still_being_decided_is_not_called_interrupted(
         sight,
         HandoverBlockingJobs(),
         AgentEventBus("a"),
-        BEATS,
+        RedisHeartbeatSchedule(0, HEARTBEAT_NS),
     )
     caring = asyncio.create_task(jobs.run())
     deciding = asyncio.create_task(
@@ -124,7 +124,7 @@ async def test_a_run_that_is_heard_of_after_its_end_has_ended() -> None:
         sight,
         HandoverBlockingJobs(),
         AgentEventBus("a"),
-        BEATS,
+        RedisHeartbeatSchedule(0, HEARTBEAT_NS),
     )
     caring = asyncio.create_task(jobs.run())
     run = RunRecord("report", "mine", RunState.RUNNING, "a", "default", 7, 0)

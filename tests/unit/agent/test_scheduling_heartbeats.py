@@ -1,5 +1,7 @@
 """When an agent does what it does now and then: at the same moments, so that it wakes up once for all."""
 
+import asyncio
+
 import pytest
 
 from leader import clock
@@ -18,3 +20,12 @@ async def test_moments_are_a_number_of_beats_apart_or_a_part_of_one(most_ms: int
     pause_ns = await beats.sleep(most_ms * MS)
     assert 0 < pause_ns <= apart_ms * MS
     assert (clock.now_ns() - beats.started_at) // (apart_ms * MS) > before
+
+
+async def test_cancelling_one_task_leaves_the_shared_timer_running():
+    """Even if that task started the timer."""
+    heartbeats = RedisHeartbeatSchedule(clock.now_ns(), 30 * MS)
+    first, second = (asyncio.create_task(heartbeats.sleep(30 * MS)) for _ in range(2))
+    await asyncio.sleep(0)
+    first.cancel()
+    assert await second > 0
