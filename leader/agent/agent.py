@@ -157,7 +157,7 @@ class Agent:
         self.cron_follower = self._make_cron_monitor(directories.runtime)
         self._due_windows = HandoverBlackoutMonitor(self.driver, self.inventory)
         self.uncertain_runs = PossiblyMissedRunRecorder(
-            config, directories.state, self.driver, self.inventory, self.event_bus
+            config, directories.state, self.driver, self.inventory, self.event_bus, self.registry
         )
         self._alerts = self._make_alerts(environment)
         self._controller = self._make_controller(PauseStore(directories.state))

@@ -19,10 +19,12 @@ from leader.agent.event_bus import AgentEvent, AgentEventBus
 from leader.agent.history_recorder import last_renewal, sees_majority
 from leader.agent.inventory import LocalCrontabInventory
 from leader.agent.logs import log
+from leader.agent.membership import NodeRegistry
 from leader.agent.scheduling import RedisHeartbeatSchedule, run_in_thread
 from leader.config.model import Config
 from leader.files import MAX_STATE_FILE_BYTES, read_limited, replace
 from leader.protocol.calls import LeaseHolder, LeaseRecord, LeaseState
+from leader.protocol.cron_readiness import CronReadiness
 from leader.protocol.elector import Elector
 from leader.protocol.events import NS_PER_MS
 from leader.protocol.handover import is_leader_lines
@@ -31,6 +33,7 @@ from leader.protocol.schedule import MINUTE_MS
 from leader.protocol.uncertain_runs import (
     MAX_CALL_DELAY_MS,
     LastKnownLeader,
+    LeaderCronOutageTracker,
     LeaderlessPeriod,
     LeaderlessPeriodTracker,
     PossiblyMissedRun,
@@ -47,7 +50,7 @@ MAX_DESCRIBED_JOBS = 3
 class PossiblyMissedRunRecorder:
     """Recorder of cron jobs that may have been skipped because no node led at their scheduled time.
 
-    It covers crontab lines of the form `leader is-leader && job`.
+    It covers crontab lines of the form `leader is-leader && job`. A leader with a broken cron counts as none.
     """
 
     def __init__(
@@ -57,17 +60,22 @@ class PossiblyMissedRunRecorder:
         driver: ElectionDriver,
         inventory: LocalCrontabInventory,
         event_bus: AgentEventBus,
+        registry: NodeRegistry,
     ) -> None:
         self._node, self._cluster = config.node.name, config.cluster
         self._path = directory / FILE
         self._driver = driver
         self._inventory = inventory
         self._event_bus = event_bus
+        self._registry = registry
         leaders, reports = _load(self._path, self._cluster)
         self._reports = deque(reports, maxlen=MAX_REPORTS)
         self._trackers = {
             name: LeaderlessPeriodTracker(self._node, config.quorum.held_lease_ms, leaders.get(name))
             for name in driver.electors
+        }
+        self._cron_outages = {
+            name: LeaderCronOutageTracker(config.quorum.held_lease_ms) for name in driver.electors
         }
         self._pending: deque[tuple[str, LeaderlessPeriod]] = deque(maxlen=MAX_REPORTS)
         self._reported_until_ms: dict[str, int] = {}
@@ -91,9 +99,12 @@ class PossiblyMissedRunRecorder:
         saving = None
         is_dirty = False
         while True:
-            for election in self._trackers:
-                self._observe(election)
-            if self._inventory.current.is_known:
+            node = self._inventory.current
+            if node.inventory is None or node.inventory.uses_is_leader or not node.is_known:
+                for election in self._trackers:
+                    self._observe(election)
+                    self._observe_cron(election)
+            if node.is_known:
                 is_dirty |= self._report_pending() | self._is_file_outdated()
             if is_dirty and (saving is None or saving.done()):  # a slow disk must not pause the observation
                 saving, is_dirty = run_in_thread(partial(self._save, self._encode())), False
@@ -151,12 +162,26 @@ class PossiblyMissedRunRecorder:
             renewed_ms = now_ms - (now - last_renewal(elector, holder)) // NS_PER_MS
             self._add(election, tracker.on_other_leader(holder.term, holder.node, renewed_ms))
 
+    def _observe_cron(self, election: str) -> None:
+        def state_of(node: str) -> CronReadiness:
+            _, entry = self._registry.nodes().get(node, (0, None))
+            report = (entry.readiness or {}).get(election) if entry else None
+            return report.state if report else CronReadiness.UNKNOWN
+
+        last = self._trackers[election].last
+        if last and (period := self._cron_outages[election].observe(last.node, state_of, clock.wall_ms())):
+            shorter = [item for item in self._pending if (item[0], item[1].term) == (election, period.term)]
+            for item in shorter:
+                self._pending.remove(item)
+            self._pending.append((election, period))
+
     def _add(self, election: str, period: LeaderlessPeriod | None) -> None:
         """Queue a period without a leader, to be checked later for skipped jobs.
 
         Checking now would slow the change of leader, and the crontabs may not have been read yet.
         """
         if period is not None:
+            self._cron_outages[election].on_leader_change(period)
             self._pending.append((election, period))
 
     # Reports.
@@ -253,10 +278,10 @@ def _build_report(
     lines = ", ".join(f"{run.job} ({run.location})" for run in runs[:MAX_DESCRIBED_JOBS])
     if len(runs) > MAX_DESCRIBED_JOBS:
         lines += f" and {len(runs) - MAX_DESCRIBED_JOBS} more"
-    message = (
-        f"{lines} may not have run: {period.previous} was last seen leading {election} at {since}, and "
-        f"{period.successor} led from {until}"
-    )
+    cause = f"{period.previous} was last seen leading {election} at {since}"
+    if period.cron_fault is not None:
+        cause = f"{period.cron_fault.describe(period.previous, election)}, possibly since {since}"
+    message = f"{lines} may not have run: {cause}, and {period.successor} led from {until}"
     jobs = tuple(run.job for run in runs[:MAX_LISTED_JOBS])
     return PossiblyMissedRunsReport(election, since, until, period.previous, period.successor, jobs, message)
 

@@ -135,6 +135,11 @@ class CrontabInventory:
         """The names of the elections in the crontabs, ignoring lines of users who may not run jobs."""
         return frozenset(line.election for line in self.lines if line.may_claim)
 
+    @cached_property
+    def uses_is_leader(self) -> bool:
+        """Whether any crontab line is guarded by `leader is-leader`."""
+        return any(line.guard == CronGuardCommand.IS_LEADER for line in self.lines)
+
 
 @immutable
 class NodeCronStatus:

@@ -2,19 +2,30 @@
 
 Such a line leaves no record, so the only evidence is the lease. `LeaderlessPeriodTracker` keeps the last time
 at which an election certainly had a leader, and `find_uncertain_runs` compares each period without one with
-the inventory. All times are by the local wall clock. No election decision depends on this module.
+the inventory. A leader whose cron has failed is as good as none, so `LeaderCronOutageTracker` adds that time.
+
+All times are by the local wall clock. No election decision depends on this module.
 """
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import fields, replace
 from typing import Any, Self
 
 from leader.immutable import immutable
+from leader.protocol.cron_detector import CALL_TIMEOUT_MS
+from leader.protocol.cron_readiness import CronReadiness
 from leader.protocol.handover import is_leader_lines
 from leader.protocol.inventory import NodeCronSnapshot
 
 MAX_CALL_DELAY_MS = 2_500
 """How far into the minute cron may call a guard. Debian's cron wakes between one and two seconds into it."""
+
+MAX_DETECTION_DELAY_MS = {
+    CronReadiness.NO_DAEMON: 4_000,
+    CronReadiness.NO_LINES: 10_000,
+    CronReadiness.SILENT: CALL_TIMEOUT_MS,
+}
+"""How long a node may take to notice each fault of its own cron."""
 
 
 @immutable
@@ -39,6 +50,8 @@ class LeaderlessPeriod:
     previous: str
     successor: str
     term: int
+    cron_fault: CronReadiness | None = None
+    """If set, the period begins at the earliest time at which the previous leader's cron may have failed."""
 
 
 @immutable
@@ -153,6 +166,47 @@ class LeaderlessPeriodTracker:
     def _advance(self, leader: LastKnownLeader) -> None:
         self.last = leader
         self._is_restored = self._was_disconnected = False
+
+
+class LeaderCronOutageTracker:
+    """Find the period between the failure of a leader's cron and the next change of leader."""
+
+    def __init__(self, lease_ms: int) -> None:
+        self._lease_ms = lease_ms
+        self._failed_ms: dict[str, int] = {}
+        """The earliest time at which cron may have failed, for the current and the previous leader."""
+        self._change: LeaderlessPeriod | None = None
+        self._led_since_ms = self._previous_led_since_ms = 0
+
+    def on_leader_change(self, period: LeaderlessPeriod) -> None:
+        """Record that a new leader took over at the end of `period`."""
+        self._change = period
+        self._previous_led_since_ms, self._led_since_ms = self._led_since_ms, period.until_ms
+
+    def observe(
+        self, leader: str, state_of: Callable[[str], CronReadiness], now_ms: int
+    ) -> LeaderlessPeriod | None:
+        """Return the period in which the previous leader's cron was broken, once after a change of leader.
+
+        Call this at every heartbeat. `state_of` returns the cron state that a node has published. That state
+        takes up to one lease period to arrive, so a fault may become known only after the change.
+        """
+        change = self._change
+        states = {node: state_of(node) for node in (leader, change.previous if change else leader)}
+        self._failed_ms = {
+            node: self._failed_ms.get(node, now_ms - self._lease_ms - MAX_DETECTION_DELAY_MS[state])
+            for node, state in states.items()
+            if state.is_fault
+        }
+        if change is None:
+            return None
+        failed_ms = self._failed_ms.get(change.previous)
+        if failed_ms is not None or now_ms - change.until_ms > self._lease_ms:
+            self._change = None
+        if failed_ms is None or failed_ms >= change.since_ms:
+            return None
+        since_ms = max(failed_ms, self._previous_led_since_ms)
+        return replace(change, since_ms=since_ms, cron_fault=states[change.previous])
 
 
 def find_uncertain_runs(

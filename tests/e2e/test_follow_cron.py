@@ -119,6 +119,29 @@ def test_jobs_move_to_a_ready_node(
         until(a.leads, "a leads again", 60)
 
 
+@pytest.mark.parametrize(
+    ("fault", "cause"),
+    [
+        pytest.param(CronNode.stop_cron, NO_DAEMON, id="dead cron"),
+        pytest.param(CronNode.remove_crontab, NO_LINES, id="missing crontab"),
+        pytest.param(lambda node: node.signal_cron(signal.SIGSTOP), "cron on a did not", id="hung cron"),
+    ],
+)
+def test_an_is_leader_run_lost_before_the_handover_is_reported(fault, cause):
+    """The `once` run of the same minute is saved."""
+    with ranked_cluster() as cluster:
+        a, b, c = start(cluster)
+        minute = cluster.next_minute()
+        cluster.sleep_until(minute, -1)
+        fault(a)
+        assert_runs(cluster, minute, b, "once")
+        assert minute not in [run.minute for run in cluster.runs("plain")]
+        report = f"(/etc/cron.d/jobs:1) may not have run: {cause}"
+        b.tells(report)
+        until(lambda: report in " ".join(c.run("history").output.split()), "a follower shows the report")
+        assert cluster.logs().count("scheduled jobs may not have run") == 1
+
+
 def test_a_hung_cron_loses_no_once_run() -> None:
     """The hung node stays last across a reload, until its cron calls again."""
     with ranked_cluster() as cluster:
