@@ -158,7 +158,7 @@ class HealthChecker:
         reading, self._vitals_future = self._vitals_future, None
         try:
             return reading.result()
-        except OSError as error:
+        except Exception as error:  # noqa: BLE001 - psutil raises many kinds for an unusual /proc
             return [f"the vitals cannot be read: {error}"]
 
     def _check_vitals(self) -> list[str]:

@@ -15,7 +15,7 @@ ResultT = TypeVar("ResultT")
 
 
 def run_in_thread(function: Callable[[], ResultT]) -> asyncio.Future[ResultT]:
-    """Run a function on a daemon thread; return a future for its result or OSError."""
+    """Run a function on a daemon thread; return a future for its result or exception."""
     loop = asyncio.get_running_loop()
     future: asyncio.Future[ResultT] = loop.create_future()
 
@@ -26,7 +26,7 @@ def run_in_thread(function: Callable[[], ResultT]) -> asyncio.Future[ResultT]:
     def run() -> None:
         try:
             result = function()
-        except OSError as error:
+        except Exception as error:  # noqa: BLE001 - raised again by the future
             complete(partial(future.set_exception, error))
         else:
             complete(partial(future.set_result, result))

@@ -221,7 +221,7 @@ class SyncAsyncClientBase(AgentClientBase, ABC, Generic[GuardT]):
         guard = await self._open_guard(election, wait.request_deadline_ns(self.timeout))
         try:
             response = await self._query_leadership(election, wait.request_deadline_ns(self.timeout))
-            if response.leadership.leader:
+            if response.as_of_now().leader:
                 return guard, response, create_lease_policy(response, guard.lease_ms, grace_s)
         except BaseException:
             guard.close()

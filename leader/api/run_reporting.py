@@ -133,7 +133,7 @@ async def report_end_with_retries(
     while True:
         with contextlib.suppress(AgentUnreachable):
             status = read_head(run.path, await send(run.path, request, deadline_ns))[0]
-        if status == OK or now_ns() >= deadline_ns:
+        if status in (OK, BAD_REQUEST, FORBIDDEN) or now_ns() >= deadline_ns:
             break
         await pause(RETRY_DELAY_S)
     if status not in FINAL_STATUSES:

@@ -8,12 +8,7 @@ from collections.abc import Collection
 
 from leader.instances.connection import RedisConnection, raise_on_error
 from leader.instances.inventory_wire import digest_of
-from leader.instances.wire import require_strings
-
-
-def inventory_keys(cluster: str) -> tuple[str, str]:
-    """Return two Redis keys: one stores the nodes' lists of cron jobs, the other those lists' digests."""
-    return f"leader:{cluster}:inventories", f"leader:{cluster}:inventory-index"
+from leader.instances.wire import inventory_keys, require_strings
 
 
 class RedisCrontabStore:

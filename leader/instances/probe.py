@@ -86,7 +86,7 @@ def _no_op_commands(caller: ClusterRedisKeyspace, elections: list[str]) -> list[
     The commands are harmless because they use an unused key, channel or node name, or omit an argument,
     which Redis notices only after checking permissions. SUBSCRIBE comes last and tests the real channels.
     """
-    keys = [*caller.keys(elections), caller.jobs_key]
+    keys = caller.all_keys(elections)
     return [
         ("ping", "PING"),
         ("select", "SELECT", str(caller.database)),
@@ -291,7 +291,7 @@ class RedisProbe:
 
         This project stores only hashes, so another program must have written such a key.
         """
-        for key in [*self._caller.keys(self._elections), self._caller.jobs_key]:
+        for key in self._caller.all_keys(self._elections):
             try:
                 await connection.execute("HMGET", key, "format")
             except ResponseError as error:

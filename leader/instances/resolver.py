@@ -22,6 +22,7 @@ class CachingDnsResolver:
         self._host = host
         self._port = port
         self._last_good: tuple[IpAddress, ...] = _parse_ip_literal(host, port)
+        self._preferred: IpAddress = ""
         self._is_numeric = bool(self._last_good)
         self._lookup: asyncio.Future[tuple[IpAddress, ...]] | None = None
 
@@ -39,21 +40,26 @@ class CachingDnsResolver:
         lookup = self._start_lookup()
         try:
             async with asyncio.timeout(timeout_s if self._last_good else None):
-                self._last_good = await asyncio.shield(lookup)
+                await asyncio.shield(lookup)
         except OSError:  # includes TimeoutError
             if not self._last_good:
                 raise
-        return self._last_good
+        return tuple(sorted(self._last_good, key=lambda address: address != self._preferred))
 
     def prefer(self, address: IpAddress) -> None:
-        """Move an address that worked to the front of the cache."""
-        others = tuple(other for other in self._last_good if other != address)
-        self._last_good = (address, *others)
+        """Make `resolve` list this address first, because a connection to it succeeded."""
+        self._preferred = address
+
+    def _cache_result(self, lookup: "asyncio.Future[tuple[IpAddress, ...]]") -> None:
+        """Cache the addresses of a successful lookup, even if its caller has stopped waiting."""
+        if not lookup.cancelled() and lookup.exception() is None:
+            self._last_good = lookup.result()
 
     def _start_lookup(self) -> "asyncio.Future[tuple[IpAddress, ...]]":
         if self._lookup is None or self._lookup.done():
             loop = asyncio.get_running_loop()
             self._lookup = loop.create_future()
+            self._lookup.add_done_callback(self._cache_result)
             # A daemon thread, so that a hung lookup does not block exit.
             thread = threading.Thread(
                 target=self._run_lookup, args=(loop, self._lookup), name=f"resolve {self._host}", daemon=True
@@ -85,7 +91,6 @@ def _complete_lookup(
         return
     if isinstance(result, OSError):
         lookup.set_exception(result)
-        lookup.exception()  # mark it as retrieved: the caller may have timed out
     else:
         lookup.set_result(result)
 

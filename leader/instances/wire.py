@@ -46,6 +46,11 @@ _MAX_STRING_CHARS = 256
 _MAX_DIGITS = len(str(MAX_TERM))
 
 
+def inventory_keys(cluster: str) -> tuple[str, str]:
+    """Return two Redis keys: one stores the nodes' lists of cron jobs, the other those lists' digests."""
+    return f"leader:{cluster}:inventories", f"leader:{cluster}:inventory-index"
+
+
 @immutable
 class ClusterRedisKeyspace:
     """The Redis key and channel names of one cluster.
@@ -82,6 +87,10 @@ class ClusterRedisKeyspace:
             self.about_key,
             *(self.record_key(e) for e in elections),
         ]
+
+    def all_keys(self, elections: Iterable[str]) -> list[str]:
+        """Return every Redis key that the cluster uses, starting with those of a heartbeat."""
+        return [*self.keys(elections), self.jobs_key, *self.shared_record_keys, *inventory_keys(self.cluster)]
 
     @property
     def nodes_key(self) -> str:

@@ -94,10 +94,18 @@ def open_terminal() -> int | None:
         terminal = os.open("/dev/tty", os.O_RDWR | os.O_CLOEXEC)
     except OSError:
         return None
-    if os.tcgetpgrp(terminal) == os.getpgrp():
+    if is_in_foreground(terminal):
         return terminal
     os.close(terminal)
     return None
+
+
+def is_in_foreground(terminal: int) -> bool:
+    """Return whether this process belongs to the terminal's foreground process group."""
+    try:
+        return os.tcgetpgrp(terminal) == os.getpgrp()
+    except OSError:  # the terminal has hung up
+        return False
 
 
 def set_foreground_group(terminal: int, group: int) -> None:

@@ -99,6 +99,7 @@ class ForegroundJobRunner:
         self._ignored = ignored
         self._run_connection = run_connection
         self._terminal = open_terminal()
+        self._job_has_terminal = self._terminal is not None
         self._group = 0
         self._deadline_ns = policy.deadline_ns
         self.termination_requested = False
@@ -126,6 +127,8 @@ class ForegroundJobRunner:
                 return self._wait_for_result(report.reading.fileno(), signals)
             finally:
                 self._take_terminal_back()
+                if self._terminal is not None:
+                    os.close(self._terminal)
 
     def _run_supervisor(self, command: JobCommand, control: "_Pipe", report: "_Pipe") -> "NoReturn":
         """Run the supervisor in the forked child, reporting OS errors to the parent."""
@@ -229,17 +232,22 @@ class ForegroundJobRunner:
     def _suspend(self) -> None:
         """Suspend this process because the job was suspended, as by Ctrl-Z.
 
-        When the shell resumes this process, resume the job too. Do nothing if there is no terminal.
+        When the shell resumes this process, resume the job too. The job gets the terminal after `fg`, but not
+        after `bg`. Do nothing if there is no terminal.
         """
         if self._terminal is None:
             return
-        self._take_terminal_back()
-        os.kill(os.getpid(), signal.SIGSTOP)
-        set_foreground_group(self._terminal, self._group)
+        # `fg` sends no signal to a running job, which then stops as soon as it reads from the terminal.
+        if not processes.is_in_foreground(self._terminal):
+            self._take_terminal_back()
+            os.kill(os.getpid(), signal.SIGSTOP)
+        self._job_has_terminal = processes.is_in_foreground(self._terminal)
+        if self._job_has_terminal:
+            set_foreground_group(self._terminal, self._group)
         self._forward(signal.SIGCONT)
 
     def _take_terminal_back(self) -> None:
-        if self._terminal is not None:
+        if self._terminal is not None and self._job_has_terminal:
             set_foreground_group(self._terminal, os.getpgrp())
 
     def _kill_job(self, reason: str) -> None:

@@ -57,11 +57,14 @@ def check_schedule(
     nodes = [node for node in state.candidates(election) if node.has_lines(election)]
     nodes = nodes or list(state.inventories.values())  # all nodes with the crontab may have died
     due = _surely_due(nodes, election, checkpoint.checked_ms, until_ms)
-    uncalled = [run for run, sources in due.items() if not _is_accounted_for(state, run, sources)]
     missed, deferred = [], list[DueRun]()
-    for run in dict.fromkeys((*checkpoint.deferred, *uncalled)):
+    for run in dict.fromkeys((*checkpoint.deferred, *due)):
         sources = due.get(run) or _find_sources(nodes, election, run)
-        if not sources or _has_other_version_run(state, run, sources):
+        if (
+            not sources
+            or _is_accounted_for(state, run, sources)
+            or _has_other_version_run(state, run, sources)
+        ):
             continue
         is_rollout = run not in due or _leader_has_other_lines(state, run, sources)
         if is_rollout and state.now_ms - run.due_ms < DRIFT_PERIOD_MS and len(deferred) < MAX_DEFERRED_RUNS:

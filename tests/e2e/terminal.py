@@ -29,6 +29,10 @@ class Terminal:
         """Type something."""
         os.write(self._descriptor, keys)
 
+    def foreground_group(self) -> int:
+        """Return the ID of the process group that may read from the terminal."""
+        return os.tcgetpgrp(self._descriptor)
+
     def shows(self, text: str) -> None:
         """Return once this was written.
 

@@ -71,3 +71,13 @@ async def test_scripts_that_may_not_write_after_the_clock_are_told(program: str)
             assert (await examiner.examine(TIMEOUT_NS)).problem == refused.value.problem
             admin(quorum, "CONFIG", "SET", "lua-replicate-commands", "yes")
             assert (await hand.ask(ObserveLease())).verdict is LeaseVerdict.OBSERVED
+
+
+@pytest.mark.parametrize("program", PROGRAMS[:1])
+@pytest.mark.parametrize("allowed", ["[^r]*", "[^i]*"])
+async def test_an_acl_without_the_keys_of_histories_or_inventories_is_reported(program, allowed):
+    """Elections work with such an ACL, so nothing else would point to it."""
+    with servers(program) as quorum:
+        rules = *MINIMAL_ACL.format(cluster="prod").split(), "resetkeys", f"~leader:prod:{allowed}"
+        quorum.execute(0, "ACL", "SETUSER", "agent", "on", f">{PASSWORD}", *rules)
+        assert (await missing(quorum.urls[0])).rules == "~leader:prod:*"

@@ -24,6 +24,8 @@ async def test_what_the_system_says_is_raised_where_it_is_waited_for() -> None:
     """As if it had been done there."""
     with pytest.raises(FileNotFoundError):
         await run_in_thread(lambda: open("/no/such/file").close())  # noqa: PTH123  it fails
+    with pytest.raises(ValueError, match="invalid literal"):
+        await run_in_thread(lambda: int("x"))
 
 
 async def test_a_system_without_a_thread_left_is_an_error_of_the_system(

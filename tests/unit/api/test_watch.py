@@ -2,6 +2,7 @@
 
 import threading
 from contextlib import ExitStack
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -256,3 +257,16 @@ def test_work_that_ended_after_the_deadline_asks_once_more(path: Path, *, went_o
         else:
             with pytest.raises(LeadershipLost, match="the deadline passed"):
                 block.__exit__(None, None, None)
+
+
+def test_work_does_not_start_on_an_expired_confirmation(path: Path) -> None:
+    """Leadership is confirmed after the guard is open, and that response may be late too (rule R6)."""
+
+    class LateConfirmation(HandmadeSource):
+        def leadership(self, election):
+            status = super().leadership(election)
+            return replace(status, remaining_ms=0) if self.guards.get(election) else status
+
+    with thread(path, LateConfirmation()), pytest.raises(TimeoutError):
+        with Client(path).run_while_leader(timeout=1):
+            pytest.fail("the block started")

@@ -99,10 +99,27 @@ async def test_one_hung_name_does_not_delay_another(system: FakeResolver) -> Non
 
 
 async def test_the_address_that_worked_is_tried_first(system: FakeResolver) -> None:
-    """While no lookup says otherwise."""
+    """As long as the name still has that address."""
     system.addresses = ["10.0.0.1", "10.0.0.2"]
     resolver = CachingDnsResolver("db", 6379)
     await resolver.resolve(1)
     resolver.prefer("10.0.0.2")
     system.error = socket.gaierror(socket.EAI_AGAIN, "Temporary failure")
     assert await resolver.resolve(1) == ("10.0.0.2", "10.0.0.1")
+    system.error = None
+    assert await resolver.resolve(1) == ("10.0.0.2", "10.0.0.1")
+    system.addresses = ["10.0.0.3"]
+    assert await resolver.resolve(1) == ("10.0.0.3",)
+
+
+async def test_a_late_lookup_still_updates_the_cache(system: FakeResolver) -> None:
+    """Otherwise a name server that is always slow would hide a new address forever."""
+    resolver = CachingDnsResolver("slow", 6379)
+    await resolver.resolve(1)
+    system.goes_on.clear()
+    system.addresses = ["10.0.0.2"]
+    assert await resolver.resolve(0) == ("10.0.0.1",)
+    system.goes_on.set()
+    await resolver._lookup
+    system.goes_on.clear()
+    assert await resolver.resolve(0) == ("10.0.0.2",)

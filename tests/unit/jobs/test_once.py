@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from leader.api.claims import JobInvocation
-from leader.api.run_reporting import JobRunReportBuilder, report_end
+from leader.api.run_reporting import JobRunReportBuilder, report_end, report_end_with_retries
 from leader.jobs import once
 from leader.jobs.options import ParsedArguments
 from leader.protocol.snapshot import LeadershipStatus
@@ -26,6 +26,19 @@ async def test_an_end_that_no_majority_has_yet_is_told_again(tmp_path: Path) -> 
         await telling
     first, second = source.ended
     assert (first.nonce, second.nonce, second.state) == (call.nonce, call.nonce, "done")
+
+
+@pytest.mark.parametrize("status", [400, 403])
+async def test_a_rejected_result_is_not_retried(status):
+    """The job's caller would wait ten seconds for the same response."""
+    responses = [b"HTTP/1.1 %d No\r\n\r\n" % status]
+
+    async def send(*_):
+        return responses.pop()
+
+    run = JobRunReportBuilder(JobInvocation("socket", "report", "default"), 7)
+    await report_end_with_retries(run, "done", 0, send, asyncio.sleep)
+    assert not responses
 
 
 class Restarted(HandmadeSource):

@@ -7,7 +7,7 @@ import pytest
 from leader.protocol.cron_readiness import CronHandoverBlockReason, CronReadiness, NodeCronReadinessFault
 from leader.protocol.inventory import CrontabIssue
 from leader.protocol.job_status import JobDisableRecord
-from leader.protocol.missed_runs import is_false_miss
+from leader.protocol.missed_runs import DueRun, MissedRunCheckpoint, check_schedule, is_false_miss
 from leader.protocol.notification_policy import may_retry
 from leader.protocol.problem_rules import find_problems
 from leader.protocol.schedule import DAY_MS, HOUR_MS, MINUTE_MS, TimeZone
@@ -234,3 +234,12 @@ def test_retries_back_off_to_an_hour(failures: int, minutes: int) -> None:
     """They never stop."""
     assert not may_retry(failures, 0, minutes * MINUTE_MS - 1)
     assert may_retry(failures, 0, minutes * MINUTE_MS)
+
+
+def test_a_deferred_run_is_checked_again_before_it_is_reported(cluster: AlertCluster) -> None:
+    """Its record may arrive while the run waits for the end of a crontab rollout."""
+    cluster.run(20)
+    state = cluster.state("a")
+    checkpoint = MissedRunCheckpoint(state.now_ms, (DueRun("night", START_MS + 8 * MINUTE_MS),))
+    assert check_schedule(state, "default", checkpoint)[0] == []
+    assert check_schedule(replace(state, jobs={}), "default", checkpoint)[0] == list(checkpoint.deferred)

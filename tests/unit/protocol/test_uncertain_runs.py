@@ -7,7 +7,7 @@ from leader.protocol.uncertain_runs import LeaderCronOutageTracker, LeaderlessPe
 
 
 def outages(node, state, seen_s):
-    """Return the outages, in seconds, if a leads from 20 to 100, b afterwards, and a node shows this state."""
+    """Return the outages in seconds if a leads from 20 to 100, b afterwards, and a node shows this state."""
     tracker, periods = LeaderCronOutageTracker(10_000), []
     for now_s in range(20, 200):
         if change := {20: "ca", 100: "ab"}.get(now_s):

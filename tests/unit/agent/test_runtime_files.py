@@ -1,0 +1,30 @@
+"""Restoring the agent's socket and locks after they were deleted."""
+
+import pytest
+
+from leader.agent.runtime_files import AgentDirectories, AgentPaths, RuntimeFileRestorer, SocketsAndLocks
+from leader.config.model import ApiConfig
+from leader.errors import AgentAlreadyRunningError
+from leader.files import FileLock
+from leader.server.binding import TcpListener, bind_socket
+from tests.support.agents import short_directory
+
+
+def test_a_restore_that_failed_halfway_can_be_repeated():
+    """The agent must not be locked out by a lock that it took in the first attempt."""
+    with short_directory() as root:
+        paths = AgentPaths(root / "socket", AgentDirectories(root / "run", root / "state"))
+        paths.create_directories()
+        with bind_socket(paths.socket) as listening:
+            resources = SocketsAndLocks(listening, TcpListener(), tuple(map(FileLock, paths.locked)))
+            restorer = RuntimeFileRestorer(paths, resources, ApiConfig())
+            for path in (paths.socket, *(lock.path for lock in resources.locks)):
+                path.unlink()
+            rival = FileLock(paths.directories.state)
+            with pytest.raises(AgentAlreadyRunningError):
+                restorer.restore()
+            rival.release()
+            restorer.restore()
+            assert paths.socket.is_socket()
+            assert not restorer.needs_restore()
+            resources.release()
