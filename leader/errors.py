@@ -18,7 +18,7 @@ as a refused call or a lost lease, are values of the protocol and not in this tr
 """
 
 import errno
-from collections.abc import Iterable
+from _collections_abc import Iterable
 
 RESOURCE_ERRNOS = (errno.EAGAIN, errno.EMFILE, errno.ENFILE, errno.ENOMEM)
 
@@ -106,3 +106,19 @@ def describe_resource_error(error: OSError) -> str:
         f"no process or open file is left here ({error.strerror}): raise `ulimit -u` or `ulimit -n`, or try "
         "again later"
     )
+
+
+class suppress:  # noqa: N801 - the standard library's name
+    """A context that ignores the given exceptions, like `contextlib.suppress`.
+
+    Importing `contextlib` would take a tenth of the time that `leader once` needs to start a job.
+    """
+
+    def __init__(self, *kinds: type[BaseException]) -> None:
+        self._kinds = kinds
+
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> bool:
+        return isinstance(error, self._kinds)

@@ -6,7 +6,6 @@ bodies need no escaping.
 """
 
 import _socket
-import contextlib
 import os
 from time import sleep
 
@@ -19,6 +18,7 @@ from leader.errors import (
     Undecided,
     UnknownElection,
     UsageError,
+    suppress,
 )
 from leader.fastpath import (
     build_request,
@@ -293,13 +293,16 @@ def exchange(path: str, request: bytes, deadline_ns: int) -> bytes:
     """
     problem = AgentUnreachable
     try:
-        with contextlib.closing(_socket.socket(_socket.AF_UNIX, _socket.SOCK_STREAM)) as sock:
+        sock = _socket.socket(_socket.AF_UNIX, _socket.SOCK_STREAM)
+        try:
             connect(sock, path, min(now_ns() + LIVENESS_TIMEOUT_NS, deadline_ns))
             sock.settimeout(remaining_timeout_s(deadline_ns))
             problem = AgentResponseLostError
             sock.sendall(request)
             wait_for_response(sock, path, deadline_ns)
             return receive_headers(sock, deadline_ns)
+        finally:
+            sock.close()
     except TimeoutError:
         raise problem(f"the agent at {path} did not answer in time: check whether it is hung") from None
     except OSError as error:
@@ -317,7 +320,7 @@ def wait_for_response(sock: _socket.socket, path: str, deadline_ns: int) -> None
     """
     while deadline_ns - now_ns() > LIVENESS_TIMEOUT_NS:
         sock.settimeout(LIVENESS_TIMEOUT_NS / SECOND_NS)
-        with contextlib.suppress(TimeoutError):
+        with suppress(TimeoutError):
             sock.recv(1, _socket.MSG_PEEK)
             return
         exchange(path, LIVENESS_REQUEST, min(now_ns() + LIVENESS_TIMEOUT_NS, deadline_ns))

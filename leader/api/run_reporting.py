@@ -4,7 +4,6 @@ Like `claims.py`, this module is loaded by every `leader once`, so it imports li
 """
 
 import _socket
-import contextlib
 import os
 from time import sleep
 
@@ -24,6 +23,7 @@ from leader.api.claims import (
 from leader.clock import MILLISECOND_NS, SECOND_NS, now_ns
 from leader.errors import (
     AgentUnreachable,
+    suppress,
 )
 from leader.fastpath import (
     connect,
@@ -96,7 +96,7 @@ def retry_end_report(path: str, request: bytes) -> None:
     deadline_ns = now_ns() + LATE_REPORT_TIMEOUT_NS
     while now_ns() < deadline_ns and os.access(path.rpartition("/")[0] or ".", os.F_OK):
         sleep(RECONNECT_INTERVAL_NS / SECOND_NS)
-        with contextlib.suppress(AgentUnreachable):
+        with suppress(AgentUnreachable):
             if (
                 read_head(path, exchange(path, request, now_ns() + END_REPORT_TIMEOUT_NS))[0]
                 in FINAL_STATUSES
@@ -107,7 +107,7 @@ def retry_end_report(path: str, request: bytes) -> None:
 def _retry_in_thread(path: str, request: bytes) -> None:
     from threading import Thread  # noqa: PLC0415 - too slow to load for every job
 
-    with contextlib.suppress(RuntimeError):  # out of threads, or the interpreter is exiting
+    with suppress(RuntimeError):  # out of threads, or the interpreter is exiting
         Thread(target=retry_end_report, args=(path, request), name="leader-result", daemon=True).start()
 
 
@@ -131,7 +131,7 @@ async def report_end_with_retries(
     )
     status = 0
     while True:
-        with contextlib.suppress(AgentUnreachable):
+        with suppress(AgentUnreachable):
             status = read_head(run.path, await send(run.path, request, deadline_ns))[0]
         if status in (OK, BAD_REQUEST, FORBIDDEN) or now_ns() >= deadline_ns:
             break
@@ -163,7 +163,7 @@ class JobRunLivenessConnection:
             self._socket = None
         if self._socket is None and now_ns() >= self._try_at_ns:
             self._try_at_ns = now_ns() + RECONNECT_INTERVAL_NS
-            with contextlib.suppress(OSError):
+            with suppress(OSError):
                 self._connect()
         return -1 if self._socket is None else self._socket.fileno()
 
@@ -192,6 +192,6 @@ class JobRunLivenessConnection:
 
     def close(self) -> None:
         """Close the connection, if there is one."""
-        with contextlib.suppress(OSError):
+        with suppress(OSError):
             if self._socket is not None:
                 self._socket.close()

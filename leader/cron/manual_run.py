@@ -54,7 +54,7 @@ def run_line(local: LocalJobCrontabLine) -> int:
     is_root = os.geteuid() == 0
     try:
         relay = JobOutputRelay(lambda data: escape_output(decoder.decode(data).encode()).encode())
-        with relay.capture():
+        with relay:
             process = subprocess.Popen(  # noqa: S603 - the crontab's line
                 [shell, *options, "-c", _encode(command)],
                 stdin=subprocess.PIPE,

@@ -6,14 +6,13 @@ Errors that prevent a run are rate-limited to one per hour and job, since cron m
 `leader job run` calls it as `leader-once --manual JOB -c LINE`.
 """
 
-import contextlib
 import os
 import pwd
 import stat
 
 from leader import clock
 from leader.durations import parse_duration_ms
-from leader.errors import LeaderError, Refused, UsageError
+from leader.errors import LeaderError, Refused, UsageError, suppress
 from leader.jobs.line_name import is_once_call, job_name_for_line, leading_assignments
 from leader.jobs.once import UNDECIDED, exit_code_for, once, parse_overlap
 from leader.jobs.options import ParsedArguments
@@ -149,7 +148,7 @@ def should_report(key: str) -> bool:
     """
     directory = RATE_LIMIT_DIR.format(os.getuid())
     try:
-        with contextlib.suppress(FileExistsError):
+        with suppress(FileExistsError):
             os.mkdir(directory, 0o700)  # noqa: PTH102 - see options.py
         found = os.lstat(directory)
         if not stat.S_ISDIR(found.st_mode) or found.st_uid != os.getuid() or found.st_mode & OTHERS_WRITE:

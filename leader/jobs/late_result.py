@@ -1,9 +1,9 @@
 """Delivery of a job's result to an agent that is down when the job ends."""
 
-import contextlib
 import os
 
 from leader.api.run_reporting import retry_end_report
+from leader.errors import suppress
 
 
 def retry_in_process(path: str, request: bytes) -> None:
@@ -14,7 +14,7 @@ def retry_in_process(path: str, request: bytes) -> None:
     """
     import signal  # noqa: PLC0415 - too slow to load for every job
 
-    with contextlib.suppress(OSError):
+    with suppress(OSError):
         if os.fork() == 0:
             try:
                 os.setsid()

@@ -5,7 +5,7 @@ change splits a job in two, during an upgrade or permanently. Names omit command
 secrets. Lines are handled as bytes, so the locale has no effect.
 """
 
-from collections.abc import Iterator
+from _collections_abc import Iterator
 
 from leader.jobs.start import DIGITS, LETTERS, is_assignment
 from leader.sanitize import MAX_NAME_LENGTH

@@ -5,7 +5,6 @@ there; the other callers see the claim and exit. The claim outlives the command 
 until the gap has passed. See `leader/protocol/__init__.py` for the safety argument.
 """
 
-import contextlib
 import os
 
 from leader.api.claims import (
@@ -240,8 +239,11 @@ def run_claimed_job(
     run_connection = JobRunLivenessConnection(run)
     try:
         foreground = ForegroundJobRunner(options.program, ignored_signals(), *limits, run_connection)
-        with relay.capture() if relay else contextlib.nullcontext():
+        if relay is None:
             result = foreground.run(args.command, environment)
+        else:
+            with relay:
+                result = foreground.run(args.command, environment)
     except OSError:
         report_end(run, "stopped", UNDECIDED)
         raise

@@ -1,7 +1,8 @@
 """A minimal parser for options, positional arguments and the command after `--`.
 
 Loading the full CLI parser takes longer than starting a job. For the same reason this package avoids
-dataclasses, typing, pathlib and enum, and uses `_signal`, which is `signal` without the enums.
+dataclasses, typing, pathlib, contextlib and enum. It uses `_signal`, which is `signal` without the enums, and
+`_collections_abc`, which is `collections.abc` without `collections`.
 """
 
 from leader.durations import parse_duration_ms

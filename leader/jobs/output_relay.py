@@ -5,7 +5,6 @@ the job's supervisor and lives until end of file, so background processes get no
 """
 
 import _signal as signal  # type: ignore[import-not-found] # see options.py
-import contextlib
 import errno
 import fcntl
 import os
@@ -13,9 +12,10 @@ import select
 import stat
 import sys
 import termios
-from collections.abc import Callable, Iterator
+from _collections_abc import Callable
 from time import sleep
 
+from leader.errors import suppress
 from leader.protocol.gap import MAX_OUTPUT_BYTES
 
 TAIL_BYTES = MAX_OUTPUT_BYTES + 1
@@ -43,7 +43,9 @@ class JobOutputRelay:
         """The error that made the relay discard output, or 0."""
         # Streams with one destination, as under cron, share a pipe to keep their order.
         destinations = (1,) if os.path.sameopenfile(1, 2) else (1, 2)
-        with contextlib.ExitStack() as relay_ends, contextlib.ExitStack() as own_ends:
+        relay_ends: list[int] = []
+        own_ends: list[int] = []
+        try:
             request, self._request = _open_pipe(relay_ends, own_ends)
             self._response, response = _open_pipe(own_ends, relay_ends)
             pipes = [_open_pipe(relay_ends, own_ends) for _ in destinations]
@@ -53,27 +55,26 @@ class JobOutputRelay:
                 for (reading, _), destination in zip(pipes, destinations, strict=True)
             ]
             _run_detached(lambda: _relay(streams, request, response))
-            own_ends.pop_all()
-
-    @contextlib.contextmanager
-    def capture(self) -> Iterator[None]:
-        """Send this process's stdout and stderr through the relay process during a `with` block.
-
-        When the block ends, store the last bytes of the output in `self.tail`.
-        """
-        originals = os.dup(1), os.dup(2)
-        _replace_output(self._inputs[0], self._inputs[-1])
-        try:
-            yield
+            own_ends.clear()
         finally:
-            _replace_output(*originals)
-            with contextlib.suppress(BrokenPipeError):
-                os.write(self._request, b"\n")
-            os.close(self._request)
-            self.wait_drained(DRAIN_TIMEOUT_MS)
+            for descriptor in relay_ends + own_ends:
+                os.close(descriptor)
+
+    def __enter__(self) -> None:
+        """Send this process's stdout and stderr through the relay process."""
+        self._originals = os.dup(1), os.dup(2)
+        _replace_output(self._inputs[0], self._inputs[-1])
+
+    def __exit__(self, *_: object) -> None:
+        """Restore stdout and stderr, and store the last bytes of the output in `self.tail`."""
+        _replace_output(*self._originals)
+        with suppress(BrokenPipeError):
+            os.write(self._request, b"\n")
+        os.close(self._request)
+        self.wait_drained(DRAIN_TIMEOUT_MS)
 
     def wait_drained(self, timeout_ms: int | None = None) -> None:
-        """Wait until the output written during `capture` has been forwarded."""
+        """Wait until the output written in the `with` block has been forwarded."""
         if self._response >= 0 and _poll([self._response], select.POLLIN, timeout_ms):
             with open(self._response, "rb") as file:  # noqa: PTH123 - a descriptor
                 response, self._response = file.read(), -1
@@ -121,14 +122,14 @@ class _ForwardedOutputPipe:
         Errors are ignored, because the caller forwards the rest with a normal write, which reports them.
         """
         moved = 0
-        with contextlib.suppress(OSError, AttributeError):
+        with suppress(OSError, AttributeError):
             while self._can_splice and moved < size:
                 moved += os.splice(self.source, self.destination, size - moved)
         return moved
 
     def _enlarge_pipes(self) -> None:
         for descriptor in (self.source, self.destination):
-            with contextlib.suppress(OSError, AttributeError):
+            with suppress(OSError, AttributeError):
                 fcntl.fcntl(descriptor, fcntl.F_SETPIPE_SZ, PIPE_BYTES)
 
 
@@ -147,7 +148,7 @@ def _relay(streams: list[_ForwardedOutputPipe], request: int, response: int) -> 
             ready = _poll(watched, select.POLLIN, 0)  # includes everything written before the request
         size = sum(stream.forward(tail) for stream in streams if stream.source in ready)
         if request in ready:
-            with contextlib.suppress(BrokenPipeError):
+            with suppress(BrokenPipeError):
                 _write_all(response, bytes([max(stream.write_errno for stream in streams)]) + tail)
             os.close(response)
             requests = []
@@ -176,10 +177,10 @@ def _run_detached(function: Callable[[], None]) -> None:
         signal.signal(signal.SIGCHLD, previous)
 
 
-def _open_pipe(reader: contextlib.ExitStack, writer: contextlib.ExitStack) -> tuple[int, int]:
+def _open_pipe(reader_ends: list[int], writer_ends: list[int]) -> tuple[int, int]:
     reading, writing = os.pipe()
-    reader.callback(os.close, reading)
-    writer.callback(os.close, writing)
+    reader_ends.append(reading)
+    writer_ends.append(writing)
     return reading, writing
 
 

@@ -6,20 +6,21 @@ Elsewhere only the group is killed. See execvp(3), setpgid(2), tcsetpgrp(3), prc
 """
 
 import _signal as signal  # type: ignore[import-not-found] # see options.py
-import contextlib
 import ctypes
 import os
 import sys
 import time
-from collections.abc import Mapping
+from _collections_abc import Mapping
 
 from leader.clock import now_ns
+from leader.errors import suppress
 from leader.jobs.start import describe_exec_error, execute, original_environment, print_error, restore_signals
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import NoReturn
 
+_LIBC = ctypes.CDLL(None)
 PR_SET_PDEATHSIG = 1
 PR_SET_CHILD_SUBREAPER = 36
 POLL_S = 0.002
@@ -58,7 +59,7 @@ def spawn(command: JobCommand, ignored: frozenset[int]) -> int:
     pid = os.fork()
     if pid == 0:
         _exec_child(command, ignored, parent)
-    with contextlib.suppress(OSError):  # the child races to do the same, and may have exited
+    with suppress(OSError):  # the child races to do the same, and may have exited
         os.setpgid(pid, pid)
     return pid
 
@@ -112,7 +113,7 @@ def set_foreground_group(terminal: int, group: int) -> None:
     """Make `group` the terminal's foreground process group."""
     # A background process would be stopped by SIGTTOU.
     before = signal.signal(signal.SIGTTOU, signal.SIG_IGN)
-    with contextlib.suppress(OSError):
+    with suppress(OSError):
         os.tcsetpgrp(terminal, group)
     signal.signal(signal.SIGTTOU, before)
 
@@ -135,7 +136,7 @@ def die_with_parent() -> None:
 
 def _prctl(option: int, value: int) -> None:
     if sys.platform == "linux":
-        ctypes.CDLL(None, use_errno=True).prctl(option, value, 0, 0, 0)
+        _LIBC.prctl(option, value, 0, 0, 0)
 
 
 def descendants(pid: int) -> list[int]:
@@ -164,10 +165,10 @@ def _parent(pid: str) -> int | None:
 
 def signal_tree(number: int, group: int) -> None:
     """Send a signal once to each member of `group` and each descendant of this process."""
-    with contextlib.suppress(ProcessLookupError, PermissionError):
+    with suppress(ProcessLookupError, PermissionError):
         os.killpg(group, number)
     for pid in descendants(os.getpid()):
-        with contextlib.suppress(ProcessLookupError, PermissionError):
+        with suppress(ProcessLookupError, PermissionError):
             if os.getpgid(pid) != group:  # avoid a second SIGTERM, at which many programs exit immediately
                 os.kill(pid, number)
 

@@ -4,12 +4,11 @@ Shared by `leader run`, `once` and `fence`. See execvp(3) and the shell's exit c
 """
 
 import _signal as signal  # type: ignore[import-not-found] # see options.py
-import contextlib
 import errno
 import os
-from collections.abc import Mapping
+from _collections_abc import Mapping
 
-from leader.errors import UsageError
+from leader.errors import UsageError, suppress
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -25,7 +24,7 @@ NOT_FOUND_ERRORS = (FileNotFoundError, NotADirectoryError, ValueError)
 
 def print_error(program: str, message: str) -> None:
     """Write one line to standard error, prefixed with the program name."""
-    with contextlib.suppress(OSError):
+    with suppress(OSError):
         os.write(2, f"{program}: {message}\n".encode("utf-8", "backslashreplace"))
 
 
@@ -44,7 +43,7 @@ def original_environment() -> dict[str, str]:
     Without a locale, as under cron, Python adds LC_CTYPE (PEP 538), which the job should not inherit.
     """
     environment = dict(os.environ)
-    with contextlib.suppress(OSError), open("/proc/self/environ", "rb") as file:  # noqa: PTH123 - see options.py
+    with suppress(OSError), open("/proc/self/environ", "rb") as file:  # noqa: PTH123 - see options.py
         if not any(entry.startswith(b"LC_CTYPE=") for entry in file.read().split(b"\0")):
             environment.pop("LC_CTYPE", None)
     return environment

@@ -6,15 +6,14 @@ in time. It adopts orphans, so only processes of another user can escape.
 """
 
 import _signal as signal  # type: ignore[import-not-found] # see options.py
-import contextlib
 import io
 import os
 import select
-from collections.abc import Iterator, Mapping
+from _collections_abc import Mapping
 
 from leader.api.lease_policy import REASON_HANDOVER, JobStopPolicy, JobSupervisionAction
 from leader.clock import MILLISECOND_NS, now_ns
-from leader.errors import AgentUnreachable, UnknownElection
+from leader.errors import AgentUnreachable, UnknownElection, suppress
 from leader.jobs import processes
 from leader.jobs.processes import HANDLED_SIGNALS, JobCommand, open_terminal, set_foreground_group, spawn
 
@@ -71,6 +70,29 @@ def _open_wakeup_pipe() -> tuple[int, int]:
     return ends
 
 
+class _ForwardedSignalPipe:
+    """A context that catches the signals meant for the job, and provides a descriptor to read them from.
+
+    Each byte in the pipe is the number of one received signal.
+    """
+
+    def __init__(self, ignored: frozenset[int]) -> None:
+        self._numbers = [number for number in FORWARDED if number not in ignored]
+
+    def __enter__(self) -> int:
+        self._reading, self._writing = _open_wakeup_pipe()
+        self._previous_fd = signal.set_wakeup_fd(self._writing, warn_on_full_buffer=False)
+        self._previous_handlers = {number: signal.signal(number, lambda *_: None) for number in self._numbers}
+        return self._reading
+
+    def __exit__(self, *_: object) -> None:
+        for number, handler in self._previous_handlers.items():
+            signal.signal(number, handler)
+        signal.set_wakeup_fd(self._previous_fd)
+        os.close(self._reading)
+        os.close(self._writing)
+
+
 def _remaining_ms(until_ns: int) -> int:
     """Return the poll timeout until `until_ns`, rounded up to milliseconds."""
     return min(max(0, -(-(until_ns - now_ns()) // MILLISECOND_NS)), MAX_POLL_MS)
@@ -116,7 +138,7 @@ class ForegroundJobRunner:
         """
         command = JobCommand(self._program, tuple(argv), environment, self._terminal)
         processes.adopt_orphans()
-        with _Pipe() as control, _Pipe() as report, self._signals() as signals:
+        with _Pipe() as control, _Pipe() as report, _ForwardedSignalPipe(self._ignored) as signals:
             if os.fork() == 0:
                 self._run_supervisor(command, control, report)
             control.reading.close()
@@ -141,28 +163,6 @@ class ForegroundJobRunner:
             report.writing.write(f"failed {error.errno}\n".encode())
         finally:
             os._exit(1)
-
-    @contextlib.contextmanager
-    def _signals(self) -> Iterator[int]:
-        """Catch the signals that are forwarded to the job, and yield a pipe descriptor to read them from.
-
-        Each byte in the pipe is the number of one received signal.
-        """
-        reading, writing = _open_wakeup_pipe()
-        before_fd = signal.set_wakeup_fd(writing, warn_on_full_buffer=False)
-        before = {
-            number: signal.signal(number, lambda *_: None)
-            for number in FORWARDED
-            if number not in self._ignored
-        }
-        try:
-            yield reading
-        finally:
-            for number, handler in before.items():
-                signal.signal(number, handler)
-            signal.set_wakeup_fd(before_fd)
-            os.close(reading)
-            os.close(writing)
 
     def _wait_for_result(self, report: int, signals: int) -> JobExitStatus:
         buffer = b""
@@ -226,7 +226,7 @@ class ForegroundJobRunner:
 
     def _forward(self, number: int) -> None:
         self.termination_requested = self.termination_requested or number in TERMINATING_SIGNALS
-        with contextlib.suppress(ProcessLookupError, PermissionError):
+        with suppress(ProcessLookupError, PermissionError):
             os.killpg(self._group, number)
 
     def _suspend(self) -> None:

@@ -487,7 +487,7 @@ def test_nothing_heavy_is_loaded_to_start_a_job(cluster: Cluster, job: str, prog
     loaded = loaded_by([word.replace("JOB", job) for word in STARTERS[program]], leader.places())
     assert "leader.api.claims" in loaded
     needed = loaded_by(["-c", "import ctypes"], leader.places())  # some Pythons load more for it
-    assert not (loaded - needed) & (HEAVY | {"hashlib"})
+    assert not (loaded - needed) & (HEAVY | {"hashlib", "contextlib", "collections"})
 
 
 def loaded_by(arguments: list[str], environment: dict[str, str]) -> set[str]:
