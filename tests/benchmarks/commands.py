@@ -24,7 +24,10 @@ from tests.benchmarks.rows import OWN, Figure, exit_code, spread, tell
 from tests.e2e.installed import install
 
 BASELINE = "python -c pass"
-INTERACTIVE = ("status", "jobs", "history", "--help", "--version", "status --help")
+INTERACTIVE = (
+    *("status", "jobs", "jobs job0", "history", "wait", "resume", "job enable job0", "job clear job0"),
+    *("config check", "config show", "--help", "--version", "status --help"),
+)
 MAX_RATIOS = {f"leader {arguments}": 12 for arguments in INTERACTIVE} | {"leader health": 6}
 TERMINAL_SIZE = (40, 120)
 JOBS = 5
@@ -39,6 +42,7 @@ def main() -> int:
         environment = {
             "PATH": f"{install_with_dependencies(Path(directory))}:{os.defpath}",
             "LEADER_SOCKET": str(cluster.wait_for_leader().socket_path),
+            "LEADER_CONFIG": str(cluster.directory / "leader.toml"),
             "TERM": "xterm-256color",
             "LANG": "C.UTF-8",
         }

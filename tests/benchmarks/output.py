@@ -4,6 +4,8 @@
 
 `leader-once -c LINE` and `sh -c LINE` take turns writing to one pipe, as under cron. The times are of whole
 processes, including start, claim and report. The reader is faster than cron, which reads byte by byte.
+The package is installed from a wheel.
+
 Goals: at most 1.5 times the plain shell, and a relay whose memory does not grow with the output.
 """
 
@@ -20,11 +22,12 @@ import psutil
 
 from leader.clock import MILLISECOND_NS, now_ns
 from tests.benchmarks.goals import exit_code, judge
+from tests.e2e.installed import install
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
 
 MEGABYTE = 1_000_000
 SIZE = 200 * MEGABYTE
-ONCE_SHELL = str(Path(sys.executable).with_name("leader-once"))
+ONCE_SHELL = "leader-once"
 PRODUCERS = {
     "text": f"seq {10**8} {10**8 + SIZE // 10 - 1}",
     "zeros": f"head -c {SIZE} /dev/zero",
@@ -34,7 +37,9 @@ PRODUCERS = {
 def start(node: Node, shell: str, line: str) -> "subprocess.Popen[bytes]":
     """Start a line as a new job."""
     command, pipe = [shell, "-c", f"LEADER_JOB={token_hex(8)} {line}"], subprocess.PIPE
-    return subprocess.Popen(command, env=node.places(), stdin=pipe, stdout=pipe, stderr=subprocess.STDOUT)
+    return subprocess.Popen(
+        command, env=node.places() | node.environment, stdin=pipe, stdout=pipe, stderr=subprocess.STDOUT
+    )
 
 
 def consume(process: "subprocess.Popen[bytes]", size: int) -> None:
@@ -72,10 +77,12 @@ def main() -> int:
     parser.add_argument("--times", type=int, default=9)
     times = parser.parse_args().times
     with quorum_of(3) as quorum, short_directory() as directory:
+        programs = f"{install(directory)}:{os.defpath}"
         with Cluster(
             directory, Settings(quorum.urls, "5s", more="[jobs]\nkeep_output = true"), "a"
         ) as cluster:
             node = cluster.wait_for_leader()
+            node.environment["PATH"] = programs
             for name, line in PRODUCERS.items():
                 pairs = [
                     [elapsed_ms(node, shell, line) for shell in ("sh", ONCE_SHELL)] for _ in range(times)

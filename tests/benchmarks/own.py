@@ -1,6 +1,6 @@
 """A cluster of real agents, and the time it takes to replace a leader that receives a signal.
 
-What happens is read from the agents' events; that a node leads counts from the first yes of its socket.
+The time ends when the successor's event stream reports its leadership, as a peer's ends with its output line.
 """
 
 import os
@@ -36,7 +36,7 @@ def own_cluster(lease_s: float, candidates: int, instances: int) -> Iterator[Clu
 
 
 def replaced(cluster: Cluster, number: signal.Signals, settling_s: float) -> float:
-    """The milliseconds from a signal to the leading agent until another node answers that it leads.
+    """The milliseconds from a signal to the leading agent until another node reports that it leads.
 
     On a busy machine a node may have lost its lease since it said that it leads; then another is asked.
     """
@@ -47,22 +47,23 @@ def replaced(cluster: Cluster, number: signal.Signals, settling_s: float) -> flo
         with precedence():
             began = now_ns()
             os.kill(leader.pid, number)
-            follows = follower(cluster)
+            successor = next_leader(cluster)
             took_ms = (now_ns() - began) / NS_PER_MS
+        if successor:
+            wait_for_yes(successor)
         cluster.forget(leader.name)
         cluster.launch(leader.name)
         cluster.follow(leader.name)
-        if follows:
+        if successor:
             return took_ms
 
 
-def follower(cluster: Cluster) -> bool:
-    """Wait until another node answers that it leads; false if none gains leadership: one led already."""
+def next_leader(cluster: Cluster) -> Node | None:
+    """Wait until a node reports that it leads; return None if none does, because one led already."""
     try:
-        wait_for_yes(cluster.next_gain(PATIENCE_S))
+        return cluster.next_gain(PATIENCE_S)
     except TimeoutError:
-        return False
-    return True
+        return None
 
 
 def wait_for_yes(node: Node) -> None:

@@ -25,7 +25,7 @@ medians, memory is resident size, and CPU is a share of one core at a 10 s lease
 - Each row comes from one run on one machine, over loopback. `leader` and etcd have three servers each. etcd
   writes to disk; the Redis servers do not. `SET NX PX` is redis-py's lock on one server, polled every 100 ms.
 - Failover and hand-over are timed from the signal to the leader's process until another node reports that it
-  leads. For `leader` this includes one request to confirm it. etcd's clients are `etcdctl lock` and `elect`.
+  leads: an agent on its event stream, `etcdctl lock` and `elect` on their output.
 - `is-leader` is a shell script that reads local files on the leader, and starts Python on a follower. The
   other commands query a server.
 - An agent is compared with `etcdctl lock`, and a Redis server with an etcd server. Each figure is the
