@@ -11,7 +11,6 @@ import asyncio
 import contextlib
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
-from leader import clock
 from leader.agent.instance_worker import RedisElectionWorker
 from leader.agent.scheduling import CoalescingTimer
 from leader.instances.problems import RedisNoReplyError, RedisRefusalError
@@ -23,7 +22,7 @@ from leader.protocol.calls import (
     PublishedLeaseRecord,
 )
 from leader.protocol.elector import Elector
-from leader.protocol.events import NS_PER_MS, ElectorEvent, HandoverAnnounced, Instant
+from leader.protocol.events import NS_PER_MS, ElectorEvent, HandoverAnnounced
 
 BATCH_DELAY_S = 0.02
 """How long a notification may wait to be batched; small compared with the shortest lease."""
@@ -120,9 +119,6 @@ class LeaseNotificationBatcher:
         self._deliver(pending)
 
 
-DUPLICATE_WINDOW_NS = 500 * NS_PER_MS
-"""Announcements within this window are duplicates from other servers."""
-
 MAX_ROUND_TRIP_NS = 3 * NS_PER_MS
 """A slower server would still be busy with the announcement when the release arrives."""
 
@@ -149,22 +145,20 @@ class HandoverAnnouncer:
         self._on_other_successor = on_other_successor
         self._timeout_ns = timeout_ns
         self._tasks: set[asyncio.Task[None]] = set()
-        self._last_announcement_at: Instant | None = None
 
     async def announce(self, successors: Mapping[str, str]) -> None:
         """Notify the next leaders of a coming handover, so that they can prepare.
 
-        `successors` maps election names to node names. Only low-latency Redis servers carry the message, and
-        this method does not wait for its delivery.
+        `successors` maps election names to node names. One low-latency Redis server carries the message, so
+        the others are free for the release. This method does not wait for the delivery.
         """
-        near = [worker for worker in self._workers.values() if _has_low_latency(worker)]
-        if not successors or not near:
+        worker = next(filter(_has_low_latency, self._workers.values()), None)
+        if not successors or worker is None:
             return
-        for worker in near:
-            task = asyncio.create_task(self._send(worker, HandoverAnnouncement(self._node, successors)))
-            self._tasks.add(task)
-            task.add_done_callback(self._tasks.discard)
-        await asyncio.sleep(0)  # lets the announcements leave before the release
+        task = asyncio.create_task(self._send(worker, HandoverAnnouncement(self._node, successors)))
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        await asyncio.sleep(0)  # lets the announcement leave before the release
 
     def on_announcement(self, elections: Iterable[str], announcement: HandoverAnnouncement) -> None:
         """Handle a leader's advance notice that it will hand over its leadership.
@@ -175,15 +169,6 @@ class HandoverAnnouncer:
         if ours:
             self._feed([(election, HandoverAnnounced()) for election in ours])
         elif announcement.node != self._node:
-            self._notify_once(clock.now_ns())
-
-    def _notify_once(self, now: Instant) -> None:
-        """Call the `on_other_successor` callback, unless it was called a moment ago.
-
-        Several Redis servers deliver the same handover announcement, and only the first copy should count.
-        """
-        if self._last_announcement_at is None or now - self._last_announcement_at > DUPLICATE_WINDOW_NS:
-            self._last_announcement_at = now
             self._on_other_successor()
 
     async def _send(self, worker: RedisElectionWorker, announcement: HandoverAnnouncement) -> None:

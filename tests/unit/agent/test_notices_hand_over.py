@@ -5,7 +5,6 @@ from collections.abc import Sequence
 
 import pytest
 
-from leader.agent import notices
 from leader.agent.event_bus import AgentEventBus
 from leader.agent.instance_worker import (
     NodeRegistryReadRotation,
@@ -17,7 +16,6 @@ from leader.instances.instance import RedisServerClient
 from leader.instances.problems import RedisErrorContext, RedisNoReplyError, explain_timeout
 from leader.protocol.calls import HandoverAnnouncement, QuorumConfiguration
 from leader.protocol.events import ElectorEvent, HandoverAnnounced
-from tests.support.polling import eventually
 
 HEIRS = {"default": "b", "reports": "c"}
 ELECTIONS = ("default", "reports")
@@ -71,11 +69,11 @@ class Place:
         self.passed_on += 1
 
 
-async def test_every_instance_that_is_near_tells_of_it_a_moment_before() -> None:
-    """One that hangs holds up nothing."""
-    place = Place(Told("x"), Told("y", is_hung=True))
+async def test_one_nearby_server_carries_the_announcement() -> None:
+    """The release does not wait for it, even if that server hangs."""
+    place = Place(Told("x", is_hung=True), Told("y"))
     await place.hand_overs.announce(HEIRS)
-    assert [one.told for one in place.instances] == [[HandoverAnnouncement("a", HEIRS)]] * 2
+    assert [one.told for one in place.instances] == [[HandoverAnnouncement("a", HEIRS)], []]
 
 
 @pytest.mark.parametrize("round_trip_ns", [None, MAX_ROUND_TRIP_NS + 1], ids=["never answered", "far away"])
@@ -103,20 +101,11 @@ async def test_whoever_is_to_follow_prepares_for_it() -> None:
     assert place.passed_on == 0
 
 
-async def test_all_others_hear_of_it_once(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The other instances tell of the same; a later one is another."""
+async def test_uninvolved_nodes_pause_their_subscriptions() -> None:
+    """Their elections get no event."""
     place = Place()
-    for _ in range(5):
-        place.hand_overs.on_announcement(ELECTIONS, HandoverAnnouncement("b", HEIRS))
-    assert (place.fed, place.passed_on) == ([], 1)
-    monkeypatch.setattr(notices, "DUPLICATE_WINDOW_NS", 0)
-    await eventually(lambda: heard_again(place))
-
-
-def heard_again(place: Place) -> bool:
-    """Whether what is heard now is taken for another announcement."""
     place.hand_overs.on_announcement(ELECTIONS, HandoverAnnouncement("b", HEIRS))
-    return place.passed_on > 1
+    assert (place.fed, place.passed_on) == ([], 1)
 
 
 async def test_whoever_hands_over_goes_on_listening() -> None:
