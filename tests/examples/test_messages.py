@@ -3,7 +3,9 @@
 import json
 import os
 import re
+import ssl
 import subprocess
+import sys
 from collections.abc import Iterator
 from email.message import Message
 from pathlib import Path
@@ -12,6 +14,7 @@ import pytest
 
 from tests.examples.as_told import shell
 from tests.support.agents import Cluster, Settings, quorum_of, short_directory
+from tests.support.certificates import Authority
 from tests.support.examples import example
 from tests.support.mail import Mailbox
 from tests.support.polling import until
@@ -66,10 +69,10 @@ def test_each_receiver_is_notified_of_a_failed_job(chat: Receiver, mailbox: Mail
     assert letter.get_content().strip() == text
 
 
-def notify(script: Path, settings: Path) -> subprocess.CompletedProcess[str]:
+def notify(script: Path, settings: Path, **variables: str) -> subprocess.CompletedProcess[str]:
     """Run a script with the variables of a notification."""
     message = {"LEADER_SUMMARY": SUMMARY, "LEADER_TEXT": TEXT, "LEADER_CLUSTER": "test"}
-    environment = {"PATH": os.environ["PATH"], "HOME": str(settings.parent), **message}
+    environment = {"PATH": os.environ["PATH"], "HOME": str(settings.parent), **message, **variables}
     return subprocess.run([script, settings], env=environment, capture_output=True, text=True, check=False)
 
 
@@ -100,6 +103,31 @@ def test_apprise_delivers_to_every_service_or_fails(chat: Receiver, mailbox: Mai
     result = notify(APPRISE, urls)
     assert result.returncode != 0
     assert "500" in result.stderr
+
+
+@pytest.mark.needs("openssl")
+@pytest.mark.parametrize(
+    ("url", "path"),
+    [
+        pytest.param("slack://TA/BB/CC", os.defpath, marks=pytest.mark.needs("apprise"), id="Slack, system"),
+        pytest.param("slack://TA/BB/CC", str(Path(sys.executable).parent), id="Slack"),
+        pytest.param(
+            "workflows://localhost/workflow/signature", str(Path(sys.executable).parent), id="Teams"
+        ),
+    ],
+)
+def test_apprise_delivers_to_slack_and_teams(url, path, tmp_path):
+    """Slack's address is fixed, so the receiver acts as the proxy. It forwards nothing."""
+    authority, tls = Authority(tmp_path), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain(*authority.issue("chat", "DNS:hooks.slack.com,DNS:localhost"))
+    (tmp_path / "urls").write_text(url)
+    with receiver(tls) as chat:
+        variables = {"https_proxy": chat.url, "REQUESTS_CA_BUNDLE": str(authority.ca_file)}
+        variables["PATH"] = f"{path}:{os.environ['PATH']}"
+        result = notify(APPRISE, tmp_path / "urls", **variables)
+    assert result.returncode == 0, result.stderr
+    (body,) = chat.heard
+    assert json.dumps(TEXT)[1:-1] in body
 
 
 def test_the_monitor_is_called_by_one_node_and_only_after_a_good_run(agents: Cluster, chat: Receiver) -> None:

@@ -1,4 +1,4 @@
-"""A simulated month of maintenance, and days of faults, with a checker for the promises of alerting.
+"""A simulated month of maintenance or faults, with a checker for the promises of alerting.
 
 The zone has both changes of summer time. Operations follow one another; they do not overlap.
 """
@@ -120,13 +120,13 @@ class AlertMonth:
         self.cluster.finish("sync")
 
 
+@pytest.mark.parametrize("faults", [False, True])
 @pytest.mark.parametrize(
-    ("days", "faults"),
-    [(0.3, False), (0.3, True), pytest.param(30, False, marks=SLOW), pytest.param(2.5, True, marks=SLOW)],
+    ("seed", "days"), [(1, 0.3), *(pytest.param(seed, 30, marks=SLOW) for seed in (1, 2, 3))]
 )
-def test_the_promises_hold(days: float, *, faults: bool) -> None:
+def test_the_promises_hold(seed: int, days: float, *, faults: bool) -> None:
     """Maintenance alone sends nothing; with faults, every surely due run starts once or is reported."""
-    AlertMonth(1, days).simulate(faults=faults)
+    AlertMonth(seed, days).simulate(faults=faults)
 
 
 @pytest.mark.slow

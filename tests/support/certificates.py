@@ -15,7 +15,10 @@ class Authority:
         self.directory = directory
         self.ca_file = directory / f"{name}.pem"
         self._key = directory / f"{name}.key"
-        openssl(f"req -x509 {NEW_KEY} -days 2 -keyout {self._key} -out {self.ca_file} -subj /CN={name}")
+        usage = "-addext keyUsage=keyCertSign"  # required by strict verification, the default in Python 3.13
+        openssl(
+            f"req -x509 {NEW_KEY} {usage} -days 2 -keyout {self._key} -out {self.ca_file} -subj /CN={name}"
+        )
 
     def issue(self, name: str, names: str = VALID_NAMES, days: int = 2) -> tuple[Path, Path]:
         """A certificate for these names and so many days, which may lie behind us, and its key."""

@@ -1,5 +1,6 @@
 """An HTTP server that records notifications, and agents with shortened alert delays."""
 
+import ssl
 import sys
 import threading
 from collections.abc import Iterator
@@ -39,16 +40,23 @@ class Receiver:
 
 
 @contextmanager
-def receiver() -> Iterator[Receiver]:
-    """One on a port of this machine, in a thread."""
+def receiver(tls: ssl.SSLContext | None = None) -> Iterator[Receiver]:
+    """Run a receiver on loopback. With `tls` it is also an HTTPS proxy that answers every request itself."""
     found = Receiver()
 
     class Handler(BaseHTTPRequestHandler):
+        def do_CONNECT(self) -> None:
+            self.send_response(200)
+            self.end_headers()
+            with tls.wrap_socket(self.connection.dup(), server_side=True) as tunnel:
+                Handler(tunnel, self.client_address, self.server)
+
         def do_POST(self) -> None:
             body = self.rfile.read(int(self.headers["Content-Length"])).decode()
             self.send_response(found.take(body, self.headers["Content-Type"]))
-            self.send_header("Content-Length", "0")
+            self.send_header("Content-Length", "2")
             self.end_headers()
+            self.wfile.write(b"ok")  # as Slack's webhooks do
 
         def do_GET(self) -> None:
             self.send_response(found.take(self.path, ""))
