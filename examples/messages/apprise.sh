@@ -4,7 +4,7 @@
 #
 # Install apprise for all users, as with `apt install apprise`. The file has one URL per line, for example:
 #
-#     slack://TOKEN_A/TOKEN_B/TOKEN_C
+#     slack://xoxb-BOT_TOKEN/#CHANNEL
 #     workflows://HOST/WORKFLOW/SIGNATURE
 #     ntfys://ntfy.example.org/ops?mode=private
 #     mailto://example.org?smtp=localhost&from=leader@example.org&to=ops@example.org
@@ -13,6 +13,7 @@
 #
 # - Without mode=private, apprise may take your ntfy server's name for a topic of the public service.
 # - workflows:// is for Teams, and needs a newer apprise than Debian 12's.
+# - So does a Slack webhook (slack://A/B/C): Debian 12's reports success as failure. Or use slack.sh.
 # - If one service fails, the retry goes to all of them. An invalid URL beside valid ones is skipped.
 # - For a private certificate authority, set REQUESTS_CA_BUNDLE.
 set -eu

@@ -486,7 +486,10 @@ def test_nothing_heavy_is_loaded_to_start_a_job(cluster: Cluster, job: str, prog
     leader = cluster.wait_for_leader()
     loaded = loaded_by([word.replace("JOB", job) for word in STARTERS[program]], leader.places())
     assert "leader.api.claims" in loaded
-    needed = loaded_by(["-c", "import ctypes"], leader.places())  # some Pythons load more for it
+    unavoidable = (
+        "ctypes, runpy" if "-m" in STARTERS[program] else "ctypes"
+    )  # some Pythons load more for them
+    needed = loaded_by(["-c", f"import {unavoidable}"], leader.places())
     assert not (loaded - needed) & (HEAVY | {"hashlib", "contextlib", "collections"})
 
 

@@ -107,21 +107,24 @@ def test_apprise_delivers_to_every_service_or_fails(chat: Receiver, mailbox: Mai
 
 @pytest.mark.needs("openssl")
 @pytest.mark.parametrize(
-    ("url", "path"),
+    ("url", "response", "path"),
     [
-        pytest.param("slack://TA/BB/CC", os.defpath, marks=pytest.mark.needs("apprise"), id="Slack, system"),
-        pytest.param("slack://TA/BB/CC", str(Path(sys.executable).parent), id="Slack"),
         pytest.param(
-            "workflows://localhost/workflow/signature", str(Path(sys.executable).parent), id="Teams"
+            "slack://xoxb-1-token/#ops", b'{"ok":true}', os.defpath, marks=pytest.mark.needs("apprise")
         ),
+        ("slack://xoxb-1-token/#ops", b'{"ok":true}', Path(sys.executable).parent),
+        ("slack://TA/BB/CC", b"ok", Path(sys.executable).parent),
+        ("workflows://localhost/workflow/signature", b"", Path(sys.executable).parent),
     ],
+    ids=["Slack with the system's apprise", "Slack", "Slack webhook", "Teams"],
 )
-def test_apprise_delivers_to_slack_and_teams(url, path, tmp_path):
+def test_apprise_delivers_to_slack_and_teams(url, response, path, tmp_path):
     """Slack's address is fixed, so the receiver acts as the proxy. It forwards nothing."""
     authority, tls = Authority(tmp_path), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    tls.load_cert_chain(*authority.issue("chat", "DNS:hooks.slack.com,DNS:localhost"))
+    tls.load_cert_chain(*authority.issue("chat", "DNS:slack.com,DNS:hooks.slack.com,DNS:localhost"))
     (tmp_path / "urls").write_text(url)
     with receiver(tls) as chat:
+        chat.response = response
         variables = {"https_proxy": chat.url, "REQUESTS_CA_BUNDLE": str(authority.ca_file)}
         variables["PATH"] = f"{path}:{os.environ['PATH']}"
         result = notify(APPRISE, tmp_path / "urls", **variables)

@@ -25,6 +25,7 @@ class Receiver:
     def __init__(self) -> None:
         self.url = ""
         self.status = 200
+        self.response = b""
         self.refused = 0
         self.heard: list[str] = []
         self.kinds: list[str] = []
@@ -54,9 +55,9 @@ def receiver(tls: ssl.SSLContext | None = None) -> Iterator[Receiver]:
         def do_POST(self) -> None:
             body = self.rfile.read(int(self.headers["Content-Length"])).decode()
             self.send_response(found.take(body, self.headers["Content-Type"]))
-            self.send_header("Content-Length", "2")
+            self.send_header("Content-Length", str(len(found.response)))
             self.end_headers()
-            self.wfile.write(b"ok")  # as Slack's webhooks do
+            self.wfile.write(found.response)
 
         def do_GET(self) -> None:
             self.send_response(found.take(self.path, ""))
