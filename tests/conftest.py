@@ -21,7 +21,8 @@ IN_CI = bool(os.environ.get("CI"))
 SKIPPED = pytest.StashKey[dict[str, str]]()
 FIGURES = "figures"
 """The report property that holds a test's statistics for the final summary."""
-DEFAULT_SEEDS = 100
+DEFAULT_SEEDS = 100 if IN_CI else 20
+"""With 100 seeds, each simulation also checks that every kind of fault occurred."""
 HANGS_S = 300
 COMPUTING = {"simulation", "scenarios", "rules", "fuzz"}
 """Directories of CPU-bound tests."""

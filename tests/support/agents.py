@@ -36,6 +36,9 @@ __all__ = [
     "term_of",
 ]
 
+SETTLE_POLL_S = 0.1
+"""Each check takes about ten requests, which compete for the CPU with the agents that are starting."""
+
 
 @contextmanager
 def short_directory() -> Iterator[Path]:
@@ -146,7 +149,9 @@ class Cluster:
             ready = {entry["name"] for entry in leader.status()["nodes"] if self._is_ready(entry)}
             return leader if ready >= self.nodes.keys() and self._all_listen() else None
 
-        return until(settled, "one node leads with all instances, and all know each other")
+        return until(
+            settled, "one node leads with all instances, and all know each other", poll_s=SETTLE_POLL_S
+        )
 
     @property
     def _lease_ms(self) -> int:

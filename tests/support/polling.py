@@ -16,7 +16,9 @@ POLL_S = 0.02
 NS_PER_S = 1_000_000_000
 
 
-def until(condition: Callable[[], T | None], what: str, within_s: float = PATIENCE_S) -> T:
+def until(
+    condition: Callable[[], T | None], what: str, within_s: float = PATIENCE_S, *, poll_s: float = POLL_S
+) -> T:
     """The first answer of the condition that is true.
 
     Raises:
@@ -28,7 +30,7 @@ def until(condition: Callable[[], T | None], what: str, within_s: float = PATIEN
         if answer:
             return answer
         assert now_ns() < deadline, f"within {within_s:g} s: {what}"
-        time.sleep(POLL_S)
+        time.sleep(poll_s)
 
 
 async def eventually(condition: Callable[[], bool], within_s: float = PATIENCE_S) -> None:
