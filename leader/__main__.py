@@ -31,7 +31,7 @@ def main() -> None:
         sys.exit(INTERRUPTED)
     except OSError as error:  # from a fast path; the full CLI handles its own
         sys.exit(report_os_error(error))
-    except ImportError as error:  # a Python that was built without a part of its library, such as ctypes
+    except ImportError as error:  # Python was built without a standard module, such as ctypes
         sys.stderr.write(f"leader: this Python lacks a part of its library ({error}): install all of it\n")
         sys.exit(NOT_STARTED)
 
@@ -52,7 +52,7 @@ def shell() -> None:
         code = INTERRUPTED
     except OSError as error:
         code = report_os_error(error, PROGRAM)
-    posix._exit(code)  # noqa: SLF001 - its public name
+    posix._exit(code)  # noqa: SLF001 - public despite the underscore
 
 
 def report_os_error(error: OSError, program: str = "") -> int:
@@ -137,7 +137,7 @@ def run_and_exit(command: "Callable[[list[str]], int | None]") -> None:
     except KeyboardInterrupt:
         code = INTERRUPTED
     if code is not None:
-        posix._exit(code)  # noqa: SLF001 - its public name
+        posix._exit(code)  # noqa: SLF001 - public despite the underscore
 
 
 if __name__ == "__main__":

@@ -12,7 +12,7 @@ MINUTE_NS = 60 * SECOND_NS
 SECOND_MS, MINUTE_MS = 1000, 60_000
 
 _SUSPEND_PROOF: int = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
-"""Linux's boot clock; elsewhere the monotonic one, which on macOS goes on during sleep."""
+"""Linux's boot clock; elsewhere the monotonic one, which on macOS keeps running during sleep."""
 
 MAX_WALL_MS = 253_402_300_799_999
 """The end of the year 9999, the latest time that can be formatted."""

@@ -1,11 +1,11 @@
 """The exception hierarchy and its exit codes.
 
     LeaderError                         1  base class; never raised itself
-    ├── UsageError                      2  the command line, or a call of the library, is wrong
+    ├── UsageError                      2  invalid command line or library call
     │   └── UnknownElection             2  no election of that name; the message names those that exist
-    ├── ConfigurationError             78  the file or the environment breaks a rule
+    ├── ConfigurationError             78  invalid configuration file or environment
     ├── AgentAlreadyRunningError       75  another agent holds the socket or the state directory
-    ├── AgentUnreachable                3  no agent answers: down, hung, forbidden, or its answer too old
+    ├── AgentUnreachable                3  the agent is down or hung, access is denied, or a response is stale
     │   └── AgentResponseLostError      3  no response arrived; the request may still be executed
     ├── LeadershipLost                 75  this node no longer leads, so its work must stop
     ├── Undecided                      75  a tick was not claimed in time, and no other claim is known

@@ -131,7 +131,7 @@ def duration_option_ms(options: "dict[str, str | None]", name: str, default_ms: 
     text = options[name]
     if text is None:
         return default_ms
-    from leader.durations import parse_duration_ms  # noqa: PLC0415 - most callers give none
+    from leader.durations import parse_duration_ms  # noqa: PLC0415 - most calls pass no duration
 
     try:
         return parse_duration_ms(text)

@@ -197,5 +197,5 @@ class FileLock:
 
 def lock_file(path: Path) -> Path:
     """Return the path of the lock file for `path`."""
-    is_directory = os.path.isdir(path)  # noqa: PTH112 - False where this user may not look
+    is_directory = os.path.isdir(path)  # noqa: PTH112 - returns False if permission is denied
     return path / "lock" if is_directory else path.with_name(f"{path.name}.lock")

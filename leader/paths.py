@@ -15,7 +15,7 @@ SOCKET_NAME = "leader.sock"
 SYSTEM_RUNTIME_DIR = "/run/leader"
 SYSTEM_STATE_DIR = "/var/lib/leader"
 MAX_SOCKET_PATH_BYTES = 107
-"""Bytes. Source: unix(7), sun_path."""
+"""The length limit of a Unix socket path. Source: unix(7), sun_path."""
 
 SYSTEM_CRONTAB, CRON_D = "/etc/crontab", "/etc/cron.d"
 CRON_SPOOLS = ("/var/spool/cron/crontabs", "/var/spool/cron", "/var/spool/cron/tabs", "/etc/crontabs")

@@ -42,7 +42,7 @@ MAX_SLEEP_S = 60.0
 ResultT = TypeVar("ResultT")
 
 ForgetNode = Callable[[str, int], Awaitable[dict[str, str]]]
-"""Records on every Redis server that a node left so many milliseconds ago; returns errors by server name."""
+"""Records a node's departure and its age in ms on every Redis server; returns errors by server name."""
 
 AnnounceHandover = Callable[[Mapping[str, str]], Awaitable[None]]
 """Notifies the successors, given by election, so that they can prepare for a handover."""
@@ -304,7 +304,7 @@ class OperatorCommandHandler:
         ]
         return f"no other node is able to lead {', '.join(leaderless)}: nobody will" if leaderless else ""
 
-    # Forgetting.
+    # Node removal.
 
     async def forget(self, node: str, peer: PeerCredentials) -> None:
         """Remove a dead node from the registry.

@@ -153,7 +153,7 @@ class CronReadinessMonitor:
             del logged[election]
             publish("cron-ready", "cron on this node can start the jobs again", election=election)
 
-    # An operator's choice.
+    # Successor confirmation.
 
     async def confirm_successor(self, election: str, successor: str, *, is_chosen: bool) -> str:
         """Return a warning if cron cannot start jobs on the new leader, `successor`; otherwise "".

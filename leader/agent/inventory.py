@@ -185,7 +185,7 @@ def _configured_root() -> Path | None:
     root = os.environ.get(CRON_ROOT_VARIABLE) or "/"
     if root == NO_CRON_ROOT:
         return None
-    if not os.path.isdir(root):  # noqa: PTH112 - False where this user may not look
+    if not os.path.isdir(root):  # noqa: PTH112 - returns False if permission is denied
         raise ConfigurationError(
             f"{CRON_ROOT_VARIABLE} is {root!r}, which is not a directory: unset it, or use {NO_CRON_ROOT}"
         )

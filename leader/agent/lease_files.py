@@ -10,17 +10,19 @@ SINCE is the time of the last rename and UNTIL the deadline minus 10 ms, both in
 the boot clock, as in `/proc/uptime`. THREAD is the id of an idle agent thread with the unique name SIGN.
 The answer is yes if all of these hold:
 
-- There is one such name for the election, of seven parts.
-- `/proc/THREAD/comm` is SIGN. So the agent that wrote it runs, since no thread outlasts its process, and the
-  reader sees the agent's processes: in a container with others, another thread has that id or none.
-- The reader's boot clock is the machine's, as `/proc/self/timens_offsets` says (Linux 5.6). An agent in a
-  time namespace that shifts it has no files.
-- SINCE <= uptime < UNTIL. An uptime before SINCE is made up, as lxcfs does for its containers.
-- After that, the file still stands under this name, and is not empty. A renewal gives it another name; a file
+- The election has exactly one such file name, with seven fields.
+- `/proc/THREAD/comm` is SIGN. This proves that the agent that wrote the file is running, since no thread
+  outlives its process, and that the reader sees the agent's processes: in another PID namespace, that id
+  is unused or belongs to another thread.
+- The reader's boot clock is the machine's, according to `/proc/self/timens_offsets` (Linux 5.6). An agent in
+  a time namespace that shifts this clock writes no lease files.
+- SINCE <= uptime < UNTIL. An uptime before SINCE is virtualized, as in containers that use lxcfs.
+- After these checks, the file still exists under this name and is not empty. A renewal renames it; a file
   that cannot be removed is emptied.
 
-It is removed before what it tells of may be released (rule R4), and who cannot remove it does not release.
-Nothing here decides who leads, or until when: the elector computes it each time (rule R6).
+The file is removed before its lease may be released (rule R4); an agent that cannot remove it does not
+release. This module decides neither the leader nor the deadline: the elector computes both each time
+(rule R6).
 """
 
 import contextlib

@@ -46,7 +46,7 @@ class BackgroundLogWriter(io.BufferedIOBase):
         """Return True: the stream always accepts lines."""
         return True
 
-    def write(self, line: bytes, /) -> int:  # type: ignore[override]  # nothing else comes from a text stream
+    def write(self, line: bytes, /) -> int:  # type: ignore[override]  # a text stream passes only bytes
         """Queue a line, or drop and count it if the queue is full."""
         with self._changed:
             if not self._pending:

@@ -15,7 +15,7 @@ MAX_TEXT_BYTES = 100_000
 """The kernel starts no command with a variable of more than 128 KiB. Source: MAX_ARG_STRLEN, execve(2)."""
 MAX_SUMMARY_CHARS = 1000
 NODE_VIEW_KINDS = (ProblemKind.NO_MAJORITY, ProblemKind.STORAGE)
-"""Their messages say "this node"."""
+"""The problem kinds whose messages refer to "this node"."""
 JOB_RESOLUTIONS = {
     AlertResolution.RECOVERED: "has recovered",
     AlertResolution.CLEARED: "was cleared by an operator",
@@ -28,7 +28,7 @@ class AlertCommandRunner:
 
     def __init__(self, command: str, environment: Mapping[str, str]) -> None:
         self.name = hashlib.blake2b(command.encode(), digest_size=3).hexdigest()
-        """Its name in shared records, which is too short to confirm a guess of a token in the command."""
+        """The receiver's name in shared records; too short to confirm a guess of a token in the command."""
         self.failures = 0
         self.is_busy = False
         self._failed_ms = 0

@@ -127,7 +127,7 @@ class JobRunTracker:
         """
         self.history.record(report.run)
         self.ledger.count((report.run,), clock.now_ns())
-        if report.run.nonce.startswith(MANUAL_NONCE_PREFIX):  # among the ticks it would suppress the next one
+        if report.run.nonce.startswith(MANUAL_NONCE_PREFIX):  # if cached, it would suppress the next tick
             return self.history.write_now()
         self.cache.add_own(report.run, since)
         return self._reports.put(report, since)

@@ -92,7 +92,7 @@ class SocketsAndLocks:
     tcp_listener: TcpListener
     locks: tuple[FileLock, ...]
     is_inherited: bool = False
-    """Whether they were inherited through a reload."""
+    """Whether the sockets and locks were inherited through a reload."""
 
     def descriptors(self) -> tuple[int, ...]:
         """Return the file descriptors to pass on at a reload: the Unix socket, then the locks."""

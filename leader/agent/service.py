@@ -321,7 +321,7 @@ class AgentProcessRunner:
         restore_limit()
         logging.shutdown()
         try:
-            os.execv(sys.executable, sys.orig_argv)  # noqa: S606  # this very program
+            os.execv(sys.executable, sys.orig_argv)  # noqa: S606  # re-executes this program
         except OSError as error:
             raise LeaderError(
                 f"the agent cannot restart itself, {sys.executable} does not start ({error.strerror}): "

@@ -97,7 +97,7 @@ async def shut_down(
         await wait_for_replies()
     withdraw(member.unpersisted_elections, plan.reason)
     await drain_clients()
-    await elections.wait_until(lambda: member.is_quiescent)  # clients may have asked for a hand-over last
+    await elections.wait_until(lambda: member.is_quiescent)  # a final request may have begun a hand-over
 
 
 async def drain(

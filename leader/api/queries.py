@@ -108,4 +108,4 @@ def fetch_document(client: ReadOnlyAgentClient, path: str) -> dict[str, Any]:
     Raises:
         AgentUnreachable: the agent did not respond in time, or is too old to have the route.
     """
-    return client._get_json(path, client._deadline_ns())  # noqa: SLF001 - of this module
+    return client._get_json(path, client._deadline_ns())  # noqa: SLF001 - defined in this module

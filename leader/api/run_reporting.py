@@ -37,7 +37,7 @@ if TYPE_CHECKING:
 READ_BYTES = 65_536
 ACCEPTED = 202
 FINAL_STATUSES = (OK, ACCEPTED, BAD_REQUEST, FORBIDDEN)
-"""The agent has taken a result, or never will."""
+"""Statuses that end the retries: the agent has accepted the result, or never will."""
 END_REPORT_TIMEOUT_NS = 10_000 * MILLISECOND_NS
 """How long a result report is retried: longer than a service manager needs to restart the agent."""
 LATE_REPORT_TIMEOUT_NS = 24 * 3600 * SECOND_NS

@@ -168,7 +168,7 @@ def parse_json_object(body: bytes) -> dict[str, Any]:
     """
     content = json.loads(body)
     if not isinstance(content, dict):
-        raise ValueError("not a JSON object")  # noqa: TRY004 - as what is no JSON at all
+        raise ValueError("not a JSON object")  # noqa: TRY004 - the same error as for invalid JSON
     return content
 
 

@@ -81,7 +81,7 @@ def run_dev(node: str, socket: str) -> int:
 
     Without a `node` name the agent listens on the default socket; a named agent gets its own.
     """
-    from leader.instances.dev import join_dev_quorum  # noqa: PLC0415 - servers of one's own, to try things
+    from leader.instances.dev import join_dev_quorum  # noqa: PLC0415 - only --dev needs it
 
     directory = Path(os.environ.get("XDG_RUNTIME_DIR") or tempfile.gettempdir(), f"leader-dev-{os.geteuid()}")
     os.environ[CRON_ROOT_VARIABLE] = NO_CRON_ROOT

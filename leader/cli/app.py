@@ -33,7 +33,7 @@ def run(arguments: list[str], names: Iterable[str]) -> object:
         raise UsageError(format_usage_error(error, f"`{help_hint}`")) from None
 
 
-def explain_durations(command: Any) -> None:  # noqa: ANN401 - typer's own kind of command
+def explain_durations(command: Any) -> None:  # noqa: ANN401 - typer's internal command type
     """Append the duration syntax to the help of each command that takes a duration."""
     for subcommand in getattr(command, "commands", {}).values():
         if any(parameter.metavar == "D" for parameter in subcommand.params):
@@ -61,7 +61,7 @@ def format_usage_error(error: typer.TyperException, help_hint: str) -> str:
     return f"{text} See {help_hint}" if text.endswith("?") else f"{text.rstrip('.')}: see {help_hint}"
 
 
-def build(names: Iterable[str]) -> Any:  # noqa: ANN401 - typer's own kind of command
+def build(names: Iterable[str]) -> Any:  # noqa: ANN401 - typer's internal command type
     """Build the typer application with only the named commands."""
     app = typer.Typer(
         name="leader",

@@ -164,7 +164,7 @@ def _service_user(path: str | None) -> pwd.struct_passwd | None:
     if any(os.environ.get(name) for name in VARIABLES):
         return None
     try:
-        owner = os.stat(agent_state_directory(os.environ, root=True)).st_uid  # noqa: PTH116 - a path as text
+        owner = os.stat(agent_state_directory(os.environ, root=True)).st_uid  # noqa: PTH116 - a string path
         return pwd.getpwuid(owner) if owner else None
     except (OSError, KeyError):
         return None

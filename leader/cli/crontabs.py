@@ -100,7 +100,7 @@ def shell_syntax_error(shell: str, line: str) -> str:
         return ""
     command = [program, "-n", "-c", line]
     try:
-        process = subprocess.run(  # noqa: S603 - a shell of the system, which only reads
+        process = subprocess.run(  # noqa: S603 - a system shell that only checks syntax
             command, stdin=subprocess.DEVNULL, capture_output=True, timeout=SHELL_TIMEOUT_S, check=False
         )
     except (OSError, ValueError, subprocess.TimeoutExpired):
@@ -137,5 +137,5 @@ def _parse_with_typer(name: str, arguments: list[str]) -> LeaderCommandArguments
 
 
 @lru_cache
-def _command(name: str) -> Any:  # noqa: ANN401 - typer's own kind of command
+def _command(name: str) -> Any:  # noqa: ANN401 - typer's internal command type
     return build([name]).commands[name]

@@ -1,4 +1,4 @@
-"""`leader demo`: a local cluster with injected faults, as a checked story or a live display."""
+"""`leader demo`: a local cluster with injected faults, as a verified scenario or a live display."""
 
 import contextlib
 import signal
@@ -102,7 +102,7 @@ def ignore_signals() -> None:
         signal.signal(number, signal.SIG_IGN)
 
 
-# The story.
+# The scripted scenario.
 
 
 def run_story() -> bool:

@@ -131,7 +131,7 @@ def overview() -> str:
 
     It is read from a file that `make reference` generates, which avoids importing every command.
     """
-    package = os.path.dirname(os.path.dirname(__file__))  # noqa: PTH120 - pathlib takes longer than the rest
+    package = os.path.dirname(os.path.dirname(__file__))  # noqa: PTH120 - pathlib is slow to import
     with open(f"{package}/manual/help.txt", encoding="utf-8") as file:  # noqa: PTH123 - likewise
         return file.read().rstrip()
 

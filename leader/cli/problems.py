@@ -12,7 +12,7 @@ from leader.sanitize import printable
 from leader.tui.decode import read_agent, read_history, read_job
 
 TEST_TIMEOUT_NS = 40 * clock.SECOND_NS
-"""Longer than the agent lets a notification command run."""
+"""Longer than the agent's timeout for a notification command."""
 NOT_FOUND = 404
 
 

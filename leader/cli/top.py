@@ -1,4 +1,4 @@
-"""`leader top`: the cluster live and interactive, as this node's agent sees it."""
+"""`leader top`: a live, interactive view of the cluster as this node's agent sees it."""
 
 import asyncio
 import json

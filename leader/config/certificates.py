@@ -45,8 +45,8 @@ def client_context(ca_file: str, cert_file: str, key_file: str, pinned_file: str
         context = ssl.create_default_context(cafile=trusted or None)
     except OSError as error:
         raise TlsFileError(key, trusted, _unreadable(error)) from error
-    # Chain and host name stay verified. Python 3.13 would also refuse an authority that
-    # lacks an extension of RFC 5280, as many do that were made by hand.
+    # The chain and host name are still verified. Python 3.13 would also reject a CA certificate that
+    # lacks an RFC 5280 extension, as many manually created ones do.
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     if pinned_file:
         _pin(context, pinned_file)

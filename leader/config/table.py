@@ -67,7 +67,7 @@ REDACTED = RedactedValue()
 
 
 def _closest_match(word: str, candidates: Iterable[str]) -> str:
-    from difflib import get_close_matches  # noqa: PLC0415 - only errors need it, and an agent stays small
+    from difflib import get_close_matches  # noqa: PLC0415 - only errors need it, which saves agent memory
 
     return next(iter(get_close_matches(word, candidates, n=1)), "")
 

@@ -24,7 +24,7 @@ MAX_PROGRAM_BYTES = 20_000_000
 ANY_FILE_NAME = re.compile(r".+", re.DOTALL)
 DEBIAN_OPTIONS = Path("/etc/default/cron")
 MAX_OPTIONS_BYTES = 100_000
-"""Bytes."""
+"""The size limit for cron's options file."""
 LSB_OPTION = re.compile(rb"""^[ \t]*EXTRA_OPTS=(?:.*[ \t"'])?-[a-z]*l""", re.MULTILINE)
 
 

@@ -187,7 +187,7 @@ class _ShellSimulator:
         for part in pipeline.parts:
             codes = self._part(script, part)
         if len(pipeline.parts) > 1:
-            codes = codes or EITHER  # each runs in a shell of its own
+            codes = codes or EITHER  # each part runs in a subshell
         return frozenset(1 - code for code in codes) if pipeline.is_negated else codes
 
     def _part(

@@ -138,7 +138,7 @@ def _encode(text: str) -> bytes:
 
 
 def _enter_home(home: str) -> None:
-    with contextlib.suppress(OSError):  # Debian's cron also runs the lines of users without one
+    with contextlib.suppress(OSError):  # Debian's cron also runs jobs of users without a home directory
         os.chdir(_encode(home))
 
 

@@ -83,7 +83,7 @@ def run_without_faults(cluster: DemoCluster) -> Sequence[DemoMeasurement]:
     calls = cluster.crontab.start_compound_line()
     cluster.wait_until("a line", lambda: all(call.poll() is not None for call in calls), START_TIMEOUT_MS)
     ran = cluster.crontab.compound_line_nodes()
-    if len(ran) != 2 or len(set(ran)) != 1:  # noqa: PLR2004 - its two parts
+    if len(ran) != 2 or len(set(ran)) != 1:  # noqa: PLR2004 - the line has two commands
         raise DemoCheckError(
             f"the parts of a line below SHELL=/usr/bin/leader-once ran on: {', '.join(ran) or 'no node'}"
         )

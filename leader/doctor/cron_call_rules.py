@@ -218,7 +218,7 @@ def _suggest_once_shell(crontab: ParsedCrontab) -> str:
         or any(call.name == "once" and call.parsed.needs_shell for _, call in line.calls)
         for line in crontab.calling
     )
-    if count < 2 or not crontab.host.cron.supports_shell:  # noqa: PLR2004 - several
+    if count < 2 or not crontab.host.cron.supports_shell:  # noqa: PLR2004 - the advice needs several lines
         return ""
     shell = crontab.host.once_shell
     return f"put these lines into a file of their own below SHELL={shell}, without leader once JOB --; or "

@@ -333,14 +333,14 @@ def _decode_configuration(fields: tuple[str, ...]) -> tuple[QuorumConfiguration 
 def require_list(value: object) -> list[object]:
     """Return the value if it is a list, or raise ValueError."""
     if not isinstance(value, list):
-        raise ValueError(f"{type(value).__name__} where an array belongs")  # noqa: TRY004  a shape, not a bug
+        raise ValueError(f"{type(value).__name__} where an array belongs")  # noqa: TRY004  malformed reply
     return value
 
 
 def require_string(value: object) -> str:
     """Return the value if it is a string, or raise ValueError."""
     if not isinstance(value, str):
-        raise ValueError(f"{type(value).__name__} where a text belongs")  # noqa: TRY004  a shape, not a bug
+        raise ValueError(f"{type(value).__name__} where a text belongs")  # noqa: TRY004  malformed reply
     return value
 
 

@@ -36,7 +36,7 @@ FROM_CRONTAB = (
     "LEADER_SOCKET",
 )
 """Variables inherited from the crontab. LEADER_JOB is excluded: it would merge all lines into one job."""
-RATE_LIMIT_DIR = "/tmp/leader-once-{}"  # noqa: S108 - checked to be this user's own
+RATE_LIMIT_DIR = "/tmp/leader-once-{}"  # noqa: S108 - ownership is checked
 """The directory that records when each error was last reported."""
 OTHERS_WRITE = 0o022
 RATE_LIMIT_MS = 55 * 60 * 1000
@@ -62,7 +62,7 @@ def main(arguments: list[str]) -> int:
         args = args_for_line(line, dict(os.environ))
         if manual_job is not None:
             args.positionals, args.values["--manual"] = [manual_job], ""
-        if is_once_call(line):  # on every node: within another call it could miss its own tick
+        if is_once_call(line):  # run on every node: nested in another claim, it could miss its own tick
             return exec_or_report(PROGRAM, args.command, {})
         return once(args, PROGRAM)
     except LeaderError as error:

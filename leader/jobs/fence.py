@@ -1,6 +1,6 @@
 """`leader fence`: run a command under a file lock, unless the file records a higher term.
 
-This process takes the lock, records the term and execs the command, which so keeps its signals, streams,
+This process takes the lock, records the term and execs the command, which thus keeps its signals, streams,
 terminal and exit code. The command and its descendants inherit the lock's descriptor. Some programs, such as
 ssh and sudo, close inherited descriptors, so a background process holds it too.
 

@@ -107,9 +107,9 @@ def _sha256(data: bytes) -> bytes:
         from _sha2 import sha256  # type: ignore[import-not-found] # noqa: PLC0415 - since Python 3.12
     except ImportError:
         try:
-            from _sha256 import sha256  # type: ignore[import-not-found] # noqa: PLC0415 - before
+            from _sha256 import sha256  # type: ignore[import-not-found] # noqa: PLC0415 - before 3.12
         except ImportError:
-            from hashlib import sha256  # noqa: PLC0415 - a Python that was built otherwise
+            from hashlib import sha256  # noqa: PLC0415 - Python was built without either module
     return bytes(sha256(data).digest())
 
 

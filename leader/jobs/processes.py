@@ -160,7 +160,7 @@ def _parent(pid: str) -> int | None:
             text = file.read()
     except OSError:
         return None
-    return int(text.rpartition(b")")[2].split()[1])  # the name before it may hold anything
+    return int(text.rpartition(b")")[2].split()[1])  # the process name may contain any character
 
 
 def signal_tree(number: int, group: int) -> None:

@@ -82,7 +82,7 @@ def execute(argv: tuple[str, ...], environment: Mapping[str, str]) -> "NoReturn"
         ValueError: the arguments are invalid.
     """
     problem: OSError | None = None
-    # os.get_exec_path would load a module, for which there may be no open file left
+    # os.get_exec_path would load a module, which fails if no file descriptor is free.
     path = environment.get("PATH", os.defpath).split(os.pathsep)
     for directory in [""] if "/" in argv[0] else path:
         try:

@@ -1,4 +1,4 @@
-"""The completion for fish: a line for each command and option."""
+"""Fish completion: one line per command and option."""
 
 from collections.abc import Iterator
 

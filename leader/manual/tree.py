@@ -89,7 +89,7 @@ def completion_source(metavar: str) -> ShellCompletionSource:
     return ShellCompletionSource(is_file=word in FILES, choices=tuple(word.split("|")) if "|" in word else ())
 
 
-def _command(path: tuple[str, ...], command: Any) -> CliCommandSpec:  # noqa: ANN401 - typer's own kind of command
+def _command(path: tuple[str, ...], command: Any) -> CliCommandSpec:  # noqa: ANN401 - typer's command type
     paragraphs = tuple(" ".join(part.split()) for part in (command.help or "").split("\n\n"))
     within = getattr(command, "commands", {})
     return CliCommandSpec(

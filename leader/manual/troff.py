@@ -1,7 +1,7 @@
 """Convert the Markdown subset used by the chapters to man(7) macros.
 
-Headings, paragraphs, lists, tables of two columns, blocks of code, `code`, **emphasis** and [links](to).
-Anything else is an error, so that nothing is lost unseen.
+It supports headings, paragraphs, lists, two-column tables, code blocks, `code`, **emphasis** and [links](to).
+Anything else is an error, so that nothing is silently dropped.
 """
 
 import re

@@ -1,4 +1,4 @@
-"""The completion for zsh: `_arguments` for each command, with the help of each option."""
+"""Zsh completion: `_arguments` for each command, with the help of each option."""
 
 import re
 from collections.abc import Iterator

@@ -125,7 +125,7 @@ class AlertEngine:
             self._connected_at = None
         elif self._connected_at is None:
             self._connected_at = uptime_ms
-        # At the first check after an outage, the registry may not show the rightful sender yet.
+        # At the first check after an outage, the registry may not show the correct sender yet.
         self._may_send = self._connected_at not in (None, uptime_ms)
         self._is_settled = _has_lasted(SETTLE_MINUTES, self._connected_at, uptime_ms)
         problems = {problem.key: problem for problem in self._alertable_problems(state)}

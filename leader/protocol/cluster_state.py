@@ -29,7 +29,7 @@ class ClusterState:
     leaderships: Callable[[], Sequence[LeadershipPeriodView]] = tuple
     """The past leaderships, newest first. They are costly to list and rarely needed."""
     inventories: Mapping[str, NodeCronSnapshot] = field(default_factory=dict)
-    """Those of all registered nodes, alive or not."""
+    """The inventories of all registered nodes, alive or not."""
     disables: Mapping[JobKey, JobDisableRecord] = field(default_factory=dict)
     cron_faults: Sequence[NodeCronReadinessFault] = ()
     storage_problem: str = ""

@@ -6,7 +6,7 @@
 3. If that could do harm, it keeps leading and publishes a `CronHandoverBlockReason`, which raises an alert.
 
 No rule makes a node ineligible, so none leaves an election without a leader, and safety depends on none.
-Leadership cannot circle: rule 2 moves it only to a ready node, and rule 1 keeps preemption from moving it
+Leadership cannot cycle: rule 2 moves it only to a ready node, and rule 1 keeps preemption from moving it
 back. An older agent does not know rule 1, which is why it blocks rule 2.
 """
 
@@ -47,7 +47,7 @@ class CronHandoverPolicy:
         self._lease_ns = lease_ns
         self._observed = CronReadinessObserved(CronReadiness.UNKNOWN)
         self._fault_since: Instant | None = None
-        """The first fault since the node was last ready. A rescan, which is unknown, does not reset it."""
+        """The first fault since the node was last ready. The unknown state of a rescan does not reset it."""
         self._candidates: tuple[CandidateNode, ...] = ()
         self._ready: list[CandidateNode] = []
         self._chosen_at: Instant | None = None

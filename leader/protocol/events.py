@@ -17,7 +17,7 @@ from leader.protocol.calls import (
 from leader.protocol.cron_readiness import CronReadiness, CronReadinessReport
 
 Instant = int
-"""A moment on this host's suspend-proof monotonic clock, nanoseconds. Never leaves the machine."""
+"""A time in nanoseconds on this host's monotonic clock, which counts suspend. It never leaves the machine."""
 
 NS_PER_MS = 1_000_000
 
@@ -132,12 +132,12 @@ class CandidateNode:
     sees_majority: bool
     seen_at: Instant
     processes: tuple[tuple[str, str], ...] = ()
-    """(instance, process) for each instance that answered that node lately."""
+    """(instance, process) for each instance that recently replied to that node."""
     incarnation: str = ""
     paused: bool = False
     fit: bool = True
     reason: str = ""
-    """Why it is paused or unfit."""
+    """Why the node is paused or unhealthy."""
     generation: int = 0
     """The node's configuration generation, or 0 if unknown."""
     leaves: bool = False
@@ -316,9 +316,9 @@ class LeaseClaimBlockReason(StrEnum):
     """A cluster misconfiguration that prevents a node from claiming leadership."""
 
     OTHER_CONFIGURATION = "other-configuration"
-    """An instance keeps another list, lease or generation (rule R10)."""
+    """An instance stores a different server list, lease or generation (rule R10)."""
     TWO_SERVERS = "two-servers"
-    """An instance's name leads to another server for another node (rule R7)."""
+    """An instance's name refers to different servers on different nodes (rule R7)."""
 
 
 @immutable

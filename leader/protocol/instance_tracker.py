@@ -81,11 +81,11 @@ class ServerLeaseTracker:
     """How the stored configuration relates to ours (rule R10)."""
     configured_by: str = ""
     unresponsive: bool = True
-    """The newest call to it was not answered."""
+    """Whether the latest request to this instance got no reply."""
     plausible: bool = True
-    """Its terms are plausible (rule R2)."""
+    """Whether this instance's terms are plausible (rule R2)."""
     requested_at: Instant = -1
-    """When the newest call that was answered was sent."""
+    """The send time of the latest request that got a reply."""
     replied_at: Instant | None = None
     round_trip_ns: int = 0
     pending: dict[str, PendingLeaseRequest] = field(default_factory=dict)

@@ -155,7 +155,7 @@ class NodeCronStatus:
     is_stale: bool = False
     """Whether a crontab has changed since the last scan."""
     cron_running: bool | None = None
-    """None if the node cannot tell, or has no guarded lines and so does not look."""
+    """None if unknown, or not checked because the node has no guarded lines."""
     clock_stepped_ms: int | None = None
     settings_digest: str = ""
     """The digest of its `[jobs]` settings."""

@@ -1,4 +1,4 @@
-"""The lasting history of one job, as a value that any node may extend and that merges in any order.
+"""The persistent history of one job, as a value that any node may extend and that merges in any order.
 
 The runs in `runs.py` decide claims, and vanish with a Redis server's data. A history also holds skipped and
 manual runs. It always keeps the running runs, the last success and the last failure. Times are Unix

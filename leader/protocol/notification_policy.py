@@ -1,4 +1,4 @@
-"""The life of one alert, and when each receiver gets a notification about it.
+"""The life cycle of one alert, and when each receiver gets a notification about it.
 
 An alert is a shared record, so a new sender continues where the last one stopped. Delivery is at least once.
 Noise is limited by delaying recoveries: after a recovery, the next failure is always sent at once.

@@ -140,9 +140,9 @@ class RunOperationVerdict(StrEnum):
     YOURS = "yours"
     """The claim was already stored."""
     STARTED = "started"
-    """There is a start of another call that the claim does not name."""
+    """The instance stores another call's start that the claim does not list."""
     NOT_HOLDER = "not-holder"
-    """The record is not held by the holder that claims."""
+    """The record is not held by the claiming holder."""
 
 
 @immutable

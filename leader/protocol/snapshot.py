@@ -112,7 +112,7 @@ class RedisServerView:
     problem: str
     errors: dict[str, int]
     last_round_trips_ms: tuple[float, ...] = ()
-    """The newest last."""
+    """Recent round-trip times, oldest first."""
 
 
 @immutable

@@ -181,7 +181,7 @@ def _describe_no_successor(obstacles: Iterable[str]) -> str:
 
 
 MAX_DOUBLINGS = 10
-"""With three leases of ten seconds: about eight hours."""
+"""The backoff limit: about eight hours for an initial delay of three ten-second leases."""
 
 
 @immutable

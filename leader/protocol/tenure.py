@@ -57,7 +57,7 @@ class LeaseTenure:
     quorum: JointQuorum
     configuration: QuorumConfiguration
     ancestors: tuple[LeaseHolder, ...] = ()
-    """The holders of the same term by earlier incarnations, that a restart may resume."""
+    """Earlier incarnations' holders of the same term, which a restart may resume."""
     requested: set[str] = field(default_factory=set)
     """Every instance that may ever have granted this holder."""
     grants: dict[str, LeaseGrant] = field(default_factory=dict)
@@ -69,7 +69,7 @@ class LeaseTenure:
     reserve_ns: int = 0
     """How much earlier grants expire than rule R3 requires."""
     deadline: Instant | None = field(default=None, init=False)
-    """Until when the grants make this holder the leader; None while they are too few."""
+    """The time until which the grants make this holder the leader; None while there are too few grants."""
     yield_until: Instant = 0
     """The deadline when yielding began; all jobs have stopped by then."""
 

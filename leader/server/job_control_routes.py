@@ -90,7 +90,7 @@ async def _execute(
 
 def _no_such_job(operations: JobControlInterface, name: str) -> HttpResponse:
     """Build a 404 response for an unknown job that suggests similar job names, substring matches first."""
-    from difflib import get_close_matches  # noqa: PLC0415 - rarely needed, and an agent stays small
+    from difflib import get_close_matches  # noqa: PLC0415 - rarely needed; saves agent memory
 
     name = name[: MAX_NAME_LENGTH + 1]
     names = sorted({job.job for job in operations.report().jobs})

@@ -331,7 +331,7 @@ class HttpListener:
             self._connections.add(pending)
             self._start_idle_timeout(pending)
         except OSError:
-            client.close()  # it is gone already
+            client.close()  # the client has already disconnected
         else:
             if not payload or self._respond_to_probe(client, payload):
                 client.close()
@@ -356,7 +356,7 @@ class HttpListener:
         if response.produce is not None:
             return False
         encoded = probes.encode_probe_response(probe, response)
-        with contextlib.suppress(OSError):  # it is gone already
+        with contextlib.suppress(OSError):  # the client has already disconnected
             client.recv(probes.MAX_PROBE_BYTES)  # closing with unread data would reset the connection
             client.send(encoded)
         return True

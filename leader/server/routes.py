@@ -136,7 +136,7 @@ def leadership_headers(leadership: LeadershipStatus) -> tuple[tuple[str, str], .
 
 def metrics(source: ApiBackendInterface) -> HttpResponse:
     """Respond to a Prometheus scrape, importing the library (1.8 MB of memory) on first use."""
-    from leader.server.metrics import render  # noqa: PLC0415 - an agent that nobody scrapes stays small
+    from leader.server.metrics import render  # noqa: PLC0415 - saves memory until the first request
 
     return render(source)
 

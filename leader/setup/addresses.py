@@ -41,7 +41,7 @@ def _is_assigned(address: str) -> bool:
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
     try:
         with socket.socket(family, socket.SOCK_DGRAM) as probe:
-            if family == socket.AF_INET:  # or the source for a secondary address would be the primary one
+            if family == socket.AF_INET:  # else the source for a secondary address would be the primary one
                 probe.bind((address, 0))
             probe.connect((address, _ANY_PORT))
             return bool(probe.getsockname()[0] == address)

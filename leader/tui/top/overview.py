@@ -103,7 +103,7 @@ class DashboardOverviewBlock:
             return table_lines(self.head(self.count), width, height - self.count), self.count
         lines = table_lines(self.head(height), width)
         per_line = (width + GAP) // (max(map(line_width, lines), default=width) + GAP)
-        if per_line < 2:  # noqa: PLR2004 - there is nothing to put beside
+        if per_line < 2:  # noqa: PLR2004 - no room for a second column
             return lines, len(lines)
         column_width = (width + GAP) // per_line - GAP
         lines = table_lines(self.head(min(self.count, height * per_line)), column_width)
