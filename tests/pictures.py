@@ -1,8 +1,8 @@
-"""The terminal pictures of the README: `leader status`, `top` and `demo`, as they look on real runs.
+"""The README's terminal screenshots of `leader status`, `top` and `demo`, from real runs.
 
-`make pictures` draws them anew, on an embedded quorum, into leader/manual/pictures. They are what the
-programs print and draw, in Rich's drawing of a terminal, without the font that it would fetch from elsewhere.
-It needs root and cron, which runs in private namespaces where this machine's crontabs are hidden.
+`make pictures` regenerates them in leader/manual/pictures, using an embedded quorum. Rich renders the
+programs' output as SVG, and its remote font is removed. Needs root and cron, which runs in private namespaces
+that hide this machine's crontabs.
 """
 
 import asyncio
@@ -47,15 +47,15 @@ FONT = re.compile(r"@font-face \{.*?\}\s*", re.DOTALL)
 FAMILY = "ui-monospace, Menlo, Consolas, 'DejaVu Sans Mono', monospace"
 RUNS = 6
 FAIL_OVERS = 3
-"""So many has the demo played when it is drawn."""
+"""The number of demo failovers before the screenshot."""
 
 
 @dataclass(frozen=True, slots=True)
 class Named(Settings):
-    """A cluster called prod, and instances with names, for their sockets are nobody's business."""
+    """Settings for a cluster called prod, with named instances to hide their socket paths."""
 
     def text(self, node: str) -> str:
-        """The file, for this node."""
+        """Return this node's configuration file."""
         return Settings.text(self, node).replace(f'cluster = "{CLUSTER}"', 'cluster = "prod"')
 
     def _list_and_lease(self) -> str:
@@ -64,7 +64,7 @@ class Named(Settings):
 
 
 def picture(drawn: RenderableType, title: str, width: int = WIDTH) -> str:
-    """A terminal that shows this, as SVG."""
+    """Render content as an SVG image of a terminal."""
     console = Console(
         width=width, file=io.StringIO(), force_terminal=True, color_system="truecolor", record=True
     )
@@ -73,14 +73,14 @@ def picture(drawn: RenderableType, title: str, width: int = WIDTH) -> str:
 
 
 def without_font(svg: str) -> str:
-    """The same in a font that the reader's machine has, with every blank kept."""
+    """Replace the SVG's remote font with local fonts, and preserve whitespace."""
     plain = FONT.sub("", svg).replace("Fira Code, monospace", FAMILY)
     return plain.replace("<svg ", '<svg xml:space="preserve" ', 1)
 
 
 @contextmanager
 def nodes() -> Iterator[list[Node]]:
-    """Three nodes of a cluster with some elections and jobs that have run, the leader first."""
+    """Yield three nodes, leader first, of a cluster with several elections and completed jobs."""
     with quorum_of(3) as quorum, short_directory() as directory:
         settings = Named(quorum.urls, lease="10s", elections=dict.fromkeys(ELECTIONS, 100))
         with Cluster(directory, settings, "") as cluster:
@@ -98,18 +98,18 @@ def nodes() -> Iterator[list[Node]]:
 
 
 def _all_led(found: list[Node]) -> bool:
-    """Whether each election has its leader."""
+    """Return whether each election has a leader."""
     return all(any(node.leads(election) for node in found) for election in ELECTIONS)
 
 
 def _seen_to_lead(node: Node) -> set[str]:
-    """The elections that some node leads, as the registry has it."""
+    """Return the elections that have a leader according to the node registry."""
     roles = (seen["roles"].items() for seen in node.status()["nodes"])
     return {election for pairs in roles for election, role in pairs if role == "holder"}
 
 
 def draw_status(node: Node) -> str:
-    """What `leader status` prints on a terminal."""
+    """Capture the terminal output of `leader status` as SVG."""
     command = node.command("status")
     with on_terminal(command, node.places() | {"TERM": "xterm-256color"}) as terminal:
         assert terminal.ends() == 0
@@ -128,13 +128,13 @@ def make_history(node: Node, others: list[Node]) -> None:
 
 
 def _ran(node: Node, job: str, command: str) -> int:
-    """How many runs of a job are known, after one more."""
+    """Run a job once more, and return its number of recorded runs."""
     node.run("once", job, "--gap", "0s", "--", command)
     return len(json.loads(node.run("jobs", job, "--json").output)["runs"])
 
 
 async def draw_top(node: Node) -> str:
-    """The screen of `leader top`."""
+    """Capture the screen of `leader top` as SVG."""
     app = TopApp(DashboardSocketClient(str(node.socket), 1.0), clock.now_ns)
     async with app.run_test(size=TOP_SIZE) as pilot:
         await eventually(lambda: app.state.history.leaderships and app.state.jobs and app.state.job_status)
@@ -143,7 +143,7 @@ async def draw_top(node: Node) -> str:
 
 
 def draw_demo() -> str:
-    """The live display of `leader demo`, in the middle of its story."""
+    """Capture the live display of `leader demo` as SVG, partway through."""
     events = DemoEventLog()
     with running_cluster(events.log) as stage, DemoChapterRunner(stage, events) as director:
         until(
@@ -157,7 +157,7 @@ def _fail_overs(events: DemoEventLog) -> int:
 
 
 def main() -> None:
-    """Draw all of them."""
+    """Generate all screenshots."""
     if sys.argv[1:] != ["--cron-is-running"]:
         unshare = ["unshare", "--pid", "--mount-proc", "--propagation", "private", "--kill-child"]
         program = [sys.executable, "-m", "tests.pictures", "--cron-is-running"]

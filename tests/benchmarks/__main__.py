@@ -1,10 +1,10 @@
-"""Every benchmark, in the order of the plan, and one table of them all.
+"""Runner for all benchmarks, in plan order, with a summary table.
 
     python -m tests.benchmarks [--quick] [--resume] [--within N] [--minutes N] [--out DIRECTORY] [PART…]
 
-PART names programs of this folder, or steps of the plan. What is measured goes to `data/`, `RESULTS.md`
-and `results.svg` here, step by step, so that a run that was cut off goes on with `--resume`; what a quick
-run measured is only printed, unless a directory is named for it.
+PART names programs in this directory, or steps of the plan. Results are written to `data/`, `RESULTS.md` and
+`results.svg` here step by step, so `--resume` can continue an interrupted run. The results of a quick run are
+only printed, unless `--out` is given.
 """
 
 import argparse
@@ -27,7 +27,7 @@ CUT_OFF = 130
 
 
 def main() -> int:
-    """Run what is chosen; 1 if something failed, 3 if a goal was missed, 130 if it was cut off."""
+    """Run the selected steps; return 1 on failure, 3 if a goal was missed, 130 if interrupted."""
     options = read()
     with ExitStack() as stack:
         out = options.out or HERE
@@ -49,7 +49,7 @@ def main() -> int:
 
 
 def read() -> argparse.Namespace:
-    """The words of the command line."""
+    """Parse the command line."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("--quick", action="store_true", help="few repetitions")
     parser.add_argument("--resume", action="store_true", help="only what these versions did not measure yet")
@@ -62,12 +62,12 @@ def read() -> argparse.Namespace:
 
 
 def still_to_do(group: Group, session: Session) -> Group:
-    """Those that were not run to their end by the same versions on this machine."""
+    """Return the steps that have not completed with the same versions on this machine."""
     return tuple(step for step in group if not is_done(step.slug, session))
 
 
 def is_done(slug: str, session: Session) -> bool:
-    """Whether the results of a step are those that it would have again."""
+    """Return whether a step has complete results for this mode, machine and versions."""
     found = known(session.out, slug)
     return found is not None and found[0].serves(
         quick=session.quick, machine=session.machine, versions=session.versions
@@ -75,10 +75,10 @@ def is_done(slug: str, session: Session) -> bool:
 
 
 def carry_out(groups: list[Group], session: Session) -> int:
-    """Run the groups, one after the other, and show all that was measured."""
+    """Run the groups in sequence, print all results and return the exit code."""
     adopt_orphans()
     signal.signal(signal.SIGTERM, signal.default_int_handler)
-    compileall.compile_dir(leader.__path__[0], quiet=2)  # as installers do: else each process may do it anew
+    compileall.compile_dir(leader.__path__[0], quiet=2)  # as installers do, or each process may recompile
     print(f"{session.machine}\n{session.versions}\n\n{timetable(groups, quick=session.quick)}\n", flush=True)
     runs = []
     for group in groups:

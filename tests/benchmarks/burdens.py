@@ -1,9 +1,10 @@
-"""What makes a machine or a network slow, on purpose, while something else is measured.
+"""Stressors that slow down the machine or the network during a measurement.
 
     python -m tests.benchmarks.burdens spin | write DIRECTORY | slow URL
 
-Each is a process: one that uses up a core, one that keeps the disk busy, one that stands before an instance
-and adds 200 ms to each round trip. Loss of packets is the kernel's, in a namespace of its own.
+Each is a process: `spin` saturates a core, `write` keeps the disk busy, and `slow` is a proxy that adds
+200 ms to each round trip to an instance. Packet loss is injected by the kernel, in a separate network
+namespace.
 """
 
 import asyncio
@@ -19,7 +20,7 @@ from subprocess import PIPE, Popen
 from tests.faults.proxy import Proxy
 
 DELAY_S = 0.1
-"""In each direction."""
+"""The delay in each direction."""
 BLOCK, BLOCKS = b"x" * 1_000_000, 64
 LOSS = """table inet bench {
   chain arriving {
@@ -27,17 +28,17 @@ LOSS = """table inet bench {
     numgen random mod 100 0 counter drop
   }
 }"""
-"""One packet in a hundred that arrives is dropped; on the loopback device each packet arrives once."""
+"""Rules that drop 1 % of incoming packets; on loopback, each packet passes the input hook once."""
 
 
 def spin() -> None:
-    """Use a core for ever."""
+    """Saturate one core forever."""
     while True:
         pass
 
 
 def write(directory: Path) -> None:
-    """Write a file and have it on the disk, over and over."""
+    """Write and fsync a file in an endless loop."""
     path = directory / f"burden{os.getpid()}"
     while True:
         with path.open("wb") as file:
@@ -48,7 +49,7 @@ def write(directory: Path) -> None:
 
 
 async def slow(url: str) -> None:
-    """Stand before an instance, say where, and delay all that passes."""
+    """Run a delaying proxy for an instance, and print the proxy's URL."""
     async with Proxy(url, delay_s=DELAY_S) as proxy:
         print(proxy.own_url, flush=True)
         await asyncio.Event().wait()
@@ -56,7 +57,7 @@ async def slow(url: str) -> None:
 
 @contextmanager
 def burdened(*commands: tuple[str, ...]) -> Iterator[list["Popen[str]"]]:
-    """These run meanwhile, a process each."""
+    """Run one stressor process per command during the block."""
     with ExitStack() as stack:
         processes = []
         for command in commands:
@@ -70,14 +71,14 @@ def burdened(*commands: tuple[str, ...]) -> Iterator[list["Popen[str]"]]:
 
 @contextmanager
 def slowed(urls: list[str]) -> Iterator[list[str]]:
-    """The URLs of the same instances, of which the first is slow."""
+    """Yield the URLs with the first replaced by that of a delaying proxy."""
     with burdened(("slow", urls[0])) as (process,):
         assert process.stdout is not None
         yield [process.stdout.readline().strip(), *urls[1:]]
 
 
 def lose_packets() -> bool:
-    """Have this network namespace lose one packet in a hundred; false where the kernel or nft cannot."""
+    """Enable 1 % packet loss in this network namespace; return False without kernel or nft support."""
     try:
         subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
         subprocess.run(["nft", "-f", "-"], input=LOSS, text=True, check=True)
@@ -88,14 +89,14 @@ def lose_packets() -> bool:
 
 @contextmanager
 def losing() -> Iterator[None]:
-    """Packets have been lost meanwhile, as the kernel counts them."""
+    """Assert that the kernel drops packets during the block."""
     before = lost_packets()
     yield
     assert lost_packets() > before, "no packet was lost"
 
 
 def lost_packets() -> int:
-    """How many this network namespace has lost."""
+    """Return the number of packets dropped in this network namespace."""
     said = subprocess.run(
         ["nft", "list", "table", "inet", "bench"], capture_output=True, text=True, check=True
     )
@@ -105,7 +106,7 @@ def lost_packets() -> int:
 
 
 def main() -> None:
-    """Be one of them, until killed."""
+    """Run the stressor named on the command line until killed."""
     match sys.argv[1:]:
         case ["spin"]:
             spin()

@@ -1,9 +1,9 @@
-"""Many candidates in one process: the agent itself, on real connections, without socket, signals and process.
+"""A process that hosts many real agents, with real Redis connections but no API socket or signal handling.
 
-    python -m tests.benchmarks.crowd '{"names": ["n1", …], …}'     (what `Crowded` says)
+    python -m tests.benchmarks.crowd '{"names": ["n1", …], …}'     (the fields of `AgentHostOptions`)
 
-Tells on standard output who gained, lost or claimed, and when by this host's clock; carries out what it reads
-on standard input: `crash NODE`, `release NODE`, and `start NODE` once that is over.
+Prints each gain, loss and claim of leadership with the node and this host's time. Reads commands from
+standard input: `crash NODE`, `release NODE` and, after either, `start NODE`.
 """
 
 import asyncio
@@ -30,7 +30,7 @@ from leader.protocol.calls import HeartbeatReply, LeaseRequest, TakeLease
 
 @dataclass(frozen=True, slots=True)
 class Crowded:
-    """What one process is to host, and where."""
+    """The names and settings of the agents in one process."""
 
     names: Sequence[str]
     elections: int
@@ -38,15 +38,15 @@ class Crowded:
     lease: str
     directory: str
     spread_s: float
-    """Within how long they start, one after the other."""
+    """The period over which their starts are staggered."""
 
     def words(self) -> str:
-        """It, as an argument."""
+        """Serialize the options as a command-line argument."""
         return json.dumps(asdict(self))
 
 
 class Told(RedisServerClient):
-    """An instance that tells of each claim that is sent to it."""
+    """A Redis client that prints an event for each lease claim it sends."""
 
     node = ""
 
@@ -58,7 +58,7 @@ class Told(RedisServerClient):
         timeout_ns: int,
         prefetch_registry: bool = False,
     ) -> HeartbeatReply:
-        """As the instance does it."""
+        """Print an event if the requests include a claim, then send them."""
         if any(isinstance(call.operation, TakeLease) for call in calls):
             tell("claims", self.node, now_ns(), self.name)
         return await super().call(
@@ -67,12 +67,12 @@ class Told(RedisServerClient):
 
 
 def tell(*words: object) -> None:
-    """A line for whoever started this process."""
+    """Print an event line for the parent process."""
     print(*words, flush=True)
 
 
 class Member:
-    """One candidate."""
+    """One in-process agent."""
 
     def __init__(self, name: str, config: Config, directory: Path) -> None:
         self.name = name
@@ -81,7 +81,7 @@ class Member:
             place.mkdir(parents=True, exist_ok=True)
         instances = make_instances(config)
         for instance in instances:
-            instance.__class__ = Told  # it has the same parts, and tells
+            instance.__class__ = Told  # same attributes, but also prints claims
             instance.node = name
         os.environ["LEADER_CRON_ROOT"] = "none"
         self._agent = Agent(config, directories, directory / "s", instances)
@@ -93,17 +93,17 @@ class Member:
             tell(change["event"], self.name, now_ns(), change["election"])
 
     def start(self) -> None:
-        """Begin to contend."""
+        """Start the agent."""
         self._task = asyncio.create_task(self._agent.run(), name=self.name)
 
     async def release(self) -> None:
-        """Hand over what it holds, and end."""
+        """Shut down gracefully, handing over all leases."""
         assert self._task is not None
         self._agent.shutdown_signal.trigger(ShutdownPlan("it was told to"))
         await self._task
 
     async def crash(self) -> None:
-        """End without a word to anybody."""
+        """Stop abruptly, without releasing any lease."""
         assert self._task is not None
         self._task.cancel()
         await asyncio.gather(self._task, return_exceptions=True)
@@ -112,7 +112,7 @@ class Member:
 
 
 def configured(crowded: Crowded, name: str) -> Config:
-    """The configuration of one of them."""
+    """Build the configuration of one agent."""
     return from_document(
         {
             "cluster": "bench",
@@ -125,9 +125,9 @@ def configured(crowded: Crowded, name: str) -> Config:
 
 
 async def host(crowded: Crowded) -> None:
-    """Start all, then carry out what is asked for, until nobody asks any more."""
+    """Start all agents, then execute commands until standard input closes."""
     members: dict[str, Member] = {}
-    gc.disable()  # a search through all that hundreds of agents have would stop every one of them
+    gc.disable()  # a collection over the objects of hundreds of agents would pause them all
     begins = now_ns()
     for number, name in enumerate(crowded.names):
         due_s = crowded.spread_s * number / len(crowded.names) - (now_ns() - begins) / 1e9
@@ -152,14 +152,14 @@ async def host(crowded: Crowded) -> None:
 
 
 def started(crowded: Crowded, name: str) -> Member:
-    """One of them, which contends."""
+    """Create and start one agent."""
     member = Member(name, configured(crowded, name), Path(crowded.directory) / name)
     member.start()
     return member
 
 
 def main() -> None:
-    """Host what the argument says."""
+    """Host the agents described by the command-line argument."""
     logging.getLogger("leader").setLevel(logging.ERROR)
     raise_limit()
     asyncio.run(host(Crowded(**json.loads(sys.argv[1]))))

@@ -1,6 +1,6 @@
-"""A crowd of candidates, spread over some processes: start it, hear what it tells, end its leader.
+"""Control of a pool of agents in several processes: start them, read their events and stop the leader.
 
-Knows nothing of what is measured; `crowd` is the program of each process.
+Independent of any particular benchmark. Each process runs the `crowd` module.
 """
 
 import os
@@ -19,12 +19,12 @@ from leader.protocol.successors import rank_key
 from tests.benchmarks.crowd import Crowded
 
 PROCESSES, FIRST = 3, 8
-"""How many processes share the others, and how many candidates come first."""
+"""The number of processes for lower-ranked candidates, and the number of top-ranked candidates."""
 NS_PER_S = 1_000_000_000
 
 
 class Told(NamedTuple):
-    """What one candidate did, and when: gained, lost, or claims; of an election, or at an instance."""
+    """An agent's timestamped event: `gained` or `lost` for an election, or `claims` for an instance."""
 
     what: str
     node: str
@@ -34,18 +34,18 @@ class Told(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Ending:
-    """What followed the end of a leadership: until another one led, who claimed, and how often the winner."""
+    """One failover: the time without a leader, the number of claimants and the winner's claim count."""
 
     leaderless_ms: float
     settling_ms: float
-    """From the first claim that anybody sent until one led."""
+    """The time from the first claim by any node until there was a leader."""
     herd: int
     claims: int
-    """Of the winner, at the instance that it asked most often."""
+    """The maximum number of claims that the winner sent to one instance."""
 
 
 class Crowd:
-    """The processes of a crowd, and who leads which election."""
+    """The processes that host the agents, and the leader of each election."""
 
     def __init__(self, processes: Sequence[subprocess.Popen[bytes]]) -> None:
         self.processes = processes
@@ -59,7 +59,7 @@ class Crowd:
             self._selector.register(process.stdout, selectors.EVENT_READ, process)
 
     def listen(self, for_s: float) -> Iterator[Told]:
-        """What is told, until so long has passed."""
+        """Yield events for `for_s` seconds."""
         until = now_ns() + int(for_s * NS_PER_S)
         while (left := until - now_ns()) > 0:
             for key, _ in self._selector.select(left / NS_PER_S):
@@ -70,7 +70,7 @@ class Crowd:
                     yield self._take_in(key.data, line.decode())
 
     def wait(self, for_s: float) -> None:
-        """Let them go on for so long, and take in what they tell."""
+        """Process events for `for_s` seconds."""
         for _ in self.listen(for_s):
             pass
 
@@ -85,7 +85,7 @@ class Crowd:
         return Told(what, node, int(at), where)
 
     def settled(self, elections: int, within_s: float) -> bool:
-        """Whether all have started, and each election is led, within that time."""
+        """Wait until all agents have started and each election has a leader; return False on timeout."""
         if self.started == len(self.processes) and len(self.holders) == elections:
             return True
         for _ in self.listen(within_s):
@@ -94,9 +94,9 @@ class Crowd:
         return False
 
     def end_leader(self, how: str, within_s: float) -> Ending | None:
-        """What follows when the leader of the one election crashes or releases.
+        """Make the leader of the only election crash or release its lease, and measure the failover.
 
-        None if nobody leads then within that time, or did not before.
+        Return None if waiting for the old or the new leader times out.
         """
         if not self.settled(1, within_s):
             return None
@@ -134,10 +134,10 @@ def _ending(began: int, gained: Told, claims: Sequence[Told]) -> Ending:
 
 @contextmanager
 def crowd_of(nodes: int, elections: int, urls: Sequence[str], lease: str, spread_s: float) -> Iterator[Crowd]:
-    """So many candidates, which start within that time; their processes are killed at the end.
+    """Start agents over `spread_s` seconds, and kill their processes on exit.
 
-    Those that come first are in a process of their own, and the others' processes make room for it: each
-    would have a machine of its own, where what a thousand others do with a notice delays nobody.
+    The top-ranked candidates get a separate process, and the other processes run at low priority. In
+    production each has its own machine, so a thousand others handling a notification do not delay it.
     """
     names = sorted((f"n{number}" for number in range(nodes)), key=lambda name: rank_key("e0", name, 100))
     parts = [names[:FIRST], *(names[FIRST + number :: PROCESSES] for number in range(PROCESSES))]

@@ -1,10 +1,10 @@
-"""How long before the deadline is a job gone that does all it can to stay, when its quorum is lost?
+"""Margin between the end of an uncooperative job and the lease deadline, after loss of the quorum.
 
     python -m tests.benchmarks.deadline --times 50
 
-A real agent, three embedded servers that hang all at once, a lease of 2 s, `leader run` with a job that
-ignores SIGTERM and has children outside its group. The deadline is the latest that the agent ever answered
-with. Goal: no process is left at the deadline.
+Uses a real agent, three embedded servers that all hang at once, a 2 s lease, and `leader run` with a job that
+ignores SIGTERM and has children outside its process group. The deadline is the latest one that the agent
+reported. Goal: no process is left at the deadline.
 """
 
 import argparse
@@ -28,7 +28,7 @@ NS_PER_MS = 1_000_000
 
 
 def sure_until_ns(node: Node) -> int:
-    """Until when the agent says that this node leads; 0 if it does not say so."""
+    """Return the lease deadline that the agent reports, or 0 if it does not report leadership."""
     asked_ns = now_ns()
     try:
         answer = node.client.leadership()
@@ -38,7 +38,7 @@ def sure_until_ns(node: Node) -> int:
 
 
 def measure(cluster: Cluster, quorum: LocalRedisServers, directory: Path) -> float:
-    """By how many milliseconds the whole job was gone before the deadline."""
+    """Return the milliseconds from the exit of the job's last process until the deadline."""
     node = cluster.wait_for_leader()
     job = StubbornJob(directory, f"job{now_ns()}")
     environment = {"PATH": "/usr/bin:/bin", "LEADER_SOCKET": str(node.socket_path)}
@@ -64,7 +64,7 @@ def measure(cluster: Cluster, quorum: LocalRedisServers, directory: Path) -> flo
 
 
 def main() -> int:
-    """Measure and print; 3 if a goal was missed."""
+    """Run the benchmark; return 3 if a goal was missed."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--times", type=int, default=50)
     times = parser.parse_args().times

@@ -1,7 +1,7 @@
-"""A three-node etcd on this machine, as a peer to measure against; absent where it is not installed.
+"""A local three-node etcd cluster for comparisons, which are skipped if etcd is not installed.
 
-On Debian: `apt install etcd-server etcd-client`. The nodes listen on loopback ports and write to the disk as
-etcd does by itself.
+On Debian: `apt install etcd-server etcd-client`. The nodes listen on loopback ports and write to disk with
+etcd's default settings.
 """
 
 import re
@@ -23,28 +23,28 @@ ABSENT = "absent: apt install etcd-server etcd-client"
 
 @dataclass(frozen=True, slots=True)
 class Etcd:
-    """The running nodes."""
+    """A running etcd cluster."""
 
     endpoints: str
     processes: tuple[subprocess.Popen[bytes], ...]
 
     def command(self, *words: str) -> list[str]:
-        """`etcdctl` with these words."""
+        """Build an `etcdctl` command line for this cluster."""
         return ["etcdctl", f"--endpoints={self.endpoints}", *words]
 
     def is_healthy(self) -> bool:
-        """Whether every node takes part."""
+        """Return whether every node is healthy."""
         done = subprocess.run(self.command("endpoint", "health"), capture_output=True, check=False)
         return done.returncode == 0
 
 
 def is_here() -> bool:
-    """Whether server and client are installed."""
+    """Return whether the server and the client are installed."""
     return all(shutil.which(program) for program in ("etcd", "etcdctl"))
 
 
 def version() -> str:
-    """Such as `etcd 3.4.23`."""
+    """Return the name and version, such as `etcd 3.4.23`."""
     if not is_here():
         return "etcd"
     said = subprocess.run(["etcd", "--version"], capture_output=True, text=True, check=True).stdout
@@ -54,7 +54,7 @@ def version() -> str:
 
 @contextmanager
 def etcd_of(directory: Path) -> Iterator[Etcd]:
-    """Three nodes that have agreed on a leader; they are killed at the end."""
+    """Start three nodes, wait until they are healthy, and kill them on exit."""
     ports = [free_port() for _ in range(2 * NODES)]
     clients = [f"http://127.0.0.1:{port}" for port in ports[:NODES]]
     peers = [f"http://127.0.0.1:{port}" for port in ports[NODES:]]

@@ -38,12 +38,12 @@ TOLERATED_MS = 100
 INSTANCES = 3
 MAX_RATIO_TO_ETCD = 1.5
 PLANNED = {2: (100, 3), 10: (30, 5)}
-"""By lease: how many crashes, in how many clusters of each contender."""
+"""For each lease in seconds: the number of crashes and of clusters per system."""
 
 
 @dataclass(frozen=True, slots=True)
 class Crashes:
-    """How often the leader of so many candidates crashes at this lease, in so many clusters side by side."""
+    """Parameters of a crash benchmark; the crashes are divided among parallel clusters."""
 
     lease_s: int
     candidates: int
@@ -52,7 +52,7 @@ class Crashes:
 
 
 def main() -> int:
-    """Measure and tell; 3 if a goal was missed."""
+    """Run the benchmark; return 3 if a goal was missed."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("what", choices=["crashes", "hand-overs"])
     parser.add_argument("--lease", type=int, default=2, choices=PLANNED)
@@ -72,7 +72,7 @@ def main() -> int:
 
 @contextmanager
 def peers() -> Iterator[tuple[str, str]]:
-    """The endpoints of three etcd nodes, empty where etcd is absent, and the URL of a server for locks."""
+    """Yield the endpoints of three etcd nodes (empty without etcd) and the URL of a Redis lock server."""
     with (
         tempfile.TemporaryDirectory(prefix="lb-") as directory,
         LocalRedisServers(Path(directory) / "q", 1, "tcp") as server,
@@ -88,7 +88,7 @@ def peers() -> Iterator[tuple[str, str]]:
 
 
 def compare_crashes(crashes: Crashes, endpoints: str, url: str) -> None:
-    """One case: the agents, etcd, and the lock, all at once."""
+    """Measure and report crash failover for the agents, etcd and the Redis lock concurrently."""
     case = f"crash of the leader, lease {crashes.lease_s} s, {crashes.candidates} candidates"
     measures: list[Callable[[int], list[float]]] = [
         partial(own_crashes, crashes),
@@ -114,7 +114,7 @@ def compare_crashes(crashes: Crashes, endpoints: str, url: str) -> None:
 
 
 def side_by_side(crashes: Crashes, measures: list[Callable[[int], list[float]]]) -> list[list[float]]:
-    """What all clusters of each contender measured, all of them at the same time."""
+    """Run all clusters in parallel, and return each system's times."""
     with ProcessPoolExecutor(crashes.clusters * len(measures)) as pool:
         pending = [
             [pool.submit(measure, number) for number in range(crashes.clusters)] for measure in measures
@@ -123,38 +123,38 @@ def side_by_side(crashes: Crashes, measures: list[Callable[[int], list[float]]])
 
 
 def own_crashes(crashes: Crashes, _number: int) -> list[float]:
-    """The share of one cluster of agents."""
+    """Measure failover times in one cluster of agents."""
     with own_cluster(crashes.lease_s, crashes.candidates, INSTANCES) as cluster:
         return [replaced(cluster, signal.SIGKILL, pause) for pause in pauses(crashes)]
 
 
 def lock_crashes(crashes: Crashes, endpoints: str, number: int) -> list[float]:
-    """The share of one group that asks etcd for one lock."""
+    """Measure failover times in one group of clients that compete for an etcd lock."""
     command = etcdctl(endpoints, "lock", f"--ttl={crashes.lease_s}", f"lock{crashes}{number}")
     with Peers(command, crashes.candidates) as group:
         return [group.replaced(signal.SIGKILL, pause) for pause in pauses(crashes)]
 
 
 def set_nx_crashes(crashes: Crashes, url: str, number: int) -> list[float]:
-    """The share of one group that asks a server for one lock."""
+    """Measure failover times in one group of clients that compete for a Redis lock."""
     command = set_nx(url, f"lock{crashes}{number}", crashes.lease_s)
     with Peers(command, crashes.candidates) as group:
         return [group.replaced(signal.SIGKILL, pause) for pause in pauses(crashes)]
 
 
 def pauses(crashes: Crashes) -> Iterator[float]:
-    """How long each crash of one cluster is waited for, in seconds: new candidates join, and beats pass."""
+    """Yield the seconds to wait before each crash, so that new candidates join and heartbeats pass."""
     for _ in range(-(-crashes.times // crashes.clusters)):
         yield random.uniform(1, 1 + crashes.lease_s / 3)
 
 
 def etcdctl(endpoints: str, *words: str) -> list[str]:
-    """The command line of a client of etcd."""
+    """Build an `etcdctl` command line."""
     return ["etcdctl", f"--endpoints={endpoints}", *words]
 
 
 def set_nx(url: str, name: str, lease_s: float) -> list[str]:
-    """The command line of the loop."""
+    """Build the command line of a Redis lock client."""
     return [sys.executable, "-m", "tests.benchmarks.set_nx", url, name, str(lease_s)]
 
 

@@ -1,10 +1,10 @@
-"""What one of three instances that is killed, hung or emptied does to the leader.
+"""Effect on the leader when one of three instances is killed, hangs or is flushed.
 
     python -m tests.benchmarks.faults
 
-Counts lost leaderships, and measures at the two other instances by how much a renewal came later than a
-beat after the one before, from well before the fault until well after it. Goals: none lost, and no renewal
-later than 10 ms.
+Counts lost leaderships, and measures renewal delay (the time beyond one heartbeat interval) at the other two
+instances, from well before the fault until well after it. Goals: no leadership lost, and no renewal more than
+10 ms late.
 """
 
 import selectors
@@ -27,11 +27,11 @@ BEAT_MS = LEASE_S * 1000 / 3
 WATCHED_S = 10 * LEASE_S
 STRIKES_AFTER_S = 2 * LEASE_S
 WARM_UP_S = 5 * LEASE_S
-"""After this long, what an agent does once, after its start, is over."""
+"""Time for an agent to finish its start-up work."""
 
 
 def subscribe(url: str) -> socket.socket:
-    """A connection that hears each renewal at one instance."""
+    """Open a connection subscribed to one instance's renewal notifications."""
     parts = urlsplit(url)
     assert parts.hostname is not None
     assert parts.port is not None
@@ -42,9 +42,9 @@ def subscribe(url: str) -> socket.socket:
 
 
 def lateness_ms(urls: list[str], fault: Callable[[], object]) -> list[float]:
-    """By how much each renewal at these instances came later than one beat after the one before.
+    """Return each renewal's delay beyond one heartbeat interval, at these instances.
 
-    The fault strikes some beats after the first renewal that is heard.
+    The fault is injected several heartbeats into the measurement.
     """
     selector = selectors.DefaultSelector()
     channels = [subscribe(url) for url in urls]
@@ -72,7 +72,7 @@ def lateness_ms(urls: list[str], fault: Callable[[], object]) -> list[float]:
 
 
 def observe(cluster: Cluster, quorum: LocalRedisServers, what: str, fault: Callable[[], object]) -> None:
-    """Print what one fault at the first instance does."""
+    """Measure and print the effect of one fault at the first instance."""
     before = cluster.wait_for_leader().client.leadership()
     late = lateness_ms(quorum.urls[1:], fault)
     after = cluster.wait_for_leader().client.leadership()
@@ -86,7 +86,7 @@ def observe(cluster: Cluster, quorum: LocalRedisServers, what: str, fault: Calla
 
 
 def main() -> int:
-    """Measure and print; 3 if a goal was missed."""
+    """Run the benchmark; return 3 if a goal was missed."""
     with (
         tempfile.TemporaryDirectory(prefix="lb-") as directory,
         LocalRedisServers(Path(directory) / "q", 3, "tcp") as quorum,

@@ -44,7 +44,7 @@ class Command:
 
     @property
     def environment(self) -> dict[str, str]:
-        """A minimal environment, like cron's."""
+        """Return a minimal environment, like cron's."""
         return {"PATH": os.defpath, "LEADER_SOCKET": str(self.socket or "")}
 
 

@@ -1,10 +1,10 @@
-"""Which leases last while the machine, its disk or the network is in trouble?
+"""Lease stability under CPU, disk and network stress.
 
     python -m tests.benchmarks.load cores|disk|slow|loss [--quick] [--minutes 15]
 
-Clusters of three agents and three instances side by side, one for each lease, under one burden for so many
-minutes: all cores busy, the disk busy, an instance slowed to 200 ms, or one packet in a hundred lost. Counted
-are leaderships that ended, and how long nobody led then. Goal: none at 5 s and more.
+One cluster of three agents and three instances per lease duration runs in parallel under one stressor: all
+cores busy, the disk busy, an instance slowed to 200 ms, or one packet in a hundred lost. Measures lost
+leaderships and the time without a leader. Goal: none lost at leases of 5 s or more.
 """
 
 import argparse
@@ -35,7 +35,7 @@ INSIDE = "--inside"
 
 @dataclass(frozen=True, slots=True)
 class Burden:
-    """What it is called, how it is done, and what does it for the length of a block."""
+    """A stressor's name, its description and the context manager that applies it."""
 
     name: str
     how: str
@@ -62,7 +62,7 @@ BURDENS = {
 
 
 def main() -> int:
-    """Measure and tell; 3 if a goal was missed."""
+    """Run the benchmark; return 3 if a goal was missed."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("burden", choices=BURDENS)
     parser.add_argument("--quick", action="store_true")
@@ -77,7 +77,7 @@ def main() -> int:
 
 
 def observe(burden: Burden, minutes: float) -> None:
-    """A row for each lease."""
+    """Run the clusters under a stressor, and report one row per lease."""
     with ExitStack() as stack:
         clusters = {
             lease_s: stack.enter_context(cluster_of(lease_s, slow=burden.slow)) for lease_s in LEASES_S
@@ -88,7 +88,7 @@ def observe(burden: Burden, minutes: float) -> None:
 
 
 def watch(burden: Burden, minutes: float, clusters: dict[int, Cluster]) -> None:
-    """Let so many minutes pass, and say each minute what was lost so far."""
+    """Wait for `minutes`, printing the number of lost leaderships every minute."""
     ends = now_ns() + int(minutes * 60e9)
     while (left_s := (ends - now_ns()) / 1e9) > 0:
         time.sleep(min(left_s, TOLD_EACH_S))
@@ -98,7 +98,7 @@ def watch(burden: Burden, minutes: float, clusters: dict[int, Cluster]) -> None:
 
 @contextmanager
 def cluster_of(lease_s: float, *, slow: bool) -> Iterator[Cluster]:
-    """Three agents on three instances, of which one leads."""
+    """Start three agents on three instances, and wait for a leader."""
     with ExitStack() as stack:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="lb-")))
         urls = stack.enter_context(LocalRedisServers(directory / "q", INSTANCES, "tcp")).urls
@@ -112,7 +112,7 @@ def cluster_of(lease_s: float, *, slow: bool) -> Iterator[Cluster]:
 
 
 def tell_all(burden: Burden, minutes: float, clusters: dict[int, Cluster]) -> None:
-    """The rows of one burden."""
+    """Report the rows for one stressor."""
     for lease_s, cluster in clusters.items():
         lost, leaderless_ms = endings(cluster)
         tell(
@@ -128,7 +128,7 @@ def tell_all(burden: Burden, minutes: float, clusters: dict[int, Cluster]) -> No
 
 
 def endings(cluster: Cluster) -> tuple[int, int]:
-    """How many leaderships have ended, as the nodes remember, and for how many milliseconds nobody led."""
+    """Return the number of ended leaderships and the milliseconds without a leader, from node histories."""
     gaps = {
         view.term: view.gap_ms or 0
         for node in cluster.nodes.values()
@@ -139,7 +139,7 @@ def endings(cluster: Cluster) -> tuple[int, int]:
 
 
 def lose(minutes: float, *, inside: bool) -> int:
-    """The rows under loss, from a process in a network namespace of its own."""
+    """Run the packet loss benchmark in a separate network namespace, and return the exit code."""
     burden = BURDENS["loss"]
     if inside and lose_packets():
         observe(burden, minutes)

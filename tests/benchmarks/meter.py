@@ -1,7 +1,7 @@
-"""What does a process, or an instance, use: memory, processor, wakeups; commands and bytes?
+"""Resource meters: a process's memory, CPU and wakeups, and an instance's commands and bytes.
 
-Linux only: the processor's time comes from the clock that the kernel keeps for each process, in nanoseconds,
-since ticks of 10 ms are too coarse for an idle agent.
+Linux only: CPU time comes from the kernel's per-process clock, in nanoseconds, since 10 ms ticks are too
+coarse for an idle agent.
 """
 
 import re
@@ -16,12 +16,12 @@ from redis import Redis
 from leader.clock import now_ns
 
 SCHEDULED = 2
-"""The kind of clock that counts what the scheduler gave (clock_getcpuclockid(3))."""
+"""The clock type for scheduler-accounted CPU time (clock_getcpuclockid(3))."""
 
 
 @dataclass(frozen=True, slots=True)
 class Memory:
-    """Resident, and that with what is shared divided among those that share it; MB are a million bytes."""
+    """Resident and proportional set size, in MB (a million bytes)."""
 
     rss: float
     pss: float
@@ -29,7 +29,7 @@ class Memory:
 
 @dataclass(slots=True)
 class Used:
-    """What was used per second, once the block has ended: percent of a core, and wakeups."""
+    """CPU usage in percent of a core, and wakeups per second; set when the block exits."""
 
     cpu: float = 0.0
     wakeups: float = 0.0
@@ -37,7 +37,7 @@ class Used:
 
 @dataclass(slots=True)
 class Served:
-    """What an instance did per second, once the block has ended: script calls, all commands, bytes."""
+    """An instance's script calls, commands and bytes per second; set when the block exits."""
 
     scripts: float = 0.0
     commands: float = 0.0
@@ -46,7 +46,7 @@ class Served:
 
 
 def memory(pid: int) -> Memory:
-    """What a process has in memory now."""
+    """Return a process's current memory usage."""
     text = Path(f"/proc/{pid}/smaps_rollup").read_text()
     rss, pss = (re.search(rf"^{name}: +(\d+) kB", text, re.MULTILINE) for name in ("Rss", "Pss"))
     assert rss
@@ -55,12 +55,12 @@ def memory(pid: int) -> Memory:
 
 
 def cpu_ns(pid: int) -> int:
-    """The processor's time that a process has used, with all threads that it ever had."""
+    """Return a process's CPU time, including threads that have exited."""
     return time.clock_gettime_ns(~pid << 3 | SCHEDULED)
 
 
 def switches(pid: int) -> int:
-    """How often a thread of the process went to sleep or was interrupted."""
+    """Count the voluntary and involuntary context switches of a process's threads."""
     total = 0
     for status in Path(f"/proc/{pid}/task").glob("*/status"):
         total += sum(map(int, re.findall(r"ctxt_switches:\t(\d+)", status.read_text())))
@@ -69,7 +69,7 @@ def switches(pid: int) -> int:
 
 @contextmanager
 def using(pid: int) -> Iterator[Used]:
-    """Meters a process for the length of the block."""
+    """Measure a process's resource usage during the block."""
     used, began, cpu, before = Used(), now_ns(), cpu_ns(pid), switches(pid)
     yield used
     seconds = (now_ns() - began) / 1e9
@@ -79,7 +79,7 @@ def using(pid: int) -> Iterator[Used]:
 
 @contextmanager
 def serving(url: str) -> Iterator[Served]:
-    """Meters an instance for the length of the block, by its own counters."""
+    """Measure an instance's traffic during the block, from its own counters."""
     with Redis.from_url(url) as instance:
         served, began, before = Served(), now_ns(), _counters(instance)
         yield served

@@ -1,6 +1,6 @@
-"""Real agents on an embedded quorum, for benchmarks: start, kill, and see who gained leadership when.
+"""Real agents on an embedded quorum for benchmarks: starting, stopping and observing leadership changes.
 
-What happens is read from each agent's `/v1/events`, so nothing is polled and the agents are not disturbed.
+Changes are read from each agent's `/v1/events`, so no polling disturbs the agents.
 """
 
 import json
@@ -22,17 +22,17 @@ from leader.errors import AgentUnreachable
 PATIENCE_NS = 60_000_000_000
 POLL_S = 0.002
 MEMORY = Path("/dev/shm")  # noqa: S108  only the parent of a new directory
-"""Where files are in memory, as in `/run`, where an agent's runtime directory is."""
+"""An in-memory file system, like `/run`, which normally holds an agent's runtime directory."""
 
 
 def in_memory() -> "tempfile.TemporaryDirectory[str]":
-    """A new directory for sockets and leases."""
+    """Create a temporary directory for sockets and lease files, in memory if possible."""
     return tempfile.TemporaryDirectory(prefix="lb-", dir=MEMORY if MEMORY.is_dir() else None)
 
 
 @dataclass(slots=True)
 class Node:
-    """One agent as a process; `stream` follows its changes until it ends."""
+    """One agent process; `stream` receives its events until it exits."""
 
     name: str
     runtime: Path
@@ -44,17 +44,17 @@ class Node:
 
     @property
     def socket_path(self) -> Path:
-        """Where it listens."""
+        """Return the path of the agent's API socket."""
         return self.runtime / "leader.sock"
 
     @property
     def client(self) -> Client:
-        """Asks it."""
+        """Return an API client for the agent."""
         return Client(self.socket_path)
 
     @property
     def pid(self) -> int:
-        """Its process id, while it runs."""
+        """Return the process id of the running agent."""
         assert self.process is not None
         return self.process.pid
 
@@ -71,7 +71,7 @@ class Cluster:
     _runtime: "tempfile.TemporaryDirectory[str]" = field(default_factory=in_memory)
 
     def start(self, count: int) -> None:
-        """Start so many agents and follow them."""
+        """Start `count` agents and subscribe to their events."""
         config = self.directory / "leader.toml"
         instances = json.dumps(self.urls)
         config.write_text(f'cluster = "bench"\n[quorum]\ninstances = {instances}\nlease = "{self.lease}"\n')
@@ -103,7 +103,7 @@ class Cluster:
             )
 
     def follow(self, name: str) -> None:
-        """Open the stream of one agent's changes, once it answers."""
+        """Open an agent's event stream once it accepts connections."""
         node = self.nodes[name]
         deadline = now_ns() + PATIENCE_NS
         while now_ns() < deadline:
@@ -112,7 +112,7 @@ class Cluster:
                 stream.connect(str(node.socket_path))
             except OSError:
                 stream.close()
-                time.sleep(POLL_S)  # it starts, and others may be measured meanwhile
+                time.sleep(POLL_S)  # still starting; spinning would disturb concurrent measurements
                 continue
             stream.sendall(b"GET /v1/events HTTP/1.1\r\nHost: x\r\n\r\n")
             node.stream, node.buffered = stream, b""
@@ -121,14 +121,14 @@ class Cluster:
         raise TimeoutError(f"{name} does not answer")
 
     def forget(self, name: str) -> None:
-        """Stop following one agent, and collect its process."""
+        """Close an agent's event stream, and reap its process."""
         node = self.nodes[name]
         self._close(node)
         if node.process is not None:
             node.process.wait(timeout=30)
 
     def leader(self) -> Node | None:
-        """The node that says it leads."""
+        """Return the node that reports leadership, if any."""
         for node in self.nodes.values():
             if node.stream is not None and self._leads(node):
                 return node
@@ -142,7 +142,7 @@ class Cluster:
             return False
 
     def wait_for_leader(self) -> Node:
-        """The leader, as soon as there is one."""
+        """Wait for a leader and return it."""
         deadline = now_ns() + PATIENCE_NS
         while now_ns() < deadline:
             if (node := self.leader()) is not None:
@@ -151,7 +151,7 @@ class Cluster:
         raise TimeoutError("nobody leads")
 
     def next_gain(self, timeout_s: float) -> Node:
-        """The next node that tells of having gained leadership."""
+        """Wait for the next `gained` event, and return its node."""
         deadline = now_ns() + int(timeout_s * 1e9)
         while (left := (deadline - now_ns()) / 1e9) > 0:
             for key, _ in self.selector.select(left):
@@ -161,7 +161,7 @@ class Cluster:
         raise TimeoutError("nobody gained leadership")
 
     def _heard(self, node: Node) -> list[bytes]:
-        """The next lines of its stream; one that has ended is closed, since it could be read for ever."""
+        """Read the next event lines; close the stream at EOF, since it would stay readable forever."""
         assert node.stream is not None
         read = node.stream.recv(65_536)
         if not read:
@@ -176,14 +176,14 @@ class Cluster:
             node.stream = None
 
     def drain(self) -> None:
-        """Read and forget what the agents told so far."""
+        """Discard all pending events."""
         while ready := self.selector.select(0):
             for key, _ in ready:
                 self._heard(key.data)
                 key.data.buffered = b""
 
     def stop(self) -> None:
-        """End every agent."""
+        """Stop all agents."""
         for node in self.nodes.values():
             if node.process is not None and node.process.poll() is None:
                 node.process.send_signal(signal.SIGTERM)

@@ -1,12 +1,12 @@
-"""What does `leader once` cost: on the leader, on the other nodes, and when a whole crontab ticks at once?
+"""Overhead of `leader once` on the leader, on followers, and when a whole crontab is due at once.
 
     python -m tests.benchmarks.once --starts 100 --leaves 50 --jobs 200
 
-Real agents, three nodes, five embedded servers, a lease of 10 s, the command as it is installed. Goals: a job
-starts at most 40 ms later than without (median), and under `leader-once` as fast as under `leader once`;
-another node leaves within 10 ms of the claim (median); of 200 jobs in one second each starts once, and a
-client of the leading agent has a p99 under 100 ms meanwhile. Agents and that client have sessions of their
-own, as a service has.
+Uses three real agents, five embedded servers, a 10 s lease and the installed command. Goals: a job starts at
+most 40 ms later than unguarded (median), and as fast under `leader-once` as under `leader once`; a follower's
+call exits within 10 ms of the claim (median); each of 200 jobs due in one second starts once, while a client
+of the leading agent sees a p99 latency under 100 ms. The agents and that client run in separate sessions,
+like services.
 """
 
 import argparse
@@ -41,12 +41,12 @@ TELL_TIME = [
 
 
 def environment(node: Node) -> dict[str, str]:
-    """What a process of that node is told."""
+    """Return the environment for a command on this node."""
     return {"PATH": os.environ.get("PATH", ""), "LEADER_SOCKET": str(node.socket_path)}
 
 
 def once(node: Node, job: str, *command: str) -> "subprocess.Popen[str]":
-    """`leader once` on that node."""
+    """Start `leader once` on this node."""
     return subprocess.Popen(
         [COMMAND, "once", job, "--gap", "10m", "--wait", "1m", "--", *command],
         env=environment(node),
@@ -56,14 +56,14 @@ def once(node: Node, job: str, *command: str) -> "subprocess.Popen[str]":
 
 
 def started_after_ms(command: list[str], node: Node) -> float:
-    """How long until the job that tells the time has begun to, in milliseconds."""
+    """Return the start latency in milliseconds of a job that prints the current time."""
     began_ns = now_ns()
     done = subprocess.run(command, env=environment(node), capture_output=True, text=True, check=True)
     return (int(done.stdout) - began_ns) / NS_PER_MS
 
 
 def measure_starts(leader: Node, count: int) -> None:
-    """A job under `once`, beside the same job alone, in turns."""
+    """Compare a job's start latency with and without `once`, alternating between them."""
     alone, guarded = [], []
     for number in range(count):
         alone.append(started_after_ms(TELL_TIME, leader))
@@ -78,7 +78,7 @@ def measure_starts(leader: Node, count: int) -> None:
 
 
 def measure_lines(leader: Node, count: int) -> None:
-    """The shell of a crontab beside `leader once`, in turns: until the job of the same line begins."""
+    """Compare a line's start latency under `leader-once` and `leader once`, alternating between them."""
     line, named, shell = shlex.join(TELL_TIME), [], []
     for number in range(count):
         named.append(started_after_ms([COMMAND, "once", f"named{number}", "-c", line], leader))
@@ -92,7 +92,7 @@ def measure_lines(leader: Node, count: int) -> None:
 
 
 class Claims:
-    """When the leading agent told of which claim."""
+    """A reader of the leading agent's tick claim events."""
 
     def __init__(self, node: Node) -> None:
         self._stream = socket.socket(socket.AF_UNIX)
@@ -101,7 +101,7 @@ class Claims:
         self._buffered = b""
 
     def moment_ns(self, job: str) -> int:
-        """When the claim of that job was told, on this host's clock."""
+        """Wait for the job's claim event, and return its arrival time on this host's clock."""
         while True:
             self._buffered += self._stream.recv(65_536)
             received_ns = now_ns()
@@ -111,7 +111,7 @@ class Claims:
 
 
 def measure_leaves(leader: Node, other: Node, count: int) -> None:
-    """A `once` that waits on another node, from the claim to its end."""
+    """Measure the time from a claim until a waiting `once` on another node exits."""
     claims, late = Claims(leader), []
     for number in range(count):
         job = f"leave{number}"
@@ -130,7 +130,7 @@ def measure_leaves(leader: Node, other: Node, count: int) -> None:
 
 
 def settle(waiter: "subprocess.Popen[str]") -> None:
-    """Give a process time to have asked its agent; it must not end by itself."""
+    """Give a process time to send its request to the agent; fail if it exits."""
     try:
         waiter.wait(0.3)
     except subprocess.TimeoutExpired:
@@ -154,7 +154,7 @@ while True:
 
 
 class Asker:
-    """A client that asks the agent all the time on one connection: a process and a session of its own."""
+    """A client that polls the agent on one connection, from a separate process and session."""
 
     def __init__(self, node: Node) -> None:
         command = [sys.executable, "-c", ASK, str(node.socket_path)]
@@ -163,14 +163,14 @@ class Asker:
         assert self._process.stdout.readline() == "asks\n"
 
     def end(self) -> list[float]:
-        """Stop asking; how long each answer took, in milliseconds, the shortest first."""
+        """Stop the client, and return its response times in milliseconds, in ascending order."""
         self._process.terminate()
         said, _ = self._process.communicate()
         return sorted(float(line) for line in said.splitlines() if line.endswith(tuple("0123456789")))
 
 
 def measure_crowd(cluster: Cluster, leader: Node, count: int) -> None:
-    """So many jobs at once on every node."""
+    """Start `count` jobs at once on every node; report start counts and API latency."""
     asker, began_ns = Asker(leader), now_ns()
     calls = [
         once(node, f"crowd{number}", "echo", f"crowd{number}")
@@ -197,7 +197,7 @@ def measure_crowd(cluster: Cluster, leader: Node, count: int) -> None:
 
 
 def main() -> int:
-    """Measure and print; 3 if a goal was missed."""
+    """Run the benchmark; return 3 if a goal was missed."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--starts", type=int, default=100)
     parser.add_argument("--leaves", type=int, default=50)

@@ -21,7 +21,7 @@ PATIENCE_S = 30.0
 
 @contextmanager
 def own_cluster(lease_s: float, candidates: int, instances: int) -> Iterator[Cluster]:
-    """So many agents on so many servers, of which one leads."""
+    """Start a cluster of agents and servers, and wait for a leader."""
     with (
         tempfile.TemporaryDirectory(prefix="lb-") as directory,
         LocalRedisServers(Path(directory) / "q", instances, "tcp") as quorum,
@@ -36,9 +36,9 @@ def own_cluster(lease_s: float, candidates: int, instances: int) -> Iterator[Clu
 
 
 def replaced(cluster: Cluster, number: signal.Signals, settling_s: float) -> float:
-    """The milliseconds from a signal to the leading agent until another node reports that it leads.
+    """Signal the leading agent, and return the milliseconds until another node reports leadership.
 
-    On a busy machine a node may have lost its lease since it said that it leads; then another is asked.
+    On a busy machine the node may have lost its lease before the signal; the measurement is then retried.
     """
     while True:
         settle(cluster, settling_s)
@@ -67,13 +67,13 @@ def next_leader(cluster: Cluster) -> Node | None:
 
 
 def wait_for_yes(node: Node) -> None:
-    """Ask until it answers that it leads."""
+    """Poll the node until it reports leadership."""
     while not node.client.is_leader():
         pass
 
 
 def settle(cluster: Cluster, seconds: float) -> None:
-    """Let the agents beat for a while, so that what comes next comes at any moment of a beat."""
+    """Wait for `seconds` or a new leader, so that the next action falls anywhere between heartbeats."""
     try:
         cluster.next_gain(seconds)
     except TimeoutError:

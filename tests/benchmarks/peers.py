@@ -1,7 +1,7 @@
-"""Candidates of other systems: processes that print a line once they lead, and are then ended.
+"""Candidates of other systems: processes that print a line on becoming leader, and are then signalled.
 
-That is all that is asked of a peer, so `etcdctl lock`, `etcdctl elect` and a loop over `SET NX PX` are one
-thing here.
+Nothing else is required of a peer, so `etcdctl lock`, `etcdctl elect` and a `SET NX PX` loop are handled
+alike.
 """
 
 import os
@@ -20,7 +20,7 @@ NS_PER_MS = 1_000_000
 
 
 class Peers:
-    """So many processes of one command line, of which one leads."""
+    """A group of processes that run the same command and compete for leadership."""
 
     def __init__(self, command: Sequence[str], count: int) -> None:
         self._command = list(command)
@@ -28,7 +28,7 @@ class Peers:
         self._count = count
         self._processes: set[subprocess.Popen[bytes]] = set()
         self._said: dict[subprocess.Popen[bytes], None] = {}
-        """Who has said that it leads and has not ended; words of two are not always read in their order."""
+        """Live processes that have reported leadership; their reports may be read out of order."""
 
     def __enter__(self) -> Self:
         for _ in range(self._count):
@@ -46,14 +46,14 @@ class Peers:
 
     @property
     def pids(self) -> list[int]:
-        """All of them, the leader first."""
+        """Return all process ids, the leader's first."""
         leader = self._leader()
         return [leader.pid, *(each.pid for each in self._processes if each is not leader)]
 
     def replaced(self, number: signal.Signals, settling_s: float) -> float:
-        """The milliseconds from a signal to the leader until another one says that it leads.
+        """Signal the leader, and return the milliseconds until another process reports leadership.
 
-        Before it they are left alone for so long; after it, one is started for the one that ended.
+        Wait for `settling_s` first, and start a replacement process afterwards.
         """
         self._let_pass(settling_s)
         leader = self._leader()
@@ -78,7 +78,7 @@ class Peers:
         self._said.pop(process, None)
 
     def _leader(self) -> subprocess.Popen[bytes]:
-        """The one that leads, as soon as there is one."""
+        """Wait for a leader and return it."""
         deadline = now_ns() + int(PATIENCE_S * 1e9)
         while not self._said:
             if now_ns() > deadline:
@@ -87,13 +87,13 @@ class Peers:
         return next(reversed(self._said))
 
     def _let_pass(self, seconds: float) -> None:
-        """Read on for so long."""
+        """Keep reading output for `seconds`."""
         until = now_ns() + int(seconds * 1e9)
         while (left := (until - now_ns()) / 1e9) > 0:
             self._hear(left)
 
     def _hear(self, within_s: float) -> None:
-        """Take in who says that it leads; one that ends unasked, having lost its lease, is replaced."""
+        """Read leadership reports, and replace any process that has exited after losing its lease."""
         for key, _ in self._selector.select(within_s):
             if os.read(key.fd, 65_536):
                 self._said[key.data] = None

@@ -1,4 +1,4 @@
-"""The picture of the results: for some cases, a bar for each contender, as SVG; readable on light and dark.
+"""SVG bar charts of selected results, one bar per system, readable in light and dark themes.
 
 Cases that were not measured are left out.
 """
@@ -35,7 +35,7 @@ PANELS = (
 
 @dataclass(frozen=True, slots=True)
 class Bar:
-    """A bar: what it stands for, how long it is, and whether it is the agent's own."""
+    """One system's bar; `own` marks the bar of `leader`."""
 
     label: str
     value: float
@@ -53,7 +53,7 @@ text { font: 12px system-ui, sans-serif; fill: #24292f }
 
 
 def drawn(rows: Sequence[Row]) -> str:
-    """The whole picture."""
+    """Render all panels as one SVG image."""
     parts, y = [], 0
     for panel in PANELS:
         if bars := bars_of(panel, rows):
@@ -73,7 +73,7 @@ def drawn(rows: Sequence[Row]) -> str:
 
 
 def bars_of(panel: Panel, rows: Iterable[Row]) -> list[Bar]:
-    """The bars of a panel, in the order of the rows."""
+    """Return a panel's bars in row order."""
     chosen = [row for row in rows if row.part == panel.part and row.case == panel.case]
     return [
         Bar(row.who.strip("`"), figure.value, figure.unit, row.who.startswith(OWN))
@@ -84,7 +84,7 @@ def bars_of(panel: Panel, rows: Iterable[Row]) -> list[Bar]:
 
 
 def panel_at(y: int, title: str, bars: Sequence[Bar]) -> list[str]:
-    """The lines of one panel; the longest bar is as long as there is room."""
+    """Render one panel as SVG lines, scaling the longest bar to the available width."""
     longest = max(bar.value for bar in bars) or 1
     lines = [f'<text class="title" x="0" y="{y + TITLE - 12}">{escape(title)}</text>']
     for index, bar in enumerate(bars):

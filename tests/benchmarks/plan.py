@@ -1,21 +1,21 @@
-"""What `make bench` runs, in which order, what side by side, and how long each takes.
+"""The plan of `make bench`: its steps, their order, parallel groups and expected durations.
 
-A step is one of the programs of this folder with its words. Steps share the machine where they mostly wait;
-what a step may cost another one is said on the page beside its figures. Knows nothing of how they are run.
+A step is a program in this directory with its arguments. Steps that mostly wait run in parallel. They may
+affect each other, so each step's results list the concurrent steps. `running` executes the plan.
 """
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 GRACE_S = 180.0
-"""What a step may take beyond twice the time that is planned for it."""
+"""A step times out after twice its planned duration plus this period."""
 
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """One program, its words in full and when it is to be quick, and the minutes that both take.
+    """A program with its arguments and expected minutes, for a full run and for a quick run.
 
-    Without quick words it is left out of a quick run.
+    A quick run skips the step if `quick` is None.
     """
 
     program: str
@@ -27,35 +27,35 @@ class Step:
 
     @property
     def name(self) -> str:
-        """What it is called, on the page and by those who choose it."""
+        """Return the display name."""
         return f"{self.program} {self.label}".strip().replace("_", " ")
 
     @property
     def slug(self) -> str:
-        """The same as a word."""
+        """Return the name with hyphens for spaces."""
         return self.name.replace(" ", "-")
 
     def command(self, *, quick: bool) -> tuple[str, ...]:
-        """The words of this run."""
+        """Return the arguments for a full or quick run."""
         return (self.quick or ()) if quick else self.words
 
     def planned(self, *, quick: bool) -> float:
-        """How many minutes this run should take."""
+        """Return the expected duration in minutes."""
         return self.quick_minutes if quick else self.minutes
 
 
 Group = tuple[Step, ...]
-"""Steps that run side by side."""
+"""Steps that run in parallel."""
 
 
 def failover(lease_s: int, minutes: float, *quick: str) -> Step:
-    """The crashes at one lease."""
+    """Return the step that measures crash failover at one lease duration."""
     words = ("crashes", "--lease", str(lease_s))
     return Step("failover", f"lease {lease_s} s", words, (*words, *quick) if quick else None, minutes)
 
 
 def hand_over(candidates: int, minutes: float, *quick: str) -> Step:
-    """The hand-overs among so many."""
+    """Return the step that measures hand-overs among this many candidates."""
     words = ("hand-overs", "--candidates", str(candidates))
     label = f"among {candidates}"
     return Step("failover", label, words, (*words, *quick) if quick else None, minutes, 1.5)
@@ -67,7 +67,7 @@ def footprint(label: str, *arguments: str) -> Step:
 
 
 def burden(label: str, word: str) -> Step:
-    """A quarter of an hour of trouble; beside the others, each is in all of it."""
+    """Return a 15-minute stress step; parallel steps are also exposed to each other's stressors."""
     return Step("load", label, (word,), (word, "--quick"), 15.6, 1.2)
 
 
@@ -109,7 +109,7 @@ PROGRAMS = tuple(dict.fromkeys(step.program for step in STEPS))
 
 
 def chosen(names: Sequence[str], *, quick: bool) -> list[Group]:
-    """The groups of what is named: whole programs, or steps by their slugs; all if none is."""
+    """Select steps by program name or slug, keeping their groups; select all if `names` is empty."""
     wanted = [
         tuple(
             step
@@ -123,7 +123,7 @@ def chosen(names: Sequence[str], *, quick: bool) -> list[Group]:
 
 
 def fitting(groups: Sequence[Group], within: float, *, quick: bool) -> list[Group]:
-    """Those from the beginning that fit into so many minutes, by the plan."""
+    """Return the initial groups whose planned durations fit into `within` minutes."""
     left = within
     fit = []
     for group in groups:
@@ -135,12 +135,12 @@ def fitting(groups: Sequence[Group], within: float, *, quick: bool) -> list[Grou
 
 
 def minutes_of(group: Iterable[Step], *, quick: bool) -> float:
-    """How long steps side by side take."""
+    """Return the planned duration of parallel steps."""
     return max(step.planned(quick=quick) for step in group)
 
 
 def timetable(groups: Sequence[Group], *, quick: bool) -> str:
-    """When each is to begin, and for how long it is to run."""
+    """Format each group's planned start time and duration."""
     lines, begins = ["begins  minutes  what"], 0.0
     for group in groups:
         minutes = minutes_of(group, quick=quick)

@@ -1,9 +1,8 @@
-"""Who observes a hand-over goes before all that is observed, so that it does not wait in their queue.
+"""Real-time priority for the observer of a hand-over, so it does not queue behind the observed processes.
 
-Only the thread that observes, while it does: what it starts meanwhile does not. Its priority is real-time,
-since the kernel weighs `nice` within a session alone where it groups sessions (sched(7), autogroup), and each
-agent has a session of its own. Linux alone has such a priority for each thread; it needs root, or
-RLIMIT_RTPRIO.
+It applies only to the observing thread while it observes, and children do not inherit it. `nice` is not
+enough: with autogrouping (sched(7)) it only counts within a session, and each agent has its own session.
+Per-thread priority is specific to Linux, and needs root or RLIMIT_RTPRIO.
 """
 
 import os
@@ -15,7 +14,7 @@ FIRST = os.SCHED_FIFO | os.SCHED_RESET_ON_FORK
 
 @contextmanager
 def precedence() -> Iterator[bool]:
-    """This thread goes first meanwhile; false if it may not."""
+    """Run this thread at real-time priority during the block; yield False if that is not permitted."""
     policy, parameters = os.sched_getscheduler(0), os.sched_getparam(0)
     try:
         os.sched_setscheduler(0, FIRST, os.sched_param(os.sched_get_priority_min(os.SCHED_FIFO)))
@@ -29,6 +28,6 @@ def precedence() -> Iterator[bool]:
 
 
 def how_observed() -> str:
-    """Whether it may, in words for a row."""
+    """Describe the observer's priority for a result row."""
     with precedence() as may:
         return "observed at real-time priority" if may else "observed at the same priority"

@@ -1,9 +1,9 @@
-"""What a load balancer's probe costs: requests per second of `/leader`, a connection each, on one core.
+"""Throughput of load balancer probes: `/leader` requests per second on one core, one connection each.
 
     python -m tests.benchmarks.probes --requests 20000
 
-`ab` asks over TCP, on another core if there is one. Since the machine may be shared, what counts is the
-agent's own time: requests per second of its CPU. Asked are a leader and a standby. Goal: 8,000.
+`ab` sends requests over TCP to a leader and a standby, from another core if there is one. Since the machine
+may be shared, the metric is requests per second of the agent's CPU time. Goal: 8,000.
 """
 
 import argparse
@@ -27,7 +27,7 @@ METHODS = {"GET": (), "HEAD": ("-i",), "OPTIONS": ("-m", "OPTIONS")}
 
 
 def measure(node: Node, port: int, requests: int, options: tuple[str, ...]) -> tuple[float, float]:
-    """Requests per second of the agent's CPU, and per second of the wall clock."""
+    """Return requests per second of the agent's CPU time, and per second of wall time."""
     agent = psutil.Process(node.pid)
     before = sum(agent.cpu_times()[:2])
     command = ["ab", "-q", "-n", str(requests), "-c", "16", *options, f"http://127.0.0.1:{port}/leader"]
@@ -39,7 +39,7 @@ def measure(node: Node, port: int, requests: int, options: tuple[str, ...]) -> t
 
 
 def main() -> int:
-    """Measure and print; 3 if a goal was missed."""
+    """Run the benchmark; return 3 if a goal was missed."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--requests", type=int, default=20_000)
     requests = parser.parse_args().requests

@@ -1,7 +1,7 @@
-"""What a run leaves behind: a file of rows for each step, and made from these alone, page and picture.
+"""Stored results: one file of rows per step, and the page and chart generated from those files alone.
 
-A step that is run again replaces what was known of it. Nothing is written by hand: a test makes page and
-picture anew and compares. `python -m tests.benchmarks.results` regenerates both without measuring.
+Rerunning a step replaces its results. Nothing is written by hand: a test regenerates the page and the chart
+and compares them. `python -m tests.benchmarks.results` regenerates both without measuring.
 """
 
 import json
@@ -21,26 +21,26 @@ DATA, PAGE, PICTURE = "data", "RESULTS.md", "results.svg"
 
 @dataclass(frozen=True, slots=True)
 class Results:
-    """All that is known: the runs in the order of the plan, and the rows of each."""
+    """All stored runs in plan order, and their rows."""
 
     runs: tuple[Run, ...] = ()
     rows: tuple[Row, ...] = ()
 
 
 def path_of(directory: Path, slug: str) -> Path:
-    """Where a step's rows are kept."""
+    """Return the path of a step's result file."""
     return directory / DATA / f"{slug}.jsonl"
 
 
 def keep(directory: Path, run: Run, rows: str) -> None:
-    """Write what one step has measured, in lines of JSON."""
+    """Write one step's results as JSON lines."""
     path = path_of(directory, run.step)
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_text(json.dumps(asdict(run), ensure_ascii=False) + "\n" + rows, encoding="utf-8")
 
 
 def known(directory: Path, slug: str) -> tuple[Run, tuple[Row, ...]] | None:
-    """What an earlier run left of a step; None if it was not run, or not to its end."""
+    """Load a step's stored run and rows; return None if it has no result file."""
     path = path_of(directory, slug)
     if not path.exists():
         return None
@@ -49,7 +49,7 @@ def known(directory: Path, slug: str) -> tuple[Run, tuple[Row, ...]] | None:
 
 
 def load(directory: Path = HERE) -> Results:
-    """What earlier runs left in that directory, and what follows from all of it."""
+    """Load all results in a directory, and add the derived rows."""
     found = [each for step in STEPS if (each := known(directory, step.slug))]
     rows = [row for _, rows in found for row in rows]
     rows = sorted([*rows, *lowest_lease(rows)], key=lambda row: PROGRAMS.index(row.part))
@@ -57,14 +57,14 @@ def load(directory: Path = HERE) -> Results:
 
 
 def save(directory: Path) -> None:
-    """Make page and picture of what is there."""
+    """Generate the page and the chart from the stored results."""
     results = load(directory)
     (directory / PAGE).write_text(page(results.runs, results.rows), encoding="utf-8")
     (directory / PICTURE).write_text(drawn(results.rows), encoding="utf-8")
 
 
 def as_lines(rows: tuple[Row, ...]) -> str:
-    """Rows as a program records them."""
+    """Serialize rows as JSON lines."""
     return "".join(map(to_line, rows))
 
 

@@ -1,7 +1,7 @@
-"""What was measured: a row for each case and each contender, with figures, goals and how it was done.
+"""Result rows: one per case and system, with figures, goals and method.
 
-A program tells its rows with `tell`; when `make bench` runs it, they also go, a line of JSON each, to the
-file that the environment names. Knows nothing of how they are shown.
+A program reports rows with `report_row`. Under `make bench` they are also appended as JSON lines to the file
+named by LEADER_BENCH_RECORD. Other modules render the tables and charts.
 """
 
 import json
@@ -16,16 +16,16 @@ from leader.clock import utc_iso, wall_ms
 
 RECORD = "LEADER_BENCH_RECORD"
 MISSED = 3
-"""The exit code of a program that measured all, and missed a goal."""
+"""The exit code of a benchmark that completed but missed a goal."""
 OWN = "leader"
-"""Who is measured; all others are peers."""
+"""The system under test; all others are peers."""
 
 _missed: list[str] = []
 
 
 @dataclass(frozen=True, slots=True)
 class Figure:
-    """One value, and what it is to reach: at most or at least so much."""
+    """A measured value, with an optional upper or lower limit as its goal."""
 
     name: str
     value: float
@@ -35,7 +35,7 @@ class Figure:
 
     @property
     def reached(self) -> bool | None:
-        """Whether it reaches its goal; None if it has none."""
+        """Return whether the goal is met, or None without a goal."""
         if self.most is not None:
             return self.value <= self.most
         return None if self.least is None else self.value >= self.least
@@ -45,7 +45,7 @@ class Figure:
 
     @property
     def goal(self) -> str:
-        """Its goal in words; empty if it has none."""
+        """Format the goal and verdict; return an empty string without a goal."""
         if self.reached is None:
             return ""
         told = "reached" if self.reached else "MISSED"
@@ -53,7 +53,7 @@ class Figure:
 
     @property
     def bound(self) -> str:
-        """What it is to reach, such as `≤ 4 ms`; only if it has a goal."""
+        """Format the limit, such as `≤ 4 ms`; the figure must have a goal."""
         sign, bound = ("≤", self.most) if self.most is not None else ("≥", self.least)
         assert bound is not None
         return f"{sign} {number(bound)} {self.unit}".strip()
@@ -61,10 +61,10 @@ class Figure:
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """One contender in one case of one part; the first figure is the one that contenders are compared by.
+    """One system's result in one case of a benchmark; systems are compared by the first figure.
 
-    `how` is the command line, or what else was done; without figures it begins with what happened instead:
-    `absent: …`, `failed: …`.
+    `how` is the command line or method. In a row without figures it starts with the reason: `absent: …`,
+    `failed: …`.
     """
 
     part: str
@@ -79,7 +79,7 @@ class Row:
 
 
 def number(value: float) -> str:
-    """A value with as many digits as say something."""
+    """Format a value with fewer decimals the larger it is."""
     if value == 0:
         return "0"
     digits = 0 if abs(value) >= 100 else 1 if abs(value) >= 10 else 2 if abs(value) >= 1 else 3
@@ -88,14 +88,14 @@ def number(value: float) -> str:
 
 
 def shown(row: Row) -> str:
-    """All figures of a row, in a line; or why there are none."""
+    """Format a row's figures on one line, or the reason why it has none."""
     return ", ".join(str(figure) for figure in row.figures) or row.how.partition(":")[0]
 
 
 def spread(
     times_ms: Sequence[float], *, p50: float | None = None, p99: float | None = None
 ) -> tuple[Figure, ...]:
-    """Median, 99th percentile and worst of some times in milliseconds, and how many there are."""
+    """Return the median, 99th percentile, maximum and count of times in milliseconds."""
     ordered = sorted(times_ms)
     rank = -(-len(ordered) * 99 // 100) - 1
     return (
@@ -107,19 +107,19 @@ def spread(
 
 
 def tell(case: str, who: str, figures: Sequence[Figure], how: str = "") -> None:
-    """Print a row of the program that runs, with the time, and have it recorded."""
+    """Print a row of the current benchmark with a timestamp, and record it."""
     row = Row(part(), case, who, tuple(figures), how)
     say(str(row))
     record(row)
 
 
 def say(what: str) -> None:
-    """Print a line about the progress, with the time."""
+    """Print a progress message with a timestamp."""
     print(f"{utc_iso(wall_ms())[11:19]} {what}", flush=True)
 
 
 def record(row: Row) -> None:
-    """Remember the goals that it missed, and write it down if a record is kept."""
+    """Track a row's missed goals, and append it to the record file if one is set."""
     _missed.extend(figure.goal for figure in row.figures if figure.reached is False)
     if path := os.environ.get(RECORD):
         with Path(path).open("a", encoding="utf-8") as file:
@@ -127,22 +127,22 @@ def record(row: Row) -> None:
 
 
 def part() -> str:
-    """The program that runs, as `make bench` calls it."""
+    """Return the current program's name, as `make bench` uses it."""
     return Path(sys.argv[0]).stem
 
 
 def exit_code() -> int:
-    """`MISSED` if a goal was missed in this process."""
+    """Return `MISSED` if a goal was missed in this process, otherwise 0."""
     return MISSED if _missed else 0
 
 
 def to_line(row: Row) -> str:
-    """A row as a line of JSON."""
+    """Serialize a row as a JSON line."""
     return json.dumps(asdict(row), ensure_ascii=False) + "\n"
 
 
 def from_line(line: str) -> Row:
-    """The row of a line."""
+    """Parse a row from a JSON line."""
     found = json.loads(line)
     figures = tuple(Figure(**figure) for figure in found["figures"])
     return Row(found["part"], found["case"], found["who"], figures, found["how"])

@@ -1,7 +1,7 @@
-"""Runs the steps of a group side by side, each for as long as it may take, and keeps what they measure.
+"""Parallel execution of a group's steps, with timeouts and storage of their results.
 
-A step is a process of its own that writes each row to a file as soon as it is measured; that file becomes the
-step's results once it ends, however it ends. Whatever processes it leaves behind are killed.
+Each step is a process that appends rows to a file as it measures them. That file becomes the step's results
+when it exits, even on failure. Leftover processes are killed.
 """
 
 import os
@@ -26,19 +26,19 @@ TOLD_EACH_S, LOOKS_EACH_S, UNWINDS_WITHIN_S = 120.0, 0.2, 60.0
 
 @dataclass(slots=True)
 class Session:
-    """What all steps of one call have in common."""
+    """Settings shared by all steps of one invocation."""
 
     out: Path
     quick: bool
     minutes: float | None
-    """Of each burden of `load`, instead of those of the plan."""
+    """Overrides the planned duration of each `load` step."""
     whole: str
     machine: str
     versions: str
 
 
 class Running:
-    """One step, from its start to its end."""
+    """The process and output files of one running step."""
 
     def __init__(self, step: Step, group: Group, session: Session) -> None:
         self._step, self._session = step, session
@@ -67,7 +67,7 @@ class Running:
 
     @property
     def is_alive(self) -> bool:
-        """Whether its process runs; the first no is taken for the moment of its end."""
+        """Return whether the process is running; record the end time when it first is not."""
         if self.process.poll() is None:
             return True
         self._ended_ns = self._ended_ns or now_ns()
@@ -75,11 +75,11 @@ class Running:
 
     @property
     def left_s(self) -> float:
-        """For how long it may still run."""
+        """Return the seconds left until the timeout."""
         return 2 * self._planned_s + GRACE_S - (now_ns() - self._began_ns) / 1e9
 
     def end(self, *, late: bool = False) -> None:
-        """Have it end what it started, and end; then make sure of that."""
+        """Interrupt the step so that it can clean up, and kill it if it does not exit in time."""
         self._late |= late
         if self.process.poll() is None:
             os.killpg(self.process.pid, signal.SIGINT)
@@ -90,7 +90,7 @@ class Running:
                 self.process.wait()
 
     def keep(self) -> Run:
-        """Turn what it recorded into results; if it failed, with a row that says so."""
+        """Store the recorded rows as results, adding a failure row if the step failed."""
         run = Run(
             self._step.slug,
             self._session.whole,
@@ -119,12 +119,12 @@ class Running:
 
 
 def minute() -> str:
-    """The wall clock, such as `2026-01-31 12:00`."""
+    """Return the UTC time to the minute, such as `2026-01-31 12:00`."""
     return utc_iso(wall_ms())[:16].replace("T", " ")
 
 
 def run_together(group: Group, session: Session) -> list[Run]:
-    """Run them to their ends; none is left when this returns, or is interrupted."""
+    """Run a group's steps in parallel; leave no process behind, even if interrupted."""
     say(f"== {', '.join(step.name for step in group)}")
     running = [Running(step, group, session) for step in group]
     runs = []
@@ -141,7 +141,7 @@ def run_together(group: Group, session: Session) -> list[Run]:
 
 
 def wait_for(left: Sequence[Running]) -> None:
-    """Wait for the end of the first of them for a while; say that they run; end those that ran too long."""
+    """Wait for any step to exit; if none does in time, print progress and stop the overdue steps."""
     until_ns = now_ns() + int(min(TOLD_EACH_S, *(max(1.0, each.left_s) for each in left)) * 1e9)
     while now_ns() < until_ns:
         if not all(each.is_alive for each in left):

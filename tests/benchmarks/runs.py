@@ -1,4 +1,4 @@
-"""One step as it was run: when, for how long, beside what, on which machine with which versions."""
+"""Metadata of a step's run: start time, duration, concurrent steps, machine and versions."""
 
 from dataclasses import dataclass
 from typing import Any, Self
@@ -8,7 +8,7 @@ from tests.benchmarks.rows import MISSED
 
 @dataclass(frozen=True, slots=True)
 class Run:
-    """It, as it is kept; `whole` tells those apart that were started together."""
+    """The stored metadata of one run; `whole` identifies the invocation that started it."""
 
     step: str
     whole: str
@@ -23,15 +23,15 @@ class Run:
 
     @property
     def is_complete(self) -> bool:
-        """Whether it ended by itself, goals reached or not."""
+        """Return whether the step ran to completion, even if it missed a goal."""
         return self.code in (0, MISSED)
 
     def serves(self, *, quick: bool, machine: str, versions: str) -> bool:
-        """Whether another run like this need not be: it would measure the same on the same machine."""
+        """Return whether this run completed with the same mode, machine and versions, so needs no rerun."""
         mine = (self.quick, self.machine, self.versions)
         return self.is_complete and mine == (quick, machine, versions)
 
     @classmethod
     def of(cls, found: dict[str, Any]) -> Self:
-        """As it was read."""
+        """Build a run from parsed JSON."""
         return cls(**found | {"beside": tuple(found["beside"])})

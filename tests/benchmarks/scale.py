@@ -1,15 +1,15 @@
-"""What many candidates cost the instances, and does an election among a thousand settle as among three?
+"""Instance load and election convergence, from three to a thousand candidates.
 
     python -m tests.benchmarks.scale --nodes 3 300
     python -m tests.benchmarks.scale --nodes 1000 --lease 60 --ends 1
     python -m tests.benchmarks.scale --nodes 10 --elections 1 10 100
     python -m tests.benchmarks.scale --nodes 100 --instances 3 7
 
-The agents are real, and so are their connections; many share a process. In steady state, an instance's
-processor and calls are metered; then, with one election on five instances, the leader crashes, and later
-releases, some times each. Goals: at a lease of 10 s, an instance uses under 5 % of a core, and who wins
-claims as few times as among three. Two cores carry a thousand agents at a longer lease only; `served` tells
-what so many cost an instance at the usual one.
+The agents and their connections are real, but many share a process. An instance's CPU usage and calls are
+measured in steady state. Then, with one election on five instances, the leader crashes and later releases its
+lease, several times each. Goals: at a 10 s lease an instance uses under 5 % of a core, and the winner needs
+no more claims than among three. Two cores can run a thousand agents only at a longer lease; `served` measures
+their load on an instance at the default lease.
 """
 
 import argparse
@@ -29,15 +29,15 @@ from tests.benchmarks.meter import Served, Used, serving, using
 from tests.benchmarks.rows import OWN, Figure, exit_code, tell
 
 LEASE_S = 10
-"""The lease that the goals are for."""
+"""The lease that the goals apply to."""
 MOST_CPU, MOST_CLAIMS = 5.0, 2.0
 PATIENCE, STARTS_WITHIN = 6, 12
-"""In leases."""
+"""Timeouts, in multiples of the lease duration."""
 
 
 @dataclass(frozen=True, slots=True)
 class Size:
-    """How many of what, for how long it is metered, and how often the leader crashes and releases."""
+    """Cluster size, measurement duration, and the number of leader crashes and releases."""
 
     nodes: int
     elections: int
@@ -52,7 +52,7 @@ class Size:
 
 
 def main() -> int:
-    """Measure and tell; 3 if a goal was missed."""
+    """Run the benchmark; return 3 if a goal was missed."""
     costs = {}
     for size in sizes():
         cpu = measure(size)
@@ -63,7 +63,7 @@ def main() -> int:
 
 
 def sizes() -> Iterator[Size]:
-    """What the command line asks for."""
+    """Yield the sizes requested on the command line."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("--quick", action="store_true")
     parser.add_argument("--nodes", type=int, nargs="+", default=[3])
@@ -81,7 +81,7 @@ def sizes() -> Iterator[Size]:
 
 
 def measure(size: Size) -> float | None:
-    """One size: what an instance used in steady state, in percent of a core; None if there was none."""
+    """Measure one size; return an instance's steady-state CPU percentage, or None if it never settles."""
     with (
         tempfile.TemporaryDirectory(prefix="lb-") as directory,
         LocalRedisServers(Path(directory) / "q", size.instances, "tcp") as quorum,
@@ -90,7 +90,7 @@ def measure(size: Size) -> float | None:
         if not crowd.settled(size.elections, STARTS_WITHIN * size.lease_s):
             tell_failure(size, crowd, quorum)
             return None
-        crowd.wait(size.lease_s)  # the last to start have joined, and are known
+        crowd.wait(size.lease_s)  # let the last agents join and be discovered
         cpu = meter(size, crowd, quorum)
         for how in ("crash", "release") if size.ends else ():
             tell_endings(size, how, [end(size, crowd, how) for _ in range(size.ends)])
@@ -98,14 +98,14 @@ def measure(size: Size) -> float | None:
 
 
 def end(size: Size, crowd: Crowd, how: str) -> Ending | None:
-    """End the leader; it is back, and known to all, when this returns."""
+    """Measure one failover, then wait one lease for the old leader to rejoin."""
     ending = crowd.end_leader(how, PATIENCE * size.lease_s)
     crowd.wait(size.lease_s)
     return ending
 
 
 def meter(size: Size, crowd: Crowd, quorum: LocalRedisServers) -> float:
-    """The steady state: what all this asks of an instance, and what that costs it, which is returned."""
+    """Measure and report the steady-state load, and return the instances' mean CPU percentage."""
     with ExitStack() as stack:
         instances = [stack.enter_context(using(quorum.pid(index))) for index in range(size.instances)]
         processes = [stack.enter_context(using(process.pid)) for process in crowd.processes]
@@ -116,14 +116,14 @@ def meter(size: Size, crowd: Crowd, quorum: LocalRedisServers) -> float:
 
 
 def mean_cpu(instances: Sequence[Used]) -> float:
-    """What an instance used, in percent of a core."""
+    """Return the instances' mean CPU usage, in percent of a core."""
     return statistics.mean(used.cpu for used in instances)
 
 
 def tell_steady(
     size: Size, instances: Sequence[Used], processes: Sequence[Used], served: Served, lost: int
 ) -> None:
-    """The row of the steady state."""
+    """Report the steady-state row."""
     cpu = mean_cpu(instances)
     tell(
         f"{size}: steady",
@@ -143,12 +143,12 @@ def tell_steady(
 
 
 def cost(size: Size, cpu: float) -> Figure:
-    """What an instance used, held against the goal at the lease that this is for."""
+    """Return an instance's CPU figure, with the goal if it applies to this lease."""
     return Figure("CPU of an instance", cpu, "%", most=MOST_CPU if size.lease_s == LEASE_S else None)
 
 
 def tell_curve(costs: Mapping[int, float]) -> None:
-    """The row of the two largest sizes: how the cost grows with the nodes, and how many use up a core."""
+    """Report CPU growth and the node count that saturates a core, extrapolated from the two largest sizes."""
     if len(costs) < 2:
         return
     *_, (few, cheap), (many, dear) = sorted(costs.items())
@@ -167,7 +167,7 @@ def tell_curve(costs: Mapping[int, float]) -> None:
 
 
 def tell_endings(size: Size, how: str, endings: Sequence[Ending | None]) -> None:
-    """The row of what followed each crash, or each release."""
+    """Report the failovers after crashes or after releases."""
     case = f"{size}: {how} of the leader"
     known = [ending for ending in endings if ending is not None]
     unsettled = Figure("unsettled", len(endings) - len(known), f"of {len(endings)}", most=0)
@@ -189,7 +189,7 @@ def tell_endings(size: Size, how: str, endings: Sequence[Ending | None]) -> None
 
 
 def tell_failure(size: Size, crowd: Crowd, quorum: LocalRedisServers) -> None:
-    """The row of a size that the quorum, or this machine, could not carry."""
+    """Report a size that overloaded the quorum or this machine."""
     with ExitStack() as stack:
         instances = [stack.enter_context(using(quorum.pid(index))) for index in range(size.instances)]
         crowd.wait(size.lease_s)

@@ -1,11 +1,11 @@
-"""What do a thousand nodes cost one server of the quorum, at a lease of 10 s?
+"""Load of a thousand nodes on one server of the quorum, at a 10 s lease.
 
     python -m tests.benchmarks.served [--nodes 1000] [--seconds 60]
 
-A real agent leads. All others are played: each has an agent's two connections, made by its own code, and asks
-and registers once a beat, as an agent does that follows; one process on one core plays them all, which whole
-agents would need many machines for. The server has the other core, as it has in real life. Then one node
-alone asks without a pause: that is what a beat costs a server that is awake.
+A real agent leads. The followers are emulated: each opens an agent's two connections with the agent's code,
+and queries the lease and registers once per heartbeat. One process on one core emulates them all; full agents
+would need many machines. The server has the other core to itself, as in production. Finally one node sends
+heartbeats back to back, to measure their cost on a server that never sleeps.
 """
 
 import argparse
@@ -36,14 +36,14 @@ from tests.benchmarks.rows import OWN, Figure, exit_code, tell
 LEASE_S = 10
 BEAT_S = LEASE_S / 3
 SERVERS = 5
-"""A node reads the registry at each in turn, so this one shows it at every fifth beat."""
+"""A node reads the registry from each server in turn, so from this one at every fifth heartbeat."""
 TIMEOUT_NS = LEASE_S * 10**9 // 10
 GOAL = 5.0
 WITHOUT_PAUSE = 5000
 
 
 def main() -> int:
-    """Measure and tell; 3 if the goal was missed."""
+    """Run the benchmark; return 3 if a goal was missed."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("--nodes", type=int, default=1000)
     parser.add_argument("--seconds", type=float, default=60)
@@ -71,17 +71,17 @@ def main() -> int:
 
 @dataclass(slots=True)
 class Crowd:
-    """How the played nodes fare."""
+    """Counters of the emulated followers."""
 
     calls: int = 0
     notices: int = 0
     known: int = 0
-    """How many nodes the last one saw that read the registry."""
+    """The number of nodes in the latest registry read."""
 
 
 @contextmanager
 def played(url: str, count: int) -> Iterator[Crowd]:
-    """So many followers, on a thread of their own; all have called twice when the block begins."""
+    """Emulate followers on a separate thread; yield after an average of two heartbeats each."""
     crowd, over = Crowd(), threading.Event()
     registration, instances = followers(url, count)
 
@@ -106,12 +106,12 @@ def played(url: str, count: int) -> Iterator[Crowd]:
 
 
 def followers(url: str, count: int) -> tuple[str, list[RedisServerClient]]:
-    """What each registers, as the leader does, and its way to the server."""
+    """Return the leader's registration payload for reuse, and one Redis client per follower."""
     with Redis.from_url(url, decode_responses=True) as server:
         generation, fingerprint = server.hmget("leader:bench:configuration", "generation", "fingerprint")
         registration = str(server.hget("leader:bench:about", "n0"))
     configuration = QuorumConfiguration(int(generation), fingerprint, LEASE_S * 1000)
-    texts = NodeRegistryPayloadCache()  # each has read what the others registered, long ago
+    texts = NodeRegistryPayloadCache()  # shared, as if each node had long since cached all registrations
     instances = []
     for number in range(count):
         instance = RedisServerClient(
@@ -123,7 +123,7 @@ def followers(url: str, count: int) -> tuple[str, list[RedisServerClient]]:
 
 
 async def follow(instance: RedisServerClient, registration: str, crowd: Crowd) -> None:
-    """One node's part: it listens, and at each beat it asks who leads, and registers."""
+    """Emulate a follower: receive notifications, and query the lease and register at each heartbeat."""
 
     def hear(_notice: object) -> None:
         crowd.notices += 1
@@ -143,7 +143,7 @@ async def follow(instance: RedisServerClient, registration: str, crowd: Crowd) -
 
 
 async def beat(instance: RedisServerClient, registration: str, number: int) -> int:
-    """What an agent asks at each beat; how many nodes it sees, if it is this server's turn to show them."""
+    """Send one heartbeat; return the node count if it reads the registry from this server, otherwise 0."""
     reads = number % SERVERS == 0
     ask = LeaseRequest("default", f"played-{number}", 0, ObserveLease())
     await instance.call([ask], registration=registration, timeout_ns=TIMEOUT_NS, prefetch_registry=reads)
@@ -151,7 +151,7 @@ async def beat(instance: RedisServerClient, registration: str, number: int) -> i
 
 
 def measure(nodes: int, seconds: float, quorum: LocalRedisServers, crowd: Crowd) -> None:
-    """What the server used meanwhile."""
+    """Measure and report the server's load over `seconds`."""
     calls, notices = crowd.calls, crowd.notices
     with using(quorum.pid(0)) as used, serving(quorum.urls[0]) as served:
         threading.Event().wait(seconds)
@@ -171,7 +171,7 @@ def measure(nodes: int, seconds: float, quorum: LocalRedisServers, crowd: Crowd)
 
 
 def measure_awake(nodes: int, quorum: LocalRedisServers) -> None:
-    """What a beat costs the server that has no time to sleep, with as many nodes registered there."""
+    """Report the server's CPU time per back-to-back heartbeat, with all nodes registered."""
     registration, (instance,) = followers(quorum.urls[0], 1)
 
     async def ask_on() -> None:

@@ -1,8 +1,8 @@
-"""What many write themselves: a lock on one Redis server with SET NX PX, renewed each third of its time.
+"""The common do-it-yourself approach: a SET NX PX lock on one Redis server, renewed every third of its TTL.
 
     python -m tests.benchmarks.set_nx redis://127.0.0.1:6379/0 NAME 2
 
-The lock is the one that comes with redis-py, asked for ten times a second, which is that lock's own default.
+This is redis-py's lock, polled at its default rate of ten times a second.
 """
 
 import signal

@@ -1,6 +1,6 @@
-"""Which lease is the lowest that lost no leadership, whatever troubled the machine?
+"""The shortest lease that lost no leadership under any stressor.
 
-Made of the rows of `load`, since each burden is a program's run of its own.
+Derived from the rows of `load`, since each stressor is measured in a separate run.
 """
 
 from collections.abc import Iterable, Sequence
@@ -12,7 +12,7 @@ CASE = "the lowest lease that lost no leadership, nor any longer one"
 
 
 def lowest_lease(rows: Sequence[Row]) -> list[Row]:
-    """Its row; none if nothing was measured under any burden."""
+    """Return the row for the shortest stable lease, or no row without `load` results."""
     measured = [row for row in rows if row.part == PART and row.figures]
     if not measured:
         return []
@@ -27,10 +27,10 @@ def lowest_lease(rows: Sequence[Row]) -> list[Row]:
 
 
 def lease_of(row: Row) -> float:
-    """The seconds of its lease, which its case ends with: `… lease 5 s`."""
+    """Parse the lease in seconds from the end of a row's case: `… lease 5 s`."""
     return float(row.case.split()[-2])
 
 
 def lost(row: Row) -> Iterable[Figure]:
-    """The figure of what it lost."""
+    """Yield the row's figure for lost leaderships."""
     return (figure for figure in row.figures if figure.name == LOST)

@@ -1,11 +1,10 @@
-"""How long `leader status` takes as a whole process, and how long its answer holds up an agent's loop.
+"""Wall time of `leader status` as a whole process, and the time its response blocks an agent's event loop.
 
     python -m tests.benchmarks.status --times 15
 
-A server answers as an agent would that knows so many elections and nodes; the installed command is run piped
-and on a terminal of 100 columns. Goals: 400 ms for 50 elections x 200 nodes, and a loop
-that is held for 20 ms at most. Beside the time on the wall stands that of the processor, which the load of
-other programs changes little.
+A fake agent serves generated elections and nodes; the installed command runs piped and on a terminal of 100
+columns. Goals: 400 ms for 50 elections x 200 nodes, and a loop blocked for at most 20 ms. CPU time is also
+shown, since background load affects it little.
 """
 
 import argparse
@@ -42,7 +41,7 @@ from tests.unit.api.fakes import HandmadeSource
 from tests.unit.tui.examples import large
 
 SIZES = ((50, 200, 400),)
-"""Elections, nodes, and the most milliseconds."""
+"""Elections, nodes, and the maximum time in milliseconds."""
 LOOP_GOAL_MS = 20
 NS_PER_MS = 1_000_000
 COLUMNS = struct.pack("HHHH", 30, 100, 0, 0)
@@ -51,7 +50,7 @@ BARE = [sys.executable, "-I", "-c", "pass"]
 
 
 def main() -> int:
-    """Measure and print; 3 if a goal was missed."""
+    """Run the benchmark; return 3 if a goal was missed."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--times", type=int, default=15)
     parser.add_argument("--serve", nargs=3, metavar=("SOCKET", "ELECTIONS", "NODES"))
@@ -69,7 +68,7 @@ def main() -> int:
 
 @dataclass(frozen=True, slots=True)
 class Took:
-    """What several runs took, in milliseconds: on the wall median and worst, the processor's median."""
+    """Median and maximum wall time, and median CPU time, of several runs in milliseconds."""
 
     wall: float
     worst: float
@@ -80,7 +79,7 @@ class Took:
 
 
 def compare(elections: int, nodes: int, goal: int, times: int, bare: Took) -> None:
-    """The command of one size, piped and on a terminal."""
+    """Time the command at one cluster size, piped and on a terminal."""
     with tempfile.TemporaryDirectory(prefix="lb-") as directory:
         path = Path(directory) / "s"
         with serving(path, elections, nodes):
@@ -93,7 +92,7 @@ def compare(elections: int, nodes: int, goal: int, times: int, bare: Took) -> No
 
 
 def measured(action: Callable[[], object], times: int, who: int = resource.RUSAGE_CHILDREN) -> Took:
-    """What so many runs took, after one that warms the caches."""
+    """Time repeated runs of an action, after one warm-up run."""
     action()
     wall, processor = [], []
     for _ in range(times):
@@ -105,18 +104,18 @@ def measured(action: Callable[[], object], times: int, who: int = resource.RUSAG
 
 
 def used_ms(who: int) -> float:
-    """The processor's time that this process, or those that it waited for, took until now."""
+    """Return the CPU time used so far by this process or by its reaped children."""
     usage = resource.getrusage(who)
     return (usage.ru_utime + usage.ru_stime) * 1000
 
 
 def piped(command: list[str]) -> None:
-    """Run it, and read what it prints."""
+    """Run a command, and read its output from a pipe."""
     subprocess.run(command, check=True, capture_output=True)
 
 
 def on_terminal(command: list[str]) -> None:
-    """Run it on a terminal, and read what it prints."""
+    """Run a command on a terminal, and read its output."""
     ours, theirs = pty.openpty()
     fcntl.ioctl(theirs, termios.TIOCSWINSZ, COLUMNS)
     environment = {**os.environ, "TERM": "xterm-256color"}
@@ -128,7 +127,7 @@ def on_terminal(command: list[str]) -> None:
 
 
 def drain(descriptor: int) -> None:
-    """Read until the other side is closed, which Linux tells as an error."""
+    """Read until the other end closes, which Linux reports as an error."""
     try:
         while os.read(descriptor, 65_536):
             pass
@@ -136,23 +135,23 @@ def drain(descriptor: int) -> None:
         return
 
 
-# What answers.
+# The fake agent.
 
 
 @dataclass
 class Large(HandmadeSource):
-    """Knows one view."""
+    """An API source with a fixed status view."""
 
     wait_until_known: ClusterStatusView | None = None
 
     def view(self) -> ClusterStatusView:
-        """It."""
+        """Return the fixed view."""
         assert self.wait_until_known is not None
         return self.wait_until_known
 
 
 async def serve(path: Path, view: ClusterStatusView) -> None:
-    """Answer until ended; a line on standard output says that it has begun."""
+    """Serve the view until killed; print a line when ready."""
     server = ApiServer(Large(wait_until_known=view))
     server.serve(bind_socket(path))
     print("serving", flush=True)
@@ -161,7 +160,7 @@ async def serve(path: Path, view: ClusterStatusView) -> None:
 
 @contextmanager
 def serving(path: Path, elections: int, nodes: int) -> Iterator[None]:
-    """A process that answers there."""
+    """Run a fake agent process on this socket during the block."""
     command = [
         sys.executable,
         "-m",
@@ -184,7 +183,7 @@ def serving(path: Path, elections: int, nodes: int) -> Iterator[None]:
 
 
 def hold(times: int) -> None:
-    """How long the answer of the larger size occupies the loop of an agent that heard of all nodes."""
+    """Measure how long the largest status response blocks the event loop of an agent that knows all nodes."""
     elections, nodes, _ = SIZES[-1]
     view = large(elections, nodes)
     registry = heard_of(view)
@@ -206,7 +205,7 @@ def hold(times: int) -> None:
 
 
 def heard_of(view: ClusterStatusView) -> NodeRegistry:
-    """The registry of an agent to which every instance showed all nodes."""
+    """Build a node registry in which every instance has reported all nodes."""
     registry = NodeRegistry()
     shown = [
         RawNodeRegistryEntry(

@@ -1,4 +1,4 @@
-"""On what was it measured: the machine, and the versions of all that took part."""
+"""The benchmark environment: machine and software versions."""
 
 import os
 import platform
@@ -16,11 +16,11 @@ from tests.benchmarks import etcd
 PROJECT = Path(__file__).resolve().parents[2]
 DEPENDENCIES = ("redis", "hiredis", "rich", "typer")
 PROGRAM = ("leader", "packaging", "pyproject.toml", ":!*.md")
-"""What is measured: a change of anything else in the repository makes no other figures."""
+"""Git pathspecs of the measured code; other changes in the repository do not affect the results."""
 
 
 def machine() -> str:
-    """Such as `AMD EPYC, 2 cores, 24 GB, Linux 6.18.44, Debian GNU/Linux 12`."""
+    """Describe the machine, such as `AMD EPYC, 2 cores, 24 GB, Linux 6.18.44, Debian GNU/Linux 12`."""
     processor = re.search(r"model name\s*: (.+)", _text("/proc/cpuinfo"))
     system = re.search(r'PRETTY_NAME="(.+)"', _text("/etc/os-release"))
     return ", ".join(
@@ -35,7 +35,7 @@ def machine() -> str:
 
 
 def versions() -> str:
-    """Such as `leader 0.1.0 (1a2b3c4), CPython 3.11.7, Valkey 9.1.2, redis 8.1.0, …`."""
+    """List the versions, such as `leader 0.1.0 (1a2b3c4), CPython 3.11.7, Valkey 9.1.2, redis 8.1.0, …`."""
     path = find_server()
     server = _said([server_name(path), "--version"], executable=path)
     found = re.search(r"(\w+) server v=(\S+)", server)
@@ -52,7 +52,7 @@ def versions() -> str:
 
 
 def _commit() -> str:
-    """The last commit that changed the program, and whether it has changed since; empty if none is known."""
+    """Return the last commit of the measured code, marked if modified since; empty if unknown."""
     git = ["git", "-C", str(PROJECT)]
     commit = _said([*git, "log", "-1", "--format=%h", "--", *PROGRAM])
     changed = _said([*git, "status", "--porcelain", "--", *PROGRAM])
@@ -60,7 +60,7 @@ def _commit() -> str:
 
 
 def load() -> float:
-    """How many processes wanted to run, on average over the last minute."""
+    """Return the one-minute load average."""
     return os.getloadavg()[0]
 
 

@@ -1,4 +1,4 @@
-"""One table of all rows, for a terminal: each contender beside the agent's own figure."""
+"""A terminal table of all rows, which compares each peer with `leader`."""
 
 from collections.abc import Sequence
 from itertools import groupby
@@ -9,7 +9,7 @@ COLUMNS = ("case", "who", "measured", "ratio", "goal", "how")
 
 
 def ratios(rows: Sequence[Row]) -> list[str]:
-    """How many times the own first figure of the case a peer's is; empty for the own."""
+    """Return the ratio of each peer's first figure to that of `leader`; empty for rows of `leader`."""
     own = {(row.part, row.case): row for row in reversed(rows) if row.who == OWN}
     return [_ratio(row, own.get((row.part, row.case))) for row in rows]
 
@@ -24,13 +24,13 @@ def _ratio(row: Row, own: Row | None) -> str:
 
 
 def together(rows: Sequence[Row]) -> list[Row]:
-    """The rows with those of one case beside each other, cases in the order in which they came first."""
+    """Group rows by case, in order of first appearance."""
     first = {(row.part, row.case): index for index, row in reversed(list(enumerate(rows)))}
     return sorted(rows, key=lambda row: first[row.part, row.case])
 
 
 def cells(rows: Sequence[Row]) -> list[tuple[str, ...]]:
-    """The words of each row, by column."""
+    """Return each row's cell texts."""
     return [
         (row.case, row.who, shown(row), ratio, goals(row), row.how)
         for row, ratio in zip(rows, ratios(rows), strict=True)
@@ -38,12 +38,12 @@ def cells(rows: Sequence[Row]) -> list[tuple[str, ...]]:
 
 
 def goals(row: Row) -> str:
-    """What the row was to reach, and whether it did."""
+    """Format a row's goals and verdicts."""
     return "; ".join(figure.goal for figure in row.figures if figure.goal)
 
 
 def plain(rows: Sequence[Row]) -> str:
-    """The table for a terminal, a block for each part; the last column is as long as it is."""
+    """Render the table as text, one block per benchmark, without truncating the last column."""
     return "\n\n".join(f"{part}\n{_aligned([COLUMNS, *words])}" for part, words in _by_part(rows))
 
 

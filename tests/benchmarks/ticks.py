@@ -1,4 +1,4 @@
-"""How often is a tick missed, and how often does it run twice? Three ways to write a crontab line, compared.
+"""Missed and repeated ticks under three ways of guarding a crontab line.
 
     python -m tests.benchmarks.ticks --ticks 120
     python -m tests.benchmarks.ticks --cron 15
@@ -35,7 +35,7 @@ COLUMNS = {"once": "`once`", "is-leader": "`is-leader &&`", "set-nx": "`SET NX P
 
 
 def lines(job: Path, url: str) -> dict[str, str]:
-    """The crontab lines, by their way of doing it; the job's own name belongs where `{job}` stands."""
+    """Return the crontab line for each guard, with `{job}` as a placeholder for the job name."""
     host, _, port = url.removeprefix("redis://").removesuffix("/0").partition(":")
     key = f"redis-cli -h {host} -p {port} SET cron:{{job}} $(hostname) NX PX 5000"
     return {
@@ -47,7 +47,7 @@ def lines(job: Path, url: str) -> dict[str, str]:
 
 @contextmanager
 def played(plan: Plan, misfortunes: int, seed: int) -> Iterator[tuple[Rounds, Ticker, dict[str, str]]]:
-    """A run of so many rounds, its ticker and the lines that it started."""
+    """Run one round per fault, and yield the rounds, the ticker and the crontab lines."""
     with (
         short_directory() as directory,
         quorum_of(INSTANCES, transport="tcp", save=True) as quorum,
@@ -63,7 +63,7 @@ def played(plan: Plan, misfortunes: int, seed: int) -> Iterator[tuple[Rounds, Ti
 
 
 def with_redis_cli(programs: Path) -> Path:
-    """The folder, with `redis-cli` in it, wherever it is on this machine."""
+    """Symlink `redis-cli` into the directory, and return the directory."""
     found = shutil.which("redis-cli", path=f"{os.environ.get('PATH', '')}:{Path(sys.executable).parent}")
     if found is None:
         raise SystemExit("redis-cli is missing, which one of the lines starts: install it")
@@ -98,7 +98,7 @@ def measure_with_cron(clusters: int, kinds: int) -> None:
 
 
 def main() -> int:
-    """Measure and print; 3 if a goal was missed."""
+    """Run the benchmark; return 3 if a goal was missed."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--ticks", type=int, default=120)
     parser.add_argument("--seed", type=int, default=1)
@@ -117,7 +117,7 @@ def main() -> int:
 
 
 def tell(rounds: Rounds, ticker: Ticker, started: dict[str, str]) -> None:
-    """Print the table, the lines, and all that is known of what went wrong with `once`, or is told so."""
+    """Print the table, the lines, and details of each `once` tick with a wrong start count or history."""
     starts, ticks = ticker.starts(), rounds.ticks("once")
     faults = [rounds.rounds[tick.number].misfortune for tick in ticks]
     counts = [{guard: starts[Tick(guard, tick.job, tick.number)] for guard in COLUMNS} for tick in ticks]
