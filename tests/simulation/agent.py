@@ -1,7 +1,7 @@
-"""What drives a node's elections in the simulation: disks, delays, hooks, jobs and crashes.
+"""The simulated agent, which drives a node's elections with disks, delays, hooks, jobs and crashes.
 
-It stands in for `leader/agent`, whose decisions are those of the same `Member`, and whose end has the same
-steps. Its disks are slow and fail, and it may freeze or die between two effects.
+It stands in for `leader/agent`, and uses the same `NodeElectionCoordinator` and shutdown steps. Its disks can
+be slow or fail, and it may freeze or crash between two effects.
 """
 
 from collections import deque
@@ -67,7 +67,7 @@ SEEN_TERMS_WAIT_NS = LEASE_NS // 20
 
 @dataclass(slots=True)
 class Heard:
-    """An event for one elector; a reply comes with its call, and when that was asked for."""
+    """An event for one elector. For a reply, `asked` holds the request and its creation time."""
 
     election: str
     event: MemberEvent
@@ -76,7 +76,7 @@ class Heard:
 
 @coroutine
 def _pause() -> Any:
-    """Wait until something has happened."""
+    """Yield until the next event."""
     yield
 
 
@@ -109,12 +109,12 @@ class Agent:
         self._missed: list[Callable[[], None]] = []
         self._draining = False
         self._steps: Coroutine[Any, Any, None] | None = None
-        """What is left to do until this process may go."""
+        """The coroutine with the remaining shutdown steps."""
         self._clients_are_gone = False
         self._unanswered = 0
-        """How many requests have neither an answer nor been given up."""
+        """The number of requests that have neither a reply nor a timeout yet."""
         self._running: list[tuple[str, RunLeadershipHooks]] = []
-        """Hooks."""
+        """The running hooks, each with its election."""
         self.work = Work(self, network.time, promises.drains, self._whenever_awake)
         self._tick_at: int | None = None
         self._disk_free_at = 0
@@ -124,17 +124,17 @@ class Agent:
         self._answered: dict[str, tuple[int, str]] = {}
         self._said: tuple[bool, bool, list[tuple[str, str]], CronReadinessReport | None] | None = None
         self._entry = ""
-        """What it registered last, and of what that was made."""
+        """The last registry entry; `_said` holds its inputs."""
 
     @property
     def now(self) -> Instant:
-        """What this host's clock shows."""
+        """The time on this host's clock."""
         return self._offset + self._time.now * self._rate // 1000
 
-    # Its life.
+    # Lifecycle.
 
     def start(self) -> None:
-        """Make the electors, and do what they ask first."""
+        """Create the electors and execute their initial effects."""
         setup = self.setup
         self._holders = resume.resumable_holders(self.disk.runtime, setup.resume_place)
         self._set_up = resume.read_hook_terms(self.disk.runtime, setup.resume_place, setup.hooked)
@@ -163,7 +163,7 @@ class Agent:
         self._drain()
 
     def die(self) -> None:
-        """End at once; what was about to be sent may be on its way, or not."""
+        """Exit immediately; queued requests may or may not be sent."""
         if self._outbox and self.setup.habits.sends_at_death():
             self._flush()
         self.dead, self.died_at = True, self._time.now
@@ -173,12 +173,12 @@ class Agent:
         self._promises.agent_died(self)
 
     def freeze(self) -> None:
-        """Stop, as by SIGSTOP: what arrives waits."""
+        """Pause as if by SIGSTOP, queueing incoming events."""
         self.frozen = True
         self._time.tell(f"{self.place} freezes")
 
     def thaw(self) -> None:
-        """Go on: questions are answered first, then all that waited is taken in."""
+        """Resume: answer leadership queries first, then handle the queued events."""
         if self.dead or not self.frozen:
             return
         self.frozen = False
@@ -199,10 +199,10 @@ class Agent:
         elif not self.dead:
             action()
 
-    # Its end, if it is a clean one.
+    # Graceful shutdown.
 
     def leave(self, leaving: ShutdownPlan, gone: Callable[[], None]) -> None:
-        """Go by the steps that the agent has; after the last of them, `gone` is called."""
+        """Run the real agent's shutdown steps, then call `gone`."""
 
         def begin() -> None:
             if self.leaving is None:
@@ -217,27 +217,27 @@ class Agent:
         gone()
 
     def _go_on(self) -> None:
-        """Take the steps whose time has come."""
+        """Advance the shutdown and any waiting work."""
         if self._steps is not None and not (self._steps.cr_running or self.dead or self.frozen):
             with suppress(StopIteration):
                 self._steps.send(None)
         self.work.go_on()
 
     def feed_each(self, events: Iterable[tuple[str, MemberEvent]]) -> None:
-        """Give these elections events of this process's own."""
+        """Handle locally generated (election, event) pairs."""
         self._feed([Heard(election, event) for election, event in events])
 
     async def wait_until(self, condition: Callable[[], bool]) -> None:
-        """Return when this holds; that is looked at whenever something has happened."""
+        """Wait until the condition holds, checking it after each event."""
         while not condition():
             await _pause()
 
     async def _calls_answered(self) -> None:
-        """Return when no instance has a call to answer, or a quarter of a lease later."""
+        """Wait until no request is pending, for at most a quarter of a lease."""
         await self._pass(LEASE_NS // 4, lambda: not self._unanswered)
 
     async def _see_off(self) -> None:
-        """Return when clients have had their last answers."""
+        """Wait until clients have received their last responses."""
         self._clients_are_gone = False
         await self._pass(self.setup.habits.clients_ns(), lambda: self._clients_are_gone)
 
@@ -246,14 +246,14 @@ class Agent:
         self._time.at(end, self._go_on)
         await self.wait_until(lambda: holds() or self._time.now >= end)
 
-    # What arrives.
+    # Incoming events.
 
     def tell(self, event: ElectorEvent) -> None:
-        """Give every elector an event that comes from outside: an operator's wish."""
+        """Pass an external event, such as an operator's request, to every elector."""
         self._whenever_awake(lambda: self._feed([Heard(election, event) for election in self.electors]))
 
     def ask_to_step_down(self, to: str | None) -> None:
-        """Hand each election over that this agent leads, if it sees who could follow."""
+        """Hand over each election that this agent leads and has a successor for."""
 
         def take_in() -> None:
             for election in self.electors:
@@ -262,7 +262,7 @@ class Agent:
         self._whenever_awake(take_in)
 
     def hand_over(self, election: str, to: str | None) -> bool:
-        """Hand this election over; False if this agent does not lead, or sees nobody who could follow."""
+        """Hand over an election; return False if this agent does not lead or has no successor."""
         heir = self.electors[election].choose_successor(to, self.now)
         self._time.count(f"step-down: {'accepted' if heir.node else 'refused'}")
         if heir.node:
@@ -270,7 +270,7 @@ class Agent:
         return bool(heir.node)
 
     def receive(self, sent: Sent, executed: Executed) -> None:
-        """Take in a reply, in time or late."""
+        """Handle a reply, even a late one."""
         if sent.awaited and self._time.now > sent.expires_at:
             self._time.count("reply after patience ended")
         self._unanswered -= not sent.answered
@@ -324,7 +324,7 @@ class Agent:
         )
 
     def notice(self, name: str, notices: tuple[PublishedLeaseRecord, ...] | tuple[RunRecord, ...]) -> None:
-        """Take in what an instance published; runs of jobs are nothing to an elector."""
+        """Handle the lease records that an instance published, ignoring job runs."""
         heard = [
             Heard(n.election, LeaseRecordPublished(name, n.record))
             for n in notices
@@ -338,7 +338,7 @@ class Agent:
             self._drain()
 
     def _drain(self) -> None:
-        """Handle all events that wait, send what is to be sent, and set the timer."""
+        """Handle all queued events, send the queued requests and set the timer."""
         if self._draining or self.frozen:
             return
         self._draining = True
@@ -448,7 +448,7 @@ class Agent:
             self._whenever_awake(lambda: self._feed([Heard(election, HooksEnded())]))
 
     def finish_all(self) -> None:
-        """Let slow disks, hooks and clients be done with all that waits for them."""
+        """Complete all pending disk writes, hooks and client work now."""
         self.finish_writing()
         for election, hooks in tuple(self._running):
             self._hooks_ended(election, hooks)
@@ -473,14 +473,14 @@ class Agent:
             self._save_term(election, term)
 
     def _save_term(self, election: str, term: int) -> None:
-        """Terms are written one after the other; each takes its time."""
+        """Queue a term for writing. Writes are sequential, and each has its own latency."""
         self._promises.chose(self, election, term)
         self._unsaved.append((election, term))
         self._disk_free_at = max(self._disk_free_at, self._time.now) + self.setup.habits.term_ns()
         self._time.at(self._disk_free_at, self._write_term)
 
     def finish_writing(self) -> None:
-        """Let a slow disk be done with all that waits."""
+        """Complete all pending term writes now."""
         while self._unsaved:
             self._write_term()
         self._disk_free_at = 0
@@ -514,7 +514,7 @@ class Agent:
             self._network.request(Sent(self, name, request, tuple(calls), expires_at, self._network.epoch))
 
     def _request(self, name: str, calls: tuple[LeaseRequest, ...]) -> Request:
-        """The script call, with this node's registration about once a beat."""
+        """Build the script call, including this node's registration about once per heartbeat."""
         now, setup = self._time.now, self.setup
         if now - self._registered.get(name, -LEASE_NS) < BEAT_NS * 3 // 4:
             return Request(setup.configuration, setup.node, calls)

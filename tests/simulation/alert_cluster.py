@@ -110,7 +110,7 @@ class AlertCluster:
             machine.inventory = machine.inventory.updated(status, _scan(machine.crontab, zone or self.zone))
 
     def power_off(self, names: str) -> None:
-        """Lose these machines' memory."""
+        """Turn these machines off, discarding their in-memory state."""
         for name in names:
             self.machines[name].engine = None
 

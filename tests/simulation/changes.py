@@ -1,7 +1,7 @@
-"""Operators who change the quorum while everything runs: step by step, and node by node.
+"""Simulated operators who change the quorum of a running cluster, step by step and node by node.
 
-They keep to the procedure, and to nothing else: two neighbouring steps are mixed at will, a node may go back
-to the one before, and the next step begins when every node runs this one and a leader has renewed under it.
+Only the procedure constrains them: two adjacent steps may be mixed freely, a node may revert to the previous
+step, and the next step begins once every node runs the current one and a leader has renewed under it.
 """
 
 from collections.abc import Iterable
@@ -20,19 +20,19 @@ LEASES_MS = (LEASE_MS, LEASE_MS, LEASE_MS * 7 // 10, LEASE_MS // 2)
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """One generation: who votes, and the configuration that says so."""
+    """One generation of the quorum: its voters and its configuration."""
 
     voters: JointQuorum
     configuration: QuorumConfiguration
 
 
 def settled(instances: tuple[str, ...], lease_ms: int, generation: int = 1) -> Step:
-    """A step that stands alone."""
+    """Return a step with no change in progress."""
     return Step(JointQuorum((instances,)), configuration(instances, lease_ms, generation))
 
 
 def begun(step: Step, instances: tuple[str, ...], lease_ms: int) -> Step:
-    """The step that begins a change to another list, or another lease."""
+    """Return the joint step that begins a change of the instance list or lease duration."""
     kept = step.configuration
     following = configuration(instances, lease_ms, kept.generation + 1)
     joint = replace(following, previous=kept.fingerprint, previous_lease_ms=kept.lease_ms)
@@ -40,35 +40,35 @@ def begun(step: Step, instances: tuple[str, ...], lease_ms: int) -> Step:
 
 
 def ended(step: Step) -> Step:
-    """The step that ends the change which this one began."""
+    """Return the step that completes the change begun by `step`."""
     instances = step.voters.lists[0]
     return settled(instances, step.configuration.lease_ms, step.configuration.generation + 1)
 
 
 class Changes:
-    """The steps of one world, the newest last."""
+    """The driver of one simulation's quorum changes."""
 
     def __init__(self, world: World, instances: tuple[str, ...]) -> None:
         self.world = world
         self.before = self.newest = settled(instances, LEASE_MS)
         self.outdated: Step | None = None
-        """The step before that, which no node runs any more."""
+        """The step preceding `before`, which no node runs any more."""
         self.waits = False
-        """Whether nothing is changed for now."""
+        """Whether changes are paused."""
         self.reloads = False
-        """Whether a node may come to another step by a reload, and not by a crash alone."""
+        """Whether a node may switch steps by a reload as well as by a crash."""
         self.gap_ns = 0
-        """For how long ticks must be known: a leader of the old list may have claimed one until then."""
+        """How long tick claims must stay visible, including the last one made under the old list."""
         self._brought_at = 0
-        """When a node was brought to another step last."""
+        """When a node last switched steps."""
 
     @property
     def steps(self) -> tuple[Step, Step]:
-        """Those that nodes run: each either the newest one or the one before."""
+        """The steps that nodes may run: the previous one and the newest."""
         return self.before, self.newest
 
     def happen(self) -> None:
-        """Bring one node to the newest step, or back to the one before; or begin the next one."""
+        """Move one node to the newest or the previous step, or begin the next step."""
         if self.waits:
             return
         nodes = list(self.world.nodes.values())
@@ -81,18 +81,18 @@ class Changes:
             self._begin_next()
 
     def is_everywhere(self) -> bool:
-        """Whether every node runs the newest step."""
+        """Return whether every node runs the newest step."""
         newest = self.newest.configuration
         return all(node.configuration == newest for node in self.world.nodes.values())
 
     def _is_led(self) -> bool:
-        """Whether a leader has renewed under the newest step, at a majority of each list."""
+        """Return whether a leader has renewed under the newest step, at a majority of each list."""
         servers = self.world.servers
         ours = [n for n in SERVERS if servers[n].model.configuration == self.newest.configuration]
         return self.newest.voters.spare_votes(ours) >= 0
 
     def _is_remembered(self) -> bool:
-        """Whether what was claimed under the old list alone needs no memory any more."""
+        """Return whether ticks claimed under only the old list can be forgotten safely."""
         lists = self.newest.voters.lists
         is_same = len({frozenset(names) for names in lists}) == 1
         return is_same or self.world.time.now - self._brought_at >= self.gap_ns
@@ -111,7 +111,7 @@ class Changes:
 
     @staticmethod
     def _draw(random: Random, step: Step) -> tuple[tuple[str, ...], int]:
-        """Another list or another lease, or both."""
+        """Pick a different instance list, lease duration or both."""
         [old] = step.voters.lists
         new = tuple(name for name in SERVERS if name not in old)
         one_replaced = (*random.sample(old, len(old) - 1), random.choice(new))
@@ -127,9 +127,9 @@ class Changes:
         return instances, step.configuration.lease_ms if is_kept else random.choice(other_leases)
 
     def _bring(self, node: Node, step: Step) -> None:
-        """Start its agent again under another step, by a reload or a crash.
+        """Restart a node's agent under another step, by a reload or a crash.
 
-        What the old one had sent may still arrive.
+        The old agent's requests may still arrive.
         """
         if node.configuration == step.configuration:
             return
@@ -137,7 +137,7 @@ class Changes:
         self.world.time.tell(f"{node.place} is brought to generation {step.configuration.generation}")
 
         def bring() -> None:
-            if step not in self.steps:  # a reload took so long that the next one has begun
+            if step not in self.steps:  # the reload took so long that the next step has begun
                 return
             self._brought_at = self.world.time.now
             node.voters, node.configuration = step.voters, step.configuration

@@ -1,7 +1,7 @@
-"""How Redlock and this project do under the same faults: `python -m tests.simulation.compare` prints it.
+"""A comparison of Redlock and this project under the same faults: `python -m tests.simulation.compare`.
 
-Each row is one kind of fault; each run has five instances, three candidates and twenty leases of faults from
-one seed, which both systems suffer alike. The table is the same for the same number of seeds.
+Each row is one kind of fault. Each run has five instances, three candidates and twenty leases of faults from
+one seed, identical for both systems. The table is deterministic for a given number of seeds.
 """
 
 import argparse
@@ -46,7 +46,7 @@ HEADER = (
 
 @dataclass(frozen=True, slots=True)
 class Result:
-    """What became of one run: for which shares of the time there was a leader, and were two."""
+    """The fractions of one run's time with a leader and with two leaders."""
 
     led: float
     twice_led: float
@@ -66,18 +66,18 @@ class RedlockNode:
             self.agent.start()
 
     def crash(self) -> None:
-        """End the client at once."""
+        """Kill the client."""
         if self.agent is not None:
             self.agent.die()
             self.agent = None
 
     def reboot(self) -> None:
-        """End the client with its machine: it had nothing on disk anyway."""
+        """Reboot the machine, which equals a crash because the client has no state on disk."""
         self.crash()
 
 
 class RedlockContest:
-    """A world with Redlock in it."""
+    """A simulated Redlock cluster."""
 
     def __init__(self, plan: Plan) -> None:
         self.time = Timeline(plan.seed)
@@ -92,27 +92,27 @@ class RedlockContest:
 
 
 class Watched(Promises):
-    """The checkers of all promises, that also keep the account."""
+    """An invariant checker that also records leadership time."""
 
     def __init__(self, world: World, account: Account) -> None:
         super().__init__(world.time, {**world.servers})
         self._account = account
 
     def look(self, agent: Agent, election: str) -> None:
-        """Hear what an agent answers now, and until when."""
+        """Record until when an agent considers itself the leader, and check the invariants."""
         elector, now = agent.electors[election], agent.now
         until = agent.clock.when(now + elector.remaining_ns(now)) if elector.leads(now) else self.time.now
         self._account.note(agent.place, until)
         super().look(agent, election)
 
     def agent_died(self, agent: Agent) -> None:
-        """Forget an agent: it answers nobody any more."""
+        """Record that a dead agent no longer leads."""
         self._account.note(agent.place, self.time.now)
         super().agent_died(agent)
 
 
 class LeaderContest:
-    """A world with this project in it, and all its checkers."""
+    """A simulated cluster of this project, with all its checkers."""
 
     def __init__(self, plan: Plan) -> None:
         self.world = World(plan.seed, INSTANCES)
@@ -130,17 +130,13 @@ SYSTEMS: tuple[type[RedlockContest | LeaderContest], ...] = (RedlockContest, Lea
 
 
 def begin(contest: Contest, plan: Plan) -> None:
-    """Start all candidates, each at its moment."""
+    """Schedule each candidate's start."""
     for name, moment in zip(NODES, plan.starts, strict=True):
         contest.time.at(moment, contest.machines[name].start)
 
 
 def run(system: type[RedlockContest | LeaderContest], row: Row, seed: int, leases: int = LEASES) -> Result:
-    """What becomes of one run of one system.
-
-    Raises:
-        BrokenPromise: this project broke a promise, so that there is nothing to compare
-    """
+    """Simulate one system with one seed. An invariant violation by this project raises an exception."""
     plan = draw(row, seed, leases)
     contest = system(plan)
     begin(contest, plan)
@@ -153,7 +149,7 @@ def run(system: type[RedlockContest | LeaderContest], row: Row, seed: int, lease
 
 @dataclass(frozen=True, slots=True)
 class Line:
-    """One row of the table. For each system: runs that had two leaders, share of the time with one."""
+    """One table row. Per system: the runs with two leaders, and the fraction of time with a leader."""
 
     name: str
     runs: int
@@ -166,7 +162,7 @@ class Line:
 
 
 def measure(row: Row, seeds: int, leases: int = LEASES) -> Line:
-    """One row, from so many seeds for each system."""
+    """Compute one row from `seeds` runs of each system."""
     results = [[run(system, row, seed, leases) for seed in range(seeds)] for system in SYSTEMS]
     return Line(
         row.name,
@@ -177,7 +173,7 @@ def measure(row: Row, seeds: int, leases: int = LEASES) -> Line:
 
 
 def table(seeds: int, leases: int = LEASES) -> Iterator[str]:
-    """The table as Markdown, line by line as it comes to be."""
+    """Yield the lines of the Markdown table as they are computed."""
     yield f"| {' | '.join(HEADER)} |"
     yield f"| --- |{' ---: |' * (len(HEADER) - 1)}"
     for row in ROWS:

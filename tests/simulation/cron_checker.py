@@ -17,13 +17,13 @@ HARMLESS_OUTAGE_NS = 5 * SECOND_NS
 HANDOVER_NS = 15 * SECOND_NS
 MIN_READY_NS = 30 * SECOND_NS
 PROPAGATION_NS = 15 * SECOND_NS
-"""For a change to be polled, registered, read by the leader and acted on: a heartbeat each."""
+"""The time for a change to be polled, registered, read by the leader and acted on: a heartbeat each."""
 SILENCE_NS = 75 * SECOND_NS
 SILENT_INTERVAL_NS = 600 * SECOND_NS
 
 
 class CronChecker(Watch):
-    """Check runs, hand-overs, rankings and alerts in one world."""
+    """The checker of runs, hand-overs, rankings and alerts in one simulation."""
 
     def __init__(self, world: World, hosts: Mapping[str, CronHost]) -> None:
         self.chosen = ""

@@ -1,4 +1,4 @@
-"""Worlds in which cron fails: one fault every few minutes, with a guarded line that is due every minute."""
+"""Simulations of cron failures: one fault every few minutes, with a guarded line that is due every minute."""
 
 from dataclasses import dataclass
 from functools import partial
@@ -53,7 +53,7 @@ class CronScenario:
 
 
 class CronWorld:
-    """Run one scenario under the checkers."""
+    """A simulation that runs one scenario under the checkers."""
 
     def __init__(self, scenario: CronScenario, world: World) -> None:
         self._scenario, self._world, self._time = scenario, world, world.time

@@ -13,7 +13,7 @@ from leader.protocol.member import NodeElectionCoordinator
 
 
 class Agent(Protocol):
-    """What the checker sees of an agent."""
+    """The agent interface that the checker needs."""
 
     place: str
     member: NodeElectionCoordinator
@@ -21,7 +21,7 @@ class Agent(Protocol):
 
 
 class Drains:
-    """The checker of all agents' drains; `broken` is called with what went wrong."""
+    """The checker of all agents' drains; it calls `broken` with each violation."""
 
     def __init__(self, broken: Callable[[str, str], None]) -> None:
         self._broken = broken
@@ -33,17 +33,17 @@ class Drains:
         self._asked[agent, election].append(initial)
 
     def begins(self, agent: Agent, election: str) -> None:
-        """Judge a job that begins."""
+        """Check that a job does not start during a drain."""
         if self._asked[agent, election]:
             self._broken("drain", f"a job of {election} begins on {agent.place}, which drains it")
 
     def hands_over(self, agent: Agent, election: str, jobs: int) -> None:
-        """Judge a hand-over that a drain was to end with."""
+        """Check that no job is running when a drain hands over."""
         if jobs:
             self._broken("drain", f"{agent.place} has drained {election}, and {jobs} jobs run")
 
     def over(self, agent: Agent, election: str, initial: frozenset[str], *, forgotten: bool = False) -> None:
-        """Judge one that is over; `forgotten` if nobody gave it up, and it came to no hand-over."""
+        """Check a finished drain; `forgotten` means that it ended without a cancellation or a hand-over."""
         self._asked[agent, election].remove(initial)
         if forgotten and agent.leaving is None:
             self._broken("drain", f"{agent.place} waits no longer for jobs of {election}, and leads on")
@@ -56,6 +56,6 @@ class Drains:
             self._broken("drain", f"{agent.place} still drains {election}, whose initial work has ended")
 
     def agent_died(self, agent: Agent) -> None:
-        """Forget an agent: the next process knows nothing of its drains."""
+        """Discard a dead agent's drains, which its next process does not inherit."""
         for known in [known for known in self._asked if known[0] is agent]:
             del self._asked[known]

@@ -1,6 +1,6 @@
-"""The course of a seed with everything on: faults, operators, a quorum that changes, and a crontab.
+"""The fault schedule of the combined simulation: faults, operators, quorum changes and a crontab.
 
-Each is part of most seeds, so that all of them meet, two by two and all together.
+Each is enabled in many seeds, so that they occur in every pair and all together.
 """
 
 from random import Random
@@ -14,18 +14,17 @@ from tests.simulation.jobs_parameters import ahead_ms, pick_schedule
 from tests.simulation.parameters import ADDRESS_FAULTS, STORIES
 
 NOT_BESIDE_TICKS = frozenset((*STORIES, *ADDRESS_FAULTS))
-"""A server that answers under two names, or a list of instances without a step, is none of the promises
-about ticks."""
+"""Faults outside the tick guarantees: one server under two names, or a list change without a joint step."""
 
 
 class EverythingStorm(Storm):
-    """A world in which everything happens."""
+    """A simulation that combines all features and faults."""
 
     def __init__(self, seed: int, *, keeps_log: bool = False, checks_deadline: bool = True) -> None:
         parts = Random(f"the parts of {seed}")
         self.crontab: Crontab | None = None
         self._calm_since: int | None = None
-        """When the calm began in which nothing has been done since."""
+        """The start of the current uninterrupted fault-free period."""
         super().__init__(
             seed,
             keeps_log=keeps_log,
@@ -57,7 +56,7 @@ class EverythingStorm(Storm):
         return crontab
 
     def _is_calm(self, tick: int) -> bool:
-        """Whether nothing was wrong for so long before this tick, nor since."""
+        """Return whether there has been no fault since `FAULT_FREE_LEAD_NS` before this tick."""
         began = self._calm_since
         return began is not None and self.crontab is not None and began <= self._latest_calm(tick)
 
@@ -65,10 +64,10 @@ class EverythingStorm(Storm):
         assert self.crontab is not None
         return self.crontab.begins(tick) - CALM_BEFORE_NS
 
-    # What ends a calm and begins one.
+    # Start and end of fault-free periods.
 
     def rage(self, leases: float) -> None:
-        """Let faults happen for so many leases."""
+        """Inject faults for this number of leases."""
         self._calm_since = None
         super().rage(leases)
 
@@ -78,19 +77,19 @@ class EverythingStorm(Storm):
         self._calm_since = self.time.now
 
     def free(self) -> bool:
-        """Restart agents that a dead instance bars: the calm begins anew."""
+        """Restart agents blocked by a dead instance, which also restarts the fault-free period."""
         if not super().free():
             return False
         self._calm_since = self.time.now
         return True
 
     def forgetful(self) -> tuple[str, ...]:
-        """Instances that are to lose their data in the calm."""
+        """Pick instances to lose their data, and end the fault-free period."""
         self._calm_since = None
         return super().forgetful()
 
     def rest(self) -> None:
-        """Let a whole tick pass in the calm, in every other calm."""
+        """Extend half of the fault-free periods to cover a whole tick."""
         if self.crontab is None or self.random.random() < 0.5:
             return
         tick = 1

@@ -1,11 +1,11 @@
-"""What a run of a thousand seeds with everything on must have seen."""
+"""The events that a long run of the combined simulation must cover."""
 
 from tests.simulation.jobs_parameters import ALL_FAULTS
 from tests.simulation.jobs_summary import TICKS_MUST_HAPPEN
 from tests.simulation.summary import CHANGES_MUST_HAPPEN, OPERATORS_MUST_HAPPEN
 
 OF_TICKS_ALONE = (*(f"fault: {fault}" for fault in ALL_FAULTS), "strike: flush", "a second start")
-"""The faults of the world of ticks, which has kinds of its own; and what need not be."""
+"""Prefixes of events that are optional or specific to the job simulation."""
 
 EVERYTHING_MUST_HAPPEN = tuple(
     dict.fromkeys(
@@ -19,4 +19,4 @@ EVERYTHING_MUST_HAPPEN = tuple(
 )
 
 ENOUGH_OF_EVERYTHING = 1500
-"""So many seeds see all of it."""
+"""The number of seeds that covers all required events."""

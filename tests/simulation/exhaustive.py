@@ -1,8 +1,8 @@
-"""Does any order of events in the small world break a promise? Tries them all.
+"""An exhaustive search of the small model for an event order that violates an invariant.
 
     python -m tests.simulation.exhaustive --minutes 2
 
-tells how many states were seen, how deep the search went, and up to how much trouble that was all there is.
+prints the number of states, the search depth, and the fault count up to which the search was complete.
 """
 
 import argparse
@@ -21,14 +21,14 @@ NS_PER_S = 1_000_000_000
 
 @dataclass(slots=True)
 class Trace:
-    """How a state was reached."""
+    """The path to a state, as a linked list of steps."""
 
     name: str
     before: "Trace | None"
     length: int
 
     def story(self) -> list[str]:
-        """The names of all steps, in order."""
+        """Return the names of all steps, in order."""
         names = [self.name]
         trace = self.before
         while trace is not None:
@@ -39,9 +39,9 @@ class Trace:
 
 @dataclass(frozen=True, slots=True)
 class Found:
-    """What a search saw. `broken` is the promise and the steps to where it broke, if it did.
+    """The result of a search. `broken` holds the violated invariant, if any, and the steps that led to it.
 
-    `complete` is up to how much trouble every state was seen, -1 if not even without any.
+    `complete` is the fault count up to which all states were visited; -1 if even fault-free states remain.
     """
 
     states: int
@@ -59,12 +59,12 @@ class Found:
         )
 
     def how_far(self) -> str:
-        """Up to how many troubles nothing is left to see."""
+        """Describe the fault count up to which the search was complete."""
         return "not complete" if self.complete < 0 else f"complete up to {self.complete} of its troubles"
 
 
 class Search:
-    """Explores the states with the least trouble first, and of those the nearest."""
+    """A breadth-first search that explores the states with the fewest faults first."""
 
     def __init__(self, first: World) -> None:
         self.seen = {key_of(first)}
@@ -74,7 +74,7 @@ class Search:
         self._queues[0].append((first, Trace("the beginning", None, 0)))
 
     def run(self, *, seconds: float = inf, states: float = inf) -> Found:
-        """Go on until nothing is left, a promise breaks, the time is over, or so many states were seen."""
+        """Search until no state is left, an invariant is violated, or the time or state limit is reached."""
         began = now_ns()
         broken = None
         while broken is None and len(self.seen) < states and self._trouble() <= self._most:
@@ -86,7 +86,7 @@ class Search:
         return Found(len(self.seen), self.transitions, self.depth, self.beats, complete, passed, broken)
 
     def _trouble(self) -> int:
-        """The least trouble of all states that are still to be explored."""
+        """Return the lowest fault count among the unexplored states."""
         return next((trouble for trouble, queue in enumerate(self._queues) if queue), self._most + 1)
 
     def _expand(self, world: World, trace: Trace) -> tuple[str, list[str]] | None:
@@ -115,11 +115,11 @@ FAMILIES = (
     Budget(faults=2, restarts=0, crashes=0, hand_overs=0),
     Budget(faults=2, restarts=1, crashes=1, hand_overs=1),
 )
-"""Which troubles together, from the ones whose states are few to all of them."""
+"""The fault budgets to search, from the smallest state space to the largest."""
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """Search one family of troubles after the other for so many minutes; 1 if a promise broke."""
+    """Search each fault budget in turn within `--minutes`; return 1 if an invariant is violated."""
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0] if __doc__ else None)
     parser.add_argument("--minutes", type=float, default=2.0)
     ends_at = now_ns() + round(parser.parse_args(arguments).minutes * 60 * NS_PER_S)
@@ -137,7 +137,7 @@ def main(arguments: list[str] | None = None) -> int:
 
 
 def say(*lines: str) -> None:
-    """Print them at once: the next family takes a while."""
+    """Print and flush the lines, because the next search takes a while."""
     sys.stdout.write("\n  ".join(lines) + "\n")
     sys.stdout.flush()
 

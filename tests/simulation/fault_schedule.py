@@ -1,4 +1,4 @@
-"""The course of a seed: storms of faults, and calms in which a leader must be found."""
+"""The fault schedule of a seed: fault phases, and recovery phases in which a leader must be elected."""
 
 from random import Random
 
@@ -23,17 +23,17 @@ from tests.simulation.timeline import LEASE_MS, LEASE_NS, WALL_MS
 from tests.simulation.world import World, configuration
 
 HAND_OVER_LEASES = 0.15
-"""After a clean release somebody leads within so many, if another is able to."""
+"""The max number of leases from a clean release to a new leader, if another node is eligible."""
 REST_LEASES = 1.3
-"""Else the one who was asked to go leads again: a lease later, by the slowest clock."""
+"""The same limit if no other node is eligible: the old leader returns after a lease on the slowest clock."""
 WAYS = ("by itself", "to one", "to a dead one", "by a pause", "by unfitness")
-"""How a leadership is handed over."""
+"""The kinds of planned hand-over."""
 RENEWED = "renew: granted"
-"""What an account counts for each renewal."""
+"""The name of the counter of granted renewals."""
 
 
 class Storm:
-    """A world under faults."""
+    """A simulated cluster with random fault injection."""
 
     def __init__(
         self,
@@ -67,7 +67,7 @@ class Storm:
         self._put_up()
 
     def _pause_ns(self, slow: float) -> int:
-        """How long a machine takes for something, which is slow in this share of cases."""
+        """Return the latency of a local operation; in a fault phase it is slow with probability `slow`."""
         return self.time.cruel_ns() if self.faults.raging and self.time.chance(slow) else NS_PER_MS
 
     def _put_up(self) -> None:
@@ -94,10 +94,10 @@ class Storm:
         server.save()
         self.time.after(int(self.random.uniform(0.1, 2) * LEASE_NS), self._save_now_and_then, server)
 
-    # Storms.
+    # Fault phases.
 
     def rage(self, leases: float) -> None:
-        """Let faults happen for so many leases."""
+        """Inject faults for this number of leases."""
         self.faults.raging = True
         self.world.network.weather = self.climate.weather
         end = self.time.now + int(leases * LEASE_NS)
@@ -117,15 +117,15 @@ class Storm:
         self._plan(fault, rate, end)
 
     def _ask(self, end: int) -> None:
-        """Ask all agents at moments that no event makes special."""
+        """Query all agents at random times, independent of events."""
         if self.time.now < end:
             self.world.sample()
             self.time.after(int(self.random.uniform(0.01, 0.3) * LEASE_NS), self._ask, end)
 
-    # Calms.
+    # Recovery phases.
 
     def calm(self) -> None:
-        """End all faults: a majority of instances and one candidate are up and can talk."""
+        """End the faults, so that at least a majority of instances and one candidate are up and connected."""
         self.time.tell("calm")
         network = self.world.network
         network.weather = Weather()
@@ -144,9 +144,9 @@ class Storm:
         self._wake_nodes()
 
     def _spare_minority(self) -> tuple[str, ...]:
-        """Instances that stay away or lie even in the calm, sometimes.
+        """Sometimes pick a minority of instances that stay down or return false replies during recovery.
 
-        Not where another configuration was about: a refusal is remembered while its instance is silent.
+        Pick none if another configuration was in use: a rejection is remembered while its instance is down.
         """
         if self.climate.stray or "move" in self.climate.rates or self.random.random() < 0.6:
             return ()
@@ -157,7 +157,7 @@ class Storm:
         return tuple((liars + self.random.sample(self.climate.instances, count))[:count])
 
     def _spare_of_every_list(self) -> tuple[str, ...]:
-        """One instance that no node needs."""
+        """Pick at most one instance that no node needs for a majority."""
         changes, servers = self.faults.changes, self.world.servers
         name = self.random.choice(self.climate.servers)
         others = [other for other in servers if other != name and not servers[other].lies]
@@ -175,26 +175,26 @@ class Storm:
             server.repent()
 
     def _wake_nodes(self) -> None:
-        """Let all nodes go on, or just one candidate among observers and paused ones."""
+        """Resume all nodes, sometimes leaving only one of them eligible to lead."""
         alone = self.random.random() < 0.25
         for node in self.world.nodes.values():
             node.disk.terms_writable = node.disk.runtime_writable = True
             if node.agent is not None:
                 node.agent.finish_all()
-            if node.agent is not None:  # it may have waited for that alone
+            if node.agent is not None:  # finish_all() may have completed its shutdown
                 node.agent.thaw()
             node.fit = True
             node.allow(allowed=not alone or node.name == "A")
             self._keep_running(node)
 
     def _keep_running(self, node: Node) -> None:
-        """Start its agent again, whenever one that was stopping has ended."""
+        """Restart the node's agent whenever it has exited, until the next fault phase."""
         if not self.faults.raging:
             node.start()
             self.time.after(LEASE_NS // 20, self._keep_running, node)
 
     def free(self) -> bool:
-        """Restart agents that an instance bars which is gone for good, as their operator must."""
+        """Restart agents blocked by a permanently dead instance, as an operator must; return True if any."""
         barred = [node for node in self.world.nodes.values() if self._is_barred_by_the_dead(node)]
         for node in barred:
             self.time.count("change: an agent is restarted, since a dead instance bars it")
@@ -203,18 +203,18 @@ class Storm:
         return bool(barred)
 
     def _is_barred_by_the_dead(self, node: Node) -> bool:
-        """Whether its status says so."""
+        """Return whether the node reports that a dead instance blocks its claims."""
         electors = node.agent.electors.values() if node.agent else ()
         bars = [elector.quorum_tracker.claim_block(node.agent.now) for elector in electors if node.agent]
         return any(bar is not None and not self.world.servers[bar.instance].up for bar in bars)
 
     def rest(self) -> None:
-        """Let the calm last, if this world needs that."""
+        """Extend the recovery phase, in subclasses that need it."""
 
     def hand_over(self) -> float:
-        """Let a leader hand over in one of the ways there are; within how many leases another must follow.
+        """Start a random kind of hand-over, and return the time limit for a new leader, in leases.
 
-        0 if nobody is there that could.
+        Return 0 if no hand-over is possible.
         """
         self.world.network.weather = Weather(doubled=0.3, requests_doubled=0.3, notices_held_up=0.9)
         if self.random.random() < 0.7:
@@ -230,7 +230,10 @@ class Storm:
         return self._hand_over(way, node, self.random.choice(others), len(others))
 
     def _hand_over(self, way: str, node: Node, heir: Node, others: int) -> float:
-        """A tenth of a lease is what all but a successor hold back; a leader that was asked rests for one."""
+        """Start a hand-over and return its time limit, in leases.
+
+        Nodes other than the successor wait a tenth of a lease; a leader asked to step down waits a whole one.
+        """
         soon = HAND_OVER_LEASES
         match way:
             case "by itself":
@@ -239,7 +242,7 @@ class Storm:
                 node.step_down(heir.name)
             case "to a dead one":
                 heir.crash()
-                heir.allowed = False  # it is started again in a calm
+                heir.allowed = False  # the recovery phase restarts it
                 node.step_down(heir.name)
                 soon = HAND_OVER_LEASES if others > 1 else REST_LEASES
             case "by a pause":
@@ -249,12 +252,12 @@ class Storm:
         return soon
 
     def _await_renewals(self) -> None:
-        """Let the leader renew, so that the notices of it may arrive after those of its release."""
+        """Wait for a renewal, so that its notifications may arrive after those of the release."""
         enough = self.time.counts[RENEWED] + len(self.climate.instances) // 2 + 1
         self.time.run_until(self.time.now + LEASE_NS // 2, lambda: self.time.counts[RENEWED] >= enough)
 
     def forgetful(self) -> tuple[str, ...]:
-        """Instances that are to lose their data one after the other, without harm; often none."""
+        """Pick instances that can safely lose their data one after the other; often none."""
         lists = [names for step in self.faults.changes.steps for names in step.voters.lists]
         names = lists[-1]
         servers = [self.world.servers[name] for listed in lists for name in listed]
@@ -264,7 +267,7 @@ class Storm:
         return tuple(self.random.sample(names, 2)) if self.random.random() < 0.15 else ()
 
     def restore(self) -> None:
-        """Bring back what the calm had left away."""
+        """Restore the servers and nodes that the recovery phase left down or ineligible."""
         for server in self.world.servers.values():
             if not server.up:
                 self.faults.start_server(server)
@@ -276,7 +279,7 @@ class Storm:
     # A node with another configuration.
 
     def _add_stray(self) -> None:
-        """Start a node with another list or lease, if this climate has one: a leader stands by now."""
+        """Start a node with another list or lease, if the parameters call for one. A leader exists by now."""
         if not self.climate.stray or STRAY in self.world.nodes:
             return
         if self.climate.stray == "list":
@@ -287,7 +290,7 @@ class Storm:
         node.start()
 
     def forget_guard(self) -> bool:
-        """Cut our nodes from an instance that forgets their configuration; the stray node sees another's."""
+        """Erase an instance's stored configuration and disconnect all but the misconfigured node from it."""
         if self.climate.stray != "list" or STRAY not in self.world.nodes:
             return False
         name = self.random.choice(self.climate.instances[1:])
@@ -300,7 +303,7 @@ class Storm:
         return True
 
     def _remove_other_lists(self) -> None:
-        """Make instances forget a list that a moved node led with, as its operator would."""
+        """Erase any instance list that a moved node stored as leader, as an operator would."""
         if self.climate.changes:
             self._empty_stale_instances()
         elif not self.climate.stray:
@@ -310,9 +313,10 @@ class Storm:
                     server.evict(None)
 
     def _empty_stale_instances(self) -> None:
-        """Empty instances that went back to an earlier generation, as their operator must.
+        """Clear instances that reverted to an earlier generation, as an operator must.
 
-        Only where no majority of a list has kept the present one: else a node sees which of them is stale.
+        This is needed only if no list has a majority on the current one; otherwise nodes detect stale
+        instances.
         """
         changes, servers = self.faults.changes, self.world.servers
         known = [step.configuration for step in changes.steps]
@@ -326,7 +330,7 @@ class Storm:
                 server.evict(None)
 
     def _remove_other_lease(self) -> None:
-        """End the node with another lease, as its operator would, and make instances forget it."""
+        """Remove the node with another lease duration and its stored configuration, as an operator would."""
         if self.climate.stray == "lease" and STRAY in self.world.nodes:
             other = self.world.nodes.pop(STRAY)
             other.crash()

@@ -1,4 +1,4 @@
-"""What can go wrong in a world: each fault strikes once, and undoes itself some time later."""
+"""The faults of the lease simulation. Each is injected once and reverted after a delay."""
 
 from collections.abc import Callable, Sequence
 
@@ -28,11 +28,11 @@ HOUR_MS = 3_600_000
 
 
 OFTEN = {"LeadershipGained": 5, "LeadershipEnded": 5}
-"""How much more often a fault strikes before what happens seldom."""
+"""Multipliers of the fault probability before rare effects."""
 
 
 class Faults(Mischief):
-    """All faults of one world. Nothing is undone after the raging has ended: the calm does that."""
+    """The fault injector of one simulation. The recovery phase reverts any faults that remain."""
 
     def __init__(self, world: World, climate: Climate) -> None:
         super().__init__(world)
@@ -44,7 +44,7 @@ class Faults(Mischief):
         self._kinds = self._by_name()
 
     def happen(self, fault: str) -> None:
-        """Let this fault strike, if it can now."""
+        """Inject the named fault, if it is possible now."""
         if self._kinds[fault]() is not False:
             self.time.count(f"fault: {fault}")
 
@@ -89,18 +89,18 @@ class Faults(Mischief):
         }
 
     def later(self, action: Callable[[], object]) -> None:
-        """Undo a fault some time later, unless the calm has done so."""
+        """Schedule a fault's reversal, which is skipped during a recovery phase."""
         self.time.after(self.time.cruel_ns(), self.if_raging, action)
 
     def _victim(self) -> Node:
-        """A node, the leader's as often as any other."""
+        """Pick the leader's node half of the time, and otherwise a random node."""
         leader = self.world.leader(self.random.choice(self.world.elections))
         nodes = list(self.world.nodes.values())
         if leader is not None and self.random.random() < 0.5:
             return next(node for node in nodes if node.agent is leader)
         return self.random.choice(nodes)
 
-    # Of nodes.
+    # Node faults.
 
     def _freeze(self, node: Node) -> bool:
         agent = node.agent
@@ -115,7 +115,7 @@ class Faults(Mischief):
         self._start_later(node)
 
     def _start_later(self, node: Node) -> None:
-        """Start its agent again: at once, or about when the lease it held runs out."""
+        """Restart the node's agent, either almost immediately or around the expiry of its lease."""
 
         def start() -> None:
             if self.world.nodes.get(node.place) is node:
@@ -139,7 +139,7 @@ class Faults(Mischief):
         self._start_later(node)
 
     def _reload(self) -> None:
-        """Let an agent take its own place; often it keeps all that it leads, and else some or nothing."""
+        """Reload an agent, which usually keeps all its elections and otherwise a random subset."""
         elections = self.world.elections
         keeps = (
             elections if self.random.random() < 0.7 else [e for e in elections if self.random.random() < 0.5]
@@ -162,7 +162,7 @@ class Faults(Mischief):
         victim.ask_to_step_down(successor)
 
     def _drain(self) -> None:
-        """Often while another drain goes on, by somebody else."""
+        """Request a drain, which often overlaps with another client's."""
         election, to = self.random.choice(self.world.elections), self.random.choice((None, None, "A", "B"))
         self._victim().drain(election, self.time.cruel_ns(), to)
 
@@ -172,7 +172,7 @@ class Faults(Mischief):
         begin(self.random.choice(self.world.elections), self.time.cruel_ns())
 
     def _announce(self, successor: str | None) -> None:
-        """A hand-over is announced to this node, whether or not anything comes of it."""
+        """Announce a hand-over to the successor, whether or not it then happens."""
         if successor in self.world.nodes:
             self.world.nodes[successor].announce()
 
@@ -199,7 +199,7 @@ class Faults(Mischief):
         self.later(empty)
 
     def _copy(self) -> bool:
-        """Start a copy of a node, runtime directory and all, for a while."""
+        """Run a temporary clone of a node, including its runtime directory."""
         original = self._victim()
         place = f"{original.name}'"
         if place in self.world.nodes or original.place != original.name or original.name == STRAY:
@@ -215,19 +215,19 @@ class Faults(Mischief):
             node.crash()
 
     def remove_copies(self) -> None:
-        """End all copies of nodes."""
+        """Remove all cloned nodes."""
         for place in [node.place for node in self.world.nodes.values() if node.place != node.name]:
             self._remove(place)
 
-    # Of instances.
+    # Instance faults.
 
     def start_server(self, server: Server) -> None:
-        """Start a server that was down, with all its data or with those that its disk happened to have."""
+        """Start a stopped server, with all its data or an older snapshot."""
         keeps = self.climate.keeps_data or self.random.random() < 0.5
         server.restart(None if keeps else server.older())
 
     def _cut_power(self) -> None:
-        """Let most instances and some nodes start anew at once, the instances often with nothing at all."""
+        """Restart a majority of instances and some nodes together; the instances often lose all data."""
         servers, all_is_lost = list(self.world.servers.values()), self.random.random() < 0.5
         for server in self.random.sample(servers, self.random.randint(len(servers) // 2 + 1, len(servers))):
             server.restart(NOTHING if all_is_lost else server.older())
@@ -240,13 +240,13 @@ class Faults(Mischief):
         self._server().evict(self.random.choice((None, *self.world.elections)))
 
     def _step_clock(self) -> bool:
-        """Set a wall clock, where the climate lets clocks err."""
+        """Step a server's wall clock, if the parameters allow that."""
         if self.climate.wall != "wild":
             return False
         self._server().step_wall(self.random.choice((-2, -1, 1, 2)) * HOUR_MS)
         return True
 
-    # Of the network.
+    # Network faults.
 
     def _cut(self, place: str, names: Sequence[str], directions: tuple[str, ...] = DIRECTIONS) -> None:
         for name in names:
@@ -257,14 +257,14 @@ class Faults(Mischief):
         self._cut(self._victim().place, [self._server().name], (self.random.choice(DIRECTIONS),))
 
     def _isolate(self, node: Node) -> None:
-        """Cut a node from all instances, or all but one, notices perhaps not."""
+        """Disconnect a node from all instances, or all but one; notifications sometimes still arrive."""
         names = list(node.voters.instances)
         if self.random.random() < 0.5:
             names.remove(self.random.choice(names))
         self._cut(node.place, names, DIRECTIONS if self.random.random() < 0.7 else DIRECTIONS[:2])
 
     def _swap_address(self) -> bool:
-        """Stop a server for good, and let another one answer under its name too."""
+        """Stop a server permanently, and route its name to another server."""
         if len(self.climate.instances) < 3 or self._swapped:
             return False
         name, other = self.random.sample(self.climate.instances, 2)
@@ -276,7 +276,7 @@ class Faults(Mischief):
         return True
 
     def swap_back(self) -> None:
-        """Put a new server behind the address that another one answered at."""
+        """Put a new, empty server at the rerouted address."""
         name, self._swapped = self._swapped, ""
         if name:
             self.world.servers[name].restart(NOTHING)
@@ -284,7 +284,7 @@ class Faults(Mischief):
             self.time.tell(f"{name} has its own address again")
 
     def _misdirect(self) -> bool:
-        """Let another instance answer one node under a name, too; perhaps cut the node from the others."""
+        """Route one node's requests for an instance to another one; sometimes disconnect it from the rest."""
         if len(self.climate.instances) == 1:
             return False
         place = self._victim().place
@@ -302,10 +302,10 @@ class Faults(Mischief):
         self.time.after(int(self.random.uniform(0.3, 2.5) * LEASE_NS), self.if_raging, mend)
         return True
 
-    # In the middle of something.
+    # Faults in the middle of an operation.
 
     def strike(self, place: str, effect: ElectorEffect) -> None:
-        """Let a fault strike just before an effect is carried out."""
+        """Randomly inject a fault just before an effect is executed."""
         if not self.raging:
             return
         if isinstance(effect, LeadershipEnded) and effect.cause is LeadershipEndCause.PREEMPTED:
@@ -314,7 +314,7 @@ class Faults(Mischief):
             self.strike_before(place, type(effect).__name__)
 
     def strike_before(self, place: str, what: str) -> None:
-        """Let a fault strike just before this node does something."""
+        """Randomly inject a fault just before the named action of a node."""
         if not self.raging or not self.time.chance(self.climate.strike_share * OFTEN.get(what, 1)):
             return
         node = self.world.nodes.get(place)
@@ -333,14 +333,14 @@ class Faults(Mischief):
                 self._hang(self._server())
 
     def _spoil(self, lost: LeadershipEnded) -> None:
-        """Cut off the node that a leader makes room for; the reason begins with its name."""
+        """Randomly disconnect the preempting node, whose name is the first word of the reason."""
         node = self.world.nodes.get(lost.reason.split()[0])
         if node is not None and self.time.chance(self.climate.spoils):
             self.time.count("strike: the successor is cut off")
             self._cut(node.place, node.voters.instances)
 
     def ambush(self, _: Sent, destination: Destination) -> None:
-        """Let an instance go back in time just before a late request arrives."""
+        """Randomly restart an instance with older data just before a late request arrives."""
         server = next(server for server in self.world.servers.values() if server is destination)
         if self.raging and server.up and not server.hung and self.time.chance(self.climate.ambushes):
             self.time.count("fault: ambush of a late request")
@@ -348,7 +348,7 @@ class Faults(Mischief):
 
 
 def _is_delicate(effect: ElectorEffect) -> bool:
-    """Whether a fault just before this effect is worth a try: all but the everyday calls."""
+    """Return whether to consider a fault before this effect; routine requests are excluded."""
     if isinstance(effect, SendLeaseRequest):
         return not isinstance(effect.call.operation, ObserveLease | RenewLease)
     return isinstance(effect, LeadershipGained | LeadershipEnded | SaveLeaseHolder | SaveTerm)

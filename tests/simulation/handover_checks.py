@@ -1,4 +1,4 @@
-"""The promises about scheduled runs around hand-overs, checked in virtual time.
+"""The guarantees for scheduled runs around hand-overs, checked in virtual time.
 
 `test_handover.py` runs each check on the real core, and again on the mutants that it must catch.
 """
@@ -60,7 +60,7 @@ def is_reported(period: LeaderlessPeriod | None, node: NodeCronSnapshot = NODE) 
 
 
 def check_planned_handover() -> None:
-    """Whenever it is requested, exactly one node gets a yes, and nothing is reported."""
+    """Check that for any request time, `is-leader` succeeds on exactly one node and nothing is reported."""
     for requested, skew in product(range(DUE - 9_000, DUE + 9_000, 100), SKEWS_MS):
         released = handover_time(NODE, requested)
         assert released - requested <= 8_000
@@ -73,7 +73,10 @@ def check_planned_handover() -> None:
 
 
 def check_needless_waits() -> None:
-    """Only a due `is-leader` line of this election, of a permitted user, with a possible cron, delays."""
+    """Check that only a due `is-leader` line delays a hand-over.
+
+    The line must belong to this election and a permitted user, and cron must not be known to be down.
+    """
     assert handover_time(NODE, DUE + MINUTE_MS) == DUE + MINUTE_MS
     assert handover_time(replace(NODE, status=NodeCronStatus(cron_running=False)), DUE) == DUE
     assert handover_time(replace(NODE, status=NodeCronStatus(is_stale=True)), DUE) > DUE
@@ -84,7 +87,7 @@ def check_needless_waits() -> None:
 
 
 def check_crash() -> None:
-    """The successor and a third node report every run that a crash can have lost, and no distant one."""
+    """Check that the successor and a third node report every possibly lost run, and no distant one."""
     for renewed in range(DUE - 20_000, DUE + 20_000, 100):
         gained = renewed + LEASE_MS
         for period in (
@@ -98,7 +101,7 @@ def check_crash() -> None:
 
 
 def check_outage() -> None:
-    """A renewal and a release that hung servers execute late do not hide the outage."""
+    """Check that a renewal and a release that hung servers execute late do not hide the outage."""
     tracker = follower(DUE - MINUTE_MS)
     tracker.on_disconnected()
     tracker.on_renewal(1, DUE + MINUTE_MS)
@@ -110,7 +113,7 @@ def check_outage() -> None:
 
 
 def check_restart() -> None:
-    """Downtime of the leader or of all nodes is reported; a reload is not."""
+    """Check that downtime of the leader or of all nodes is reported, and a reload is not."""
     assert is_reported(restarted("b").on_leading(1, DUE + 5_000, was_down=True))
     assert not is_reported(restarted("b").on_leading(1, DUE + 5_000))
     tracker = restarted()
@@ -120,7 +123,7 @@ def check_restart() -> None:
 
 
 def check_absent_follower() -> None:
-    """A follower's own downtime or partition is no evidence, even if it soon takes over."""
+    """Check that a follower does not report its own downtime or partition, even if it soon takes over."""
     back = DUE + MINUTE_MS
     partitioned = follower(DUE - MINUTE_MS)
     partitioned.on_disconnected()
@@ -137,7 +140,7 @@ def check_absent_follower() -> None:
 
 
 def check_stories() -> None:
-    """Simulated agents defer a preemption, and drain exactly their initial work."""
+    """Check that simulated agents defer a preemption, and drain exactly their initial work."""
     for name in ("preempt-deferred", "drain-scheduled-runs"):
         ending = play((Path(__file__).parents[1] / f"scenarios/stories/{name}.txt").read_text())
         assert (ending.broken, ending.diverged) == ("", "")

@@ -1,6 +1,6 @@
-"""What an operator's hooks may rely on: `on_lost` takes down what `on_gained` has set up, once and in time.
+"""The checker of hooks: `on_lost` undoes each `on_gained`, once and in time.
 
-What was set up outlives the agent, so this is kept by disk, and not by process.
+A hook's effects outlive the agent, so state is tracked per disk rather than per process.
 """
 
 import json
@@ -15,7 +15,7 @@ from tests.simulation.machine import Disk, Setup
 
 
 class Agent(Protocol):
-    """What the checker sees of an agent."""
+    """The agent interface that the checker needs."""
 
     place: str
     setup: Setup
@@ -23,29 +23,29 @@ class Agent(Protocol):
 
     @property
     def now(self) -> Instant:
-        """What its host's clock shows."""
+        """The time on the host's clock."""
 
     @property
     def disk(self) -> Disk:
-        """What it writes to."""
+        """The host's disk."""
 
 
 @dataclass(slots=True)
 class Site:
-    """What the hooks of one node have done in one election. Terms; 0 is none."""
+    """The hook state of one node in one election. A term of 0 means none."""
 
     up: int = 0
-    """What `on_gained` has set up, and `on_lost` not begun to take down."""
+    """The term for which `on_gained` has started and `on_lost` has not."""
     down: int = 0
-    """What was taken down last."""
+    """The term of the last `on_lost`."""
     runs: object = None
     """The process whose hooks run now."""
     is_unwritten: bool = False
-    """Whether it could not be written down when hooks began last: a restart knows nothing of it then."""
+    """Whether saving the state failed when hooks last started, so that a restart would lose it."""
 
 
 class Hooks:
-    """The checker of all nodes' hooks; `broken` is called with what went wrong."""
+    """The checker of all nodes' hooks; it calls `broken` with each violation."""
 
     def __init__(self, broken: Callable[[str, str], None]) -> None:
         self._broken = broken
@@ -55,7 +55,7 @@ class Hooks:
         return self._sites.setdefault((agent.disk, election), Site())
 
     def begin(self, agent: Agent, election: str, hooks: RunLeadershipHooks) -> None:
-        """Judge hooks that begin to run."""
+        """Check and record the start of hooks."""
         site, what = self._site(agent, election), f"{agent.place}: on_{hooks.event} of term {hooks.term}"
         if site.runs is agent:
             self._broken("hooks", f"{what} runs beside others")
@@ -83,22 +83,22 @@ class Hooks:
         return "a restart may resume that" if is_named else ""
 
     def end(self, agent: Agent, election: str) -> None:
-        """Note that they have ended."""
+        """Record the end of the running hooks."""
         self._site(agent, election).runs = None
 
     def left(self, agent: Agent) -> None:
-        """Judge a process that ends as it should: the next one would run hooks beside these."""
+        """Check that no hooks run at a graceful exit, since they would overlap with the next process's."""
         if any(site.runs is agent for site in self._sites.values()):
             self._broken("hooks", f"{agent.place} has left while its hooks run")
 
     def released(self, agent: Agent, election: str, term: int) -> None:
-        """Judge a release while this node could still have led."""
+        """Check that a voluntary release happens only after `on_lost` has ended."""
         site = self._site(agent, election)
         if site.up == term or (site.down == term and site.runs is agent):
             self._broken("hooks", f"{agent.place} hands term {term} over before on_lost has ended")
 
     def settled(self, agent: Agent) -> None:
-        """Judge a node at which nothing is under way: what it leads is set up, and nothing else."""
+        """Check that an idle node's hooks are set up for exactly the terms that it leads."""
         for election in agent.setup.hooked:
             site, elector = self._site(agent, election), agent.electors[election]
             term = elector.tenure.holder.term if elector.leads(agent.now) else 0
@@ -108,6 +108,6 @@ class Hooks:
                 )
 
     def reboot(self, disk: Disk) -> None:
-        """Forget a machine's: nothing that hooks set up outlives its boot."""
+        """Discard a machine's hook state, since no hook's effect survives a reboot."""
         for known in [known for known in self._sites if known[0] is disk]:
             del self._sites[known]

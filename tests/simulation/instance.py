@@ -1,7 +1,7 @@
-"""What one instance does with a script call: `leader/instances/beat.lua` once more, in Python.
+"""A Python model of an instance that runs `leader/instances/beat.lua`.
 
-Simulation and exhaustive exploration run on this model; the conformance tests give it and real servers
-the same calls and compare the answers. It knows nothing of time but the wall clock that it is handed.
+The simulation and the exhaustive search use this model; the conformance tests send the same requests to it
+and to real servers and compare the replies. Its only source of time is the wall clock value passed in.
 """
 
 from dataclasses import dataclass, field, replace
@@ -30,12 +30,12 @@ from tests.simulation.jobs_instance import Kept, Ledger
 
 DAY_MS = 24 * 3600 * 1000
 LEAVE = "-"
-"""The registration that says that the node has left; an empty one leaves its entry as it is."""
+"""The registration of a node that has left. An empty registration leaves the entry unchanged."""
 
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """One script call: all that one agent asks of one instance in one beat."""
+    """One script call: all requests from one agent to one instance in one heartbeat."""
 
     configuration: QuorumConfiguration
     node: str
@@ -43,28 +43,28 @@ class Request:
     registration: str = ""
     wants_registry: bool = False
     ticks: tuple[JobRunsRedisRequest, ...] = ()
-    """The calls of the other script, which keeps runs of jobs."""
+    """The requests for the jobs script, which stores runs."""
     as_of_ms: int = 0
-    """What the instance's wall clock showed when those were sent, as far as the agent knows."""
+    """The agent's estimate of the instance's wall clock when `ticks` were sent."""
 
 
 @dataclass(frozen=True, slots=True)
 class Executed:
-    """What came of a script call. An instance that is not `ok` reads and writes nothing."""
+    """The result of a script call. An instance that is not `ok` reads and writes nothing."""
 
     eligibility: str
     reply: HeartbeatReply
     notices: tuple[PublishedLeaseRecord, ...]
     registry: tuple[RawNodeRegistryEntry, ...] | None = None
-    """None unless it was asked for."""
+    """None unless requested."""
     ticks: JobsLuaScriptReply | None = None
     runs: tuple[RunRecord, ...] = ()
-    """What was published of runs."""
+    """The published runs."""
 
 
 @dataclass(frozen=True, slots=True)
 class Data:
-    """What an instance keeps on its disk, whole or as it once was."""
+    """A snapshot of an instance's persistent data."""
 
     records: dict[str, LeaseRecord]
     configuration: QuorumConfiguration | None
@@ -77,7 +77,7 @@ NOTHING = Data({}, None, "", {})
 
 
 class ModelInstance:
-    """An instance: its process, its data, and what each call does to them."""
+    """A model of one instance: its process identity, data and script execution."""
 
     def __init__(self, name: str) -> None:
         self.name = name
@@ -89,15 +89,15 @@ class ModelInstance:
         self.ledger = Ledger()
         self.restore(NOTHING)
 
-    # What happens to a server.
+    # Server lifecycle.
 
     @property
     def process(self) -> str:
-        """Its `run_id` and `master_replid`: the one changes at each start, the other with its history."""
+        """The `run_id`, which changes at each start, and `master_replid`, which changes with the history."""
         return f"{self.name}{self._starts}:{self._histories}"
 
     def snapshot(self) -> Data:
-        """Its data as they are now."""
+        """Return a copy of the current data."""
         return Data(
             dict(self.records),
             self.configuration,
@@ -107,7 +107,7 @@ class ModelInstance:
         )
 
     def restore(self, data: Data) -> None:
-        """Put these data in the place of its own; `NOTHING` empties it, as FLUSHALL does."""
+        """Replace the data; `EMPTY_SNAPSHOT` has the effect of FLUSHALL."""
         self.records = dict(data.records)
         self.configuration = data.configuration
         self.configured_by = data.configured_by
@@ -115,34 +115,37 @@ class ModelInstance:
         self.ledger.jobs = dict(data.runs)
 
     def restart(self, data: Data) -> None:
-        """Start it again as a new process, with these data."""
+        """Restart as a new process with the given data."""
         self._starts += 1
         self._histories += 1
         self._has_followed = False
         self.restore(data)
 
     def change_id(self) -> None:
-        """Get another `master_replid` as a master does for a first replica, a backup say: all data stay."""
+        """Change `master_replid` but no data, as a master does for its first replica, such as a backup."""
         self._histories += 1
 
     def roll_back(self, data: Data) -> None:
-        """Replicate an older server and become master again: `run_id` stays, the history is another."""
+        """Replicate an outdated server and become master again, with the same `run_id` and a new history."""
         self._histories += 1
         self._has_followed = True
         self.restore(data)
 
     def standing(self, election: str) -> LeaseRecord | None:
-        """The record as a script finds it: of today's process, if this server wrote it and kept it since."""
+        """Return the record as a script sees it.
+
+        It counts as the current process's if this server wrote it and has not restarted or been a replica.
+        """
         record = self.records.get(election)
         if record is None or record.process == self.process:
             return record
         is_own = record.process.partition(":")[0] == self.process.partition(":")[0]
         return replace(record, process=self.process) if is_own and not self._has_followed else record
 
-    # What a script call does.
+    # Script execution.
 
     def execute(self, request: Request, wall_ms: int) -> Executed:
-        """Carry out all the calls of one request, atomically."""
+        """Execute all operations of one request atomically."""
         if self.eligibility != "ok":
             return Executed(self.eligibility, self._reply(wall_ms, ()), ())
         if request.ticks:
@@ -174,7 +177,10 @@ class ModelInstance:
             self.registry[request.node] = (wall_ms, text)
 
     def _read_registry(self, wall_ms: int) -> tuple[RawNodeRegistryEntry, ...]:
-        """An entry is dropped after a day; one from the future (the clock was set back) counts from now."""
+        """Read the registry, dropping entries older than a day.
+
+        An entry from the future (the clock was set back) is redated to now.
+        """
         if not all(0 <= wall_ms - at <= DAY_MS for at, _ in self.registry.values()):
             self.registry = {
                 node: (min(at, wall_ms), text)
@@ -201,7 +207,7 @@ class ModelInstance:
         return LeaseOperationResult(verdict, record)
 
     def _load(self, call: LeaseRequest) -> LeaseRecord:
-        """The record as it stands; one that is missing or of another process is `fresh`."""
+        """Load the record; one that is missing or from another process becomes `fresh`."""
         record = self.standing(call.election)
         if record is None:
             return LeaseRecord(self.process, LeaseRecordVersion(1, call.nonce), LeaseState.FRESH)
@@ -236,7 +242,11 @@ class ModelInstance:
     def _is_overwritten_by(
         self, take: TakeLease, record: LeaseRecord, configuration: QuorumConfiguration
     ) -> bool:
-        """A sitting leader overwrites another one where the record is `fresh`; any updates an older one."""
+        """Return whether a claim may overwrite a conflicting configuration.
+
+        An incumbent may if the record is `fresh`; a claim flagged as an update may if the stored one is
+        older.
+        """
         kept = self.configuration
         is_old = kept is not None and kept.generation < configuration.generation
         return (take.updates_configuration and is_old) or (
@@ -258,7 +268,7 @@ class ModelInstance:
 
 
 def _written(record: LeaseRecord, call: LeaseRequest) -> LeaseRecord:
-    """The record after a call that was granted."""
+    """Return the record after a granted request."""
     version = LeaseRecordVersion(record.version.sequence + 1, call.nonce)
     match call.operation:
         case TakeLease(holder=holder, lease_ms=lease_ms):

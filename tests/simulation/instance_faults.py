@@ -1,4 +1,4 @@
-"""What can go wrong with an instance in any world, and how it is undone; how soon, its storm decides."""
+"""The instance faults that all simulations share. Subclasses decide how soon each is reverted."""
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable
@@ -8,7 +8,7 @@ from tests.simulation.world import World
 
 
 class Mischief(ABC):
-    """The faults that worlds of elections and worlds of jobs share; nothing is undone after the raging."""
+    """The faults common to the lease and job simulations. Reversals run only during a fault phase."""
 
     def __init__(self, world: World) -> None:
         self.world = world
@@ -17,14 +17,14 @@ class Mischief(ABC):
 
     @abstractmethod
     def later(self, action: Callable[[], object]) -> None:
-        """Undo a fault some time later, unless the calm has done so."""
+        """Schedule a fault's reversal, which is skipped during a recovery phase."""
 
     @abstractmethod
     def start_server(self, server: Server) -> None:
         """Start a server that was down."""
 
     def if_raging(self, action: Callable[[], object]) -> None:
-        """Do this, if faults are still to happen."""
+        """Run the action only during a fault phase."""
         if self.raging:
             action()
 

@@ -1,6 +1,6 @@
-"""An agent that also answers calls of `once`: a `Tick` for each, and reports to the instances.
+"""A simulated agent that also serves `once`, with a `ScheduledRunClaimer` per call, and reports runs.
 
-It stands in for the part of `leader/agent` that serves jobs; the elector beside it is the same as ever.
+It stands in for the part of `leader/agent` that serves jobs. Its elections are those of the base class.
 """
 
 from collections.abc import Callable
@@ -35,17 +35,17 @@ from tests.simulation.promises import Disk, Promises
 from tests.simulation.timeline import LEASE_NS
 
 ALIVE_NS, SEEN_LATELY_NS = 2 * LEASE_NS, 4 * LEASE_NS
-"""A node that registered within so long is held to be alive, or its jobs are."""
+"""How long after its last registration a node and its jobs, respectively, count as alive."""
 LONGEST_TELLING_NS = 6 * LEASE_NS
-"""How long an instance that does not answer is told what a majority has."""
+"""How long a report that a majority has stored is retried at an unresponsive instance."""
 CARE_NS = LEASE_NS // 3
-"""How often it looks whether an instance has lost its data."""
+"""The interval between checks for an instance's data loss."""
 RETURN_NS = LEASE_NS // 2
-"""How long a run whose `once` is not connected may take to come back."""
+"""The time that a run's `once` process has to reconnect."""
 LOOK_NS = 6 * LEASE_NS
-"""How often it looks at everything."""
+"""The interval between reads of all runs from all instances."""
 LONGEST_STAKE_NS = PATIENCE_NS
-"""How long a hand-over waits for claims that are at stake."""
+"""How long a hand-over waits for claims in flight."""
 
 
 class JobAgent(Agent):
@@ -60,7 +60,7 @@ class JobAgent(Agent):
         self.stood_for: set[str] = set()
         """The nonces of all runs whose `once` was ever connected."""
         self.heard_of: set[str] = set()
-        """The nonces of all runs that this agent was ever told of: for checkers."""
+        """The nonces of all runs that this agent has ever received; for the checkers."""
         self._given_up: dict[str, ScheduledRunClaimer] = {}
         self._silent: set[str] = set()
         self._alive: dict[str, int] = {}
@@ -69,22 +69,22 @@ class JobAgent(Agent):
         self._serving = False
         self._yielding_since: dict[tuple[str, int], int] = {}
         self._look_at = self.now
-        """When it looks at everything next; not before there is a job at all."""
+        """The time of the next full read, which is deferred until a job exists."""
         self._unlooked: set[str] = set()
         self._shown: dict[str, tuple[RunRecord, ...]] = {}
-        """What each instance has answered to the last look: what one knows is news to another."""
+        """Each instance's reply to the last read; one may have runs that another lacks."""
         self._cared_for: set[tuple[str, LeaseRecordVersion]] = set()
         self._time.after(CARE_NS, self._care)
 
     @property
     def network_cuts(self) -> set[tuple[str, str, str]]:
-        """The paths that are cut: place, instance's name, direction."""
+        """The blocked network paths, as (machine, instance, direction)."""
         return self._network.cuts
 
-    # What processes on this machine ask for.
+    # Requests from local processes.
 
     def ask(self, wish: JobClaimRequest, answer: Callable[[Answered], None]) -> None:
-        """Decide about this call, and answer it; the same call may be asked again."""
+        """Decide a claim request and pass the result to `answer`. The request may be retried."""
         self._whenever_awake(partial(self._open, wish, answer))
 
     def _open(self, wish: JobClaimRequest, answer: Callable[[Answered], None]) -> None:
@@ -99,7 +99,7 @@ class JobAgent(Agent):
         self._serve()
 
     def tell_run(self, report: ReportRunOutcome, done: Callable[[], None] = lambda: None) -> None:
-        """Report to the instances, again and again until a majority took it."""
+        """Send a run report to the instances, retrying until a majority has stored it."""
         since = self.now - report.run.age_ms * NS_PER_MS
 
         def begin() -> None:
@@ -111,10 +111,10 @@ class JobAgent(Agent):
 
         self._whenever_awake(begin)
 
-    # The calls of `once`.
+    # Claim requests from `once`.
 
     def _serve(self) -> None:
-        """Step every call, and set the timer."""
+        """Advance every pending claim and set the timer."""
         if self._serving or self.dead or self.frozen:
             return
         self._serving = True
@@ -128,14 +128,14 @@ class JobAgent(Agent):
             self._arm_ticks()
 
     def _lives(self, before: str = "") -> bool:
-        """Whether it is alive still, after whatever strikes before this is done."""
+        """Allow a fault before the named action, and return whether the agent is still alive."""
         strike = self.setup.habits.strike_tick
         if before and strike is not None and not self.dead:
             strike(self.place, before)
         return not self.dead
 
     def _step(self, nonce: str, opened: Opened, *, may_claim: bool) -> None:
-        """Claims of one job are made one after the other."""
+        """Advance one claim. `may_claim` serializes the claims of one job."""
         tick = opened.tick
         if self.dead:
             return
@@ -196,11 +196,11 @@ class JobAgent(Agent):
             self._serve()
 
     def thaw(self) -> None:
-        """Go on, and look after the calls."""
+        """Resume, and advance the pending claims."""
         super().thaw()
         self._serve()
 
-    # Sending and hearing.
+    # Requests and replies.
 
     def _send_ask(self, nonce: str, job: str, ask: PerServerRunOperation) -> None:
         is_look = isinstance(ask.operation, ReadRuns)
@@ -233,12 +233,12 @@ class JobAgent(Agent):
         sent.hear, sent.miss, sent.losses = hear, miss, losses
         if isinstance(call.operation, ReadRuns) or as_of_ms:
             self._network.request(sent)
-        else:  # it would be of the moment at which it is carried out, whenever that is
+        else:  # the run would be dated by the request's execution, which can be arbitrarily late
             self._time.count("call about runs held back: the instance's clock is not known")
             self._network.expect_silence(sent)
 
     def _as_of(self, name: str) -> int:
-        """What that instance's wall clock shows now, by its last answer; 0 if there was none for a lease."""
+        """Estimate an instance's wall clock from its last reply; return 0 if there was none for a lease."""
         if name not in self._walls:
             return 0
         wall_ms, at = self._walls[name]
@@ -246,7 +246,7 @@ class JobAgent(Agent):
         return wall_ms + since_ms if since_ms <= self.setup.configuration.lease_ms else 0
 
     def receive(self, sent: Sent, executed: Executed) -> None:
-        """Take in a reply; one about runs that comes too late is nothing."""
+        """Handle a reply, dropping late replies from the jobs script."""
         if not isinstance(sent, TickSent):
             super().receive(sent, executed)
         elif not sent.answered:
@@ -300,7 +300,7 @@ class JobAgent(Agent):
         opened.tick.on_reply(sent.name, process, answer, self.now)
 
     def _hear_late(self, nonce: str, sent: TickSent, process: str, answer: RunOperationResult) -> None:
-        """A claim that was written after its call was decided otherwise is interrupted, and told to be."""
+        """Report a claim as interrupted if it was stored after its request was decided otherwise."""
         tick = self._given_up.get(nonce)
         if tick is not None:
             tick.on_reply(sent.name, process, answer, self.now)
@@ -309,7 +309,7 @@ class JobAgent(Agent):
                 self.tell_run(report)
 
     def notice(self, name: str, notices: tuple[PublishedLeaseRecord, ...] | tuple[RunRecord, ...]) -> None:
-        """Take in what an instance published."""
+        """Handle the runs or lease records that an instance published."""
         runs = [run for run in notices if isinstance(run, RunRecord)]
         if not runs:
             super().notice(name, notices)
@@ -326,10 +326,10 @@ class JobAgent(Agent):
                     opened.tick.on_published(run, self.now)
         self._serve()
 
-    # Starts that were lost.
+    # Repair of lost run records.
 
     def _care(self) -> None:
-        """Look at all runs now and then, and wherever a record has just been written anew."""
+        """Read all runs periodically, and from any instance whose lease record has just become `fresh`."""
         if self.dead:
             return
         self._time.after(CARE_NS, self._care)
@@ -351,7 +351,7 @@ class JobAgent(Agent):
             self._send_tick(name, JobRunsRedisRequest("", ReadRuns()), hear, lambda _: None)
 
     def _interrupt_forgotten(self) -> None:
-        """Tell of runs of this node that the agent before this one knew, and nobody stands for."""
+        """Report as interrupted this node's runs from a previous agent that no client holds."""
         if self._time.now - self.began < RETURN_NS:
             return
         known = self.opened.keys() | self.stood_for
@@ -366,7 +366,7 @@ class JobAgent(Agent):
         _process: str,
         answer: RunOperationResult,
     ) -> None:
-        """Write what this node knows of its runs where that was lost."""
+        """Rewrite this node's runs that an instance has lost."""
         self._cared_for |= renewed
         self._unlooked.discard(sent.name)
         self._shown[sent.name] = answer.runs
@@ -383,7 +383,7 @@ class JobAgent(Agent):
     # Reports.
 
     def _tell_all(self, telling: Telling) -> None:
-        """Send a report to every instance that has not taken it, unless there is later news of the run."""
+        """Send a report to every instance that lacks it, unless a newer report has replaced it."""
         if self.dead or self.tellings.get(telling.report.run.nonce) is not telling:
             return
         run = replace(telling.report.run, age_ms=(self.now - telling.since) // NS_PER_MS)
@@ -419,7 +419,7 @@ class JobAgent(Agent):
     # Handing over.
 
     def _jobs_ended(self, election: str, term: int) -> None:
-        """A hand-over waits a moment for claims that are at stake."""
+        """Delay a hand-over briefly while claims are in flight."""
         began = self._yielding_since.setdefault((election, term), self._time.now)
         at_stake = any(opened.tick.is_in_flight for opened in self.opened.values())
         if at_stake and not self.dead and self._time.now - began < LONGEST_STAKE_NS:

@@ -1,4 +1,4 @@
-"""What an agent of the simulation remembers of the calls of `once`, and of what it tells the instances."""
+"""The simulated agent's state for claim requests and run reports."""
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -8,37 +8,37 @@ from leader.protocol.tick_claim import JobClaimDecision, ScheduledRunClaimer
 from tests.simulation.network import Sent
 
 WRITTEN_BEFORE = -1
-"""In the place of what an instance had lost when a claim was sent: it stood there already."""
+"""A placeholder for an instance's data loss count: the instance already had the claim."""
 
 
 @dataclass(slots=True)
 class TickSent(Sent):
-    """A script call about runs: `hear` takes its answer, `miss` its silence."""
+    """A call of the jobs script; `hear` handles its reply and `miss` its timeout."""
 
     hear: Callable[["TickSent", str, RunOperationResult], None] = lambda *_: None
     miss: Callable[["TickSent"], None] = lambda *_: None
     losses: int = 0
-    """What its instance had lost when this was sent."""
+    """The instance's data loss count when the call was sent."""
 
 
 @dataclass(slots=True)
 class Answered:
-    """What the agent answers to one call of `once`, and what it knew then."""
+    """The agent's response to one call of `once`, with the evidence that it had."""
 
     decision: JobClaimDecision
     in_the_way: RunRecord | None
     voters: dict[str, int]
-    """The instances that are known to keep the claim, and how often each had lost data when it was asked;
-    `WRITTEN_BEFORE` where it stood already."""
+    """The instances known to store the claim, each with its data loss count at request time, or
+    `WRITTEN_BEFORE` if it already had the claim."""
     seen: dict[str, tuple[RunRecord, ...]]
-    """What each instance showed last."""
+    """The runs in each instance's last reply."""
     heard_of: frozenset[str]
-    """The nonces of all runs that the agent was ever told of, by instances and notices."""
+    """The nonces of all runs that the agent has ever received in replies or notifications."""
 
 
 @dataclass(slots=True)
 class Opened:
-    """A call of `once` that waits for its answer."""
+    """A call of `once` that awaits its response."""
 
     tick: ScheduledRunClaimer
     answer: Callable[[Answered], None]
@@ -48,13 +48,13 @@ class Opened:
 
 @dataclass(slots=True)
 class Telling:
-    """A report on its way to the instances."""
+    """A run report and its delivery state."""
 
     report: ReportRunOutcome
     since: int
     done: Callable[[], None]
     told_at: int
     is_written: bool = False
-    """Whether a majority has it."""
+    """Whether a majority has stored the report."""
     taken: set[str] = field(default_factory=set)
     asked: set[str] = field(default_factory=set)

@@ -1,6 +1,6 @@
-"""Cron on every node: each calls `once` when a tick is due by its own wall clock, and each tick is judged.
+"""Simulated cron: each node calls `once` when a tick is due by its own wall clock, and each tick is checked.
 
-Knows the schedule and who calls; what else happens in the world is the storms' business.
+This module covers the schedule and the callers. The fault schedules control everything else.
 """
 
 from collections.abc import Callable, Mapping
@@ -30,30 +30,30 @@ class Crontab:
         self._ahead_ms = ahead_ms
         self._longest_job_ms = longest_job_ms
         self._is_calm = is_calm
-        """Whether nothing at all is wrong around this tick: asked when it is judged."""
+        """Returns whether a tick was free of faults; called when the tick is checked."""
 
     def begins(self, tick: int) -> int:
-        """The true moment at which a tick is due; a leader may have been found before the first."""
+        """Return the simulation time at which a tick is due, allowing for the initial election."""
         return tick * self.schedule.period_ms * NS_PER_MS + 2 * LEASE_NS
 
     def due(self, tick: int, node: Node) -> int:
-        """When it is due by that node's wall clock."""
+        """Return the simulation time at which a tick is due by the node's wall clock."""
         return self.begins(tick) - self._ahead_ms[node.name] * NS_PER_MS
 
     def ends(self, tick: int) -> int:
-        """By when every call of it has ended: its wait on the slowest clock, its hope for an answer."""
+        """Return a tick's deadline, allowing for the wait on the slowest clock and the response timeout."""
         longest = self.schedule.wait_ms * NS_PER_MS * 11 // 10 + LONGEST_SILENCE_NS + LEASE_NS
         return self.begins(tick) + longest
 
     def plan(self, tick: int) -> None:
-        """Let every node call, each when it is due, and judge the tick when all calls have ended."""
+        """Schedule each node's call, and the tick's check after all calls have ended."""
         for node in self.world.nodes.values():
             if node.place in self._ahead_ms:
                 self.time.at(self.due(tick, node), self._call, node, tick)
         self.time.at(self.ends(tick), self._judge, tick)
 
     def keep_planning(self, tick: int) -> None:
-        """Plan this tick, and all that follow, each when the one before is over or nearly so."""
+        """Schedule this tick, and each later one a lease after its predecessor is due."""
         self.plan(tick)
         self.time.at(self.begins(tick) + LEASE_NS, self.keep_planning, tick + 1)
 
@@ -67,14 +67,14 @@ class Crontab:
         once.ask()
 
     def _judge(self, tick: int) -> None:
-        """A hand-over between two calls is no calm: both may come to one who does not lead then."""
+        """Check a tick. A hand-over between two calls counts as a fault, since both may reach a follower."""
         seen = self.promises.ticks.get(tick)
         if seen is not None:
             seen.is_calm = len(seen.leaders) == 1 and self._is_calm(tick)
             self.promises.judge(tick)
 
     def keep_sampling(self) -> None:
-        """Look again and again which calls wait at a leader."""
+        """Periodically sample which calls are waiting at a leader."""
         self.world.sample()
         self.promises.sample()
         self.time.after(SAMPLE_NS, self.keep_sampling)

@@ -1,4 +1,4 @@
-"""The course of a seed of ticks: cron on every node, faults around the ticks, and calm ticks between."""
+"""The fault schedule of the job simulation: cron on every node, with faults around some of the ticks."""
 
 from collections.abc import Callable
 from functools import partial
@@ -18,12 +18,12 @@ from tests.simulation.world import World
 
 SECOND_NS = 1000 * NS_PER_MS
 CALM_BEFORE_NS = 25 * SECOND_NS
-"""So long before a calm tick's first call nothing is wrong any more: time enough to find a leader."""
+"""How long before a fault-free tick's first call all faults end: enough to elect a leader."""
 HOUR_MS = 3_600_000
 
 
 class JobsStorm(Mischief):
-    """A world with a crontab."""
+    """A simulated cluster with a crontab and random fault injection."""
 
     def __init__(self, seed: int, *, keeps_log: bool = False, checks_deadline: bool = True) -> None:
         world = World(seed, (), keeps_log=keeps_log, checks_deadline=checks_deadline, agent_type=JobAgent)
@@ -58,7 +58,7 @@ class JobsStorm(Mischief):
     # Cron.
 
     def run(self, ticks: int) -> None:
-        """Let so many ticks pass: two under faults, then one in the calm, again and again."""
+        """Simulate this number of ticks, alternating between ticks with and without faults."""
         for tick in range(1, ticks + 1):
             begins = self.crontab.begins(tick)
             self.crontab.plan(tick)
@@ -67,7 +67,7 @@ class JobsStorm(Mischief):
         self.time.run_until(self.crontab.ends(ticks) + SECOND_NS)
 
     def _is_quiet(self, tick: int) -> tuple[bool, bool]:
-        """Whether no fault happens around this tick, and whether none did so long before it."""
+        """Return whether this tick is fault-free, and whether the lead time before it is too."""
         if self.climate.schedule.period_ms * NS_PER_MS > CALM_BEFORE_NS + 20 * SECOND_NS:
             return tick % 3 == 0, tick % 3 == 0
         return tick % 6 in (0, 1, 5), tick % 6 == 0
@@ -81,7 +81,7 @@ class JobsStorm(Mischief):
     # Faults.
 
     def rage(self, tick: int) -> None:
-        """Let faults happen around a tick."""
+        """Schedule faults around a tick."""
         self.raging = True
         self.network.weather = self.climate.weather
         share = self.climate.faults_per_tick
@@ -90,7 +90,7 @@ class JobsStorm(Mischief):
             self.time.at(self._moment(tick), self.if_raging, self._happen)
 
     def _moment(self, tick: int) -> int:
-        """At, just before or just after the tick, on some node; now and then anywhere about it."""
+        """Pick a fault time, usually within a second of a node's call and sometimes further away."""
         node = self._victim()
         about, how = self.crontab.due(tick, node), self.random.random()
         if how < 0.4:
@@ -105,12 +105,12 @@ class JobsStorm(Mischief):
         self.time.count(f"fault: {fault}")
 
     def later(self, action: Callable[[], object]) -> None:
-        """Undo a fault after milliseconds, some seconds, or about a period; or the calm does."""
+        """Revert a fault after milliseconds, seconds or about a period, unless a recovery phase has begun."""
         longest = self.random.choice((0.2, 3.0, 15.0, 60.0))
         self.time.after(int(self.random.random() * longest * SECOND_NS), self.if_raging, action)
 
     def _victim(self) -> Node:
-        """A node, the leader's more often than any other."""
+        """Pick a node, favouring the leader's."""
         leader = self.world.leader()
         nodes = list(self.world.nodes.values())
         if leader is not None and self.random.random() < 0.6:
@@ -173,12 +173,12 @@ class JobsStorm(Mischief):
         self.later(node.start)
 
     def start_server(self, server: Server) -> None:
-        """Start a server that was down, with all its data or with older ones."""
+        """Start a stopped server, with all its data or an older snapshot."""
         if not server.up:
             server.restart(None if self.random.random() < 0.5 else server.older())
 
     def _strike(self, place: str, before: str) -> None:
-        """Let a fault strike in the middle of a claim, or before its outcome is answered."""
+        """Randomly inject a fault during a claim or before its response."""
         if not self.raging or not self.time.chance(self.climate.strike_share):
             return
         node, fault = (
@@ -198,7 +198,7 @@ class JobsStorm(Mischief):
             case _:
                 self._hang(self._server())
 
-    # Calms.
+    # Recovery phases.
 
     def calm(self) -> None:
         """End all faults."""
@@ -216,7 +216,7 @@ class JobsStorm(Mischief):
             self._keep_running(node)
 
     def _keep_running(self, node: Node) -> None:
-        """Start its agent again, whenever one that was stopping has ended."""
+        """Restart the node's agent whenever it has exited, until the next fault phase."""
         if not self.raging:
             node.start()
             self.time.after(LEASE_NS // 20, self._keep_running, node)

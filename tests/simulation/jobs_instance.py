@@ -1,6 +1,6 @@
-"""What one instance does with runs of jobs: `leader/instances/jobs.lua` once more, in Python.
+"""A Python model of `leader/instances/jobs.lua`, which stores job runs on one instance.
 
-It knows nothing of time but the wall clock that it is handed, and of leases but the records beside it.
+The wall clock and the instance's lease records are passed in.
 """
 
 from collections import Counter
@@ -24,31 +24,31 @@ MOST_JOBS = 500
 
 @dataclass(frozen=True, slots=True)
 class Kept:
-    """A run as it is kept: with a moment of the instance's wall clock in the place of its age."""
+    """A stored run, with a timestamp on the instance's wall clock instead of an age."""
 
     run: RunRecord
     at_ms: int
 
     def is_near(self, other: "Kept", gap_ms: int) -> bool:
-        """Whether it belongs to the same tick: in either direction, for clocks are set."""
+        """Return whether both runs belong to one tick. Either may be earlier, since clocks can be stepped."""
         return self.run.election == other.run.election and abs(other.at_ms - self.at_ms) < gap_ms
 
     def shown(self, wall_ms: int) -> RunRecord:
-        """The run with its age."""
+        """Return the run with its age."""
         return replace(self.run, age_ms=wall_ms - self.at_ms)
 
 
 class Ledger:
-    """The last runs of each job at one instance, and what each call does to them."""
+    """The latest runs of each job on one instance, and the operations on them."""
 
     def __init__(self, most_jobs: int = MOST_JOBS) -> None:
         self.jobs: dict[str, tuple[Kept, ...]] = {}
         self.most_jobs = most_jobs
         self.written: set[str] = set()
-        """The nonces of all claims that were ever granted here: for checkers, no data."""
+        """The nonces of all claims ever granted here; for the checkers, not part of the stored data."""
 
     def shown(self, job: str, wall_ms: int) -> tuple[RunRecord, ...]:
-        """The runs of a job, or of all where it has no name, with their ages."""
+        """Return a job's runs with their ages, or all jobs' runs if `job` is empty."""
         jobs = [job] if job else list(self.jobs)
         return tuple(kept.shown(wall_ms) for name in jobs for kept in self.jobs.get(name, ()))
 
@@ -61,9 +61,9 @@ class Ledger:
         *,
         as_of_ms: int = 0,
     ) -> tuple[tuple[RunOperationResult, ...], tuple[RunRecord, ...]]:
-        """The answers to all calls of one script call, and what it publishes.
+        """Execute one script call, and return its results and the runs to publish.
 
-        `as_of_ms` is the wall clock's time from which the ages in the calls count; 0 is now.
+        Ages in the requests are relative to the wall clock time `as_of_ms`; 0 means now.
         """
         answers, published = [], []
         for call in calls:
@@ -117,7 +117,7 @@ class Ledger:
         return new
 
     def _store(self, job: str, runs: tuple[Kept, ...], wall_ms: int) -> None:
-        """Keep those nearest to now: what a clock that was set back left in the future must not stay."""
+        """Store the runs nearest to now, so that runs left in the future by a clock step are evicted."""
         ordered = sorted(runs, key=lambda kept: abs(wall_ms - kept.at_ms))
         counts: Counter[str] = Counter()
         for kept in tuple(ordered):
@@ -128,14 +128,14 @@ class Ledger:
         self.jobs[job] = tuple(ordered)
 
     def _make_room(self, job: str, wall_ms: int) -> None:
-        """The job whose newest start is farthest from now makes room for a new one."""
+        """Make room for a new job by evicting the job whose nearest run is farthest from now."""
         if job not in self.jobs and len(self.jobs) >= self.most_jobs:
             nearest = {name: min(abs(wall_ms - k.at_ms) for k in runs) for name, runs in self.jobs.items()}
             del self.jobs[max(nearest, key=lambda name: nearest[name])]
 
 
 def _gives_way(old: Kept, new: Kept, gap_ms: int) -> bool:
-    """Whether what was missed was not missed after all."""
+    """Return whether a new claim replaces a record of the same tick as missed."""
     is_same = old.run.nonce == new.run.nonce or old.is_near(new, gap_ms)
     return not old.run.state.is_start and is_same
 

@@ -1,4 +1,4 @@
-"""Once-only ticks with one line bent: what the checkers of ticks must notice, by a story and by seeds."""
+"""Mutants of the tick claim rules, which the checkers must kill in a scenario and in random seeds."""
 
 from functools import partial
 
@@ -29,7 +29,7 @@ JOB_MUTANTS = (
         "        if start is not None and not self._may_be_rerun(start):\n",
         "        start = None if self._tally.is_won(leads=True) else start\n"
         "        if start is not None and not self._may_be_rerun(start):\n",
-        by_seeds=False,  # a majority must forget, and the one that does not be unheard until the very claim
+        by_seeds=False,  # needs a majority to lose data, and the intact server to be silent until the claim
     ),
     TickMutant(
         "a tick needs the new list alone",
@@ -41,7 +41,7 @@ JOB_MUTANTS = (
         "        )",
         "new = JointQuorum(self.quorum.lists[:1])\n"
         "        return new.has_majority(stored | self._granted) and (leads or new.has_majority(stored))",
-        by_seeds=False,  # the first list must fall silent between its vote for the leader and the claim
+        by_seeds=False,  # needs the first list to stop responding between the election and the claim
     ),
     TickMutant(
         "a quarter of the gap",
@@ -122,7 +122,7 @@ JOB_MUTANTS = (
         TICKS,
         "since = min(by_callers, known.first_seen_at)",
         "since = min(by_callers, known.first_seen_at) if known.is_confirmed else known.since",
-        by_seeds=False,  # a notice must come a minute late, when every instance has lost the start
+        by_seeds=False,  # needs a notification a minute late, after every instance has lost the start
     ),
     TickMutant(
         "what this node remembers is not asked",
@@ -173,7 +173,7 @@ JOB_MUTANTS = (
         TICKS,
         "shown = (run for run in running if run.nonce in self._claimed_at)",
         "shown = running",
-        by_seeds=False,  # all instances must lose a run of which its node alone knows the end
+        by_seeds=False,  # needs all instances to lose a run whose end only its node knows
     ),
     TickMutant(
         "a claim is granted beside a start that was not judged",

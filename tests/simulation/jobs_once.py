@@ -1,6 +1,6 @@
-"""A simulated `leader once` on its machine: it asks the agent, runs the job, and tells of its end.
+"""A simulated `leader once`, which requests a claim from the agent, runs the job and reports the result.
 
-It has a life of its own: it outlives the agent, and dies with the machine.
+It is a separate process: it survives the agent, and dies with the machine.
 """
 
 from collections import Counter
@@ -18,12 +18,12 @@ from tests.simulation.timeline import Timeline
 JOB = "report"
 POLL_NS = 250 * NS_PER_MS
 LONGEST_SILENCE_NS = 5000 * NS_PER_MS
-"""How long after its patience a call still hopes for an answer of a silent agent."""
+"""How long past its wait time a call still waits for an unresponsive agent."""
 
 
 @dataclass(frozen=True, slots=True)
 class Schedule:
-    """When the job is due, and with which options; durations are milliseconds."""
+    """The job's period and `once` options; durations are in milliseconds."""
 
     period_ms: int
     gap_ms: int
@@ -32,9 +32,9 @@ class Schedule:
 
 
 class Once:
-    """One call of `once`, of one tick."""
+    """One call of `once` for one tick."""
 
-    def __init__(  # what a crontab's line and its moment give
+    def __init__(  # the arguments describe a crontab line and its tick
         self, node: Node, schedule: Schedule, tick: int, watch: "Watch", duration_ns: int, nonce: str = ""
     ) -> None:
         self.node = node
@@ -49,19 +49,19 @@ class Once:
         self.ended_at: int | None = None
         """When its job ended, or its machine died."""
         self.said: JobClaimDecision | None = None
-        """What the agent decided, as far as it was heard."""
+        """The agent's decision, once received."""
         self.is_undecided = False
-        """Whether it gave up without an answer."""
+        """Whether the call timed out without a response."""
         self.answered: Answered | None = None
         self.decided_by: JobAgent | None = None
         self.led_ns = 0
-        """How long its agent has led by now, undisturbed, while it waited."""
+        """How long the agent has led without interruption while this call waited."""
         self.lost_answers = 0.5
-        """How often an answer is lost with an agent that dies on it."""
+        """The probability that a response in flight is lost when the agent dies."""
         self.losses: dict[str, int] = {}
-        """How often each instance had lost data when it was called."""
+        """Each instance's data loss count at the start of the call."""
         self.there_ns: Counter[str] = Counter()
-        """For how long its node has been able to write its start again, by instance that lost it."""
+        """How long the node has been able to rewrite this start, per instance that lost it."""
         self._asked: JobAgent | None = None
         self._told_to: JobAgent | None = None
         self._duration_ns = duration_ns
@@ -69,28 +69,28 @@ class Once:
 
     @property
     def is_open(self) -> bool:
-        """Whether it still waits."""
+        """Whether the call still awaits a decision."""
         return not self.is_dead and self.said is None and not self.is_undecided
 
     @property
     def waited_ns(self) -> int:
-        """How long it has waited, by its host's clock."""
+        """The time since the call began, by the host's clock."""
         return self.node.clock.read(self.time.now) - self.node.clock.read(self.began)
 
     @property
     def is_told_of(self) -> bool:
-        """Whether its agent hears of it yet: that the job runs, or how it ended."""
+        """Whether this process still reports the job's state or result to the agent."""
         return not self.is_dead and not self._end_is_told
 
     def die(self) -> None:
-        """End with the machine, job and all."""
+        """Terminate this process and its job when the machine dies."""
         self.ended_at = self.ended_at or self.time.now
         self.is_dead, self.is_running = True, False
 
-    # Asking.
+    # The claim request.
 
     def ask(self) -> None:
-        """Ask the agent, again if it died meanwhile, until it has answered or patience is over."""
+        """Send the claim request, and resend it after each agent restart until a response or the timeout."""
         if not self.is_open:
             return
         agent = self._agent()
@@ -134,7 +134,7 @@ class Once:
         return answer
 
     def _hear(self, agent: JobAgent, answered: Answered) -> None:
-        """An answer is lost with the agent, sometimes."""
+        """Handle a response, which may be lost if the agent has died."""
         if not self.is_open:
             return
         if agent.dead and self.time.chance(self.lost_answers):
@@ -158,7 +158,7 @@ class Once:
         self._stand_for_it()
 
     def _stand_for_it(self) -> None:
-        """Tell every agent that is there while the job runs, be it restarted meanwhile, that it does."""
+        """Report the running job to the agent, and again after each agent restart."""
         if not self.is_running:
             return
         agent = self._agent()
@@ -192,10 +192,10 @@ class Once:
 
 
 class Watch:
-    """What a checker is told by calls of `once`."""
+    """The callbacks through which a checker observes calls of `once`."""
 
     def started(self, once: Once) -> None:
-        """The job starts."""
+        """Handle the start of a job."""
 
     def ended(self, once: Once) -> None:
-        """It ends without a start."""
+        """Handle a call that ends without starting its job."""

@@ -1,4 +1,4 @@
-"""What kind of world a seed of the ticks makes: schedule, clocks, and the faults around each tick."""
+"""The random parameters of the job simulation: schedule, clocks, and the faults around each tick."""
 
 from dataclasses import dataclass
 from random import Random
@@ -20,11 +20,11 @@ SCHEDULES = (
     (30, 20, 10),
     (30, 20, 5),
 )
-"""Period, gap and wait, in seconds: gap at most the period less what clocks differ by."""
+"""Period, gap and wait, in seconds. The gap is at most the period minus the clock skew."""
 LATEST_MS = 5000
-"""How far a node's wall clock may be from the true time at most, so that two differ by ten seconds."""
+"""The max offset of a node's wall clock from the true time; two nodes differ by up to ten seconds."""
 MARGIN_MS = 1000
-"""What is left of the period beside the gap and that, for clocks that are set a little."""
+"""The part of the period reserved for small clock steps, beyond the gap and the clock skew."""
 
 NODE_FAULTS = ("crash", "long crash", "machine", "freeze", "isolate", "cut", "stop", "step down")
 DATA_FAULTS = ("flush", "restart with no data", "restart with older data", "roll back")
@@ -32,16 +32,16 @@ INSTANCE_FAULTS = ("hang", "down", "restart with all data", "ineligible", "anoth
 CLOCK_FAULTS = ("little step", "jump")
 ALL_FAULTS = (*NODE_FAULTS, *DATA_FAULTS, *INSTANCE_FAULTS, *CLOCK_FAULTS)
 STRIKES = ("crash", "freeze", "isolate", "hang", "flush")
-"""What may strike in the middle of a claim, or before its outcome is answered."""
+"""The faults that may be injected during a claim or before its response."""
 
 
 @dataclass(frozen=True, slots=True)
 class JobsClimate:
-    """All that a seed decides before the world begins."""
+    """The parameters that a seed determines before the simulation starts."""
 
     instances: tuple[str, ...]
     nodes: tuple[tuple[str, BootClock, int], ...]
-    """Name, clock, and how far its wall clock is ahead, milliseconds."""
+    """Each node's name, boot clock and wall clock offset in milliseconds."""
     servers_ahead_ms: tuple[int, ...]
     schedule: Schedule
     weather: Weather
@@ -52,7 +52,7 @@ class JobsClimate:
 
 
 def draw(random: Random) -> JobsClimate:
-    """The climate of one seed."""
+    """Pick the parameters of one seed."""
     instances = tuple("12345"[: random.choice((3, 3, 3, 5, 1))])
     schedule = pick_schedule(random)
     return JobsClimate(
@@ -69,13 +69,13 @@ def draw(random: Random) -> JobsClimate:
 
 
 def pick_schedule(random: Random) -> Schedule:
-    """When the job is due, and how it is called."""
+    """Pick the job's period and `once` options."""
     period, gap, wait = random.choice(SCHEDULES)
     return Schedule(period * 1000, gap * 1000, wait * 1000, overlaps=random.random() < 0.8)
 
 
 def ahead_ms(random: Random, schedule: Schedule) -> int:
-    """How far the wall clock of a node is ahead of the true time."""
+    """Pick the offset of a node's wall clock from the true time."""
     latest_ms = min(LATEST_MS, (schedule.period_ms - schedule.gap_ms) // 2 - MARGIN_MS)
     return int(random.uniform(-latest_ms, latest_ms)) if random.random() < 0.8 else 0
 
@@ -105,7 +105,7 @@ def _weather(random: Random) -> Weather:
 
 
 def _faults(random: Random) -> tuple[str, ...]:
-    """A few kinds of fault, often some that go together."""
+    """Pick a few kinds of fault, sometimes adding clock jumps."""
     ordinary = (*NODE_FAULTS, *DATA_FAULTS, *INSTANCE_FAULTS, "little step")
     chosen = random.sample(ordinary, random.choice((1, 2, 3, 5)))
     if random.random() < 0.3:

@@ -1,7 +1,7 @@
-"""The checkers of once-only ticks: what the calls of `once` were told, against what really was.
+"""The checkers of once-only ticks, which compare the responses to `once` with the true state.
 
-A tick is one moment of the schedule, over all nodes. They know the calls, the answers and what the
-instances keep, but nothing of what a `Tick` keeps inside.
+A tick is one scheduled time, across all nodes. The checkers see the calls, the responses and the instances'
+data, but not the internal state of a `ScheduledRunClaimer`.
 """
 
 from collections.abc import Mapping
@@ -22,16 +22,16 @@ from tests.simulation.server import Server
 from tests.simulation.timeline import LEASE_NS, Timeline
 
 SAMPLE_NS = LEASE_NS // 50
-"""How often it is looked who is there."""
+"""The interval between samples of node availability."""
 ENOUGH_NS = LEASE_NS * 2 // 5
-"""A call whose agent leads for so long, undisturbed, while it waits, must have been decided.
+"""A waiting call must be decided once its agent has led for this long without interruption.
 
-Thrice as long where messages are lost: the few calls that fit in may all go unanswered.
+The limit is tripled on a lossy network, where the few requests that fit in may all time out.
 """
 STALE_NS = LEASE_NS * 5
-"""So long after a run has ended, nothing may be said to overlap with it."""
+"""The time after a run's end from which no call may be rejected as overlapping with it."""
 ENOUGH_TO_WRITE_NS = LEASE_NS * 4 // 5
-"""An agent that can reach an instance for so long has written there again what was lost."""
+"""An agent that can reach an instance for this long must have rewritten the runs lost there."""
 
 
 @dataclass(slots=True)
@@ -45,11 +45,11 @@ class TickSeen:
     copied: set[Once] = field(default_factory=set)
     """Calls that waited while an agent of the same name ran on a copy of their machine."""
     leaders: set[Agent | None] = field(default_factory=set)
-    """Who led at the moments of the calls."""
+    """The leaders at the times of the calls."""
     is_calm: bool = False
-    """Whether nothing at all was wrong around it."""
+    """Whether there was no fault around the tick."""
     was_told: bool = False
-    """Whether a majority has kept that it was interrupted or missed: all who looked then were shown it."""
+    """Whether a majority ever stored the tick as interrupted or missed, visible to all readers."""
 
 
 class TickPromises(Watch):
@@ -63,10 +63,10 @@ class TickPromises(Watch):
         self.calls: dict[str, Once] = {}
         self.nodes: dict[str, Node] = {}
         self.silent_at: dict[str, int] = {}
-        """When each of them last stood still, was down or cut off: it could tell nobody anything."""
+        """When each node was last frozen, down or disconnected, and so unable to report."""
 
     def called(self, once: Once) -> None:
-        """Note a call."""
+        """Record a call."""
         once.losses = {name: server.runs_lost for name, server in self.servers.items()}
         self.ticks.setdefault(once.tick, TickSeen()).calls.append(once)
         self.calls[once.nonce] = once
@@ -77,7 +77,7 @@ class TickPromises(Watch):
         raise BrokenPromise(promise, what)
 
     def executed(self, server: Server, sent: Sent, executed: Executed) -> None:
-        """Judge what an instance granted: only to the holder of its record, who has judged all starts."""
+        """Check that an instance grants claims only to its lease holder, and only with all starts cleared."""
         assert executed.ticks is not None
         for call, answer in zip(sent.request.ticks, executed.ticks.results, strict=True):
             if (
@@ -95,7 +95,7 @@ class TickPromises(Watch):
     # At most one start.
 
     def started(self, once: Once) -> None:
-        """Judge a start: a majority has granted it, and there may have been none of that tick."""
+        """Check that a majority granted a start, and that it is not an avoidable duplicate."""
         seen = self.ticks[once.tick]
         assert once.decided_by is not None
         granted = [name for name, server in self.servers.items() if once.nonce in server.model.ledger.written]
@@ -107,10 +107,10 @@ class TickPromises(Watch):
         seen.starts.append(once)
 
     def _judge_second(self, first: Once, second: Once) -> None:
-        """Let a second start pass only where nobody can know of the first.
+        """Accept a second start only if the first was impossible to detect.
 
-        The instances that both rely on have lost it, the agent that claimed the second one was never told of
-        it, and the node of the first was gone before it could write it again.
+        That requires that the instances common to both claims lost the first, the second agent never received
+        it, and the first node became unavailable before it could rewrite it.
         """
         assert first.answered is not None
         assert second.answered is not None
@@ -124,14 +124,14 @@ class TickPromises(Watch):
         self.time.count("a second start that cannot be prevented")
 
     def _forgot(self, name: str, first: Once, losses: int) -> bool:
-        """Whether an instance has lost what it knew since it voted."""
+        """Return whether an instance has lost data since it voted."""
         before = first.losses[name] if losses == WRITTEN_BEFORE else losses
         return self.servers[name].runs_lost > before
 
     def _note_who_is_there(self, first: Once) -> None:
-        """Count for how long its node was there, at each instance, since that last lost its data.
+        """Track how long the run's node could reach each instance since that instance last lost its data.
 
-        An agent that has only just been started then knows of the start only if its `once` still tells it.
+        An agent that had only just started then knows the run only if its `once` process still reports it.
         """
         agent, now = first.node.agent, self.time.now
         for name, server in self.servers.items():
@@ -142,10 +142,10 @@ class TickPromises(Watch):
             else:
                 first.there_ns[name] = there_ns if there_ns >= ENOUGH_TO_WRITE_NS else 0
 
-    # At least one, or it is told.
+    # At least one start, or a report of the loss.
 
     def ended(self, once: Once) -> None:
-        """Judge a call that ends without a start."""
+        """Check a call that ends without a start."""
         way = once.answered.in_the_way if once.answered else None
         if once.said is JobClaimDecision.MISSED and once.waited_ns < once.schedule.wait_ms * NS_PER_MS:
             self._break("patience", f"{once.nonce} was given up early")
@@ -161,9 +161,9 @@ class TickPromises(Watch):
                 self._break("every tick", f"{once.nonce} is held to overlap with {way.nonce}, long ended")
 
     def _overlaps(self, first: Once, second: Once) -> bool:
-        """Whether a run may be held to go on.
+        """Return whether the first run may still be considered running.
 
-        It has not long ended; or its end has only just been lost; or its node has only just come back.
+        It may unless it ended long ago, and even then if data was just lost or its node is or just was away.
         """
         lately, agent = self.time.now - LEASE_NS, first.node.agent
         is_over = first.ended_at is not None and first.ended_at < second.began - STALE_NS
@@ -172,7 +172,7 @@ class TickPromises(Watch):
         return not (is_over and is_known) or any(s.lost_at > lately for s in self.servers.values())
 
     def sample(self) -> None:
-        """Note which nodes are silent, and which calls wait at an agent that leads now, undisturbed."""
+        """Record which nodes are unreachable, and how long each waiting call's agent has led."""
         for place, node in self.nodes.items():
             if self._is_silent(node):
                 self.silent_at[place] = self.time.now
@@ -191,7 +191,7 @@ class TickPromises(Watch):
                         seen.able = seen.able or once
 
     def _is_silent(self, node: Node) -> bool:
-        """Whether its agent cannot be heard at a majority."""
+        """Return whether the node's agent is down, frozen or unable to reach a majority."""
         reached = [name for name in node.voters.instances if self._reaches(name, node.place)]
         return node.agent is None or node.agent.frozen or node.voters.spare_votes(reached) < 0
 
@@ -213,19 +213,19 @@ class TickPromises(Watch):
         return node.voters.spare_votes(reached) >= 0
 
     def _reaches(self, name: str, place: str) -> bool:
-        """Whether an instance can be reached from there, and serves."""
+        """Return whether an instance is serving and reachable from the machine."""
         server = self.servers[name]
         is_cut = any((place, name, way) in server.network.cuts for way in (REQUESTS, REPLIES))
         return server.up and not server.hung and not is_cut and server.model.eligibility == "ok"
 
     def _obeys(self, name: str, place: str, election: str, holder: LeaseHolder) -> bool:
-        """Whether an instance can be reached from there, and its record names this holder."""
+        """Return whether an instance is reachable from the machine and its record names this holder."""
         model = self.servers[name].model
         record = model.standing(election) if self._reaches(name, place) else None
         return record is not None and record.process == model.process and record.is_held_by(holder)
 
     def judge(self, tick: int) -> None:
-        """Judge a tick when all its calls have ended."""
+        """Check a tick after all its calls have ended."""
         seen = self.ticks.pop(tick, None)
         if seen is None:
             return
@@ -238,10 +238,11 @@ class TickPromises(Watch):
         self._judge_lost(tick, seen)
 
     def _judge_lost(self, tick: int, seen: TickSeen) -> None:
-        """Let a tick be lost only if somebody says so, and not where a leader had time to claim it.
+        """Accept a lost tick only if it is reported and no leader had time to claim it.
 
-        Unless a claim was cut, and is told as interrupted: another call's by a change of leaders, or its own
-        by a copy of its machine, whose agent takes all runs of that name for its own.
+        The exception is a claim that was aborted and is reported as interrupted: another call's by a leader
+        change, or the leader's own by a cloned machine, whose agent treats all runs of that node name as its
+        own.
         """
         if seen.is_calm:
             self._break("every tick", f"tick {tick} was not started although nothing was wrong")
@@ -261,14 +262,14 @@ class TickPromises(Watch):
             self._break("told", f"tick {tick} was not started, and nobody says so")
 
     def _others_claimed(self, seen: TickSeen, able: Once | None) -> bool:
-        """Whether another call's claim was ever written, so that a change of leaders cut it."""
+        """Return whether another call's claim was ever stored, and so was aborted by a leader change."""
         written = set().union(*(server.model.ledger.written for server in self.servers.values()))
         return any(once.nonce in written for once in seen.calls if once is not able)
 
     def _is_forgotten(self, seen: TickSeen) -> bool:
-        """Whether the machines that claimed it have died, and all who knew of that have forgotten it since.
+        """Return whether the machines that claimed the tick have died and every record of the claims is lost.
 
-        That is every instance that granted a claim, and every agent that was told of one.
+        That covers each instance that granted a claim and each agent that received one.
         """
         servers, agents = self.servers.values(), {once.node.agent for once in seen.calls}
         heard_of = set().union(*(agent.heard_of for agent in agents if isinstance(agent, JobAgent)))
@@ -279,7 +280,7 @@ class TickPromises(Watch):
         )
 
     def _is_kept_as_lost(self, once: Once) -> bool:
-        """Whether a majority of the instances keeps that this call was interrupted or missed."""
+        """Return whether a majority of instances stores this call as interrupted or missed."""
         kept = [
             name
             for name, server in self.servers.items()
@@ -289,9 +290,9 @@ class TickPromises(Watch):
         return once.node.voters.spare_votes(kept) >= 0
 
     def _is_told(self, seen: TickSeen) -> bool:
-        """Whether anybody who looks at the runs is shown that it was interrupted or missed, or soon will be.
+        """Return whether the tick is, or soon will be, shown as interrupted or missed.
 
-        What runs on a machine that has died is shown as interrupted.
+        A run on a dead machine is shown as interrupted.
         """
         shown = [server.model.ledger.shown(JOB, server.wall_ms) for server in self.servers.values()]
         agents = {once.node.agent for once in seen.calls if isinstance(once.node.agent, JobAgent)}
@@ -307,7 +308,7 @@ class TickPromises(Watch):
 
 
 def merge(shown: list[tuple[RunRecord, ...]]) -> dict[str, RunRecord]:
-    """What all instances know of each run: the latest news of it."""
+    """Return the most advanced record of each run, by nonce."""
     merged: dict[str, RunRecord] = {}
     for runs in shown:
         for run in runs:

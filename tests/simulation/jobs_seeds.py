@@ -1,4 +1,4 @@
-"""One seed of the ticks, from the first event to the verdict."""
+"""The seed runner for the job simulation."""
 
 from tests.simulation.jobs_fault_schedule import JobsStorm
 from tests.simulation.promises import BrokenPromise
@@ -9,7 +9,7 @@ SECONDS = 420
 
 
 def run_seed(seed: int, *, keeps_log: bool = False, checks_deadline: bool = True) -> Outcome:
-    """Run the world of this seed: some minutes of a crontab."""
+    """Run one seed, which simulates a crontab for several minutes."""
     storm = JobsStorm(seed, keeps_log=keeps_log, checks_deadline=checks_deadline)
     outcome = Outcome(seed)
     try:

@@ -1,4 +1,4 @@
-"""What a run of some hundred seeds of ticks must have seen."""
+"""The events that a few hundred seeds of the job simulation must cover."""
 
 from tests.simulation.jobs_parameters import ALL_FAULTS, STRIKES
 
@@ -21,7 +21,7 @@ TICKS_MUST_HAPPEN = (
     "a lost start is written again",
     "a hand-over waits for a claim",
 )
-"""What may not be zero in the account of so many seeds as `make test` runs."""
+"""The counters that must be nonzero after the seeds that `make test` runs."""
 
 ENOUGH_TICK_SEEDS = 200
-"""So many seeds see all of it."""
+"""The number of seeds that covers all required events."""
