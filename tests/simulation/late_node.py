@@ -1,7 +1,7 @@
-"""A node that everybody had forgotten comes back two steps late: rule R10 has to keep it out.
+"""A forgotten node that rejoins two quorum change steps behind, which rule R10 must exclude.
 
-Only where that is promised: no instance has forgotten anything, every node runs the newest step, and so many
-instances know of it that no majority of the node's own list is without one.
+The fault is injected only where R10 guarantees this: no instance has lost data, every node runs the newest
+step, and every majority of the late node's own list includes an instance that stores that step.
 """
 
 from collections.abc import Callable
@@ -15,7 +15,7 @@ from tests.simulation.world import World
 
 
 class LateNode:
-    """The late node of one world; it is there for some leases at a time."""
+    """Fault injector that runs an outdated node for a few leases at a time."""
 
     def __init__(
         self, world: World, changes: Changes, if_raging: Callable[[Callable[[], None]], None]
@@ -26,7 +26,7 @@ class LateNode:
         self._node: Node | None = None
 
     def come(self) -> bool:
-        """Start it, and cut the leader from as many instances as it can spare: those are easily taken."""
+        """Start the node, and disconnect the leader from its spare instances so they are easy to take."""
         changes, world = self._changes, self.world
         step = changes.outdated
         if step is None or changes.waits or not changes.is_everywhere() or not self._is_kept_out(step):
@@ -46,7 +46,7 @@ class LateNode:
         return True
 
     def leave(self) -> None:
-        """End it, and have it forgotten."""
+        """Stop the node and remove it from the simulation and the registries."""
         if self._node is None:
             return
         self._changes.waits = False
@@ -59,7 +59,7 @@ class LateNode:
             self.world.network.mend(place, *self.world.servers)
 
     def _is_kept_out(self, step: Step) -> bool:
-        """Whether no majority of one of its lists is without an instance that knows of the newest step."""
+        """Return whether, in one of `step`'s lists, every majority has an instance at the newest step."""
         newest = self._changes.newest.configuration
         knowing = {
             name for name, server in self.world.servers.items() if server.model.configuration == newest
@@ -67,7 +67,7 @@ class LateNode:
         return any(len(set(names) - knowing) < majority(len(names)) for names in step.voters.lists)
 
     def _spare(self, step: Step) -> list[str]:
-        """Instances of its list that the newest step can do without, all together."""
+        """Return instances of `step` that the newest quorum can afford to lose all at once."""
         newest, spared = self._changes.newest.voters, list[str]()
         for name in step.voters.instances:
             rest = [other for other in newest.instances if other not in (*spared, name)]

@@ -1,8 +1,7 @@
-"""Agents of the simulation that keep real lease files, and the real script that is asked by them.
+"""Simulated agents that write real lease files, checked with the real `is-leader` shell script.
 
-The files are written by `leader.agent.lease_files`, in directories of their own; a shell runs the script's
-own text, with the processes and the clocks of the simulated hosts. Each yes is held against the protocol's
-truth.
+`leader.agent.lease_files` writes the files, in one directory per node. A shell runs the script's source
+against the processes and clocks of the simulated hosts. Each "yes" is checked against the protocol state.
 """
 
 import subprocess
@@ -34,7 +33,7 @@ from tests.support.node import PROJECT
 SCRIPT = PROJECT / "packaging/bin/leader"
 YES, ASKS = "0", "9"
 WRITABLE = 0.8
-"""How much of the time a runtime directory can be written, amid faults."""
+"""Fraction of the time that a runtime directory is writable while faults are active."""
 
 SHELL = """
 while read -r directory election; do
@@ -47,7 +46,7 @@ done
 
 
 def simulated(script: str, processes: Path) -> str:
-    """The script, asked again and again, where processes and the clock are files of this directory."""
+    """Wrap the script in a request loop that reads processes and uptime from files in `processes`."""
     script, goes_on, _ = script.partition("\n# Continue in leader-python")
     assert goes_on
     script += f"\nexit {ASKS}\n"
@@ -61,7 +60,7 @@ def simulated(script: str, processes: Path) -> str:
 
 
 class UnremovableLeases(LeaseFileWriter):
-    """Lease files in a directory that is read-only from time to time, and then is so in every way."""
+    """Lease file writer whose directory is sometimes read-only, which blocks both writes and removals."""
 
     writable = True
     removable = True
@@ -78,7 +77,7 @@ class UnremovableLeases(LeaseFileWriter):
 
 
 class Watch:
-    """All agents of one world that keep lease files, and whoever asks by these."""
+    """Checker that runs the script against the lease files of all simulated agents."""
 
     def __init__(self, directory: Path, script: str) -> None:
         self.directory = directory
@@ -97,17 +96,17 @@ class Watch:
         )
 
     def close(self) -> None:
-        """End the shell."""
+        """Stop the shell."""
         self._shell.communicate(timeout=30)
 
     def place(self, agent: "ShowingAgent") -> Path:
-        """The directory of an agent's socket."""
+        """Create and return the directory of an agent's socket."""
         place = self.directory / agent.place
         place.mkdir(exist_ok=True)
         return place
 
     def began(self, agent: "ShowingAgent") -> str:
-        """A process of its own for this agent: a thread and what it is called, as lease files have it."""
+        """Register a fake process for the agent and return its lease file marker, `thread ID:name`."""
         self.agents[agent.place] = agent
         self.started += 1
         thread, sign = str(1000 + self.started), f"lease-{self.started}"
@@ -115,11 +114,11 @@ class Watch:
         return f"{thread}:{sign}"
 
     def ended(self, process: str) -> None:
-        """That process is gone."""
+        """Remove a fake process."""
         (self.processes / process.partition(":")[0]).unlink()
 
     def look(self) -> None:
-        """Ask about all that any agent, living or dead, has a file of."""
+        """Check every lease file, including those of dead agents."""
         for file in sorted(self.directory.glob("*/s.leases/*")):
             self._judge(file.parents[1].name, file.name.partition(":")[0])
 
@@ -150,7 +149,7 @@ class Watch:
 
 
 class ShowingAgent(Agent):
-    """An agent that keeps lease files, in the order in which the conductor sees to them."""
+    """An agent that updates lease files in the same order as the real election driver."""
 
     watch: Watch
     leases: UnremovableLeases
@@ -217,9 +216,9 @@ def watched(
     script: str = "",
     operators: bool = False,
 ) -> Iterator[tuple[Storm, Watch]]:
-    """The storm of a seed, in which all agents keep lease files; they are asked at moments of no event, too.
+    """Yield a seed's fault schedule, with agents that write lease files, and the checker of those files.
 
-    Their runtime directories are read-only now and then.
+    The files are also checked between events. Runtime directories are occasionally read-only.
     """
     watch = Watch(directory, script or SCRIPT.read_text())
     storm = Storm(seed, operators=operators)

@@ -1,7 +1,7 @@
-"""A second copy of protocol and simulation, in which one line is another one.
+"""Loader for a second copy of the protocol and the simulation with one mutation applied.
 
-Mutated copies live beside the true modules: each module that the line touches is imported afresh, and the
-true ones come back into `sys.modules` afterwards. Nothing else in the process sees the mutation.
+Each affected module is imported afresh, and the originals are then restored in `sys.modules`. Nothing else
+in the process sees the mutation.
 """
 
 import ast
@@ -22,23 +22,23 @@ COPIED = ("leader.protocol.", "leader.agent.shutdown", "tests.simulation.", "tes
 
 
 class Change(Protocol):
-    """One mutation: in this file, this text becomes that one."""
+    """A mutation: one text replacement in one file."""
 
     @property
     def file(self) -> str:
-        """The file, from the project's root."""
+        """Return the file's path, relative to the project root."""
 
     @property
     def old(self) -> str:
-        """The text as it is; it occurs exactly once."""
+        """Return the original text, which must occur exactly once."""
 
     @property
     def new(self) -> str:
-        """The text in its place."""
+        """Return the replacement text."""
 
 
 class _Mutated(SourceFileLoader):
-    """Compiles a file with the change in it, and leaves nothing on the disk."""
+    """Loader that compiles a mutated file without writing bytecode to disk."""
 
     change: Change
 
@@ -56,7 +56,7 @@ class _Mutated(SourceFileLoader):
 
 
 class Finder(MetaPathFinder):
-    """Finds the one module that is to be mutated."""
+    """Import finder for the module to mutate."""
 
     def __init__(self, change: Change) -> None:
         self.name = change.file.removesuffix(".py").replace("/", ".")
@@ -66,7 +66,7 @@ class Finder(MetaPathFinder):
     def find_spec(
         self, fullname: str, path: Sequence[str] | None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
-        """The mutated module, if it is this one."""
+        """Return the spec of the mutated module, or None for any other module."""
         del path, target
         if fullname != self.name:
             return None
@@ -78,7 +78,7 @@ class Finder(MetaPathFinder):
 
 @cache
 def _imported_by(name: str) -> frozenset[str]:
-    """What this module imports: modules, and names in them, which may be modules."""
+    """Return the modules that a module imports from, and the imported names, which may be modules too."""
     found: set[str] = set()
     for node in ast.walk(ast.parse(Path(str(sys.modules[name].__file__)).read_text())):
         if isinstance(node, ast.ImportFrom):
@@ -87,7 +87,7 @@ def _imported_by(name: str) -> frozenset[str]:
 
 
 def _touched_by(changed: str) -> set[str]:
-    """This module, and all of protocol and simulation that import it, or one that does."""
+    """Return the changed module and all protocol and simulation modules that import it transitively."""
     files = [name for name, module in sys.modules.items() if name.startswith(COPIED) and module.__file__]
     touched = {changed} & sys.modules.keys()
     while more := {name for name in files if not touched.isdisjoint(_imported_by(name))} - touched:
@@ -97,7 +97,7 @@ def _touched_by(changed: str) -> set[str]:
 
 @contextmanager
 def _set_aside(names: set[str]) -> Iterator[None]:
-    """Take these true modules out of the way, and put them back."""
+    """Temporarily remove the original modules from `sys.modules` and their packages."""
     true = {name: sys.modules.pop(name) for name in names}
     for name in true:
         package, _, attribute = name.rpartition(".")
@@ -112,10 +112,10 @@ def _set_aside(names: set[str]) -> Iterator[None]:
 
 
 def load(change: Change, module: str) -> ModuleType:
-    """Return a copy of this module in which protocol and simulation are mutated.
+    """Return a copy of the module that uses the mutated protocol and simulation.
 
     Raises:
-        LookupError: the text to be changed is not there exactly once, or nobody imports the file.
+        LookupError: the original text does not occur exactly once, or the file is never imported.
     """
     import_module(module)
     finder = Finder(change)

@@ -1,4 +1,4 @@
-"""What an agent of the simulation runs on: its disk, its settings, how fast its machine is."""
+"""The host of a simulated agent: disk, settings and latencies."""
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -15,9 +15,9 @@ SHORTEST_NS = 1000
 
 @dataclass(slots=True, eq=False)
 class Disk:
-    """What outlives an agent: terms in the state directory, holders in the runtime directory.
+    """State that outlives an agent: terms in the state directory, holders in the runtime directory.
 
-    Each is another one, whatever it holds: a copy of a node that came and went is not the next copy.
+    Disks compare by identity, so successive copies of a node stay distinct even if their contents are equal.
     """
 
     terms: dict[str, int] = field(default_factory=dict)
@@ -28,27 +28,27 @@ class Disk:
 
 @dataclass(slots=True)
 class Habits:
-    """How long a machine takes for what an agent asks, nanoseconds; the faults that strike meanwhile."""
+    """A host's latencies in nanoseconds, and its fault injection callbacks."""
 
     term_ns: Callable[[], int] = lambda: SHORTEST_NS
     jobs_ns: Callable[[], int] = lambda: SHORTEST_NS
     hooks_ns: Callable[[], int] = lambda: SHORTEST_NS
-    """For the hooks of one occasion, where there are any."""
+    """Duration of the hooks for one event, if there are any."""
     clients_ns: Callable[[], int] = lambda: SHORTEST_NS
-    """Until clients have had their last answers."""
+    """Time until clients have received their last responses."""
     start_ns: Callable[[], int] = lambda: SHORTEST_NS
-    """Until a process that takes another one's place begins."""
+    """Time until the replacement process starts after a reload."""
     sends_at_death: Callable[[], bool] = lambda: True
-    """Whether what was about to be sent is on its way when the agent dies."""
+    """Whether queued requests are still sent when the agent dies."""
     strike: Callable[[str, ElectorEffect], None] | None = None
-    """Called with the place before each effect is carried out."""
+    """Called with the node's `place` before each effect is executed."""
     strike_tick: Callable[[str, str], None] | None = None
-    """Called with the place before a claim of a tick is sent, and before a decision is answered."""
+    """Called with the node's `place` before a tick claim is sent and before a decision is returned."""
 
 
 @dataclass(frozen=True, slots=True)
 class Setup:
-    """What an agent is started with."""
+    """Startup settings of an agent."""
 
     node: str
     incarnation: str
@@ -68,12 +68,12 @@ class Setup:
 
 @cache
 def outcome(operation: type[LeaseOperation], verdict: LeaseVerdict) -> str:
-    """How the account calls it that an instance said this to such a call."""
+    """Return the counter name for an operation and its verdict."""
     return f"{operation.__name__.removesuffix('Lease').removesuffix('Run').lower()}: {verdict}"
 
 
 def words(effect: LeadershipGained | LeadershipEnded | LeaseClaimFailed) -> str:
-    """How the transcript tells it."""
+    """Format an effect for the transcript."""
     match effect:
         case LeadershipGained(holder, resumed):
             return f"{'resumes' if resumed else 'leads'} with {holder}"

@@ -1,7 +1,7 @@
-"""The protocol with one line bent, again and again: what the simulation must notice.
+"""Protocol mutants that the simulation must detect.
 
-Each mutant removes or bends one rule, or belongs to one of the traces at the end of the protocol's
-description, and names the story in `tests/scenarios` that breaks a promise with it.
+Each mutant removes or alters one rule, or reproduces one of the traces at the end of the protocol
+description. It names the scenario in `tests/scenarios` in which it violates an invariant.
 """
 
 from dataclasses import dataclass
@@ -25,7 +25,7 @@ OPERATORS = "tests.simulation.operators_seeds"
 
 @dataclass(frozen=True, slots=True)
 class Mutant:
-    """One bent line: where, what, which rule it breaks, and the story that shows it."""
+    """A source mutation, the rule that it breaks, and the scenario that detects it."""
 
     name: str
     rule: str
@@ -34,9 +34,9 @@ class Mutant:
     old: str
     new: str
     by_seeds: bool = True
-    """Whether some thousand random seeds reach it; else another line stands in the way, or it is too rare."""
+    """Whether a few thousand seeds kill it; false if another check masks it or its trigger is too rare."""
     seeds: str = "tests.simulation.seeds"
-    """The module whose seeds are to reach it."""
+    """The module whose seeds should kill it."""
 
 
 MUTANTS = (

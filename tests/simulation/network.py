@@ -1,4 +1,4 @@
-"""What becomes of messages: delay, loss, doubling, cut paths, and those that a story holds back."""
+"""The simulated network: delay, loss, duplication, partitions, and messages that a scenario holds back."""
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -22,41 +22,41 @@ class Recipient(Protocol):
     names: tuple[str, ...]
 
     def receive(self, sent: "Sent", executed: Executed) -> None:
-        """Take in a reply."""
+        """Handle a reply."""
 
     def give_up(self, sent: "Sent") -> None:
         """Stop waiting for a reply."""
 
     def notice(self, name: str, notices: tuple[PublishedLeaseRecord, ...] | tuple[RunRecord, ...]) -> None:
-        """Take in what an instance published."""
+        """Handle notifications published by an instance."""
 
 
 class Destination(Protocol):
     """A server, as the network sees it."""
 
     def arrive(self, sent: "Sent") -> None:
-        """Take in a request."""
+        """Handle a request."""
 
 
 @dataclass(frozen=True, slots=True)
 class Weather:
-    """How the network behaves: shares are probabilities, delays nanoseconds."""
+    """Network conditions: delays in nanoseconds, and fault probabilities."""
 
     shortest_ns: int = NS_PER_MS // 5
     longest_ns: int = 2 * NS_PER_MS
     late: float = 0.0
     lost: float = 0.0
     doubled: float = 0.0
-    """Of replies and notices."""
+    """Probability that a reply or notification is duplicated."""
     requests_doubled: float = 0.0
     notices_lost: float = 0.0
     notices_held_up: float = 0.0
-    """Of notices: they take up to a fiftieth of a lease, so that later ones overtake them."""
+    """Probability that a notification is delayed by up to 1/50 lease, so that later ones overtake it."""
 
 
 @dataclass(slots=True)
 class Sent:
-    """A script call on its way: the calls, when each was asked for on the sender's clock, its patience."""
+    """A script call in flight: its lease requests, their times on the sender's clock, and its deadline."""
 
     agent: Recipient
     name: str
@@ -70,10 +70,10 @@ class Sent:
 
 @dataclass(slots=True)
 class Hold:
-    """Messages that a story keeps back: those for which `matches` says yes."""
+    """Messages that a scenario holds back, selected by `matches`."""
 
     matches: Callable[[str, str, str, frozenset[str]], bool]
-    """Asked with direction, place, instance's name, and the kinds of calls or states of records."""
+    """Called with the direction, `place`, instance name, and the operation kinds or record states."""
     kept: list[Callable[[], None]] = field(default_factory=list)
 
 
@@ -84,42 +84,42 @@ class Network:
         self.time = time
         self.weather = Weather()
         self.destinations: dict[str, Destination] = {}
-        """Which server answers under each instance's name."""
+        """The server that each instance name resolves to."""
         self.misdirected: dict[tuple[str, str], Destination] = {}
-        """Where a name leads from one place alone: (place, name)."""
+        """Per-node overrides of `destinations`, keyed by (`place`, instance name)."""
         self.recipients: dict[str, Recipient] = {}
-        """The agents that live, by place."""
+        """Running agents, by `place`."""
         self.cuts: set[tuple[str, str, str]] = set()
-        """Cut paths: place, instance's name, direction."""
+        """Blocked paths: (`place`, instance name, direction)."""
         self.holds: list[Hold] = []
         self.epoch = 0
         self.ambush: Callable[[Sent, Destination], None] | None = None
-        """Called before a request is delivered whose sender has given up on it."""
+        """Called before delivering a request that has already timed out."""
 
-    # Cutting and mending.
+    # Partitions.
 
     def cut(self, place: str, name: str, *directions: str) -> None:
-        """Let nothing through between these two, or nothing in these directions."""
+        """Block traffic between a node and an instance in the given directions, by default all."""
         self.cuts |= {(place, name, direction) for direction in directions or DIRECTIONS}
         self.time.tell(f"{place} is cut from {name} ({', '.join(directions) or 'all'})")
 
     def mend(self, place: str, *names: str) -> None:
-        """Let everything through again between this place and these instances."""
+        """Unblock all traffic between a node and the given instances."""
         self.cuts -= {(place, name, direction) for name in names for direction in DIRECTIONS}
         self.time.tell(f"{place} and {', '.join(names)} are connected again")
 
     def forget_late_messages(self) -> None:
-        """Lose all that is still on its way."""
+        """Drop all messages in flight."""
         self.epoch += 1
 
-    # The ways of a message.
+    # Message delivery.
 
     def request(self, sent: Sent) -> None:
-        """Bring a script call to its instance."""
+        """Send a script call to its instance."""
         self._carry(REQUESTS, sent, self._arrive, sent)
 
     def reply(self, sent: Sent, executed: Executed) -> None:
-        """Bring a reply to its agent, perhaps after that has given up waiting."""
+        """Send a reply to its agent; it may arrive after the timeout."""
         self._carry(REPLIES, sent, self._hand_over, sent, executed)
 
     def _carry(self, direction: str, sent: Sent, deliver: Callable[..., None], *arguments: object) -> None:
@@ -171,11 +171,11 @@ class Network:
             self.expect_silence(sent)
 
     def refuse(self, sent: Sent) -> None:
-        """Tell the agent soon that nobody listens there."""
+        """Report a refused connection to the agent after a short delay."""
         self.time.after(self._near_delay(), sent.agent.give_up, sent)
 
     def expect_silence(self, sent: Sent) -> None:
-        """Let the agent give up when its patience ends."""
+        """Schedule the request's timeout."""
         if not sent.awaited:
             sent.awaited = True
             self.time.at(sent.expires_at, sent.agent.give_up, sent)
@@ -183,7 +183,7 @@ class Network:
     def publish(
         self, server: Destination, notices: tuple[PublishedLeaseRecord, ...] | tuple[RunRecord, ...]
     ) -> None:
-        """Bring notices to every agent that listens to this server."""
+        """Send notifications to every agent that subscribes to this server."""
         names = {name for name, destination in self.destinations.items() if destination is server}
         for recipient in self.recipients.values():
             for name in recipient.names:
@@ -237,7 +237,7 @@ class Network:
             recipient.notice(name, notices)
 
     def _delay(self, place: str, name: str, direction: str) -> int | None:
-        """How long this message takes; None if it is lost."""
+        """Return a message's delay in nanoseconds, or None if it is lost."""
         if self.cuts and (place, name, direction) in self.cuts:
             self.time.count(f"network: {direction} cut off")
             return None

@@ -1,4 +1,4 @@
-"""A machine that runs one agent at a time: its clocks, its disk, its starts and ends."""
+"""A simulated machine that runs one agent at a time: clocks, disk and agent lifecycle."""
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
@@ -23,15 +23,15 @@ from tests.simulation.timeline import LEASE_MS, WALL_MS
 
 
 class Job(Protocol):
-    """What else runs on a machine."""
+    """A process that runs on a machine alongside the agent."""
 
     def die(self) -> None:
-        """End with the machine."""
+        """Terminate because the machine goes down."""
 
 
 @dataclass(slots=True)
 class Node:
-    """One machine. `place` tells it from a copy that has the same node name."""
+    """One machine. `place` is a unique ID that distinguishes it from a copy with the same node name."""
 
     name: str
     network: Network
@@ -55,12 +55,12 @@ class Node:
     agent: Agent | None = None
     agent_type: type[Agent] = Agent
     hooked: bool = False
-    """Whether its operator has hooks."""
+    """Whether hooks are configured."""
     jobs: list[Job] = field(default_factory=list)
-    """What was started here beside the agent; the agent's end is nothing to it."""
+    """Other processes on this machine; they survive the agent's exit."""
 
     _is_followed: bool = False
-    """Whether a process is on its way that takes another one's place."""
+    """Whether a reload's replacement process is due to start."""
 
     def __post_init__(self) -> None:
         self.place = self.place or self.name
@@ -68,7 +68,7 @@ class Node:
 
     @property
     def resume_place(self) -> LeaseResumeScope:
-        """Where this node's file of holders stands."""
+        """Return the scope in which this node's saved holders are valid."""
         return LeaseResumeScope(
             boot=f"{self.machine}-{self.boot}",
             machine=self.machine,
@@ -78,7 +78,7 @@ class Node:
             configuration=self.configuration,
         )
 
-    # Starts and ends of its agent.
+    # Agent lifecycle.
 
     def start(self) -> None:
         """Start an agent, if none runs."""
@@ -109,7 +109,7 @@ class Node:
         )
 
     def crash(self) -> None:
-        """End the agent at once, whatever it was doing."""
+        """Kill the agent immediately."""
         self._is_followed = False
         if self.agent is not None:
             self.network.time.tell(f"{self.place} crashes")
@@ -122,7 +122,7 @@ class Node:
             del self.network.recipients[self.place]
 
     def reboot(self) -> None:
-        """Crash with all that runs here, and lose the boot that the file of holders is worth something in."""
+        """Kill the agent and all jobs, and change the boot ID, which invalidates the saved holders."""
         self.crash()
         jobs, self.jobs = self.jobs, []
         for job in jobs:
@@ -132,7 +132,7 @@ class Node:
         self.network.time.tell(f"{self.place} has rebooted")
 
     def stop(self) -> None:
-        """Stop cleanly, as by SIGTERM: hand all over, and end then."""
+        """Stop gracefully, as on SIGTERM: hand over all elections, then exit."""
 
         def gone() -> None:
             self.network.time.tell(f"{self.place} has stopped")
@@ -144,9 +144,9 @@ class Node:
             agent.leave(ShutdownPlan("stopping"), gone)
 
     def reload(self, keeps: Iterable[str] | None = None, then: Callable[[], None] = lambda: None) -> None:
-        """Let its agent take its own place, as by SIGHUP: the next one resumes these elections, or all.
+        """Replace the agent, as on SIGHUP. The new one resumes the elections in `keeps`, by default all.
 
-        `then` is called in between: the next one may have another configuration.
+        `then` is called between the two processes and may change the configuration.
         """
 
         def gone() -> None:
@@ -166,25 +166,25 @@ class Node:
             kept = frozenset(self.elections if keeps is None else keeps)
             agent.leave(ShutdownPlan("reloading", kept, is_reload=True), gone)
 
-    # What its operator does.
+    # Operator actions.
 
     def announce(self) -> None:
-        """Tell the agent that the leader is about to hand over to it."""
+        """Notify the agent that the leader is about to hand over to it."""
         if self.agent is not None:
             self.agent.tell(HandoverAnnounced())
 
     def step_down(self, successor: str | None = None) -> None:
-        """Tell the agent to hand over, whatever it knows of the others."""
+        """Force the agent to hand over, even if it sees no successor."""
         if self.agent is not None:
             self.agent.tell(StepDownRequested("asked", successor))
 
     def ask_to_step_down(self, to: str | None = None) -> None:
-        """Ask the agent to hand over; it refuses where it sees nobody that could follow."""
+        """Request a hand-over, which the agent refuses if it sees no eligible successor."""
         if self.agent is not None:
             self.agent.ask_to_step_down(to)
 
     def drain(self, election: str, patience_ns: int, to: str | None = None) -> None:
-        """Ask the agent to hand over once its jobs have ended, and give up after so long."""
+        """Request a hand-over once the agent's jobs have ended, with a timeout."""
         if self.agent is not None:
             self.agent.work.drain(election, to, patience_ns)
 
@@ -199,12 +199,12 @@ class Node:
             self.agent.work.begin(election, length_ns)
 
     def allow(self, *, allowed: bool) -> None:
-        """Let this node contend, or pause it."""
+        """Resume or pause this node's participation in elections."""
         self.allowed = allowed
         self._tell_contention()
 
     def turn(self, *, fit: bool) -> None:
-        """Let this node be fit to lead, or unfit."""
+        """Set the result of this node's health check."""
         self.fit = fit
         self._tell_contention()
 
@@ -216,7 +216,7 @@ class Node:
             self.agent.tell(EligibilityChanged(contends, "" if contends else str(cause), cause))
 
     def copied(self, place: str) -> "Node":
-        """The same node once more, on the same machine, with a copy of its runtime directory."""
+        """Return a duplicate of this node on the same machine, with a copy of its runtime directory."""
         return Node(
             name=self.name,
             network=self.network,

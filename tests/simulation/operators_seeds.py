@@ -1,8 +1,8 @@
-"""One seed of a world in which operators act all the time, from the first event to the verdict."""
+"""Seed runner for simulations with frequent operator actions."""
 
 from tests.simulation import seeds
 
 
 def run_seed(seed: int, *, keeps_log: bool = False, checks_deadline: bool = True) -> seeds.Outcome:
-    """Run the world of this seed, as the seeds of the leases are run."""
+    """Run the lease simulation for one seed, with frequent operator actions."""
     return seeds.run_seed(seed, keeps_log=keeps_log, checks_deadline=checks_deadline, operators=True)

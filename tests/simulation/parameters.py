@@ -1,4 +1,4 @@
-"""What kind of world a seed makes: how many take part, how clocks run, which faults it is prone to."""
+"""Simulation parameters drawn from a seed: cluster size, clock rates and fault rates."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
@@ -13,11 +13,11 @@ from tests.simulation.timeline import LEASE_MS
 T = TypeVar("T")
 
 EDGES = (953, 953, 953, 1000, 1047, 1047, 1047)
-"""Rates of hosts' clocks, in thousandths: most stand at the edge that promise 1 allows."""
+"""Host clock rates in thousandths; most are at the drift limit that promise 1 allows."""
 
 NODE_FAULTS = ("freeze", "crash", "reboot", "stop", "full disk", "copy")
 OPERATORS = ("step down", "ask to step down", "pause", "unfit", "another priority")
-"""What those who run the nodes do, with good intent, and what a check of fitness does."""
+"""Routine operator actions and health check failures."""
 DATA_FAULTS = ("restart with older data", "restart with no data", "flush", "evict", "roll back")
 INSTANCE_FAULTS = ("restart with all data", "hang", "down", "ineligible", "clock step", "liar", "another id")
 ADDRESS_FAULTS = ("swap address", "misdirect")
@@ -28,25 +28,25 @@ CHANGE = "change the quorum"
 RELOAD = "reload"
 DRAIN, JOB = "drain", "a job begins"
 LATE, POWER_CUT = "a node comes late", "a power cut"
-"""Of a climate of their own."""
+"""Faults used only in simulations with quorum changes."""
 
 NODES = "ABCDEF"
 LONG_AGO_MS = 1_000_000
 TERM_AHEAD = 10**9
-"""Where clocks are far behind: what they show at first, and the term that every node remembers."""
+"""For wall clocks that are far behind: their initial value, and the term that every node has saved."""
 
 STRAY = "Z"
-"""The node with another configuration."""
+"""The node with a mismatched configuration."""
 SPARE = "9"
-"""An instance that stands in no list but a stray or a moved node's."""
+"""An instance that only a misconfigured or moved node lists."""
 
 STRIKES = ("freeze", "crash", "isolate", "hang")
-"""What may strike just before an effect is carried out."""
+"""Faults that may be injected just before an effect is executed."""
 
 
 @dataclass(frozen=True, slots=True)
 class Climate:
-    """All that a seed decides before the world begins. Rates are faults per lease."""
+    """Parameters drawn from the seed before the simulation starts. Rates are faults per lease."""
 
     instances: tuple[str, ...]
     elections: tuple[str, ...]
@@ -59,33 +59,33 @@ class Climate:
     slow_disk: float
     slow_jobs: float
     ambushes: float
-    """How often an instance goes back in time just before a late request arrives."""
+    """Probability that an instance reverts to older data just before a late request arrives."""
     preempts: frozenset[str]
-    """The nodes that make room for a better one."""
+    """The nodes that yield to a node with a higher priority."""
     preempt_delay_ms: int
     spoils: float
-    """How often the node that a leader makes room for is cut off at that moment."""
+    """Probability that the successor is disconnected at the moment of a preemption."""
     wall: str
     """Instances' wall clocks: `honest`, `one fast`, `wild`, or all far `behind` the terms."""
     hooked: bool = False
     """Whether the nodes have hooks."""
     stray: str = ""
-    """Whether one node has another `list` of instances, or another `lease`."""
+    """The setting in which one node differs, if any: its instance `list` or its `lease`."""
     servers: tuple[str, ...] = field(default=())
 
     @property
     def changes(self) -> bool:
-        """Whether the quorum is changed all the time."""
+        """Return whether the quorum changes continually."""
         return CHANGE in self.rates
 
     @property
     def keeps_data(self) -> bool:
-        """Whether no instance ever loses data: else a node with another list may find no trace of ours."""
+        """Return whether instances must keep their data, so that a node with a different list is detected."""
         return self.stray == "list" or LATE in self.rates
 
 
 def draw(random: Random, *, operators: bool = False, changes: bool = False) -> Climate:
-    """The climate of one seed; with `operators` or `changes`, one where these happen all the time."""
+    """Draw one seed's parameters; the flags make operator actions or quorum changes frequent."""
     if changes:
         return _changing(draw(random, operators=operators), random)
     count = random.choice((3, 3, 3, 3, 3, 3, 3, 5, 5, 4, 1, 1))
@@ -99,7 +99,7 @@ def draw(random: Random, *, operators: bool = False, changes: bool = False) -> C
             for fault, rate in rates.items()
             if fault not in (*DATA_FAULTS, *STORIES, *ADDRESS_FAULTS, "liar")
         }
-    elif stray == "lease":  # with rule R10's traces gone at a majority, nothing tells two leases apart
+    elif stray == "lease":  # if a majority loses rule R10's stored configuration, the mismatch goes unseen
         rates = {fault: rate for fault, rate in rates.items() if fault not in (*DATA_FAULTS, *STORIES)}
     return Climate(
         instances=instances,
@@ -122,20 +122,20 @@ def draw(random: Random, *, operators: bool = False, changes: bool = False) -> C
 
 
 def with_reloads(climate: Climate, random: Random) -> Climate:
-    """The same, where agents take their own places, and have hooks in every other world."""
+    """Add agent reloads, and hooks for half of the seeds."""
     rates = climate.rates | {RELOAD: random.choice((0.1, 0.3, 0.8))}
     return replace(climate, rates=rates, hooked=random.random() < 0.5)
 
 
 def with_drains(climate: Climate, random: Random) -> Climate:
-    """The same, where operators of every other world hand over once jobs have ended."""
+    """Add jobs and drains for half of the seeds."""
     if random.random() < 0.5:
         return climate
     return replace(climate, rates=climate.rates | {DRAIN: random.choice((0.3, 0.8, 2.0)), JOB: 3.0})
 
 
 def _changing(climate: Climate, random: Random) -> Climate:
-    """The climate of a seed in which the quorum changes all the time, amid faults."""
+    """Adapt the parameters to continual quorum changes under faults."""
     left_out = (*STORIES, *ADDRESS_FAULTS)
     rates = {fault: rate for fault, rate in climate.rates.items() if fault not in left_out}
     rates |= {CHANGE: random.choice((0.5, 1.5, 4.0)), POWER_CUT: random.choice((0.1, 0.3))}
@@ -160,11 +160,11 @@ def _nodes(random: Random) -> tuple[tuple[str, BootClock, int], ...]:
 
 
 def _weather(random: Random, *, keeps_data: bool) -> Weather:
-    """How the network behaves; requests come twice only where no instance loses data.
+    """Draw network conditions; duplicate requests only if no instance loses data.
 
-    No transport of ours delivers one twice, and none is sent twice (rule R8). It would matter: an observation
-    that comes a second time after its record was lost writes that same version anew, which then seems to have
-    stood.
+    The real transports never deliver a request twice, and none is resent (rule R8). This matters: an observe
+    request repeated after its record was lost would write the same version again, so the record would appear
+    unchanged.
     """
     shortest = random.choice((NS_PER_MS // 5, 5 * NS_PER_MS))
     return Weather(
@@ -179,7 +179,7 @@ def _weather(random: Random, *, keeps_data: bool) -> Weather:
 
 
 def _rates(random: Random) -> dict[str, float]:
-    """A few kinds of fault, often some that go together."""
+    """Draw rates for a few fault kinds, often combined with freezes."""
     chosen = random.sample(ALL_FAULTS, random.choice((2, 3, 4, 6, 9)))
     if random.random() < 0.5:
         chosen.append("freeze")
@@ -187,11 +187,11 @@ def _rates(random: Random) -> dict[str, float]:
 
 
 def _busy(random: Random) -> dict[str, float]:
-    """What operators do, often, amid the other faults or without any."""
+    """Draw rates for frequent operator actions, with or without other faults."""
     acts = {action: random.choice((0.1, 0.3, 0.8)) for action in OPERATORS if random.random() < 0.6}
     return acts if random.random() < 0.6 else _rates(random) | acts
 
 
 def pick(random: Random, values: Sequence[T]) -> T:
-    """One of these."""
+    """Return a random element."""
     return values[int(random.random() * len(values))]

@@ -1,4 +1,4 @@
-"""Faults in several acts, after the traces that random faults alone hit too rarely."""
+"""Scripted multi-step faults, for protocol traces that random faults reach too rarely."""
 
 from collections.abc import Callable
 
@@ -13,17 +13,17 @@ IfRaging = Callable[[Callable[[], None]], None]
 
 
 class Plays:
-    """The plays of one world; at most one is on stage."""
+    """The scripted faults of one simulation; at most one is active."""
 
     def __init__(self, world: World, if_raging: IfRaging) -> None:
         self.world = world
         self._if_raging = if_raging
         self._on_stage = False
         self._moved: Node | None = None
-        """The node that was started with another list."""
+        """The node that was started with a different instance list."""
 
     def end(self) -> None:
-        """Take whatever is on stage away."""
+        """End the active scripted fault."""
         self._on_stage = False
         if self._moved is not None:
             self._moved.crash()
@@ -39,7 +39,7 @@ class Plays:
     # A repeated term: trace 11.
 
     def relay(self) -> bool:
-        """One node leads with two of three instances; then the shared one forgets, and another node leads."""
+        """Elect one node with two of three instances, then another after their shared one loses its data."""
         world = self.world
         if len(world.instances) != 3 or self._on_stage:
             return False
@@ -73,7 +73,7 @@ class Plays:
     # A restart with another list: trace 6.
 
     def move(self) -> bool:
-        """A leader comes back with two old instances and a new one, when others lead with the other three."""
+        """Restart a leader with two old instances and a new one, while others lead with the other three."""
         world = self.world
         leader = world.leader()
         node = next((node for node in self._nodes() if node.agent is leader), None)
@@ -103,9 +103,9 @@ class Plays:
         self._after(0.4, lambda: self._move_back(node, kept))
 
     def _is_held_by(self, node: Node, name: str) -> bool:
-        """Whether that instance keeps every election as held by this node, so that it can only resume.
+        """Return whether the instance records the node as holder of every election, so it can only resume.
 
-        A record that is released meanwhile may be taken with any list, where nobody remembers the right one.
+        A record released in the meantime can be taken with any list once the stored configuration is lost.
         """
         records = [self.world.servers[name].model.records.get(election) for election in self.world.elections]
         holders = [record.holder for record in records if record and record.state is LeaseState.HELD]

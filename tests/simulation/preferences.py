@@ -1,6 +1,6 @@
-"""Whether those who made room had a reason to: checked once more, from what each agent was shown.
+"""Independent check that each preemption was justified by the registry entries that the agent saw.
 
-Knows the events that went in and the leaderships that came out, but nothing of what an elector keeps inside.
+It uses only input events and the resulting leaderships, never an elector's internal state.
 """
 
 from collections.abc import Iterable
@@ -11,24 +11,24 @@ from leader.protocol.events import NS_PER_MS, CandidateNode, Instant
 
 @dataclass(slots=True)
 class Room:
-    """One agent's part in one election, as far as it makes room for others."""
+    """Preemption state of one agent in one election."""
 
     since: dict[str, tuple[str, Instant, Instant]] = field(default_factory=dict)
-    """Incarnation, since when it was shown as able to lead and better, when it was last seen."""
+    """Per node: its incarnation, since when it is eligible with a higher priority, and when last seen."""
     led_since: Instant = 0
     in_vain: int = 0
-    """How many preemptions in a row nobody but this agent itself led after."""
+    """Number of consecutive preemptions after which this same agent became leader again."""
 
 
 class Preferences:
-    """The account of all preemptions of one world; each method says what is wrong, or nothing."""
+    """Checker for all preemptions in one simulation."""
 
     def __init__(self) -> None:
         self._rooms: dict[tuple[object, str], Room] = {}
         self._made_room: dict[str, object] = {}
-        """By election: who made room last, if nobody has led since."""
+        """Per election, the agent that was last preempted, if there has been no leader since."""
         self.in_vain = 0
-        """How many came after one that nobody followed."""
+        """Number of preemptions that followed one in which no successor took over."""
 
     def _room(self, agent: object, election: str) -> Room:
         return self._rooms.setdefault((agent, election), Room())
@@ -36,7 +36,7 @@ class Preferences:
     def shown(
         self, agent: object, election: str, seen: Iterable[CandidateNode], own: tuple[int, int], now: Instant
     ) -> None:
-        """Note what the registry shows an agent; `own` is its priority and its lease in nanoseconds."""
+        """Record the candidates that an agent sees; `own` is its priority and its lease in nanoseconds."""
         room, (priority, lease_ns) = self._room(agent, election), own
         before, room.since = room.since, {}
         for one in seen:
@@ -50,7 +50,7 @@ class Preferences:
             room.since[one.node] = (one.incarnation, since, one.seen_at)
 
     def gained(self, agent: object, election: str, now: Instant) -> None:
-        """Note that somebody leads."""
+        """Record that an agent became leader."""
         room = self._room(agent, election)
         room.led_since = now
         made_room = self._made_room.pop(election, None)
@@ -60,7 +60,7 @@ class Preferences:
             self._room(made_room, election).in_vain = 0
 
     def made_room(self, agent: object, election: str, successor: str, delay_ms: int, now: Instant) -> str:
-        """Judge a preemption by this agent; return what is wrong with it, if anything is."""
+        """Check this agent's preemption; return the violation, or an empty string."""
         room = self._room(agent, election)
         self._made_room[election] = agent
         self.in_vain += room.in_vain > 0

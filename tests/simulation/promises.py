@@ -1,6 +1,6 @@
-"""The checkers: they watch what agents answer at true moments, and say which promise was broken.
+"""Invariant checkers that observe agents in true time and report which protocol guarantee was violated.
 
-They know the effects, the calls and the answers of the agents, but nothing of what an elector keeps inside.
+They use the agents' effects, requests and responses, never an elector's internal state.
 """
 
 from collections import Counter
@@ -41,7 +41,7 @@ from tests.simulation.timeline import LEASE_NS, Timeline
 
 
 class BrokenPromise(Exception):
-    """What the protocol promises did not hold."""
+    """A protocol guarantee was violated."""
 
     def __init__(self, promise: str, what: str) -> None:
         super().__init__(f"{promise}: {what}")
@@ -49,13 +49,13 @@ class BrokenPromise(Exception):
 
 
 class Disk(Protocol):
-    """What the checkers see of a node's disk."""
+    """The checkers' view of a node's disk."""
 
     terms: dict[str, int]
 
 
 class Agent(Protocol):
-    """What the checkers see of an agent."""
+    """The checkers' view of an agent."""
 
     place: str
     voters: JointQuorum
@@ -68,15 +68,15 @@ class Agent(Protocol):
 
     @property
     def disk(self) -> Disk:
-        """What it writes to."""
+        """Return the agent's disk."""
 
     @property
     def now(self) -> Instant:
-        """What its host's clock shows."""
+        """Return the time on the host's clock."""
 
 
 class Server(Protocol):
-    """What the checkers see of a server."""
+    """The checkers' view of a server."""
 
     losses: int
     runs_lost: int
@@ -84,32 +84,32 @@ class Server(Protocol):
 
 @dataclass(slots=True)
 class Seat:
-    """One agent's part in one election, as it shows outside."""
+    """Externally observed state of one agent in one election."""
 
     holder: LeaseHolder | None = None
-    """The leadership that was gained last."""
+    """The holder of its most recent leadership."""
     until: int = 0
-    """The true moment at which it stops answering yes, as far as it said."""
+    """The true time at which its leadership expires, as last reported."""
     sure_until: int = 0
-    """The same, also after it stepped back before that."""
+    """Like `until`, but not shortened when the agent steps down early."""
     over: bool = True
-    """Whether it said so itself: `Lost`."""
+    """Whether the agent has emitted `LeadershipEnded`, or has never led."""
     dismissed: bool = False
-    """Whether it was asked to go."""
+    """Whether it was requested to step down."""
     forbidden: set[type] = field(default_factory=set)
-    """By which events it was told not to contend, and not otherwise since."""
+    """The event types that currently bar it from contending."""
     votes: dict[LeaseHolder, dict[str, tuple[str, Instant, LeaseVerdict]]] = field(default_factory=dict)
     allowed: dict[LeaseHolder, Instant] = field(default_factory=dict)
-    """Until when the votes for a holder allow it to lead, by rule R3."""
+    """Per holder, the deadline that its votes allow under rule R3."""
     clocks: dict[str, int] = field(default_factory=dict)
     chosen: dict[int, list[int]] = field(default_factory=dict)
-    """By term, what the instances' clocks showed when it was chosen."""
+    """Per term, the instances' wall clock readings when it was chosen."""
     seen_term: int = 0
 
 
 @dataclass(frozen=True, slots=True)
 class Reign:
-    """The leadership with the highest term so far, and what its voters had lost by then."""
+    """The leadership with the highest term so far, and its voters' data loss counts when it began."""
 
     holder: LeaseHolder
     losses: dict[str, int]
@@ -117,7 +117,7 @@ class Reign:
 
 @dataclass(frozen=True, slots=True)
 class Claim:
-    """The newest claim that left a machine for an election, and the highest term claimed or seen before."""
+    """A machine's latest claim in an election, and the highest term claimed or seen before it."""
 
     moment: int
     term: int
@@ -125,7 +125,7 @@ class Claim:
 
 
 class Promises:
-    """All checkers of one world."""
+    """All invariant checkers of one simulation."""
 
     def __init__(
         self, time: Timeline, servers: Mapping[str, Server], *, checks_deadline: bool = True
@@ -133,34 +133,34 @@ class Promises:
         self.time = time
         self.servers = servers
         self.checks_deadline = checks_deadline
-        """Whether also rule R3's own sum is checked, not only what it is there for."""
+        """Whether to check rule R3's deadline formula as well as the invariants that it protects."""
         self.clocks_honest = False
         """Whether at most one instance's wall clock was ever ahead, and none behind."""
         self.calm = False
-        """Whether no fault is left that excuses a lost leadership."""
+        """Whether faults have stopped, so that an unplanned loss of leadership is a violation."""
         self.gains: Counter[str] = Counter()
-        """How often somebody began to lead, by election."""
+        """Number of leaderships gained, per election."""
         self.preferences = Preferences()
         self.hooks = Hooks(self._break)
         self.drains = Drains(self._break)
         self.check_cron_handover: Callable[[Agent], None] | None = None
-        """Set where agents follow cron, and may therefore hand over without a request."""
+        """Set if agents monitor cron, and may therefore hand over without a request."""
         self.questions = 0
         self.answered_yes = 0
         self._seats: dict[tuple[Agent, str], Seat] = {}
         self._active: dict[str, dict[Agent, Seat]] = {}
         self._told: dict[str, dict[int, int]] = {}
-        """By election and term, until when a yes holds that somebody was given: a true moment."""
+        """Per election and term, the true time until which a client may rely on a reported leadership."""
         self._reigns: dict[str, Reign] = {}
         self._released: set[tuple[str, Disk, int]] = set()
         self._excused: set[tuple[str, Disk, int]] = set()
-        """Leaderships by disk and term that repeat a term, as cannot be prevented; they may be resumed."""
+        """Leaderships (election, disk, term) that unavoidably repeat a term; they may be resumed."""
         self._claims: dict[tuple[Disk, str], Claim] = {}
         self._jobs: set[tuple[Agent, str, int]] = set()
-        """Leaderships whose jobs are being ended."""
+        """Leaderships whose jobs are being stopped."""
 
     def leader(self, election: str) -> Agent | None:
-        """Who answers yes at this moment."""
+        """Return the agent that currently reports itself as leader, if any."""
         for agent, seat in self._active.get(election, {}).items():
             if seat.until > self.time.now and agent.electors[election].leads(agent.now):
                 return agent
@@ -170,7 +170,7 @@ class Promises:
         self.time.tell(f"BROKEN {promise}: {what}")
         raise BrokenPromise(promise, what)
 
-    # What the agents do.
+    # Agent actions.
 
     def _seat(self, agent: Agent, election: str) -> Seat:
         seat = self._seats.get((agent, election))
@@ -181,7 +181,7 @@ class Promises:
     def told(
         self, agent: Agent, election: str, event: StepDownRequested | EligibilityChanged | ElectionWithdrawn
     ) -> None:
-        """Note that this agent is about to hear that it must go, or may contend again."""
+        """Record a step-down, withdrawal or eligibility change before the agent handles it."""
         seat = self._seat(agent, election)
         if isinstance(event, EligibilityChanged) and event.allowed:
             seat.forbidden.discard(EligibilityChanged)
@@ -193,7 +193,7 @@ class Promises:
     def heard(
         self, agent: Agent, election: str, asked: tuple[LeaseRequest, Instant], reply: LeaseReplyReceived
     ) -> None:
-        """Note a vote that this agent is about to take in, and what it learns of clocks and terms."""
+        """Record a reply's vote, wall clock and term before the agent handles it."""
         seat = self._seat(agent, election)
         seat.clocks[reply.instance] = reply.wall_ms
         if reply.result.record.term < ABSURD_TERM:
@@ -211,7 +211,7 @@ class Promises:
                 self._count(agent, seat, holder)
 
     def sent(self, agent: Agent, call: LeaseRequest) -> None:
-        """Note a claim that leaves, or a release: from now on its holder must be over for ever."""
+        """Record an outgoing claim or release. A released holder must never lead again."""
         match call.operation:
             case TakeLease(holder=holder, incumbent=False):
                 before = self._claims.get((agent.disk, call.election), Claim(0, 0, 0))
@@ -222,7 +222,7 @@ class Promises:
             case ReleaseLease(holder=holder):
                 self._released.add((call.election, agent.disk, holder.term))
                 seat = self._seat(agent, call.election)
-                if seat.dismissed:  # a yes may be older than a planned hand-over
+                if seat.dismissed:  # a planned hand-over may cut a reported leadership short
                     self._told.get(call.election, {}).pop(holder.term, None)
                 if seat.holder != holder:
                     return
@@ -234,12 +234,12 @@ class Promises:
                     self.hooks.released(agent, call.election, holder.term)
 
     def chose(self, agent: Agent, election: str, term: int) -> None:
-        """Note the clocks by which this agent chose a term, before it is saved and claimed."""
+        """Record the clock readings from which the agent chose a term, before it is saved and claimed."""
         seat = self._seat(agent, election)
         seat.chosen[term] = sorted(seat.clocks.values())
 
     def jobs(self, agent: Agent, election: str, term: int, *, end: bool) -> None:
-        """Note that the jobs of a leadership are to be ended, or have ended."""
+        """Record that a leadership's jobs are being stopped or, with `end`, have ended."""
         if end:
             self._jobs.discard((agent, election, term))
         else:
@@ -248,7 +248,7 @@ class Promises:
     def effect(
         self, agent: Agent, election: str, effect: LeadershipGained | LeadershipEnded | LeaseClaimFailed
     ) -> None:
-        """Judge a leadership that begins or ends."""
+        """Check the start or end of a leadership."""
         seat = self._seat(agent, election)
         if isinstance(effect, LeadershipGained):
             self._gained(agent, election, seat, effect)
@@ -267,7 +267,7 @@ class Promises:
             self._lost(agent, seat)
 
     def shown(self, agent: Agent, election: str, candidates: tuple[CandidateNode, ...]) -> None:
-        """Note what the registry shows an agent that makes room for others."""
+        """Record the candidates that an agent sees, if it has preemption enabled."""
         identity = agent.electors[election].settings
         if identity.preempt:
             own = identity.priority, agent.lease_ns
@@ -301,11 +301,11 @@ class Promises:
             losses = {name: self.servers[name].losses for name in self._voters(seat, holder)}
             self._reigns[election] = Reign(holder, losses)
         seat.holder, seat.over = holder, False
-        seat.dismissed = seat.dismissed and gained.resumed  # who is told to go while it resumes goes then
+        seat.dismissed = seat.dismissed and gained.resumed  # a step-down during a resume applies after it
         seat.until = 0
 
     def _judge_what_was_told(self, agent: Agent, election: str, holder: LeaseHolder) -> None:
-        """See that nobody still relies on the yes of another leadership, be its agent dead or alive."""
+        """Check that no client can still rely on another leadership, even one whose agent has died."""
         told = self._told.setdefault(election, {})
         for term, until in list(told.items()):
             if term != holder.term and until > self.time.now:
@@ -319,14 +319,14 @@ class Promises:
 
     @staticmethod
     def _voters(seat: Seat, holder: LeaseHolder) -> set[str]:
-        """The servers that voted, by whatever name: a process begins with its server's name."""
+        """Return the servers that voted, ignoring aliases: a process ID starts with its server's name."""
         return {process[0] for process, _, _ in seat.votes.get(holder, {}).values()}
 
     def _excuse(self, agent: Agent, election: str, seat: Seat, reign: Reign, holder: LeaseHolder) -> None:
-        """Let a repeated term pass only where the protocol says that it cannot promise more.
+        """Accept a repeated term only in the case that the protocol exempts.
 
-        Every voter that both leaderships share has lost its data meanwhile, this agent never saw the
-        term, and the clocks that it saw stand behind it.
+        Every voter that both leaderships share has lost its data in between, this agent never saw the
+        term, and the clocks that it saw are behind the term.
         """
         what = f"{agent.place} leads with {holder} after {reign.holder}"
         shared = self._voters(seat, holder) & reign.losses.keys()
@@ -348,21 +348,21 @@ class Promises:
         seat.over = True
 
     def agent_died(self, agent: Agent) -> None:
-        """Forget an agent: it answers nobody any more."""
+        """Discard the state of a dead agent."""
         self.drains.agent_died(agent)
         for election in agent.electors:
             self._active.get(election, {}).pop(agent, None)
             self._seats.pop((agent, election), None)
 
-    # What the agents answer.
+    # Leadership queries.
 
     def question(self, agent: Agent) -> None:
-        """Ask this agent about each of its elections."""
+        """Check the agent's leadership status in each of its elections."""
         for election in agent.electors:
             self.look(agent, election)
 
     def sample(self, agents: Iterable[Agent], elections: tuple[str, ...]) -> None:
-        """Ask all agents, and keep account of how often somebody leads."""
+        """Check all agents, and count how often there is a leader."""
         for election in elections:
             for agent in agents:
                 if election in agent.electors and not agent.frozen:
@@ -371,7 +371,7 @@ class Promises:
             self.answered_yes += self.leader(election) is not None
 
     def look(self, agent: Agent, election: str) -> None:
-        """Hear what an agent answers now, and whether another one says the same."""
+        """Check the agent's current leadership status, and that no other agent also leads."""
         elector, now = agent.electors[election], agent.now
         active = self._active.setdefault(election, {})
         if not elector.leads(now):
@@ -399,7 +399,7 @@ class Promises:
             self._compare(agent, election, active)
 
     def _stepped_back(self, agent: Agent, seat: Seat) -> None:
-        """Judge an agent that answered yes before and now answers no."""
+        """Check an agent that has stopped reporting itself as leader."""
         if seat.until > self.time.now and not seat.dismissed:
             left = (seat.until - self.time.now) / LEASE_NS
             self._break(
@@ -417,9 +417,10 @@ class Promises:
 
     @staticmethod
     def _sure_until(seat: Seat) -> Instant:
-        """Rule R3 once more: the send time of the Q-th newest vote, one per process, and 0.9 lease.
+        """Return rule R3's deadline: the send time of the Q-th newest vote, one per process, plus 0.9 lease.
 
-        While the quorum changes, the list counts that is sure for the shorter time. It never moves back.
+        It is computed independently of the elector and never decreases. During a quorum change, the list
+        with the earlier deadline counts.
         """
         assert seat.holder is not None
         return seat.allowed.get(seat.holder, 0)

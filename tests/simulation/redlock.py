@@ -1,9 +1,9 @@
-"""Redlock in the simulated world, as its official description has it, to be compared with this project.
+"""A simulated Redlock client that follows the official description, for comparison with this project.
 
-Where the description leaves a choice, it is made in Redlock's favour: the commands go to all instances at
-once; a round is decided by the first majority; whether a client leads is computed from the validity at each
-answer; elapsed time is measured by a clock that no one sets; an extension that got no majority for silence is
-tried again while the lock is valid; one that a majority refused ends the leadership at once.
+Where the description leaves a choice, it is made in Redlock's favour: commands go to all instances at once;
+the first majority decides a round; leadership is computed from the validity time on every query; elapsed
+time is measured on a monotonic clock; an extension that misses a majority because of timeouts is retried
+while the lock is valid; one that a majority refuses ends the leadership at once.
 Source: Redis documentation, "Distributed Locks with Redis": "The Redlock Algorithm", "Retry on Failure",
 "Making the algorithm more reliable: Extending the lock".
 """
@@ -24,18 +24,18 @@ from tests.simulation.timeline import LEASE_NS
 TTL_NS = LEASE_NS
 BEAT_NS = TTL_NS // 3
 DRIFT_NS = TTL_NS // 100 + 2 * NS_PER_MS
-"""What the validity is shortened by: a hundredth of the TTL, and 2 ms for how finely Redis counts."""
+"""Margin subtracted from the validity time: 1% of the TTL, plus 2 ms for Redis's expiry precision."""
 TIMEOUT_NS = 50 * NS_PER_MS
-"""How long one instance may take: the upper end of what the description suggests for a TTL of 10 s."""
+"""Timeout per instance: the upper end of the range that the description suggests for a TTL of 10 s."""
 RETRY_NS = 200 * NS_PER_MS
-"""A retry waits this long and up to as much again, at random: what most libraries do."""
+"""Minimum retry delay. Random jitter adds up to as much again, as in most libraries."""
 EXTENSION_TRIES = 3
-"""How often an extension is tried per beat."""
+"""Maximum number of extension attempts per heartbeat."""
 
 
 @dataclass(slots=True)
 class Round:
-    """One try to lock or to extend, at all instances."""
+    """One attempt to acquire or extend the lock on all instances."""
 
     asked: Asked
     value: str
@@ -48,7 +48,7 @@ class Round:
 
 
 class RedlockClient:
-    """One process that wants the lock for ever, and leads while it is sure to have it."""
+    """A process that always contends for the lock, and leads while its lock is valid."""
 
     def __init__(
         self, place: str, names: tuple[str, ...], clock: BootClock, network: Network, account: Account
@@ -69,32 +69,32 @@ class RedlockClient:
 
     @property
     def now(self) -> Instant:
-        """What this host's monotonic clock shows."""
+        """Return the time on the host's monotonic clock."""
         return self.clock.read(self._time.now)
 
     @property
     def leads(self) -> bool:
-        """Whether the lock is valid at this moment."""
+        """Return whether the lock is currently valid."""
         return bool(self._value) and self.now < self._valid_until
 
-    # Its life.
+    # Lifecycle.
 
     def start(self) -> None:
         """Try to get the lock."""
         self._lock()
 
     def die(self) -> None:
-        """End at once; the lock stays where it is until it expires."""
+        """Exit immediately, leaving the lock to expire."""
         self._dead = True
         self._value = ""
         self._report()
 
     def freeze(self) -> None:
-        """Stop, as by SIGSTOP: what arrives waits."""
+        """Suspend, as on SIGSTOP, and queue incoming events."""
         self.frozen = True
 
     def thaw(self) -> None:
-        """Go on, and take in all that waited."""
+        """Resume and handle the queued events."""
         self.frozen = False
         missed, self._missed = self._missed, []
         for arrival in missed:
@@ -113,10 +113,10 @@ class RedlockClient:
         until = self.clock.when(self._valid_until) if self._value else self._time.now
         self._account.note(self.place, until)
 
-    # Getting the lock.
+    # Lock acquisition.
 
     def _lock(self) -> None:
-        """Set the key everywhere, to a value of this try alone."""
+        """Set the key on all instances to a value unique to this attempt."""
         self._begin(Asked.LOCK, self._time.unique(f"{self.place} "))
 
     def _begin(self, asked: Asked, value: str, tries_left: int = 0) -> None:
@@ -125,7 +125,7 @@ class RedlockClient:
         self._send(asked, value)
 
     def _locked(self, round_: Round) -> None:
-        """A majority has the key: it is ours for what is left of the TTL, if anything."""
+        """Hold the lock that a majority granted for the rest of the TTL, if any is left."""
         valid_until = round_.began + TTL_NS - DRIFT_NS
         if self.now >= valid_until:
             self._fail_to_lock(round_)
@@ -135,17 +135,17 @@ class RedlockClient:
         self._stay(round_)
 
     def _fail_to_lock(self, round_: Round) -> None:
-        """Take the key away everywhere, also where it was not seen to be set, and try again later."""
+        """Unlock all instances, even those that did not confirm the lock, and retry later."""
         self._send(Asked.UNLOCK, round_.value)
         self._retry(self._lock)
 
     def _retry(self, action: Callable[[], None]) -> None:
         self._when(self.now + int(RETRY_NS * self._time.random.uniform(1, 2)), action)
 
-    # Keeping it.
+    # Lock extension.
 
     def _stay(self, round_: Round) -> None:
-        """Extend the lock in a beat's time; it ends if its validity does."""
+        """Schedule the lock's expiry, and its extension at the next heartbeat."""
         value, valid_until = self._value, self._valid_until
 
         def expire() -> None:
@@ -164,7 +164,7 @@ class RedlockClient:
         self._begin(Asked.EXTEND, value, tries - 1)
 
     def _extended(self, round_: Round) -> None:
-        """A majority has extended the key; that counts only within the validity that we had."""
+        """Apply an extension that a majority granted, provided the lock is still valid."""
         if not self.leads:
             self._lose()
             return
@@ -173,7 +173,7 @@ class RedlockClient:
         self._stay(round_)
 
     def _fail_to_extend(self, round_: Round) -> None:
-        """Try again soon, or after a beat; give up if so many refused that none of it can help."""
+        """Retry soon or at the next heartbeat; give up if the lock expired or a majority refused."""
         if not self.leads or 2 * round_.refused > len(self.names):
             self._lose()
         elif round_.tries_left:
@@ -182,7 +182,7 @@ class RedlockClient:
             self._when(round_.began + BEAT_NS, lambda: self._extend(round_.value, EXTENSION_TRIES))
 
     def _lose(self) -> None:
-        """Stop leading, take the key away everywhere, and contend again."""
+        """Stop leading, unlock all instances, and contend again."""
         value, self._value, self._round = self._value, "", None
         self._report()
         self._send(Asked.UNLOCK, value)
@@ -191,27 +191,27 @@ class RedlockClient:
     # Messages.
 
     def _send(self, asked: Asked, value: str) -> None:
-        """Ask all instances at once."""
+        """Send a command to all instances at once."""
         command = Command(NO_CONFIGURATION, self.place, (), asked=asked, value=value, serial=self._rounds)
         expires_at = self.clock.when(self.now + TIMEOUT_NS)
         for name in self.names:
             self._network.request(Sent(self, name, command, (), expires_at, self._network.epoch))
 
     def receive(self, sent: Sent, executed: Executed) -> None:
-        """Take in an answer; one that comes after its time-out is none."""
+        """Handle a reply, unless the request has timed out."""
         assert isinstance(executed, Told)
         if not sent.answered:
             sent.answered = True
             self._whenever_awake(lambda: self._hear(sent, granted=executed.done, refused=not executed.done))
 
     def give_up(self, sent: Sent) -> None:
-        """Stop waiting for an answer."""
+        """Stop waiting for a reply."""
         if not sent.answered:
             sent.answered = True
             self._whenever_awake(lambda: self._hear(sent, granted=False, refused=False))
 
     def notice(self, name: str, notices: tuple[PublishedLeaseRecord, ...] | tuple[RunRecord, ...]) -> None:
-        """Take in nothing: Redlock publishes nothing."""
+        """Fail, because Redlock publishes no notifications."""
         raise AssertionError((name, notices))
 
     def _hear(self, sent: Sent, *, granted: bool, refused: bool) -> None:
@@ -225,7 +225,7 @@ class RedlockClient:
         self._decide(round_)
 
     def _decide(self, round_: Round) -> None:
-        """End the round if a majority did it, or if all are heard."""
+        """End the round once a majority has granted it or no request is pending."""
         won = 2 * round_.granted > len(self.names)
         if not won and round_.unheard:
             return

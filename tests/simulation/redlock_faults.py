@@ -1,6 +1,6 @@
-"""Which faults strike when, drawn before anything runs, so that both systems suffer exactly the same ones.
+"""Fault schedules for the Redlock comparison, drawn in advance so that both systems get identical faults.
 
-Each row of the comparison is one kind of fault alone; the last ones are two kinds that meet.
+Each row of the comparison has one kind of fault; the last rows combine two.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -18,48 +18,48 @@ from tests.simulation.timeline import LEASE_NS, TIMERS, Timeline
 INSTANCES = tuple("12345")
 NODES = tuple("ABC")
 WARM_UP_NS = 2 * LEASE_NS
-"""No fault strikes before, and no time is counted: a new quorum's first leader is another question."""
+"""Initial period without faults or measurement, which excludes a new quorum's first election."""
 LEASES = 20
-"""How long faults last, and time is counted."""
+"""Duration of fault injection and measurement, in leases."""
 RATES = (0.1, 0.3, 0.8)
 """Faults per lease."""
 SAVES = 2.5
 """Snapshots per lease, of all instances together."""
 STEPS_MS = (5_000, 60_000, 3_600_000)
-"""How far a server's wall clock is set."""
+"""Sizes of the steps applied to a server's wall clock."""
 
 
 class Agent(Protocol):
-    """What a fault does to an agent."""
+    """Fault injection interface of an agent."""
 
     frozen: bool
 
     def freeze(self) -> None:
-        """Stop for a while."""
+        """Suspend the agent."""
 
     def thaw(self) -> None:
-        """Go on."""
+        """Resume the agent."""
 
 
 class Node(Protocol):
-    """What a fault does to a machine."""
+    """Fault injection interface of a machine."""
 
     @property
     def agent(self) -> Agent | None:
-        """The one that runs."""
+        """Return the running agent, if any."""
 
     def start(self) -> None:
         """Start an agent, if none runs."""
 
     def crash(self) -> None:
-        """End the agent at once."""
+        """Kill the agent immediately."""
 
     def reboot(self) -> None:
-        """End it with the whole machine."""
+        """Reboot the machine, killing the agent."""
 
 
 class Contest(Protocol):
-    """A world with one of the two systems in it."""
+    """A simulation of one of the two compared systems."""
 
     time: Timeline
     network: Network
@@ -67,12 +67,12 @@ class Contest(Protocol):
 
     @property
     def machines(self) -> Mapping[str, Node]:
-        """The nodes, by name."""
+        """Return the nodes by name."""
 
 
 @dataclass(frozen=True, slots=True)
 class Fault:
-    """One fault: when, to whom, for how long, how much of it. Each kind uses what it needs."""
+    """One fault's time, target, duration and size. Each kind uses only some of the fields."""
 
     at: int
     kind: str
@@ -100,7 +100,7 @@ class Row:
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """All that is decided beforehand of one run."""
+    """The precomputed parameters and faults of one run."""
 
     seed: int
     ends_at: int
@@ -137,7 +137,7 @@ ROWS = (
 
 
 def draw(row: Row, seed: int, leases: int = LEASES) -> Plan:
-    """What happens in this run, whichever system it happens to."""
+    """Draw the plan of one run, which is the same for both systems."""
     random = Random(f"{row.name} {seed}")
     doubled = random.choice(row.doubled) if len(row.doubled) > 1 else row.doubled[0]
     weather = Weather(
@@ -179,14 +179,14 @@ def _faults(random: Random, kind: str, rate: float) -> Iterator[Fault]:
 
 
 def _directions(random: Random, kind: str) -> tuple[str, ...]:
-    """Which ways a partition cuts: mostly all."""
+    """Draw the directions that a partition blocks, usually all."""
     if kind != "cut one way" and random.random() < 0.7:
         return DIRECTIONS
     return (random.choice(DIRECTIONS[:2]),)
 
 
 def unleash(contest: Contest, plan: Plan) -> None:
-    """Let all of it happen in this world."""
+    """Schedule the plan's network conditions and faults."""
 
     def worsen() -> None:
         contest.network.weather = plan.weather
@@ -243,7 +243,7 @@ def _restart(contest: Contest, server: Server, down_ns: int, start: Callable[[],
 
 
 def _start(server: Server, kind: str) -> None:
-    """Start it again with its data, with none, or with those that it saved last."""
+    """Restart the server with its current data, no data or its latest snapshot."""
     server.restart(None if kind == "restart" else NOTHING if kind == "restart empty" else server.saved())
 
 

@@ -1,7 +1,7 @@
-"""What one Redis server does with Redlock's three commands: another model in the same server.
+"""A model of Redlock's three Redis commands, which plugs into the simulated server.
 
-A lock is a key with a time to live, and the server's own wall clock says when that is over. A key that is
-kept over a restart keeps the wall-clock moment at which it expires, as in Redis.
+A lock is a key with a TTL that expires by the server's own wall clock. As in Redis, a key that survives a
+restart keeps its absolute expiry time.
 Source: Redis documentation, "Distributed Locks with Redis".
 """
 
@@ -28,17 +28,17 @@ class Asked(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Command(Request):
-    """One command for one instance; it travels as a script call does."""
+    """One command for one instance, delivered like a script call."""
 
     asked: Asked = Asked.LOCK
     value: str = ""
     serial: int = 0
-    """Which of its client's rounds it belongs to."""
+    """The number of the client's round that sent it."""
 
 
 @dataclass(frozen=True, slots=True)
 class Told(Executed):
-    """What came of a command."""
+    """The result of a command."""
 
     done: bool = False
 
@@ -53,27 +53,27 @@ class Lock:
 
 @dataclass(frozen=True, slots=True)
 class Locked(Data):
-    """A server's data: the key, if it is there."""
+    """A snapshot of a server's data: the lock key, if it exists."""
 
     lock: Lock | None = None
 
 
 class LockInstance(ModelInstance):
-    """An instance that keeps the one key of one election."""
+    """An instance that stores the lock key of one election."""
 
     lock: Lock | None = None
 
     def snapshot(self) -> Data:
-        """Its data as they are now."""
+        """Return a snapshot of the current data."""
         return Locked({}, None, "", {}, lock=self.lock)
 
     def restore(self, data: Data) -> None:
-        """Put these data in the place of its own."""
+        """Replace the current data with a snapshot."""
         super().restore(data)
         self.lock = data.lock if isinstance(data, Locked) else None
 
     def execute(self, request: Request, wall_ms: int) -> Executed:
-        """Carry out one command at this moment of its wall clock."""
+        """Execute one command at the given wall clock time."""
         assert isinstance(request, Command)
         if self.lock is not None and wall_ms > self.lock.expires_ms:
             self.lock = None
@@ -91,13 +91,13 @@ class LockInstance(ModelInstance):
 
 
 class LockServer(Server):
-    """The simulation's server, with hangs, restarts and clock steps as they are, that keeps a lock."""
+    """A simulated server that stores a lock, with the usual hangs, restarts and clock steps."""
 
     def __init__(self, network: Network, name: str) -> None:
         super().__init__(network, name)
         self.model = LockInstance(name)
 
     def evict(self, election: str | None) -> None:
-        """Lose the key: it is the only one."""
+        """Evict the lock, which is the only key."""
         del election
         self.flush()

@@ -1,14 +1,13 @@
-"""How long there was a leader, and how long there were two, at true time: the same sum for either system.
+"""True time spent with a leader and with two leaders, measured the same way for both systems.
 
-It hears of each agent until which true moment it will answer yes, whenever that changes; so it needs no
-samples, and no moment escapes it.
+Each agent reports its leadership deadline whenever it changes, so the totals are exact without sampling.
 """
 
 from tests.simulation.timeline import Timeline
 
 
 class Account:
-    """What agents answered, from a true moment on."""
+    """Accumulated leadership time since `begins_at`."""
 
     def __init__(self, time: Timeline, begins_at: int) -> None:
         self.led_ns = 0
@@ -18,12 +17,12 @@ class Account:
         self._until: dict[str, int] = {}
 
     def note(self, place: str, until: int) -> None:
-        """Hear that this agent answers yes up to this true moment, and no after it."""
+        """Record that an agent leads until the given true time."""
         self.count()
         self._until[place] = until
 
     def count(self) -> None:
-        """Add up to the present."""
+        """Update the totals to the current time."""
         if self._time.now <= self._counted_to:
             return
         *_, second, first = sorted((0, 0, *self._until.values()))

@@ -1,4 +1,4 @@
-"""What the simulated nodes write into the registry, and how they read it: a courtesy, never safety."""
+"""Encoding of the simulated nodes' registry entries, which are advisory and never affect safety."""
 
 from collections.abc import Iterable
 from functools import lru_cache
@@ -10,7 +10,7 @@ from leader.protocol.events import NS_PER_MS, CandidateNode, Instant
 
 
 class Entry(NamedTuple):
-    """What a node registers."""
+    """A node's registry entry."""
 
     incarnation: str
     priority: int
@@ -23,7 +23,7 @@ class Entry(NamedTuple):
 
 
 def write(entry: Entry) -> str:
-    """The text that a node registers."""
+    """Serialize a registry entry."""
     pairs = ",".join(f"{name}={process}" for name, process in entry.processes)
     flags = f"{entry.contends:d};{entry.fit:d};{entry.sees_majority:d};{entry.generation}"
     cron = f"{entry.cron.state},{entry.cron.ranks_last:d},{entry.cron.silent_term}" if entry.cron else ""
@@ -32,7 +32,7 @@ def write(entry: Entry) -> str:
 
 @lru_cache(maxsize=512)
 def read(text: str) -> Entry:
-    """What a node registered."""
+    """Parse a registry entry."""
     incarnation, priority, contends, fit, sees, generation, pairs, cron = text.split(";")
     processes = tuple(
         (name, process) for name, _, process in (pair.partition("=") for pair in pairs.split(","))
@@ -51,7 +51,7 @@ def _read_cron(text: str) -> CronReadinessReport | None:
 def candidates(
     registry: Iterable[RawNodeRegistryEntry], node: str, now: Instant
 ) -> tuple[CandidateNode, ...]:
-    """The other nodes as candidates."""
+    """Return the other registered nodes as candidates."""
     found = []
     for registered in registry:
         if registered.node != node and registered.text:

@@ -1,4 +1,4 @@
-"""One seed, from the first event to the verdict."""
+"""Seed runner for the lease simulation."""
 
 from collections import Counter
 from dataclasses import dataclass, field
@@ -11,19 +11,19 @@ from tests.simulation.timeline import LEASE_NS
 STORMS = 4
 STORM_LEASES = 13.0
 SETTLING_LEASES = 1.2
-"""A leader from before the calm may still be lost within so many: its last votes may have come late."""
+"""Leases after faults stop in which a leader may still lose its lease, because its last votes came late."""
 GUARD_LEASES = 1.5
 STEADY_LEASES = 1.5
 FOUND_LEASES = 2.0
-"""Once faults have stopped, somebody leads within so many leases of true time: a lease and a beat on the
-slowest clock, and half a lease of back-off after a claim that failed just then."""
+"""Maximum true time to elect a leader after faults stop, in leases: one lease and one heartbeat on the
+slowest clock, plus half a lease of backoff after a claim that has just failed."""
 TAKEN_BACK_LEASES = 1.5
-"""An instance that forgot votes for the sitting leader again within a lease and a beat."""
+"""An instance that lost its data votes for the current leader again within a lease and a heartbeat."""
 
 
 @dataclass(slots=True)
 class Outcome:
-    """What became of a seed. `broken` is empty if every promise held."""
+    """The result of one seed. `broken` is empty if every invariant held."""
 
     seed: int
     broken: str = ""
@@ -44,7 +44,7 @@ def run_seed(
     operators: bool = False,
     changes: bool = False,
 ) -> Outcome:
-    """Run the world of this seed: storms of faults, each followed by a calm."""
+    """Run the simulation for one seed: fault phases, each followed by a fault-free phase."""
     storm = Storm(
         seed,
         keeps_log=keeps_log,
@@ -57,7 +57,7 @@ def run_seed(
 
 
 def run_storm(seed: int, storm: Storm) -> Outcome:
-    """Let this storm rage and calm down, again and again."""
+    """Alternate the schedule's fault phases with fault-free phases, and return the result."""
     outcome = Outcome(seed)
     try:
         for _ in range(STORMS):
@@ -74,7 +74,7 @@ def run_storm(seed: int, storm: Storm) -> Outcome:
 
 
 def _hand_over(storm: Storm) -> None:
-    """Let a leader hand over, and see that somebody follows soon, though notices come twice and late."""
+    """Check that a hand-over soon yields a new leader, despite duplicated and late notifications."""
     gains = storm.world.promises.gains
     leases = storm.hand_over()
     before = gains[storm.world.elections[0]]
@@ -87,7 +87,7 @@ def _hand_over(storm: Storm) -> None:
 
 
 def settle(storm: Storm) -> float:
-    """Wait for a leader, and see that it stays; return how long the first took, in leases."""
+    """Stop the faults and check that a stable leader emerges; return the time to elect it, in leases."""
     world, began = storm.world, storm.time.now
     storm.calm()
     world.run_leases(SETTLING_LEASES)

@@ -1,4 +1,4 @@
-"""A server in the world: a model instance with a wall clock, that can hang, stop, forget, go back in time."""
+"""A simulated server: a model instance with a wall clock that can hang, stop, lose data or roll back."""
 
 from collections import deque
 from collections.abc import Callable
@@ -17,7 +17,7 @@ LONG_AGO_NS = 2**62
 
 
 class Server:
-    """One Redis server: requests arrive, replies and notices leave."""
+    """One Redis server, which receives requests and sends replies and notifications."""
 
     def __init__(self, network: Network, name: str, wall_ms: int = WALL_MS) -> None:
         self.network = network
@@ -27,15 +27,15 @@ class Server:
         self.up = True
         self.hung = False
         self.losses = 0
-        """How often it lost what it knew, or some of it."""
+        """Number of times that it lost some or all of its data."""
         self.runs_lost = 0
-        """The same, of what it knew of runs."""
+        """Number of times that it lost run records."""
         self.lost_at = -LONG_AGO_NS
-        """When it last lost that."""
+        """Time of the last loss of run records."""
         self.jumped_at = -LONG_AGO_NS
-        """When its wall clock was set by more than a few seconds, so that ages are worth nothing."""
+        """Time of the last wall clock step of more than a few seconds, which invalidates record ages."""
         self.on_ticks: Callable[[Server, Sent, Executed], None] | None = None
-        """Called after each script call about runs of jobs."""
+        """Called after each script call that concerns job runs."""
         self._wall_ms = wall_ms
         self._wall_rate = 1
         self._waiting: list[Sent] = []
@@ -43,11 +43,11 @@ class Server:
 
     @property
     def wall_ms(self) -> int:
-        """What its wall clock shows now."""
+        """Return the current wall clock time."""
         return self._wall_ms + self.time.now // NS_PER_MS * self._wall_rate
 
     def arrive(self, sent: Sent) -> None:
-        """Take in a request; a hung server carries it out when it goes on."""
+        """Handle a request; a hung server queues it until it resumes."""
         if not self.up:
             self.network.refuse(sent)
         elif self.hung:
@@ -63,22 +63,22 @@ class Server:
             if self.on_ticks is not None and executed.ticks is not None:
                 self.on_ticks(self, sent, executed)
 
-    # What happens to it.
+    # Faults.
 
     def save(self) -> None:
-        """Keep a snapshot that a later fault may bring back."""
+        """Save a snapshot that a later fault may restore."""
         self._snapshots.append(self.model.snapshot())
 
     def saved(self) -> Data:
-        """What it saved last."""
+        """Return the latest snapshot."""
         return self._snapshots[-1]
 
     def older(self) -> Data:
-        """One of the states that it saved."""
+        """Return a random saved snapshot."""
         return self.time.random.choice(self._snapshots)
 
     def restart(self, data: Data | None = None) -> None:
-        """Start it as a new process with these data, or with all that it had."""
+        """Restart as a new process with `data`, by default the current data."""
         self.up, self.hung = True, False
         self._waiting.clear()
         if data is not None:
@@ -88,13 +88,13 @@ class Server:
         self.time.tell(f"{self.name} restarts with {what}")
 
     def roll_back(self, data: Data) -> None:
-        """Have an older state under the same `run_id`, as after a time as the replica of a lagging one."""
+        """Revert to older data under the same `run_id`, as after replicating from a lagging server."""
         self._lose()
         self.model.roll_back(data)
         self.time.tell(f"{self.name} is rolled back")
 
     def change_id(self) -> None:
-        """Have another replication id, and all data."""
+        """Change the replication ID and keep all data."""
         self.model.change_id()
         self.time.tell(f"{self.name} has another replication id")
 
@@ -104,13 +104,13 @@ class Server:
         self.lost_at = self.time.now
 
     def flush(self) -> None:
-        """Lose all data, and go on."""
+        """Delete all data and keep running."""
         self._lose()
         self.model.restore(NOTHING)
         self.time.tell(f"{self.name} is flushed")
 
     def evict(self, election: str | None) -> None:
-        """Lose one key: this election's record, or the configuration."""
+        """Evict the election's record, or the configuration if `election` is None."""
         if election is None:
             self.model.configuration, self.model.configured_by = None, ""
         else:
@@ -119,18 +119,18 @@ class Server:
         self.time.tell(f"{self.name} evicts {election or 'the configuration'}")
 
     def go_down(self) -> None:
-        """Answer nobody any more."""
+        """Shut down and refuse all requests."""
         self.up = False
         self._waiting.clear()
         self.time.tell(f"{self.name} goes down")
 
     def hang(self) -> None:
-        """Stop for a while; requests pile up."""
+        """Suspend processing and queue incoming requests."""
         self.hung = True
         self.time.tell(f"{self.name} hangs")
 
     def go_on(self) -> None:
-        """Carry out what piled up."""
+        """Resume after a hang and execute the queued requests."""
         if self.hung:
             self.hung = False
             self.time.tell(f"{self.name} goes on")
@@ -140,27 +140,27 @@ class Server:
 
     @property
     def lies(self) -> bool:
-        """Whether it keeps a term that nobody may believe."""
+        """Return whether any record has an implausible term."""
         return any(record.term == ABSURD_TERM for record in self.model.records.values())
 
     def lie(self, election: str) -> None:
-        """Keep an absurd term of an election, as after somebody wrote it by hand."""
+        """Store an implausible term for an election, as after a manual edit."""
         record = self.model.records.get(election)
         if record is not None:
             self.model.records[election] = replace(record, term=ABSURD_TERM)
             self.time.tell(f"{self.name} lies about the term of {election}")
 
     def repent(self) -> None:
-        """Forget whatever it lies about."""
+        """Evict all records with an implausible term."""
         for election in [name for name, record in self.model.records.items() if record.term == ABSURD_TERM]:
             self.evict(election)
 
     def set_wall(self, wall_ms: int) -> None:
-        """Let its wall clock show this, and stand still."""
+        """Freeze the wall clock at the given time."""
         self._wall_ms, self._wall_rate = wall_ms, 0
 
     def step_wall(self, step_ms: int) -> None:
-        """Set its wall clock forward or back."""
+        """Step the wall clock forward or back."""
         self._wall_ms = max(1, self._wall_ms + step_ms)
         if abs(step_ms) > LITTLE_MS:
             self.jumped_at = self.time.now

@@ -1,8 +1,8 @@
-"""When are two states of the small world the same? When nothing that may follow can tell them apart.
+"""Canonical state keys for the exhaustive search: states are equal if no later step can distinguish them.
 
-Instants are counted from now, sequence numbers from the instance's own, nonces and processes in the order
-in which they appear, terms by their rank, and the instances are sorted: so states that differ in names and
-in the past alone are one. What only views or courtesy read is left out.
+Instants are relative to now, and sequence numbers to the instance's own. Nonces and processes are numbered
+in order of appearance, terms are ranked, and instances are sorted. This merges states that differ only in
+names or history. Fields that are only displayed or advisory are omitted.
 """
 
 from collections.abc import Hashable
@@ -26,11 +26,11 @@ from tests.simulation.small_state import BEAT_NS, NAMES, WALL_MS, Agent, Message
 
 LEASE_BEATS = 3
 MOST_FAILURES = 2
-"""From so many failed claims on, the back-off does not grow any more."""
+"""Number of failed claims at which the backoff stops growing."""
 
 
 def key_of(world: World) -> int:
-    """A number that two states share if they are the same (and else hardly ever: 64 bits)."""
+    """Return a 64-bit hash that equivalent states share; other collisions are very unlikely."""
     terms = _ranks(world)
     instances = sorted(hash(_Place(world, index, terms).key()) for index in range(len(NAMES)))
     agents = tuple(_agent_key(world, agent, terms) for agent in world.agents)
@@ -38,7 +38,7 @@ def key_of(world: World) -> int:
 
 
 def _ranks(world: World) -> dict[int, int]:
-    """Terms below the clocks by their order, others by how far they are ahead."""
+    """Map terms below the wall clock to their rank, and other terms to their distance ahead of it."""
     seen = {0, world.highest_led}
     for agent in world.agents:
         seen.add(agent.highest_term)
@@ -109,7 +109,7 @@ def _tenure_key(world: World, tenure: LeaseTenure, terms: dict[int, int]) -> Has
 
 
 class _Place:
-    """One instance, what both agents know of it, and what is on its way to or from it."""
+    """Key builder for one instance, both agents' views of it, and its messages in flight."""
 
     def __init__(self, world: World, index: int, terms: dict[int, int]) -> None:
         self.world = world
@@ -137,11 +137,11 @@ class _Place:
         return self.names.setdefault(name, len(self.names))
 
     def sequence(self, process: str, version: LeaseRecordVersion) -> int:
-        """Only the order counts, and that only among the versions of one process."""
+        """Return a relative sequence number; only the order of versions within one process matters."""
         return version.sequence - self.bases.setdefault(process, version.sequence)
 
     def beats_ago(self, moment: int) -> int:
-        """How many beats ago, none before a whole lease told apart."""
+        """Return the age of an instant in heartbeats, capped at one lease."""
         return min((self.world.now - moment) // BEAT_NS, LEASE_BEATS)
 
     def record_key(self, record: LeaseRecord | None) -> Hashable:
@@ -159,7 +159,7 @@ class _Place:
         )
 
     def forgotten_key(self, record: LeaseRecord | None) -> Hashable:
-        """All that a new process keeps of an old record is its term."""
+        """Return the key of a record after a restart, which preserves only its term."""
         return record and self.terms[record.term]
 
     def agent_key(self, agent: Agent) -> Hashable:

@@ -1,7 +1,7 @@
-"""A state of the small world, as a value: a step copies what it changes, and shares the rest.
+"""Copy-on-write state for the exhaustive search: a step copies the parts it changes and shares the rest.
 
-Two agents, three instances, what is on its way between them, and how much may still go wrong. Time is a
-whole number of beats, a third of the lease.
+A state has two agents, three instances, the messages in flight and the remaining fault budget. Time advances
+in whole heartbeats, each a third of the lease.
 """
 
 import itertools
@@ -25,26 +25,26 @@ NODES = ("a", "b")
 NAMES = ("x", "y", "z")
 WALL_MS = 1_790_000_000_000
 OLDEST_NS = 5 * BEAT_NS
-"""A message on its way for longer than a lease and two beats is gone."""
+"""A message in flight for longer than a lease and two heartbeats is dropped."""
 
 
 class BrokenPromiseError(Exception):
-    """A state that must not be: two leaders, or a term that did not grow."""
+    """An invariant was violated: there are two leaders, or a term did not increase."""
 
 
 class Numbered(Random):
-    """Nonces that count, and the longest back-off; shared by all states, so that none comes twice."""
+    """Source of sequential nonces and maximum backoffs, shared by all states so that no nonce repeats."""
 
     def __init__(self) -> None:
         super().__init__(0)
         self._numbers = itertools.count(1)
 
     def getrandbits(self, k: int, /) -> int:
-        """The next number."""
+        """Return the next number in the sequence."""
         return next(self._numbers) & ((1 << k) - 1)
 
     def randint(self, a: int, b: int) -> int:
-        """The highest allowed: who fails tries again a beat later, and so does the other."""
+        """Return the upper bound, so that either agent retries a failed claim one heartbeat later."""
         return max(a, b)
 
 
@@ -52,7 +52,7 @@ NUMBERS = Numbered()
 
 
 class Agent(NamedTuple):
-    """One node: its elector, if it runs, and what its disks keep over a crash."""
+    """One node: its elector, if running, and the disk state that survives a crash."""
 
     node: str
     starts: int
@@ -62,7 +62,7 @@ class Agent(NamedTuple):
 
 
 class Message(NamedTuple):
-    """A call on its way, or, once it was carried out, the answer to it."""
+    """A request in flight or, once it has been executed, its reply."""
 
     agent: int
     start: int
@@ -71,12 +71,12 @@ class Message(NamedTuple):
     sent_at: Instant
     reply: HeartbeatReply | None = None
     overdue: bool = False
-    """Its sender has been told that no answer came."""
+    """Whether the sender has been notified of a timeout."""
 
 
 @dataclass(frozen=True, slots=True)
 class Budget:
-    """How much may still go wrong: late or lost messages and pauses, restarts, crashes, hand-overs."""
+    """Remaining fault budget: late or lost messages and pauses, restarts, crashes, and hand-overs."""
 
     faults: int = 2
     restarts: int = 1
@@ -85,12 +85,12 @@ class Budget:
 
     @property
     def left(self) -> int:
-        """All that may still go wrong."""
+        """Return the total remaining budget."""
         return self.faults + self.restarts + self.crashes + self.hand_overs
 
 
 class World(NamedTuple):
-    """All of it at one moment."""
+    """The complete model state at one instant."""
 
     now: Instant
     agents: tuple[Agent, ...]
@@ -98,22 +98,22 @@ class World(NamedTuple):
     messages: tuple[Message, ...]
     budget: Budget
     highest_led: int = 0
-    """The highest term that anyone led with, so far."""
+    """The highest term of any leadership so far."""
     snapshots: tuple[Data, ...] = ()
-    """What the instances' disks held when the first leader won: older data for a restart."""
+    """The instances' data when the first leader was elected, used for restarts with older data."""
 
 
-# Copies: only of what a step changes.
+# Copy-on-write helpers.
 
 
 def with_agent(world: World, index: int, agent: Agent) -> World:
-    """The world with another agent in this place."""
+    """Return the state with the agent at `index` replaced."""
     agents = tuple(agent if i == index else old for i, old in enumerate(world.agents))
     return world._replace(agents=agents)
 
 
 def with_instance(world: World, index: int, instance: ModelInstance) -> World:
-    """The world with another instance in this place."""
+    """Return the state with the instance at `index` replaced."""
     instances = tuple(instance if i == index else old for i, old in enumerate(world.instances))
     return world._replace(instances=instances)
 
@@ -125,14 +125,14 @@ def _twin(thing: Any) -> Any:
 
 
 def copy_instance(instance: ModelInstance) -> ModelInstance:
-    """An instance that goes on from the same data without touching this one."""
+    """Return an independent copy of an instance."""
     twin: ModelInstance = _twin(instance)
     twin.restore(instance.snapshot())
     return twin
 
 
 def copy_elector(elector: Elector) -> Elector:
-    """An elector that goes on from the same state without touching this one."""
+    """Return an independent copy of an elector."""
     twin: Elector = _twin(elector)
     electorate: ElectionStateTracker = _twin(elector.quorum_tracker)
     electorate.trackers = {name: _copy_witness(witness) for name, witness in electorate.trackers.items()}

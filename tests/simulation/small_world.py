@@ -1,7 +1,7 @@
-"""What may happen next in the small world: every step from every state, for the exhaustive search.
+"""State transitions for the exhaustive search.
 
-In the normal case a request and its answer pass within the beat, in any order with all others; whatever else
-happens to one is a fault and has to be paid from the budget.
+Normally a request and its reply arrive within one heartbeat, in any order relative to other messages. Any
+other outcome is a fault and is charged to the budget.
 """
 
 from collections.abc import Iterator
@@ -49,7 +49,7 @@ from tests.simulation.small_state import (
 
 
 def begin(budget: Budget) -> World:
-    """An empty quorum, and two agents that have not started."""
+    """Return the initial state: empty instances and two newly started agents."""
     agents = tuple(Agent(node, 0, None) for node in NODES)
     world = World(0, agents, tuple(ModelInstance(name) for name in NAMES), (), budget)
     for index in range(len(agents)):
@@ -58,7 +58,7 @@ def begin(budget: Budget) -> World:
 
 
 def begin_led(budget: Budget) -> World:
-    """The same a lease later: a leads with all three instances, and b has seen it."""
+    """Return the state one lease after the start: a leads with all three instances, and b has seen it."""
     world = begin(replace(budget, hand_overs=0, crashes=0, faults=0, restarts=0))
     while not world.messages or not _leads(world, 0):
         _, world = min(steps(world), key=lambda step: (step[0] == "a beat passes", step[0]))
@@ -68,10 +68,10 @@ def begin_led(budget: Budget) -> World:
 
 
 def steps(world: World) -> Iterator[tuple[str, World]]:
-    """Everything that may happen next, with a name for it.
+    """Yield the name and resulting state of every possible next step.
 
     Raises:
-        BrokenPromiseError: one of them leads to what must not be.
+        BrokenPromiseError: a step violates an invariant.
     """
     for message in world.messages:
         yield from _message_steps(world, message)
@@ -115,7 +115,7 @@ def _paid(world: World, faults: int) -> World:
 
 
 def _carry_out(world: World, message: Message) -> tuple[World, Message]:
-    """Execute a request; return the world without it, and the answer that is now on its way."""
+    """Execute a request; return the state without it, and its reply."""
     instance = copy_instance(world.instances[message.instance])
     request = Request(CONFIGURATION, NODES[message.agent], (message.call,))
     executed = instance.execute(request, WALL_MS + world.now // NS_PER_MS)
@@ -124,7 +124,7 @@ def _carry_out(world: World, message: Message) -> tuple[World, Message]:
 
 
 def _published(world: World, answered: Message) -> World:
-    """Tell the other agent of a write, as a notice that arrives at once; one that is lost costs only time."""
+    """Notify the other agent of a write immediately; a lost notification would only cost time."""
     assert answered.reply is not None
     answer = answered.reply.results[0]
     other = 1 - answered.agent
@@ -167,7 +167,7 @@ def _agent_steps(world: World, index: int, agent: Agent) -> Iterator[tuple[str, 
 
 
 def _beat(world: World, index: int) -> World:
-    """The agent's moment has come: it is told which calls got no answer, and that time has passed."""
+    """Time out the agent's unanswered requests, then fire its timer."""
     for message in world.messages:
         mine = message.agent == index and message.start == world.agents[index].starts
         if mine and not message.overdue and message.sent_at < world.now:
@@ -195,7 +195,7 @@ def _start(world: World, index: int) -> World:
 
 
 def _crash(world: World, index: int) -> World:
-    """End the process; what it has sent may still arrive, the answers to it do not."""
+    """Kill the agent. Its requests may still arrive, but their replies are dropped."""
     crashed = with_agent(world, index, world.agents[index]._replace(elector=None))
     left = tuple(m for m in world.messages if m.agent != index or m.reply is None)
     budget = replace(world.budget, crashes=world.budget.crashes - 1)
@@ -256,9 +256,9 @@ def _restarts(world: World) -> Iterator[tuple[str, World]]:
 
 
 def _advance(world: World) -> Iterator[tuple[str, World]]:
-    """Let a beat pass, if the budget pays for what was not done in this one.
+    """Advance one heartbeat, if the budget covers the timers and requests still pending in this one.
 
-    What a crashed agent has sent is lost then; one request of it may be late instead.
+    A crashed agent's requests are then lost, except that one may be delayed instead.
     """
     paused = {
         index
@@ -286,10 +286,10 @@ def _later(world: World, messages: tuple[Message, ...]) -> World:
 
 
 def check(world: World) -> None:
-    """Nothing, if at most one agent leads.
+    """Check that at most one agent leads.
 
     Raises:
-        BrokenPromiseError: two of them lead.
+        BrokenPromiseError: both agents lead.
     """
     if all(_leads(world, index) for index in range(len(NODES))):
         raise BrokenPromiseError("two leaders")

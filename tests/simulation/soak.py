@@ -1,9 +1,10 @@
-"""As many seeds as time allows: `python -m tests.simulation.soak --minutes 60 --jobs 2`.
+"""Run as many seeds as time allows: `python -m tests.simulation.soak --minutes 60 --jobs 2`.
 
-Each is a world with everything on: faults, operators, a quorum that changes, and a crontab. Another kind may
-be named: `leases` alone, handed over all the time by `operators`, a quorum that `changes` all the time,
-once-only `ticks`, or faults of `cron`. With `--mutants` it runs each mutant instead, until a seed finds a
-broken promise, and says how many it took. A failing seed is printed at once, with its command; exit code 1.
+By default each seed enables everything: faults, operator actions, quorum changes and a crontab. The other
+simulations are `leases` (elections only), `operators` (frequent hand-overs), `changes` (continual quorum
+changes), `ticks` (once-only runs) and `cron` (cron faults). `--mutants` instead runs each mutant until a seed
+violates an invariant, and reports the number of seeds needed. A failing seed is printed immediately with the
+command that reproduces it, and the exit code is 1.
 """
 
 import argparse
@@ -33,12 +34,12 @@ from tests.simulation.summary import (
 
 MINUTE_NS = 60 * 10**9
 MOST_BROKEN = 20
-"""After so many broken seeds no more are run."""
+"""Number of failing seeds after which no more are started."""
 
 
 @dataclass(frozen=True, slots=True)
 class Program:
-    """What a seed runs, and what so many of them must have seen."""
+    """A seed runner, and the events that `enough_seeds` seeds must cover."""
 
     run_seed: Callable[..., Outcome]
     must_happen: tuple[str, ...]
@@ -61,13 +62,13 @@ PROGRAMS = {
 
 
 def say(text: str) -> None:
-    """Print this at once."""
+    """Print a line and flush it."""
     sys.stdout.write(f"{text}\n")
     sys.stdout.flush()
 
 
 def soak(minutes: float, jobs: int, first: int, name: str) -> Account:
-    """The account of all seeds that fit into this time; those that break a promise are told at once."""
+    """Run seeds for the given time and return their summary, printing failures immediately."""
     end = clock.now_ns() + int(minutes * MINUTE_NS)
     program = PROGRAMS[name]
     account, numbers = Account(must_happen=program.must_happen), count(first)
@@ -89,11 +90,11 @@ def soak(minutes: float, jobs: int, first: int, name: str) -> Account:
 
 
 POOL = "pool"
-"""What is broken if a process of the pool has died."""
+"""The value of `broken` when a worker process has died."""
 
 
 def outcome_of(done: Future[Outcome], seed: int) -> Outcome:
-    """What became of a seed; one that raised an error has broken a promise, too."""
+    """Return a seed's result, treating an exception as a failure."""
     error = done.exception()
     if error is None:
         return done.result()
@@ -101,14 +102,14 @@ def outcome_of(done: Future[Outcome], seed: int) -> Outcome:
 
 
 def command(name: str, seed: int) -> str:
-    """What shows this seed again."""
+    """Return the command that reproduces a seed."""
     return f"python -m tests.simulation.soak {name} --seed {seed}"
 
 
 def kill(mutant: Mutant, limit: int) -> Outcome | None:
-    """The first seed that finds a broken promise with this line bent; None if none of so many does.
+    """Return the result of the first seed that kills the mutant, or None if it survives `limit` seeds.
 
-    Rule R3's own sum is not checked here: what it is there for must break.
+    Rule R3's deadline formula is not checked here: an invariant that it protects must fail.
     """
     bent = load(mutant, mutant.seeds)
     for seed in range(limit):
@@ -119,7 +120,7 @@ def kill(mutant: Mutant, limit: int) -> Outcome | None:
 
 
 def kill_all(limit: int, jobs: int, only: str = "") -> Iterator[tuple[Mutant, Outcome | None]]:
-    """Each mutant with the seed that killed it, as they die."""
+    """Yield each mutant with the result that killed it, or None, in order of completion."""
     with ProcessPoolExecutor(jobs) as pool:
         chosen = [
             mutant
@@ -152,7 +153,7 @@ def _soak_seeds(minutes: float, jobs: int, first: int, name: str) -> bool:
 
 
 def main() -> int:
-    """Run what the command line asks for; 1 if a promise broke or a mutant survived."""
+    """Run the command line; return 1 if a check failed or a mutant survived."""
     parser = argparse.ArgumentParser(prog="python -m tests.simulation.soak", description=__doc__)
     words = "which worlds (default everything)"
     parser.add_argument("world", nargs="?", choices=PROGRAMS, default="everything", help=words)

@@ -1,4 +1,4 @@
-"""What many seeds came to: sums, what never happened, and how it is printed."""
+"""Summary of many seeds: totals, missing event coverage and report formatting."""
 
 from collections import Counter
 from collections.abc import Iterable
@@ -9,7 +9,7 @@ from tests.simulation.parameters import ADDRESS_FAULTS, ALL_FAULTS, LATE, POWER_
 from tests.simulation.seeds import Outcome
 
 STRUCK = ("LeadershipGained", "LeadershipEnded", "SaveLeaseHolder", "SaveTerm", "SendLeaseRequest")
-"""The effects before which a fault strikes on purpose."""
+"""The effects before which targeted faults are injected."""
 
 MUST_HAPPEN = (
     *(f"fault: {fault}" for fault in ALL_FAULTS),
@@ -40,12 +40,14 @@ MUST_HAPPEN = (
     *(f"resume: {verdict}" for verdict in ("granted", "not-holder")),
     *(f"release: {verdict}" for verdict in ("granted", "not-holder")),
 )
-"""What a run of some hundred seeds must have seen. `not-released` cannot be: a version has one state.
+"""Events that a few hundred seeds must cover.
 
-Nor `other-configuration`: an agent that sees a refusal does not ask. Stories and conformance have both."""
+Two verdicts cannot occur: `not-released`, because a version has one state, and `other-configuration`, because
+an agent that sees a refusal sends no claim. The scenarios and conformance tests cover both.
+"""
 
 OPERATORS_MUST_HAPPEN = (*MUST_HAPPEN, "a leader made room once more, after it had been in vain")
-"""And where operators act all the time."""
+"""Required events with frequent operator actions."""
 
 NOT_WHERE_THE_QUORUM_CHANGES = (
     *(f"fault: {fault}" for fault in (*STORIES, *ADDRESS_FAULTS)),
@@ -56,15 +58,15 @@ CHANGES_MUST_HAPPEN = (
     *("change: begins", "change: ends", "change: a node goes on", "change: a node goes back"),
     *(f"fault: {fault}" for fault in (LATE, POWER_CUT)),
 )
-"""And where the quorum is changed all the time: at most one instance in hand has stayed behind."""
+"""Required events with continual quorum changes, where at most one instance in use is outdated."""
 
 ENOUGH_SEEDS = 300
-"""So many seeds see all of it."""
+"""Number of seeds that covers all required events."""
 
 
 @dataclass(slots=True)
 class Account:
-    """The sums over many seeds."""
+    """Totals over many seeds."""
 
     seeds: int = 0
     leases: float = 0.0
@@ -76,7 +78,7 @@ class Account:
     must_happen: tuple[str, ...] = MUST_HAPPEN
 
     def add(self, outcome: Outcome) -> None:
-        """Count one seed in."""
+        """Add one seed's result."""
         self.seeds += 1
         self.leases += outcome.leases
         self.questions += outcome.questions
@@ -87,18 +89,18 @@ class Account:
             self.broken.append(outcome)
 
     def add_all(self, outcomes: Iterable[Outcome]) -> "Account":
-        """Count many in."""
+        """Add several results and return this summary."""
         for outcome in outcomes:
             self.add(outcome)
         return self
 
     def never(self) -> list[str]:
-        """What should have happened at least once, and did not."""
+        """Return the required events that never occurred."""
         led = [] if self.answered_yes else ["a leader"]
         return led + [what for what in self.must_happen if not self.counts[what]]
 
     def lines(self) -> list[str]:
-        """The account in words."""
+        """Format the summary as report lines."""
         share = self.answered_yes / max(1, self.questions)
         return [
             f"{self.seeds} seeds, {self.leases:.0f} leases, {share:.1%} of it led, amid faults",

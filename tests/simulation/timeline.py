@@ -1,6 +1,6 @@
-"""Virtual time: what happens when, and in which order. One seed decides all.
+"""Virtual time: an event queue whose order is determined by one seed.
 
-Knows nothing of what takes part; it also keeps the account of what happened.
+It is independent of the simulated components, and also holds the event counters and the transcript.
 """
 
 from collections import Counter, deque
@@ -13,16 +13,16 @@ from leader.protocol.events import NS_PER_MS
 LEASE_MS = 10_000
 LEASE_NS = LEASE_MS * NS_PER_MS
 WALL_MS = 1_790_000_000_000
-"""What a good wall clock shows at the beginning, milliseconds since 1970."""
+"""Initial value of an accurate wall clock, in milliseconds since 1970."""
 
 REMEMBERED_LINES = 3000
 MOST_STEPS = 3_000_000
 TIMERS = (0.1, 0.25, 1 / 3, 0.5, 0.9, 1.0, 1.1, 2.0, 4.0)
-"""The protocol's own timers, and some leases: cruel moments, in leases."""
+"""Durations likely to expose races, in leases: the protocol's own timers and a few multiples of the lease."""
 
 
 class Timeline:
-    """The true time, nanoseconds since the beginning, and what is still to come."""
+    """The true time, in nanoseconds since the start, and the queue of scheduled events."""
 
     def __init__(self, seed: int, *, keeps_log: bool = False) -> None:
         self.now = 0
@@ -34,16 +34,16 @@ class Timeline:
         self._serial = 0
 
     def at(self, moment: int, action: Callable[..., None], *arguments: object) -> None:
-        """Let this happen at that true moment, or now if it has passed."""
+        """Schedule an action at a true time, or now if that time has passed."""
         self.after(max(0, moment - self.now), action, *arguments)
 
     def after(self, delay_ns: int, action: Callable[..., None], *arguments: object) -> None:
-        """Let this happen so much later."""
+        """Schedule an action after a delay."""
         self._serial += 1
         heappush(self._queue, (self.now + delay_ns, self._serial, action, arguments))
 
     def run_until(self, moment: int, stop: Callable[[], bool] | None = None) -> bool:
-        """Let time pass up to this moment, or until `stop` says so; return whether it did."""
+        """Run events until `moment` or until `stop` returns true; return whether it did."""
         queue = self._queue
         while queue and queue[0][0] <= moment:
             self.now, _, action, arguments = heappop(queue)
@@ -56,23 +56,23 @@ class Timeline:
         return stop is not None and stop()
 
     def tell(self, line: str) -> None:
-        """Write down what happened, if anybody reads it."""
+        """Append a line to the transcript, if one is kept."""
         if self.log is not None:
             self.log.append(f"{self.now / LEASE_NS:8.4f}  {line}")
 
     def count(self, what: str) -> None:
-        """Count a fault, a verdict, an effect."""
+        """Increment the counter of a fault, verdict or effect."""
         self.counts[what] += 1
 
     def unique(self, prefix: str) -> str:
-        """A name that no other thing has."""
+        """Return a unique name with the given prefix."""
         self._serial += 1
         return f"{prefix}{self._serial}"
 
     def chance(self, share: float) -> bool:
-        """Whether something happens that does in this share of cases."""
+        """Return true with probability `share`."""
         return share > 0 and self.random.random() < share
 
     def cruel_ns(self) -> int:
-        """A time close to one of the protocol's timers, on either side of it."""
+        """Return a random duration within 10% of one of `TIMERS`."""
         return int(self.random.choice(TIMERS) * LEASE_NS * self.random.uniform(0.9, 1.1))

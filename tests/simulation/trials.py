@@ -1,4 +1,4 @@
-"""What the tests of each kind of world share: all promises hold, and a seed is the same each time."""
+"""Assertions shared by the simulation tests: all invariants hold, and seeds are deterministic."""
 
 from collections.abc import Callable
 
@@ -10,14 +10,14 @@ SHOWN_BROKEN, SHOWN_LINES = 3, 200
 
 
 ENOUGH_SEEDS = 100
-"""Where `--seeds` is at least this, each test sees all that must happen in it."""
+"""Minimum `--seeds` at which each test covers all its required events."""
 
 
 def hold(program: Program, seeds: int, figures: Callable[[str], None]) -> Account:
-    """The account of so many seeds, from 0 on, with the ends of the transcripts of some that broke a promise.
+    """Run seeds from 0 and return their summary, printing the transcript tails of the first failures.
 
     Raises:
-        AssertionError: any seed did.
+        AssertionError: a seed violated an invariant.
     """
     account = Account(must_happen=program.must_happen).add_all(map(program.run_seed, range(seeds)))
     figures("\n".join(account.lines()))
@@ -29,10 +29,10 @@ def hold(program: Program, seeds: int, figures: Callable[[str], None]) -> Accoun
 
 
 def repeat(program: Program) -> Outcome:
-    """One seed, which decides all.
+    """Run one seed twice and return its result.
 
     Raises:
-        AssertionError: a second run of it has another transcript.
+        AssertionError: the two transcripts or event counts differ.
     """
     first, second = (program.run_seed(7, keeps_log=True) for _ in range(2))
     assert first.log == second.log

@@ -1,7 +1,7 @@
 """Jobs that run under an agent's leaderships, and drains that wait for them.
 
-It stands in for the agent's guards and runs, and for whoever asks `leader step-down --drain` and may lose
-patience. When a drain is over is decided by the agent's own `drain`.
+This simulates the agent's guards and runs, and `leader step-down --drain` clients, which may time out. The
+real agent's `drain` decides when a drain is complete.
 """
 
 from collections.abc import Callable, Coroutine
@@ -18,7 +18,7 @@ from tests.simulation.timeline import Timeline
 
 
 class Agent(Protocol):
-    """The agent that it belongs to."""
+    """The workload's view of its agent."""
 
     place: str
     electors: dict[str, Elector]
@@ -29,17 +29,17 @@ class Agent(Protocol):
 
     @property
     def now(self) -> Instant:
-        """What its host's clock shows."""
+        """Return the time on the host's clock."""
 
     def hand_over(self, election: str, to: str | None) -> bool:
-        """Hand an election over, if somebody could follow."""
+        """Hand over an election if there is an eligible successor."""
 
     async def until(self, holds: Callable[[], bool]) -> None:
-        """Return when this holds."""
+        """Wait until the condition is true."""
 
 
 class Work:
-    """What runs on one agent, and who waits for its end."""
+    """One agent's running jobs and the drains that wait for them."""
 
     def __init__(
         self,
@@ -58,7 +58,7 @@ class Work:
     # Jobs.
 
     def begin(self, election: str, length_ns: int) -> None:
-        """Let a job begin, if it may."""
+        """Start a job if the agent leads and is not draining."""
         agent = self._agent
         if agent.dead or agent.frozen or agent.member.is_draining(election):
             return
@@ -71,7 +71,7 @@ class Work:
             self._time.after(length_ns, self._whenever_awake, partial(self._end, election, {job}))
 
     def end_all(self, election: str) -> None:
-        """Let all jobs of an election end."""
+        """End all jobs of an election."""
         self._end(election, set(self._jobs.get(election, ())))
 
     def _end(self, election: str, jobs: set[str]) -> None:
@@ -106,9 +106,9 @@ class Work:
     # Drains.
 
     def drain(self, election: str, to: str | None, patience_ns: int) -> None:
-        """Ask for a hand-over that waits for jobs; whoever asks gives it up after so long.
+        """Request a hand-over that waits for jobs, and cancel it on timeout.
 
-        Refused at once where the agent does not lead, or sees nobody who could follow.
+        The request is refused immediately if the agent does not lead or sees no eligible successor.
         """
         agent = self._agent
         if agent.dead or agent.frozen or not agent.electors[election].choose_successor(to, agent.now).node:
@@ -154,14 +154,14 @@ class Work:
             waiting.close()
 
     def finish(self) -> None:
-        """Let nobody wait any longer, and all jobs end."""
+        """Cancel all drains and end all jobs."""
         for waiting in tuple(self._drains):
             self._give_up(waiting)
         for election in self._jobs:
             self.end_all(election)
 
     def go_on(self) -> None:
-        """Let each drain see whether its time has come."""
+        """Resume each drain so that it rechecks its condition."""
         for waiting in tuple(self._drains):
             if self._agent.dead or self._agent.frozen:
                 return
@@ -172,7 +172,7 @@ class Work:
                     self._drains = [other for other in self._drains if other is not waiting]
 
     def die(self) -> None:
-        """End with the agent."""
+        """Cancel the drains because the agent has died."""
         for waiting in self._drains:
             if not waiting.cr_running:
                 waiting.close()

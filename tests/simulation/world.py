@@ -1,4 +1,4 @@
-"""A whole world: servers, network, nodes and checkers, put together."""
+"""A complete simulated cluster: servers, network, nodes and checkers."""
 
 from collections.abc import Iterable
 
@@ -18,12 +18,12 @@ from tests.simulation.timeline import LEASE_MS, LEASE_NS, WALL_MS, Timeline
 def configuration(
     instances: Iterable[str], lease_ms: int = LEASE_MS, generation: int = 1
 ) -> QuorumConfiguration:
-    """The configuration of a node with this list of instances and this lease."""
+    """Return the quorum configuration for an instance list and a lease."""
     return QuorumConfiguration(generation, "+".join(instances), lease_ms)
 
 
 class World:
-    """Everything that takes part, and the true time."""
+    """All components of one simulation, and its timeline."""
 
     def __init__(
         self,
@@ -46,7 +46,7 @@ class World:
         self.promises = Promises(self.time, self.servers, checks_deadline=checks_deadline)
 
     def add_server(self, name: str, wall_ms: int = WALL_MS) -> Server:
-        """Put up a server that answers under its own name."""
+        """Add a server that is reachable under its own name."""
         server = self.servers[name] = Server(self.network, name, wall_ms)
         self.network.destinations[name] = server
         return server
@@ -61,7 +61,7 @@ class World:
         wall_ms: int = WALL_MS,
         habits: Habits | None = None,
     ) -> Node:
-        """Put up a node; its agent is not started yet."""
+        """Add a node without starting its agent."""
         names = instances or self.instances
         node = self.nodes[name] = Node(
             name=name,
@@ -79,27 +79,27 @@ class World:
         return node
 
     def move_node(self, name: str, instances: tuple[str, ...]) -> None:
-        """Give a node another list of instances, for its next start."""
+        """Change a node's instance list, effective at its next start."""
         node = self.nodes[name]
         node.voters, node.configuration = JointQuorum((instances,)), configuration(instances)
 
     @property
     def agents(self) -> list[Agent]:
-        """Those that live."""
+        """Return the running agents."""
         return [node.agent for node in self.nodes.values() if node.agent is not None]
 
     def leader(self, election: str | None = None) -> promises.Agent | None:
-        """The agent that leads at this moment."""
+        """Return the current leader, if any."""
         return self.promises.leader(election or self.elections[0])
 
     def is_led(self) -> bool:
-        """Whether every election has a leader at this moment."""
+        """Return whether every election currently has a leader."""
         return all(self.promises.leader(election) is not None for election in self.elections)
 
     def sample(self) -> None:
-        """Ask every agent now."""
+        """Check every agent's leadership status now."""
         self.promises.sample(self.agents, self.elections)
 
     def run_leases(self, leases: float) -> None:
-        """Let so many leases pass."""
+        """Run the simulation for the given number of leases."""
         self.time.run_until(self.time.now + int(leases * LEASE_NS))
