@@ -1,4 +1,4 @@
-"""How the tests call `leader is-leader`, and what they let answer it."""
+"""Helpers that run `leader is-leader` and fake the agent's response."""
 
 import socket
 import subprocess
@@ -12,14 +12,14 @@ from tests.support.processes import running
 
 
 class Asker:
-    """Calls `leader is-leader` with the little that cron gives it."""
+    """Runs `leader is-leader` in cron's minimal environment."""
 
     def __init__(self, programs: Path, path: Path) -> None:
         self.program = str(programs / "leader")
         self.environment = {"PATH": "/usr/bin:/bin", "LEADER_SOCKET": str(path)}
 
     def __call__(self, *arguments: str, **environment: str) -> tuple[int, str, str]:
-        """The exit code, and what was said on standard output and standard error."""
+        """Return the exit code, stdout and stderr."""
         done = subprocess.run(
             [self.program, "is-leader", *arguments],
             env=self.environment | environment,
@@ -31,14 +31,14 @@ class Asker:
         return done.returncode, done.stdout, done.stderr
 
     def start(self, *arguments: str) -> "AbstractContextManager[subprocess.Popen[str]]":
-        """The running command."""
+        """Start the command without waiting for it."""
         command = [self.program, "is-leader", *arguments]
         return running(command, env=self.environment, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
 
 
 @contextmanager
 def saying(path: Path, answer: bytes) -> Iterator[None]:
-    """Something at that path that says the same to one client, and stays connected until the end."""
+    """Send a fixed response to one client, and keep the connection open until the block ends."""
     done = threading.Event()
 
     def serve() -> None:
@@ -59,12 +59,12 @@ def saying(path: Path, answer: bytes) -> Iterator[None]:
 
 
 def one_sentence(text: str) -> bool:
-    """Whether that is one line for a person."""
+    """Return whether the text is a one-line error message."""
     return text.startswith("leader is-leader: ") and text.count("\n") == 1 and text.endswith("\n")
 
 
 def wait_until_it_waits(pid: int) -> None:
-    """Return once that process has sent its question and waits in poll(2) for the answer."""
+    """Wait until the process has sent its request and blocks in poll(2)."""
     deadline_ns = now_ns() + 20 * SECOND_NS
     while now_ns() < deadline_ns:
         if Path(f"/proc/{pid}/syscall").read_text().split(" ")[0] in ("7", "73", "271"):

@@ -1,4 +1,4 @@
-"""What the tests of the installed package share."""
+"""Fixtures for tests of the installed package."""
 
 from pathlib import Path
 
@@ -10,17 +10,17 @@ from tests.e2e.installed import installed
 
 @pytest.fixture(scope="session")
 def programs(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The folder of programs of a clean environment with the package in it."""
+    """Return the bin directory of a clean environment with the package installed."""
     return installed(tmp_path_factory)
 
 
 @pytest.fixture
 def path(tmp_path: Path) -> Path:
-    """Where the agent of this test listens."""
+    """Return the agent's socket path."""
     return tmp_path / "leader.sock"
 
 
 @pytest.fixture
 def ask(programs: Path, path: Path) -> Asker:
-    """`leader is-leader` for the agent of this test."""
+    """Return a runner of `leader is-leader` for this test's agent."""
     return Asker(programs, path)

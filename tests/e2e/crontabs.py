@@ -1,7 +1,7 @@
-"""A machine of its own for Debian's cron daemon, as far as cron can tell: its crontabs, /run, spool and mail.
+"""A sandbox for Debian's cron daemon, with private crontabs, /run, spool and mail. Needs root.
 
-Made of mounts in a namespace of the daemon's own, so nothing on the real machine changes. Needs root. The
-daemon has a wall clock of its own, too, so that nobody waits for the host's next full minute.
+A mount namespace leaves the host unchanged. The daemon also has its own wall clock, so that tests need not
+wait for the host's next full minute.
 """
 
 import os
@@ -20,7 +20,7 @@ from tests.support.agents import short_directory
 SEARCHABLE = 0o001
 MINUTE_MS = 60_000
 TO_START_MS = 8_000
-"""So long before their first minute begins, daemons are started."""
+"""Time from starting the daemons to their first full minute."""
 
 MOUNTS = """
 set -e
@@ -61,13 +61,13 @@ class Machine:
         sendmail.chmod(0o755)
 
     def add_for_all(self, text: str) -> None:
-        """A file in /etc/cron.d, whose lines name the user."""
+        """Install a system crontab in /etc/cron.d."""
         file = self.directory / "cron.d" / "jobs"
         file.write_text(text)
         file.chmod(0o644)
 
     def add_for_user(self, user: str, text: str) -> None:
-        """A user's own crontab, as `crontab FILE` installs it."""
+        """Install a user's crontab, as `crontab FILE` does."""
         file = self.directory / "spool/crontabs" / user
         file.write_text(text)
         file.chmod(0o600)
@@ -102,19 +102,19 @@ class Machine:
         assert self._cron.poll() is None, (self.directory / "log").read_text()
 
     def stop(self) -> None:
-        """End the daemon; its mounts go with it."""
+        """Kill the daemon, which also removes its mounts."""
         if self._cron is not None:
             self._cron.kill()
             self._cron.wait()
 
     def subjects(self) -> list[str]:
-        """What each mail that cron sent is about: the command that had printed something."""
+        """Return the subjects of cron's mails, which name the commands that printed output."""
         lines = self.mail_file.read_text().splitlines()
         return [line for line in lines if line.startswith("Subject: ")]
 
 
 def opening(places: Iterable[Path], directory: Path) -> str:
-    """Lines of shell after which ordinary users reach these places, wherever they are."""
+    """Return shell commands that make these paths accessible to unprivileged users."""
     hidden = {place: closed for place in places if (closed := unreachable(place)) != "/"}
     kept = {quote(str(place)): quote(f"{directory}/kept{place}") for place in hidden}
     return "\n".join(
@@ -127,13 +127,13 @@ def opening(places: Iterable[Path], directory: Path) -> str:
 
 
 def unreachable(path: Path) -> str:
-    """The outermost directory above that path that others may not search; `/` if there is none."""
+    """Return the outermost ancestor that other users may not search, or `/` if there is none."""
     closed = [above for above in reversed(path.parents) if not above.stat().st_mode & SEARCHABLE]
     return os.fspath(closed[0]) if closed else "/"
 
 
 class Minute:
-    """The first minute of daemons that are started at once: by their own clock it begins seconds later."""
+    """A shared clock for cron daemons, set to a few seconds before a full minute."""
 
     def __init__(self, directory: Path) -> None:
         self._clock = WallClock(directory / "clock", compiled_shim(directory))
@@ -143,7 +143,7 @@ class Minute:
 
     @contextmanager
     def comes_to(self, machines: Iterable[Machine]) -> Iterator[None]:
-        """The daemons of these machines run."""
+        """Run these machines' cron daemons during the block."""
         with ExitStack() as stack:
             for machine in machines:
                 stack.callback(machine.stop)
@@ -153,7 +153,7 @@ class Minute:
 
 @contextmanager
 def next_minute() -> Iterator[Minute]:
-    """One for daemons that are started now."""
+    """Yield a clock for daemons that are about to start."""
     with short_directory() as directory:
         directory.chmod(0o755)
         yield Minute(directory)

@@ -14,7 +14,7 @@ PROJECT = Path(__file__).resolve().parents[2]
 
 
 def made_once(factory: pytest.TempPathFactory, name: str, make: Callable[[Path], object]) -> Path:
-    """A folder that the first of all processes of this run makes, and the others find."""
+    """Return a directory that is built once per test run and shared by all workers."""
     base = factory.getbasetemp()
     folder = (base.parent if "PYTEST_XDIST_WORKER" in os.environ else base) / name
     with folder.with_suffix(".lock").open("a") as lock:
@@ -26,14 +26,14 @@ def made_once(factory: pytest.TempPathFactory, name: str, make: Callable[[Path],
 
 
 def installed(factory: pytest.TempPathFactory) -> Path:
-    """The folder of programs of the one environment that all tests share which change nothing in it."""
+    """Return the bin directory of the shared environment, which tests must not modify."""
     return made_once(factory, "installed", install) / "env/bin"
 
 
 def install(directory: Path, project: Path = PROJECT) -> Path:
-    """The folder of programs of a clean environment that holds the package, without its dependencies.
+    """Install the package without dependencies in a clean environment, and return its bin directory.
 
-    `leader is-leader` needs none of them, and a machine without a network has none to give.
+    `leader is-leader` needs no dependencies, and an offline machine cannot download them.
     """
     wheel = build_wheel(directory / "wheel", project)
     venv.create(directory / "env", with_pip=False, symlinks=True)
@@ -44,7 +44,7 @@ def install(directory: Path, project: Path = PROJECT) -> Path:
 
 
 def build_wheel(directory: Path, project: Path = PROJECT) -> Path:
-    """A wheel of the project as it stands in that folder."""
+    """Build a wheel of the project, and return its path."""
     build = [sys.executable, "-m", "hatchling", "build", "--target", "wheel", "--directory", str(directory)]
     run(build, project)
     (wheel,) = directory.glob("*.whl")
@@ -52,6 +52,6 @@ def build_wheel(directory: Path, project: Path = PROJECT) -> Path:
 
 
 def run(command: list[str], project: Path = PROJECT) -> None:
-    """Run a command in the project; what it said is in the failure."""
+    """Run a command in the project directory, and show its output if it fails."""
     done = subprocess.run(command, cwd=project, capture_output=True, text=True, timeout=120, check=False)
     assert done.returncode == 0, f"{command}\n{done.stdout}{done.stderr}"

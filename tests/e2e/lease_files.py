@@ -1,4 +1,4 @@
-"""Lease files made by hand, one fault each, and the lines of the script that see to them."""
+"""Lease files with one fault each, for testing the shell script's checks."""
 
 import os
 from collections.abc import Callable
@@ -14,28 +14,28 @@ NS_PER_TICK = 10_000_000
 
 @dataclass(frozen=True, slots=True)
 class Fault:
-    """One thing that is wrong, and how it is made so: from the directory and the words of a good name."""
+    """A named fault, and a function that creates it from the directory and a valid file name's fields."""
 
     name: str
     make: Callable[[Path, list[str]], None]
 
 
 def good_words(election: str = "default", left_s: float = 60) -> list[str]:
-    """A good name, of an agent that is the test's own process, so many seconds before its end."""
+    """Return the file name fields of a valid lease that this process holds for another `left_s` seconds."""
     now = now_ns() // NS_PER_TICK
     until = now + round(left_s * TICKS_PER_S)
     return [election, "7", "a", str(now - 100), str(until), *process_marker().split(":")]
 
 
 def write(leases: Path, words: list[str], text: str = "\n") -> Path:
-    """A file of this name."""
+    """Write a lease file named after these fields."""
     path = leases / ":".join(words)
     path.write_text(text)
     return path
 
 
 def word(index: int, change: Callable[[str], str]) -> Callable[[Path, list[str]], None]:
-    """What changes one word."""
+    """Return a function that writes a lease file with one field changed."""
 
     def make(leases: Path, words: list[str]) -> None:
         words[index] = change(words[index])
@@ -45,43 +45,43 @@ def word(index: int, change: Callable[[str], str]) -> Callable[[Path, list[str]]
 
 
 def leave_nothing(_leases: Path, _words: list[str]) -> None:
-    """There is no file."""
+    """Create no file."""
 
 
 def empty(leases: Path, words: list[str]) -> None:
-    """It could not be removed."""
+    """Write an empty file, as the agent leaves when it cannot remove one."""
     write(leases, words, "")
 
 
 def twice(leases: Path, words: list[str]) -> None:
-    """It is renamed while the directory is read."""
+    """Write two files, as a reader sees during a concurrent rename."""
     write(leases, words)
     write(leases, [*words[:3], add(-1)(words[3]), *words[4:]])
 
 
 def a_word_more(leases: Path, words: list[str]) -> None:
-    """Another format."""
+    """Write a file whose name has an extra field."""
     write(leases, [*words, "more"])
 
 
 def a_word_less(leases: Path, words: list[str]) -> None:
-    """Another format."""
+    """Write a file whose name lacks a field."""
     write(leases, [*words[:2], *words[3:]])
 
 
 def a_fifo(leases: Path, words: list[str]) -> None:
-    """A reader would hang."""
+    """Create a FIFO, which would block a reader."""
     os.mkfifo(leases / ":".join(words))
 
 
 def a_loop(leases: Path, words: list[str]) -> None:
-    """A link to itself."""
+    """Create a symlink to itself."""
     name = ":".join(words)
     (leases / name).symlink_to(name)
 
 
 def of_a_zombie(leases: Path, words: list[str]) -> None:
-    """The agent was killed, and its parent has not looked yet: of its process the first thread is left."""
+    """Write the lease file of a killed, unreaped agent, of which only the main thread is left."""
     there, here = os.pipe()
     pid = os.fork()
     if pid == 0:
@@ -96,7 +96,7 @@ def of_a_zombie(leases: Path, words: list[str]) -> None:
 
 
 def add(ticks: int) -> Callable[[str], str]:
-    """What makes a number so much greater."""
+    """Return a function that adds `ticks` to a numeric field."""
     return lambda number: str(int(number) + ticks)
 
 

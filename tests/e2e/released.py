@@ -17,30 +17,30 @@ RELEASES = ("7558f05", "c08ba84")
 
 @dataclass(frozen=True, slots=True)
 class Release:
-    """Its source, and the programs of an environment that it is installed in."""
+    """A release's source tree and the bin directory of its installation."""
 
     source: Path
     programs: Path
 
     @property
     def command(self) -> tuple[str, ...]:
-        """What `leader` is there."""
+        """The release's `leader` command."""
         return (str(self.programs / "leader"),)
 
     @property
     def python(self) -> str:
-        """Its interpreter."""
+        """The path of the environment's interpreter."""
         return str(self.programs / "python")
 
     @property
     def library(self) -> Path:
-        """The folder that its package is in."""
+        """The environment's site-packages directory."""
         version = f"python{sys.version_info.major}.{sys.version_info.minor}"
         return self.programs.parent / "lib" / version / "site-packages"
 
 
 def install_release(directory: Path, commit: str) -> Release:
-    """Take it out of the history and install it; its dependencies are those of the tests."""
+    """Install a release from git history, reusing the test environment's dependencies."""
     archive, source = directory / "source.tar", directory / "source"
     command = ["git", "archive", "--output", str(archive), commit]
     done = subprocess.run(command, cwd=PROJECT, capture_output=True, text=True, check=False)

@@ -1,4 +1,4 @@
-"""The command's shell script alone, in each shell: a stand-in for Python tells when it is called."""
+"""The `leader` shell script under each shell, with a stub that detects the fallback to Python."""
 
 import os
 import subprocess
@@ -9,14 +9,14 @@ from tests.support.node import PROJECT
 
 SCRIPT = PROJECT / "packaging/bin/leader"
 SHELLS = (("dash",), ("bash", "--posix"), ("busybox", "ash"))
-"""The shells that `/bin/sh` is, on Debian, on RPM systems, on small ones."""
+"""The implementations of `/bin/sh` on Debian, RPM-based and minimal systems."""
 
 ASKED = 9
-"""The code of the stand-in: the script has not said yes, and so the agent is asked."""
+"""The stub's exit code: the script did not confirm leadership, and fell back to querying the agent."""
 
 
 class Script:
-    """A copy of the script, or of what a text makes of it, beside a stand-in for `leader-python`."""
+    """A copy of the script, or the variant in `text`, next to a stub for `leader-python`."""
 
     def __init__(self, directory: Path, text: str = "") -> None:
         directory.mkdir(parents=True, exist_ok=True)
@@ -34,7 +34,7 @@ class Script:
         entrance: Sequence[str] = (),
         **environment: str,
     ) -> "Ended":
-        """What becomes of it: run by that shell, started through that command, with this environment."""
+        """Run the script in the shell `by`, with `entrance` as a command prefix."""
         done = subprocess.run(
             [*entrance, *by, str(self.path), *arguments],
             env={"PATH": os.defpath, **environment},
@@ -48,14 +48,14 @@ class Script:
 
 
 class Ended:
-    """How it ended, and what was said meanwhile."""
+    """The script's exit code, stdout and stderr."""
 
     def __init__(self, code: int, output: str, complaint: str) -> None:
         self.code, self.output, self.complaint = code, output, complaint
 
     @property
     def said_yes(self) -> bool:
-        """Whether the script itself said that this node leads, in silence; the only other way is to ask."""
+        """Whether the script silently confirmed leadership. Otherwise it must have fallen back to Python."""
         if self.code == 0:
             assert (self.output, self.complaint) == ("", "")
             return True

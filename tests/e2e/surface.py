@@ -1,6 +1,6 @@
-"""Which options and names of the library does the `leader` of this interpreter offer? Printed as JSON.
+"""A script that prints the CLI options and library API of this interpreter's `leader` as JSON.
 
-A program of its own, which runs in the environment of each version that is compared.
+It runs in the environment of each version that is compared.
 """
 
 import contextlib
@@ -16,11 +16,11 @@ import leader
 OPTION = re.compile(r"(?<![\w-])--?[a-z][a-z-]*")
 COMMAND = re.compile(r"^  ([a-z][a-z-]*) {2,}", re.MULTILINE)
 MADE_FOR_USERS = {"AsyncLeading", "ClaimedTick", "Leading"}
-"""Classes that nobody outside makes an instance of."""
+"""Classes that users receive but never instantiate."""
 
 
 def help_of(command):
-    """What `leader COMMAND --help` prints."""
+    """Return the output of `leader COMMAND --help`."""
     sys.argv = ["leader", *command, "--help"]
     with contextlib.redirect_stdout(io.StringIO()) as told, contextlib.suppress(SystemExit):
         runpy.run_module("leader", run_name="__main__")
@@ -28,7 +28,7 @@ def help_of(command):
 
 
 def options(command=()):
-    """By command, its options; those of the commands within it, too."""
+    """Return the options of a command and its subcommands, by command."""
     text = help_of(command)
     described = [line for line in text.splitlines() if line.startswith("  -")]
     found = {" ".join(command): sorted({name for line in described for name in OPTION.findall(line)})}
@@ -38,7 +38,7 @@ def options(command=()):
 
 
 def library():
-    """By name, what each public one takes; with a class's methods."""
+    """Return the parameters of each public function, class and method, by name."""
     found = {}
     for name in leader.__all__:
         thing = getattr(leader, name)
@@ -50,10 +50,10 @@ def library():
 
 
 def parameters(thing):
-    """The names by which it can be given something."""
+    """Return a callable's parameter names, except `*args`."""
     try:
         taken = inspect.signature(thing).parameters.values()
-    except (TypeError, ValueError):  # no function, or one in C
+    except (TypeError, ValueError):  # not callable, or implemented in C
         return []
     return [one.name for one in taken if one.kind is not one.VAR_POSITIONAL]
 

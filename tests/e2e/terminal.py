@@ -1,4 +1,4 @@
-"""A program on a terminal, as a person starts it: what it writes, and the keys that are pressed."""
+"""Helpers that run a program on a pseudo-terminal, read its output and send it keys."""
 
 import fcntl
 import os
@@ -18,7 +18,7 @@ INTERRUPT = b"\x03"
 
 
 class Terminal:
-    """The other side of one program's terminal."""
+    """The master side of a program's pseudo-terminal."""
 
     def __init__(self, descriptor: int, process: "subprocess.Popen[bytes]") -> None:
         self.process = process
@@ -26,7 +26,7 @@ class Terminal:
         self._descriptor = descriptor
 
     def press(self, keys: bytes) -> None:
-        """Type something."""
+        """Send keystrokes."""
         os.write(self._descriptor, keys)
 
     def foreground_group(self) -> int:
@@ -34,19 +34,19 @@ class Terminal:
         return os.tcgetpgrp(self._descriptor)
 
     def shows(self, text: str) -> None:
-        """Return once this was written.
+        """Wait until the output contains `text`.
 
         Raises:
-            AssertionError: it was not, within the patience of tests.
+            AssertionError: the wait timed out.
         """
         until(lambda: text in self.read(), f"the terminal shows {text!r}")
 
     def read(self) -> str:
-        """All that was written up to now."""
+        """Return all output so far."""
         while select.select([self._descriptor], [], [], 0)[0]:
             try:
                 more = os.read(self._descriptor, 65536)
-            except OSError:  # Linux says so when nobody has the other side open
+            except OSError:  # raised on Linux once the other side is closed
                 more = b""
             if not more:
                 break
@@ -54,7 +54,7 @@ class Terminal:
         return self.output
 
     def ends(self) -> int:
-        """The exit code, once the program has ended."""
+        """Wait for the program to exit, and return its exit code."""
 
         def ended() -> bool:
             self.read()
@@ -67,7 +67,7 @@ class Terminal:
 
 @contextmanager
 def on_terminal(command: Sequence[str], environment: Mapping[str, str]) -> Iterator[Terminal]:
-    """The program with a terminal of its own, in the foreground of a session of its own."""
+    """Run a program in the foreground of a new session with its own terminal."""
     ours, theirs = pty.openpty()
     fcntl.ioctl(theirs, termios.TIOCSWINSZ, SIZE)
     process = subprocess.Popen(

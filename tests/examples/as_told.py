@@ -1,4 +1,4 @@
-"""Runs an example by the very line of its header, on a node; what stands there in capitals is filled in."""
+"""Helpers that run an example on a node with the command in its header, filling in uppercase placeholders."""
 
 import os
 import shlex
@@ -12,7 +12,7 @@ from tests.support.polling import PATIENCE_S
 
 
 def line_of(path: str, words: Mapping[str, object]) -> str:
-    """The command of the second line, with each of these words replaced by what it stands for."""
+    """Return the command in the header's second line, with these placeholders replaced."""
     line = header_of(path)[1].removeprefix("Run: ")
     for word, meant in words.items():
         assert word in line, f"{word} does not stand in: {line}"
@@ -21,23 +21,23 @@ def line_of(path: str, words: Mapping[str, object]) -> str:
 
 
 def as_told(node: Node, path: str, words: Mapping[str, object]) -> Ended:
-    """What comes of it on that node, whose `environment` is given to it."""
+    """Run an example's documented command in the node's environment."""
     return shell(node, line_of(path, words))
 
 
 def shell(node: Node, line: str) -> Ended:
-    """A line of a crontab or of a terminal, as that node runs it."""
+    """Run a shell command in the node's environment."""
     return _ended(["sh", "-c", line], environment_of(node))
 
 
 def directly(node: Node, path: str, *words: object, term: int) -> Ended:
-    """The example without a guard, with a term."""
+    """Run an example without a guard, with `LEADER_TERM` set."""
     environment = environment_of(node) | {"LEADER_TERM": str(term)}
     return _ended([str(example(path)), *map(str, words)], environment)
 
 
 def environment_of(node: Node) -> dict[str, str]:
-    """Where the node's agent is, and a PATH that begins with this checkout's `leader`."""
+    """Return the node's environment, with this checkout's `leader` first in PATH."""
     folder = node.directory / "bin"
     if not folder.exists():
         folder.mkdir()

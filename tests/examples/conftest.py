@@ -1,4 +1,4 @@
-"""What the tests of examples share: two real agents and the servers; what jobs work on is each test's own."""
+"""Fixtures for the examples: shared agents and servers, and separate job data for each test."""
 
 from collections.abc import Iterator
 
@@ -12,7 +12,7 @@ from tests.support.postgres import Postgres, postgres
 
 @pytest.fixture(scope="session")
 def agents() -> Iterator[Cluster]:
-    """Two agents."""
+    """Run two agents."""
     with quorum_of(3) as quorum, short_directory() as directory:
         with Cluster(directory, Settings(quorum.urls), "ab", quorum) as nodes:
             yield nodes
@@ -20,21 +20,21 @@ def agents() -> Iterator[Cluster]:
 
 @pytest.fixture(scope="session")
 def database_server() -> Iterator[Postgres]:
-    """A PostgreSQL server."""
+    """Run a PostgreSQL server."""
     with postgres() as server:
         yield server
 
 
 @pytest.fixture(scope="session")
 def mailbox() -> Iterator[Mailbox]:
-    """A mail server."""
+    """Run a mail server."""
     with mail_server() as box:
         yield box
 
 
 @pytest.fixture
 def place(agents: Cluster, database_server: Postgres, mailbox: Mailbox) -> Iterator[Site]:
-    """What the jobs of this test work on; the nodes are told where it is."""
+    """Create this test's job data, and point the nodes' environment at it."""
     with short_directory() as directory:
         database = database_server.with_database(directory.name)
         with site(directory, database, mailbox) as made:
@@ -45,6 +45,6 @@ def place(agents: Cluster, database_server: Postgres, mailbox: Mailbox) -> Itera
 
 @pytest.fixture
 def leader(agents: Cluster, place: Site) -> Node:
-    """The node that leads; both nodes run."""
+    """Return the leader once both nodes are running."""
     assert place.shared.is_dir()
     return agents.settle()

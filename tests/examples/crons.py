@@ -11,13 +11,13 @@ from tests.support.examples import example
 from tests.support.node import Node
 
 GROUP = "games"
-"""Whose members may claim ticks: one that is there, in the place of `leader`."""
+"""The group that may claim ticks: an existing one, used instead of `leader`."""
 SCHEDULE = re.compile(r"^(?![#A-Z])\S+ \S+ \S+ \S+ \S+(?= )", re.MULTILINE)
 PRINTS = "echo printed"
 
 
 class Crons:
-    """The crontab of one form on the nodes of a cluster; each line ticks once, at the minute that is set."""
+    """A system or user crontab on every node, with each line scheduled once at a chosen minute."""
 
     def __init__(self, form: str, place: Site, cluster: Cluster, programs: Path) -> None:
         """`programs` holds the installed `leader`."""
@@ -26,7 +26,7 @@ class Crons:
         self.machines = {name: Machine(node.directory / "cron", programs) for name, node in nodes}
 
     def set(self, minute: int) -> None:
-        """Install the crontabs; that is the minute of the hour."""
+        """Install the crontabs, scheduled at this minute of the hour."""
         for name, machine in self.machines.items():
             machine.add_member(USER, GROUP)
             text = SCHEDULE.sub(f"{minute} * * * *", self._text(self.cluster.nodes[name]))
@@ -36,7 +36,7 @@ class Crons:
                 machine.add_for_user(USER, text)
 
     def _text(self, node: Node) -> str:
-        """The crontab for this node, and a line that prints: by that its cron is known to have ticked."""
+        """Return the node's crontab, plus a line whose output shows that cron has run."""
         text = self.place.of_this_site(example(f"crontab/{self.form}").read_text())
         servers = self.place.environment | {"LEADER_SOCKET": str(node.socket)}
         settings = "".join(f"{name}={value}\n" for name, value in servers.items())
@@ -44,23 +44,23 @@ class Crons:
         return f"{settings}{text}* * * * * {user}{PRINTS}\n"
 
     def mails(self, name: str) -> list[str]:
-        """The commands on that node that cron sent mail about, in the order of the alphabet."""
+        """Return the sorted commands that the node's cron sent mail about."""
         subjects = self.machines[name].subjects()
         return sorted(re.sub(r"^Subject: Cron <.*?> +", "", subject) for subject in subjects)
 
     def have_ticked(self) -> bool:
-        """Whether each node's cron has been through its lines."""
+        """Return whether every node's cron has processed its lines."""
         for machine in self.machines.values():
             machine.check()
         return all(PRINTS in self.mails(name) for name in self.machines)
 
     def are_done(self, leader: Node) -> bool:
-        """Whether all that was started has ended, as far as `leader once`, the mail and a file can tell."""
+        """Return whether all jobs have finished, according to the run history, mail and published file."""
         states = {state for runs in self.runs(leader).values() for _, state in runs}
         is_published = (self.place.shared / "catalogue").exists()
         return states == {"done"} and is_published and len(self.mails(leader.name)) > 1
 
     def runs(self, leader: Node) -> dict[str, list[tuple[str, str]]]:
-        """What `leader once` ran: by job, on which node, and with which result."""
+        """Return the node and state of each `leader once` run, by job."""
         entries: list[dict[str, Any]] = leader.client(5).jobs()
         return {entry["job"]: [(run["node"], run["state"]) for run in entry["runs"]] for entry in entries}

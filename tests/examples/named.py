@@ -1,4 +1,4 @@
-"""Which examples do the tests name? Read from the tests' code, so that no example is left without one."""
+"""A scan of the test sources for references to examples, so that no example goes untested."""
 
 import ast
 from collections.abc import Iterator
@@ -10,7 +10,7 @@ from tests.support.node import PROJECT
 
 
 def is_run(path: str) -> bool:
-    """Whether a test names that example, its project, or a script beside it that uses it."""
+    """Return whether a test references the example, its project, or a sibling script that uses it."""
     folder = path.partition("/")[0]
     beside = [other for other in all_examples() if other.startswith(f"{folder}/") and other != path]
     return (
@@ -21,12 +21,12 @@ def is_run(path: str) -> bool:
 
 
 def is_project(folder: str) -> bool:
-    """Whether the files of a folder make one whole: it has folders of its own."""
+    """Return whether a directory is a single project, which is assumed if it has subdirectories."""
     return any(entry.is_dir() for entry in (EXAMPLES / folder).iterdir())
 
 
 def uses(script: str, path: str) -> bool:
-    """Whether a script has the name of that file in what it does, and not only in what it says."""
+    """Return whether a script mentions the file outside its comments."""
     text = example(script).read_text()
     lines = [line for line in text.splitlines() if not line.startswith("#")] if text.startswith("#!") else []
     return any(Path(path).name in line for line in lines)
@@ -34,13 +34,13 @@ def uses(script: str, path: str) -> bool:
 
 @cache
 def named_in_tests() -> set[str]:
-    """Each path that the tests name, below `examples/`."""
+    """Return the paths that tests reference, relative to `examples/`."""
     modules = (ast.parse(file.read_text()) for file in (PROJECT / "tests").rglob("*.py"))
     return {path.removeprefix("examples/") for module in modules for path in paths_in(module)}
 
 
 def paths_in(module: ast.Module) -> Iterator[str]:
-    """What a module has written in one string with a `/`, or joined with `/`, as far as it has it."""
+    """Yield the paths in a module's string literals and `/` expressions, as far as they can be resolved."""
     known: dict[str, str] = {}
     for statement in module.body:
         if isinstance(statement, ast.Assign) and isinstance(statement.targets[0], ast.Name):

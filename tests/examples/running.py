@@ -13,7 +13,7 @@ from tests.support.node import Node
 def started(
     node: Node, words: Sequence[str], environment: Mapping[str, str], output: Path
 ) -> Iterator["subprocess.Popen[bytes]"]:
-    """A process of that node, which is ended as a service manager does; what it says is in the file."""
+    """Run a process on the node, append its output to a file, and stop it with SIGTERM afterwards."""
     with output.open("ab") as file:
         process = subprocess.Popen(
             [*node.entrance, *words],

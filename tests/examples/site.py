@@ -1,6 +1,6 @@
-"""What the six jobs of a cluster work on: directories, a database, a mail server and a service, all real.
+"""Real resources for the six example jobs: directories, a database, a mail server and a web service.
 
-All of it is below a directory that every user may reach; `shared` stands for a file system that nodes share.
+All files are under a directory that every user can access; `shared` represents a shared file system.
 """
 
 import re
@@ -20,7 +20,7 @@ from tests.support.mail import Mailbox
 from tests.support.postgres import Postgres
 
 USER = "www-data"
-"""Whom the examples run their jobs as."""
+"""The user that runs the example jobs."""
 DAY = "2026-02-28"
 LINE = '10.0.0.1 - - [28/Feb/2026:12:00:00 +0000] "GET / HTTP/1.1" {status} 512\n'
 LETTER = "From: shop@example.org\nTo: {to}@example.org\nSubject: Your order\n\nIt is on its way.\n"
@@ -35,7 +35,7 @@ DAY_S = 24 * 60 * 60
 
 
 class Service:
-    """A web service that can be well or not."""
+    """A web service with a settable health status."""
 
     def __init__(self) -> None:
         self.status = HTTPStatus.OK
@@ -44,7 +44,7 @@ class Service:
 
 @contextmanager
 def service() -> Iterator[Service]:
-    """One that answers on a port of this machine."""
+    """Run the web service on a loopback port."""
     state = Service()
 
     class Answer(BaseHTTPRequestHandler):
@@ -68,7 +68,7 @@ def service() -> Iterator[Service]:
 
 
 class Site:
-    """The directories of one cluster, and where its servers are."""
+    """The directories and servers that one cluster's jobs use."""
 
     def __init__(self, directory: Path, database: Postgres, mailbox: Mailbox, web: Service) -> None:
         self.database, self.mailbox, self.web = database, mailbox, web
@@ -84,32 +84,32 @@ class Site:
         (self.srv / "contracts" / "one").write_text("signed\n")
 
     def log(self, server: str, day: str, statuses: Sequence[int]) -> None:
-        """What a web server has answered on that day."""
+        """Write a web server's access log for one day."""
         file = self.shared / "logs" / server / f"{day}.log"
         file.parent.mkdir(parents=True, exist_ok=True)
         file.write_text("".join(LINE.format(status=status) for status in statuses))
 
     def publish_next(self, prices: str) -> None:
-        """What is to be published next."""
+        """Stage the prices to publish next."""
         (self.srv / "catalogue" / "prices").write_text(f"{prices}\n")
 
     @property
     def prices(self) -> str:
-        """What is published."""
+        """The published prices."""
         return (self.shared / "catalogue" / "prices").read_text().strip()
 
     def put_letter(self, to: str, text: str = LETTER) -> Path:
-        """A message that waits to be sent."""
+        """Queue an email in the outbox."""
         file = self.shared / "outbox" / f"{to}.eml"
         file.write_text(text.format(to=to))
         return file
 
     def letters_to(self, to: str) -> int:
-        """How many of them have come."""
+        """Count the emails delivered to this recipient."""
         return sum(letter["To"] == f"{to}@example.org" for letter in self.mailbox.letters())
 
     def make_ready(self, customer: str) -> None:
-        """Something to do for each job, whatever day it is, and a service that is down."""
+        """Create work for every job, regardless of the date, and mark the web service as down."""
         now = wall_ms() / 1000
         for days in (-1, 0, 1):
             self.log("web-1", time.strftime("%Y-%m-%d", time.localtime(now - days * DAY_S)), (200, 200, 500))
@@ -119,11 +119,11 @@ class Site:
 
     @property
     def environment(self) -> dict[str, str]:
-        """Where the servers are, as the jobs are told."""
+        """The environment variables that point jobs at the servers."""
         return {**self.database.environment, "SMTP_SERVER": self.mailbox.address}
 
     def of_this_site(self, text: str) -> str:
-        """An example's text, with the directories and servers of this site instead of those that it names."""
+        """Replace the directories and servers in an example's text with this site's."""
         servers = {
             "SMTP_SERVER": self.mailbox.address,
             "PGDATABASE": self.database.environment["PGDATABASE"],
@@ -134,18 +134,18 @@ class Site:
         return text.replace("/usr/local/bin/", f"{self.scripts}/").replace("/srv/", f"{self.srv}/")
 
     def rolled_up(self) -> list[str]:
-        """The rows of February."""
+        """Return the aggregated rows for February."""
         rows = "SELECT page, visits, took_ms FROM visits_by_month WHERE month = '2026-02-01' ORDER BY page"
         return self.database.ask("-c", rows).splitlines()
 
     def give_to(self, user: str) -> None:
-        """Let that user write what is shared."""
+        """Make the user the owner of the site's data."""
         subprocess.run(["chown", "-R", user, str(self.srv)], check=True)
 
 
 @contextmanager
 def site(directory: Path, database: Postgres, mailbox: Mailbox) -> Iterator[Site]:
-    """One in whose database February has three visits."""
+    """Yield a site whose database has three visits in February."""
     database.ask("-f", str(example("jobs/roll-up-tables.sql")))
     database.ask("-c", VISITS)
     with service() as web:

@@ -1,7 +1,7 @@
-"""Houses in a street: machines as far as a network can tell, each a network namespace on one bridge.
+"""Virtual hosts, each a network namespace on a shared bridge.
 
-A house stands as long as its process does; when that is killed, the house is gone with its address, as a
-machine is that has lost its power. Names of the real machine's network are not touched.
+Killing a host's process removes the host and its address, like a power failure. The real machine's network
+interfaces are not touched.
 """
 
 import os
@@ -17,7 +17,7 @@ STAND = ["unshare", "--net", "--fork", "--kill-child", "sleep", "infinity"]
 
 
 class House:
-    """One machine of the street; `pid` is a process in it, as the real machine counts."""
+    """One virtual host. `pid` identifies a process in it, as seen from the real machine."""
 
     def __init__(self) -> None:
         self._holder = subprocess.Popen(STAND, stdin=subprocess.DEVNULL)
@@ -25,19 +25,19 @@ class House:
         self.entrance = ("nsenter", "--target", str(self.pid), "--net", "--")
 
     def _first_process(self) -> int | None:
-        """The process in the namespace, once it is another one than ours."""
+        """Return the child's PID once it has entered the new namespace."""
         children = Path(f"/proc/{self._holder.pid}/task/{self._holder.pid}/children").read_text().split()
         if not children or Path(f"/proc/{children[0]}/comm").read_text() != "sleep\n":
             return None
         return int(children[0])
 
     def addresses(self) -> set[str]:
-        """Those of its network card."""
+        """Return the IPv4 addresses of `eth0`."""
         lines = within(self.pid, "ip", "-4", "-oneline", "address", "show", "dev", "eth0").splitlines()
         return {line.split()[3].partition("/")[0] for line in lines}
 
     def lose_power(self) -> None:
-        """End everything in there at once; the network card is gone too."""
+        """Kill every process in the namespace, which also removes its network interface."""
         if self._holder.poll() is not None:
             return
         mine = Path(f"/proc/{self.pid}/ns/net").readlink()
@@ -51,7 +51,7 @@ class House:
 
 
 def within(pid: int, *words: str) -> str:
-    """What a command prints in the network of that process."""
+    """Run a command in a process's network namespace, and return its output."""
     command = ["nsenter", "--target", str(pid), "--net", "--", *words]
     done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
     assert done.returncode == 0, f"{words}: {done.stdout}{done.stderr}"
@@ -60,7 +60,7 @@ def within(pid: int, *words: str) -> str:
 
 @contextmanager
 def street(count: int) -> Iterator[list[House]]:
-    """So many houses, which reach each other and nothing else: the first is 10.9.0.1."""
+    """Yield `count` hosts on an isolated network, starting at 10.9.0.1."""
     with ExitStack() as stack:
         houses = []
         for _ in range(count):
@@ -73,7 +73,7 @@ def street(count: int) -> Iterator[list[House]]:
 
 @contextmanager
 def connected(pids: Sequence[int], addresses: Sequence[str]) -> Iterator[None]:
-    """Cables from a bridge to the network of each of these processes, whose `eth0` gets the address."""
+    """Connect the processes' network namespaces to a bridge, and assign each `eth0` its address."""
     middle = House()
     try:
         within(middle.pid, "ip", "link", "add", "bridge", "type", "bridge")

@@ -10,14 +10,14 @@ from tests.support.agents import Cluster, Settings, quorum_of, short_directory
 
 @pytest.fixture(scope="module")
 def quorum() -> Iterator[LocalRedisServers]:
-    """Three servers on Unix sockets, which save when they are told to."""
+    """Run three Redis servers on Unix sockets, with snapshots on request."""
     with quorum_of(3, save=True) as servers:
         yield servers
 
 
 @pytest.fixture(scope="module")
 def shared_cluster(quorum: LocalRedisServers) -> Iterator[Cluster]:
-    """Three agents on that quorum."""
+    """Run three agents on the shared quorum."""
     with (
         short_directory() as directory,
         Cluster(directory, Settings(quorum.urls), quorum=quorum) as cluster,
@@ -27,7 +27,7 @@ def shared_cluster(quorum: LocalRedisServers) -> Iterator[Cluster]:
 
 @pytest.fixture
 def cluster(shared_cluster: Cluster, quorum: LocalRedisServers) -> Cluster:
-    """The file's cluster, sound again whatever the test before did to it."""
+    """Return the module's cluster once it has recovered from the previous test."""
     quorum.start()
     shared_cluster.settle()
     return shared_cluster
@@ -35,14 +35,14 @@ def cluster(shared_cluster: Cluster, quorum: LocalRedisServers) -> Cluster:
 
 @pytest.fixture(scope="module")
 def shared_tcp() -> Iterator[LocalRedisServers]:
-    """Three servers on loopback ports."""
+    """Run three Redis servers on loopback ports."""
     with quorum_of(3, transport="tcp") as servers:
         yield servers
 
 
 @pytest.fixture(scope="module")
 def shared_pair(shared_tcp: LocalRedisServers) -> Iterator[Cluster]:
-    """Two agents on those servers."""
+    """Run two agents on the TCP servers."""
     settings = Settings(shared_tcp.urls)
     with short_directory() as directory, Cluster(directory, settings, "ab", shared_tcp) as cluster:
         yield cluster
@@ -50,6 +50,6 @@ def shared_pair(shared_tcp: LocalRedisServers) -> Iterator[Cluster]:
 
 @pytest.fixture
 def pair(shared_pair: Cluster) -> Cluster:
-    """The two agents, sound again."""
+    """Return the two agents once they have recovered from the previous test."""
     shared_pair.settle()
     return shared_pair

@@ -1,4 +1,4 @@
-"""What the tests of instances on real servers share: which servers, one of them, and an agent's hand."""
+"""Real Redis servers and a lease client for the tests of `leader.instances`."""
 
 import contextlib
 import itertools
@@ -50,7 +50,7 @@ CONFIGURATION = QuorumConfiguration(1, "f" * 16, 10_000)
 
 @contextlib.contextmanager
 def short_directory() -> Iterator[Path]:
-    """A directory whose path leaves room for a Unix socket's."""
+    """Yield a temporary directory whose path is short enough for Unix sockets."""
     directory = Path(tempfile.mkdtemp(prefix="leader-"))
     try:
         yield directory
@@ -67,7 +67,7 @@ def servers(
     save: bool = False,
     options: Sequence[str] = (),
 ) -> Iterator[LocalRedisServers]:
-    """Some running servers of one of `PROGRAMS`."""
+    """Run `count` servers of one of `PROGRAMS`."""
     with short_directory() as directory:
         quorum = LocalRedisServers(
             directory, count, transport, save=save, options=options, program=server_program(program)
@@ -79,14 +79,14 @@ def servers(
 
 @dataclass
 class Hand:
-    """An agent's hand on one instance: draws nonces, and asks for one thing at a time."""
+    """A client that sends lease requests to one instance, one call at a time, and generates their nonces."""
 
     instance: RedisServerClient
     known_term: int = 0
     nonces: "itertools.count[int]" = field(default_factory=lambda: itertools.count(1))
 
     def call(self, operation: LeaseOperation, election: str = "default") -> LeaseRequest:
-        """A call with a nonce of its own."""
+        """Build a request with a fresh nonce."""
         return LeaseRequest(election, f"{self.instance.name}-{next(self.nonces)}", self.known_term, operation)
 
     async def send(
@@ -95,15 +95,15 @@ class Hand:
         registration: str = "",
         timeout_ns: int = TIMEOUT_NS,
     ) -> HeartbeatReply:
-        """The instance's reply to these calls."""
+        """Send the requests, and return the instance's reply."""
         return await self.instance.call(calls, registration=registration, timeout_ns=timeout_ns)
 
     async def registry(self) -> tuple[RawNodeRegistryEntry, ...]:
-        """The nodes that it shows."""
+        """Return the instance's node registry."""
         return await self.instance.read_registry(timeout_ns=TIMEOUT_NS)
 
     async def ask(self, operation: LeaseOperation, election: str = "default") -> LeaseOperationResult:
-        """The answer to one operation."""
+        """Send one operation, and return its result."""
         return (await self.send(self.call(operation, election))).results[0]
 
 
@@ -116,7 +116,7 @@ async def hand_on(
     configuration: QuorumConfiguration = CONFIGURATION,
     credentials: RedisCredentials | None = None,
 ) -> AsyncIterator[Hand]:
-    """A hand, closed at the end."""
+    """Yield a lease client, and close it afterwards."""
     instance = RedisServerClient(
         name, url, cluster="test", node=node, configuration=configuration, credentials=credentials
     )
@@ -127,22 +127,22 @@ async def hand_on(
 
 
 def admin(server: LocalRedisServers, *command: str, index: int = 0) -> Any:
-    """Another program's command on a server."""
+    """Run a Redis command on a separate connection."""
     with redis.Redis.from_url(server.urls[index], decode_responses=True) as client:
         return client.execute_command(*command)
 
 
 def replication_id(server: LocalRedisServers, index: int = 0) -> str:
-    """Its `master_replid`, which is no number even if all its signs are digits."""
+    """Return the server's `master_replid` as a string, even if it consists only of digits."""
     with redis.Redis.from_url(server.urls[index]) as client:
         client.set_response_callback("INFO", bytes.decode)
         return str(client.execute_command("INFO", "replication")).partition("master_replid:")[2][:40]
 
 
 def back_up(server: LocalRedisServers, index: int = 0) -> None:
-    """Ask for a copy of all it has, as `redis-cli --rdb` does: by being its replica for a moment.
+    """Request a full copy by briefly acting as a replica, as `redis-cli --rdb` does.
 
-    It leaves before the server has begun to save, whose own snapshot would be another one then.
+    Disconnect before the server starts saving, which would replace its own snapshot.
     """
     admin(server, "CONFIG", "SET", "repl-diskless-sync", "yes", index=index)
     with redis.Redis.from_url(server.urls[index], single_connection_client=True) as replica:
@@ -153,5 +153,5 @@ def back_up(server: LocalRedisServers, index: int = 0) -> None:
 
 
 def holder(term: int, node: str = "n1", incarnation: str = "i1") -> LeaseHolder:
-    """A holder in few words."""
+    """Build a lease holder with default values."""
     return LeaseHolder(node, incarnation, term)

@@ -1,7 +1,7 @@
-"""Random sequences of calls and mishaps for one instance: which, so that every verdict comes up often?
+"""Seeded random sequences of requests and faults for one instance, which produce every verdict often.
 
-Guided by the model's records, for blind guesses would almost always be refused: half of the calls name what
-stands there, the others something near it. One seed decides all.
+Blind guesses would almost always be rejected, so the model's records guide generation: half of the requests
+match the stored record, and the rest are near misses.
 """
 
 from dataclasses import dataclass
@@ -37,16 +37,16 @@ FIRST_TERMS = (1, 1_790_000_000_000, MAX_TERM - 100_000)
 
 
 class Mishap(Enum):
-    """What happens to a server."""
+    """A fault or administrative operation on a server."""
 
     SAVE = auto()
     FLUSH = auto()
     RESTART_AS_SAVED = auto()
     RESTART_AT_ONCE = auto()
-    """Saved, killed and started: all its data are there, and the process is another."""
+    """Save, kill and restart: a new process with all the data."""
     RESTART_EMPTY = auto()
     BACK_UP = auto()
-    """By a replica: the first one gives it another replication id."""
+    """A backup by a replica. The first one changes the server's replication ID."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,7 +58,7 @@ class Beat:
 
 
 class Sequence:
-    """Draws one step after the other; `model` is where it reads what stands at the instance."""
+    """A generator of random steps, which reads the instance's state from `model`."""
 
     def __init__(self, seed: int, model: ModelInstance) -> None:
         self._random = Random(seed)
@@ -67,7 +67,7 @@ class Sequence:
         self._nonces = 0
 
     def next(self) -> Beat | Mishap:
-        """The next step: seldom a mishap, mostly some calls."""
+        """Return the next step: usually a batch of requests, occasionally a fault."""
         if self._random.random() < 0.03:
             return self._random.choice(list(Mishap))
         [caller] = self._random.choices(range(len(CALLERS)), WEIGHTS)

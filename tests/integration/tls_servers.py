@@ -1,4 +1,4 @@
-"""Real servers that speak TLS, with certificates of the tests' own."""
+"""Real Redis servers with TLS and test certificates."""
 
 import contextlib
 from collections.abc import Iterator, Sequence
@@ -9,7 +9,7 @@ from tests.support.ports import free_port
 
 
 def tls_options(port: int, pair: Sequence[Path], trusts: Path, clients: str = "no") -> list[str]:
-    """What lets a server speak TLS on a port: its certificate and key, and whose clients it may ask for."""
+    """Return the server options for TLS: port, certificate and key, trusted CA and client authentication."""
     cert, key = pair
     return [
         *("--tls-port", str(port), "--bind", "127.0.0.1", "--tls-auth-clients", clients),
@@ -19,7 +19,7 @@ def tls_options(port: int, pair: Sequence[Path], trusts: Path, clients: str = "n
 
 @contextlib.contextmanager
 def tls_server(pair: Sequence[Path], trusts: Path, clients: str = "no") -> Iterator[int]:
-    """The TLS port of a real server."""
+    """Run a Redis server, and yield its TLS port."""
     port = free_port()
     with servers("redis", options=tls_options(port, pair, trusts, clients)):
         yield port

@@ -1,4 +1,4 @@
-"""A program that works under a leadership, as a thread or on asyncio, and what became of it."""
+"""Thread and asyncio workers that run while their node leads, and record the outcome."""
 
 import asyncio
 import threading
@@ -16,17 +16,17 @@ POLL_S = 0.005
 
 
 class Worker(ABC):
-    """Works until it is told to end, and then, if it is stubborn, until it is let go."""
+    """Works until it is notified to stop or, if `stubborn`, until the test then releases it."""
 
     def __init__(self, socket: Path, *, stubborn: bool, grace: float | None) -> None:
         self.term = 0
         self.deadline_s = 0.0
-        """The deadline that it knew when it was told."""
+        """The lease deadline at the time of the notification."""
         self.told_s = 0.0
         self.left_s = 0.0
         self.error: BaseException | None = None
         self.reasons: list[str] = []
-        """What `on_loss` was called with."""
+        """The arguments passed to `on_loss`."""
         self.began, self.told = threading.Event(), threading.Event()
         self.may_end, self.may_leave = threading.Event(), threading.Event()
         self._socket = socket
@@ -36,30 +36,30 @@ class Worker(ABC):
 
     @property
     def works(self) -> bool:
-        """Whether it is in its block."""
+        """Whether the worker is inside its `run_while_leader` block."""
         return self.began.is_set() and not self.left_s
 
     def start(self) -> None:
-        """Begin, once it leads."""
+        """Start the worker, and wait until it leads."""
         self._thread.start()
         until(self.began.is_set, "the work has begun")
 
     def end(self) -> None:
-        """End it, however it stands."""
+        """Stop the worker in any state."""
         self.may_end.set()
         self.may_leave.set()
         self._thread.join(PATIENCE_S)
         assert not self._thread.is_alive()
 
     def lost_in_time(self) -> bool:
-        """Whether it was told while its leadership was still sure."""
+        """Wait for the loss notification, and return whether it arrived before the lease deadline."""
         until(self.told.is_set, "it is told to end")
         return self.told_s < self.deadline_s
 
     def _run(self) -> None:
         try:
             self._work()
-        except BaseException as error:  # noqa: BLE001 - it is what the test asks for
+        except BaseException as error:  # noqa: BLE001 - the test inspects the error
             self.error = error
 
     @abstractmethod
@@ -71,7 +71,7 @@ class Worker(ABC):
 
 
 class ThreadWorker(Worker):
-    """On `Client`."""
+    """A worker that uses `Client`."""
 
     def _work(self) -> None:
         client = Client(self._socket)
@@ -87,7 +87,7 @@ class ThreadWorker(Worker):
 
 
 class TaskWorker(Worker):
-    """On `AsyncClient`."""
+    """A worker that uses `AsyncClient`."""
 
     def _work(self) -> None:
         asyncio.run(self._task())
@@ -116,7 +116,7 @@ KINDS: dict[str, type[Worker]] = {"thread": ThreadWorker, "task": TaskWorker}
 def working(
     kind: type[Worker], socket: Path, *, stubborn: bool = False, grace: float | None = None
 ) -> Iterator[Worker]:
-    """A worker that has begun, and is ended whatever happens."""
+    """Yield a started worker, and always stop it afterwards."""
     worker = kind(socket, stubborn=stubborn, grace=grace)
     try:
         worker.start()
@@ -126,5 +126,5 @@ def working(
 
 
 def seconds() -> float:
-    """The moment, on the clock of deadlines."""
+    """Return the current time in seconds, on the clock that deadlines use."""
     return now_ns() / NS_PER_S

@@ -1,4 +1,4 @@
-"""Machines with nothing but Debian, which reach each other; the package lies there, not installed."""
+"""Networked machines with plain Debian and a copy of the package, not yet installed."""
 
 import shutil
 from collections.abc import Iterator, Sequence
@@ -10,18 +10,18 @@ from tests.packaging.machine import SHARED, Machine, machine
 
 ADDRESSES = ("10.0.0.11", "10.0.1.11", "10.0.2.11", "10.0.3.11", "10.0.4.11")
 PACKAGE = "leader_test_amd64.deb"
-"""As the README calls it."""
+"""The file name to use in the README's commands."""
 
 BARE = """
 hostname {name}
 rm -f /usr/bin/redis-server /usr/bin/redis-cli /etc/cron.d/*
 """
-"""What is left of Redis is what Debian's redis-tools brings, without the package redis-server."""
+"""Leaves only files from Debian's redis-tools, as if the redis-server package were not installed."""
 
 
 @contextmanager
 def bare_machines(package: Path, addresses: Sequence[str] = ADDRESSES[:3]) -> Iterator[list[Machine]]:
-    """One machine for each address; they are called web1, web2 and so on."""
+    """Boot one machine per address, named web1, web2 and so on."""
     with ExitStack() as stack:
         machines = [stack.enter_context(machine()) for _ in addresses]
         places = [f"{address}/16" for address in addresses]
@@ -33,16 +33,16 @@ def bare_machines(package: Path, addresses: Sequence[str] = ADDRESSES[:3]) -> It
 
 
 def typed(block: str) -> str:
-    """A block of the README, typed where the package lies; it ends where a command fails."""
+    """Return a script that runs a README block in the package's directory and stops at the first error."""
     return f"set -e; cd {SHARED}\n{block}"
 
 
 def token_of(node: Machine) -> str:
-    """The line that other machines join with."""
+    """Return the join token."""
     return node.do("leader setup --token")
 
 
 def join(node: Machine, token: str) -> str:
-    """What `leader setup --join` says to a token that is piped in."""
+    """Pipe a token into `leader setup --join`, and return the output."""
     node.write("/run/token", token, 0o600)
     return node.do("leader setup --join < /run/token; rm /run/token")

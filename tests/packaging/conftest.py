@@ -1,4 +1,4 @@
-"""What the tests of the packages share: each package is built once."""
+"""Fixtures for the package tests. Each package is built once."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -12,18 +12,18 @@ from tests.packaging.machine import Machine
 
 @pytest.fixture(scope="session")
 def deb(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The Debian package."""
+    """Return the Debian package."""
     return package_to_test("deb", tmp_path_factory)
 
 
 @pytest.fixture(scope="session")
 def rpm(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The RPM package."""
+    """Return the RPM package."""
     return package_to_test("rpm", tmp_path_factory)
 
 
 @pytest.fixture(scope="module")
 def node(deb: Path) -> Iterator[Machine]:
-    """A machine with the package on it, for all tests of a file."""
+    """Boot a machine with the package installed, shared by the module's tests."""
     with installed(deb) as booted:
         yield booted

@@ -1,7 +1,7 @@
-"""Runs the Dockerfile and the compose file without a container engine.
+"""An emulation of the Dockerfile and the compose file without a container engine.
 
-The steps of the Dockerfile run on a machine of the tests, whose Python stands for that of the image it begins
-with; each service becomes a unit of systemd with the same user, environment, volumes and restrictions.
+The Dockerfile's steps run on a test machine, whose Python replaces that of the base image. Each service
+becomes a systemd unit with the same user, environment, volumes and restrictions.
 """
 
 import json
@@ -44,19 +44,19 @@ class Image:
 
 
 def composed() -> dict[str, Any]:
-    """The services of the compose file."""
+    """Return the services of the compose file."""
     return yaml.safe_load((FOLDER / "compose.yaml").read_text())["services"]
 
 
 def instructions() -> list[tuple[str, str]]:
-    """The steps of the Dockerfile."""
+    """Return the Dockerfile's instructions and their arguments."""
     text = re.sub(r"^#.*\n", "", (FOLDER / "Dockerfile").read_text(), flags=re.MULTILINE)
     lines = re.sub(r"\\\n", "", text).splitlines()
     return [(line.split()[0], line.split(maxsplit=1)[1]) for line in lines if line]
 
 
 def build(booted: Machine) -> Image:
-    """Carry out each step on the machine."""
+    """Run the Dockerfile's instructions on the machine."""
     copy_context(booted)
     download_locked_wheels(booted.shared / "wheels")
     booted.do("mkdir -p /usr/local/bin; ln -sf /usr/bin/python3 /usr/local/bin/python")
@@ -76,7 +76,7 @@ def copy_context(booted: Machine) -> None:
 
 
 def run_step(booted: Machine, image: Image, step: str, rest: str) -> None:
-    """One step."""
+    """Run one Dockerfile instruction."""
     match step:
         case "RUN":
             booted.do(
@@ -97,7 +97,7 @@ def run_step(booted: Machine, image: Image, step: str, rest: str) -> None:
 
 
 def start(booted: Machine, image: Image) -> None:
-    """Start all services of the compose file, and let their names be found."""
+    """Start all services of the compose file, and add the Redis servers to /etc/hosts."""
     services = composed()
     for number, (name, service) in enumerate(services.items(), start=1):
         if "build" in service:
@@ -110,7 +110,7 @@ def start(booted: Machine, image: Image) -> None:
 
 
 def node_unit(booted: Machine, image: Image, service: dict[str, Any]) -> str:
-    """The unit of a service that runs the image; its volumes are made."""
+    """Create the volumes of a service that runs the image, and return its systemd unit."""
     environment = {**image.environment, **service["environment"]}
     environment["PATH"] = environment["PATH"].replace("$PATH", "/usr/bin:/bin")
     places = [volume.split(":") for volume in service["volumes"]]
@@ -125,5 +125,5 @@ def node_unit(booted: Machine, image: Image, service: dict[str, Any]) -> str:
 
 
 def unit(name: str) -> str:
-    """The file of a unit."""
+    """Return the path of a unit file."""
     return f"/etc/systemd/system/{name}.service"

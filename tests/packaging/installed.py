@@ -11,10 +11,10 @@ from tests.packaging.machine import SHARED, Machine, machine
 from tests.support.polling import until
 
 PORTS = (7001, 7002, 7003)
-"""In the machine's own network, so they are free."""
+"""Always free, because the machine has its own network namespace."""
 
 INSTALLER = {".deb": "dpkg --install", ".rpm": "rpm --install --nodeps"}
-"""What an RPM needs is not looked up: this distribution has it under other names."""
+"""RPM dependencies are not checked, because this distribution names them differently."""
 
 SERVER = """\
 [Service]
@@ -26,14 +26,14 @@ cluster = "test"
 instances = {instances}
 lease = "6s"
 """
-"""A lease that an agent can die and come back in, also on a loaded machine."""
+"""The lease is long enough for an agent to crash and restart, even under load."""
 
 FILE = "/etc/leader/leader.toml"
 
 
 @contextmanager
 def installed(package: Path) -> Iterator[Machine]:
-    """The machine; there is no configuration yet, so nothing runs."""
+    """Boot a machine and install the package. The agent is unconfigured and does not run yet."""
     with machine() as booted:
         shutil.copy(package, booted.shared / f"leader{package.suffix}")
         booted.do(f"{INSTALLER[package.suffix]} {SHARED}/leader{package.suffix}")
@@ -56,10 +56,10 @@ def lead(booted: Machine, more: str = "") -> None:
 
 
 def answer(booted: Machine) -> dict[str, Any]:
-    """What the agent says of the default election."""
+    """Return the agent's status for the default election."""
     return dict(json.loads(booted.do("leader status --json"))["elections"][0])
 
 
 def term(booted: Machine) -> int:
-    """The number of the present leadership."""
+    """Return the current term."""
     return int(answer(booted)["term"])

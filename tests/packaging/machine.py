@@ -1,8 +1,8 @@
-"""A machine of its own, with systemd as its first process, that the tests may install packages on.
+"""A container with systemd as PID 1, on which tests can install packages. Needs root.
 
-Its files are this machine's, seen through an overlay in memory, and its processes, mounts, network, host
-name and control groups are its own: nothing on the real machine changes, and all ends with the first process.
-Needs root. What it has not got: a kernel, devices and hardware clocks of its own, udev, logind, the journal.
+It sees the host's files through an in-memory overlay, and has its own processes, mounts, network, hostname
+and cgroups. The host stays unchanged, and everything ends with PID 1. The container has no kernel, devices or
+hardware clocks of its own, and no udev, logind or journal.
 """
 
 import shlex
@@ -17,7 +17,7 @@ from tests.support.node import Ended
 from tests.support.polling import until
 
 SHARED = "/srv/shared"
-"""Where the machine finds the directory that it has in common with the test."""
+"""The mount point of the directory shared with the test."""
 
 CGROUPS = """
 set -e
@@ -68,15 +68,15 @@ echo machine > etc/hostname
 exec env -i container=test PATH=/usr/sbin:/usr/bin:/sbin:/bin chroot . \
     /lib/systemd/systemd --unit=machine.target --log-target=console --show-status=no
 """
-"""The system's own services stay out: no unit wants them. /proc/sys is all machines', so it is only read.
+"""The host's services do not start, since no unit wants them. /proc/sys is shared, and therefore read-only.
 
-There is no network, so there are no sources of packages. Nor is there an index of all manual pages, which
-each installation would make anew.
+Package sources are removed because there is no network. The man page index is disabled because each
+installation would rebuild it.
 """
 
 
 class Machine:
-    """One machine, while it is entered."""
+    """A context manager that boots one machine and shuts it down."""
 
     def __init__(self, directory: Path) -> None:
         self.shared = directory / "shared"
@@ -130,13 +130,13 @@ class Machine:
 
     @property
     def first(self) -> int:
-        """The id of its first process, as the real machine counts."""
+        """The host PID of the machine's init process."""
         return self._first
 
-    # What a test does there.
+    # Operations for tests.
 
     def run(self, line: str, user: str = "root", within_s: float = 60) -> Ended:
-        """A line of shell, run as that user to its end."""
+        """Run a shell command as `user`, and return its result."""
         entering = ["nsenter", "--target", str(self._first), "--all", "--root", "--wd"]
         shell = ["runuser", "-u", user, "--", "sh", "-c", line] if user != "root" else ["sh", "-c", line]
         done = subprocess.run(
@@ -155,31 +155,31 @@ class Machine:
         return Ended(done.returncode, done.stdout, done.stderr)
 
     def do(self, line: str, user: str = "root", within_s: float = 60) -> str:
-        """What a line of shell says, which must succeed."""
+        """Run a shell command that must succeed, and return its output."""
         ended = self.run(line, user, within_s)
         assert ended.code == 0, f"{line}\nended with {ended.code}: {ended.output}{ended.complaint}"
         return ended.output.strip()
 
     def write(self, path: str, text: str, mode: int = 0o644) -> None:
-        """Put a file there, with the folders above it."""
+        """Write a file on the machine, creating its parent directories."""
         file = shlex.quote(path)
         self.do(f"mkdir -p $(dirname {file}); printf %s {shlex.quote(text)} > {file}; chmod {mode:o} {file}")
 
     def says(self, line: str, user: str = "root") -> bool:
-        """Whether a line of shell ends well."""
+        """Return whether a shell command succeeds."""
         return self.run(line, user).code == 0
 
     def shown(self, unit: str, name: str) -> str:
-        """A property of a unit."""
+        """Return a property of a systemd unit."""
         return self.do(f"systemctl show --value --property {name} {unit}")
 
     def log(self, unit: str) -> str:
-        """What a service has printed."""
+        """Return a service's output."""
         return self.run(f"cat /var/log/{unit}.log").output
 
 
 @contextmanager
 def machine() -> Iterator[Machine]:
-    """A machine that has booted."""
+    """Yield a booted machine."""
     with short_directory() as directory, Machine(directory) as booted:
         yield booted

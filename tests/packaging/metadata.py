@@ -1,8 +1,8 @@
-"""Plays the metadata service of an EC2 machine, version 2: no answer without a token.
+"""A mock of the EC2 metadata service, version 2, which requires a token.
 
     python tests/packaging/metadata.py DIRECTORY
 
-What it knows are the files of a directory. Source: the EC2 user guide, "Use the Instance Metadata Service".
+It serves the files in DIRECTORY. Source: the EC2 user guide, "Use the Instance Metadata Service".
 """
 
 import sys
@@ -16,17 +16,17 @@ TOKEN_PATH, DATA_PATH = "/latest/api/token", "/latest/meta-data/"
 
 
 class Metadata(BaseHTTPRequestHandler):
-    """One request."""
+    """The handler for token and metadata requests."""
 
     directory = Path()
 
     def do_PUT(self) -> None:
-        """Give a token to who says how long it is to last."""
+        """Issue a token if the request specifies a TTL."""
         is_good = self.path == TOKEN_PATH and "X-aws-ec2-metadata-token-ttl-seconds" in self.headers
         self._say(HTTPStatus.OK if is_good else HTTPStatus.BAD_REQUEST, TOKEN if is_good else "")
 
     def do_GET(self) -> None:
-        """Say what is known, to who has a token."""
+        """Serve a metadata file if the request has a valid token."""
         file = self.directory / self.path.removeprefix(DATA_PATH)
         if self.headers["X-aws-ec2-metadata-token"] != TOKEN:
             self._say(HTTPStatus.UNAUTHORIZED)

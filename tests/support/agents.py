@@ -1,4 +1,4 @@
-"""Real agents on real servers: start them, end them, ask them who leads.
+"""Clusters of real agents on real Redis servers.
 
 Each node has directories, a configuration and a log of its own. All processes are in one group that ends
 with the tests.
@@ -42,7 +42,7 @@ SETTLE_POLL_S = 0.1
 
 @contextmanager
 def short_directory() -> Iterator[Path]:
-    """A new directory whose path leaves room for sockets; it is removed at the end."""
+    """Yield a temporary directory whose path is short enough for Unix sockets."""
     directory = Path(tempfile.mkdtemp(prefix="ldr-"))
     try:
         yield directory
@@ -51,12 +51,12 @@ def short_directory() -> Iterator[Path]:
 
 
 class Cluster:
-    """Some nodes that share one quorum."""
+    """Nodes that share one quorum."""
 
     def __init__(
         self, directory: Path, settings: Settings, names: str = "abc", quorum: LocalRedisServers | None = None
     ) -> None:
-        """`quorum` are the servers behind the URLs, if the cluster is to know them."""
+        """Create the nodes. `quorum` optionally gives access to the servers behind the URLs."""
         self.directory = directory
         self.quorum = quorum
         self.settings = settings
@@ -87,14 +87,14 @@ class Cluster:
                 node.wait(LEASE_S)
 
     def add(self, name: str, settings: Settings | None = None) -> Node:
-        """One more node, whose agent is not started yet."""
+        """Add a node without starting its agent."""
         node = Node(name, self.directory, settings or self.settings, self.group)
         self.nodes[name] = node
         return node
 
     @contextmanager
     def added(self, name: str, settings: Settings | None = None) -> Iterator[Node]:
-        """One more node for a while; its agent is not started yet."""
+        """Add a node for the duration of the block, without starting its agent."""
         node = self.add(name, settings)
         try:
             yield node
@@ -102,18 +102,18 @@ class Cluster:
             self.remove(node)
 
     def remove(self, node: Node) -> None:
-        """End a node that was added, and forget it, with its files."""
+        """Kill an added node, and remove it and its files."""
         node.kill()
         del self.nodes[node.name]
         shutil.rmtree(node.directory)
 
     def leader(self, election: str = "default") -> Node | None:
-        """The node whose agent says that it leads."""
+        """Return the node whose agent reports that it leads, if any."""
         running = [node for node in self.nodes.values() if node.runs]
         return next((node for node in running if node.leads(election)), None)
 
     def wait_for_leader(self, election: str = "default", *, other_than: Node | None = None) -> Node:
-        """The leader, as soon as there is one that is not that node."""
+        """Wait for a leader that is not `other_than`, and return it."""
 
         def leader() -> Node | None:
             found = self.leader(election)
@@ -122,19 +122,19 @@ class Cluster:
         return until(leader, f"a node leads {election}, other than {other_than}")
 
     def others(self, node: Node) -> list[Node]:
-        """All nodes but this."""
+        """Return all nodes except `node`."""
         return [other for other in self.nodes.values() if other is not node]
 
     @contextmanager
     def alone(self, node: Node) -> Iterator[None]:
-        """Only this node's agent runs on meanwhile, so that nothing depends on how fast it is."""
+        """Suspend all other agents during the block, so that this node's speed does not matter."""
         with ExitStack() as stack:
             for other in self.others(node):
                 stack.enter_context(other.paused())
             yield
 
     def settle(self, instances: int = 3) -> Node:
-        """The leader, once all nodes run, it holds that many instances, and all know it and it knows all."""
+        """Start stopped nodes; return the leader once it holds `instances` servers and discovery is done."""
         for node in self.nodes.values():
             if not node.runs:
                 node.start()
@@ -158,20 +158,20 @@ class Cluster:
         return parse_duration_ms(self.settings.lease)
 
     def _is_ready(self, entry: dict[str, Any]) -> bool:
-        """Whether a node has registered since it was last restarted, as one that could lead."""
+        """Return whether a node has registered recently and sees a majority."""
         return bool(entry["sees_majority"] and entry["seen_ms_ago"] < self._lease_ms * 3 / 4)
 
     def _is_renewed(self, vote: dict[str, Any], leader: Node) -> bool:
-        """Whether an instance has lately written that this node holds the lease."""
+        """Return whether an instance has recently renewed the leader's lease."""
         held = vote["state"] == "held" and vote["holder"] == leader.name
         return bool(held and vote["standing_ms"] < self._lease_ms / 2)
 
     def logs(self) -> str:
-        """What each agent has logged, for the report of a test that failed."""
+        """Return all agents' logs, for a failure report."""
         return "\n".join(f"{node}:\n{node.log()}" for node in self.nodes.values())
 
     def _all_listen(self) -> bool:
-        """Whether each node hears the notices of each instance."""
+        """Return whether every node is subscribed to every instance's notifications."""
         channel = f"leader:{CLUSTER}:0"
         count = len(self.quorum.urls) if self.quorum else 0
         replies = [self.quorum.execute(i, "PUBSUB", "NUMSUB", channel) for i in range(count) if self.quorum]
@@ -179,14 +179,14 @@ class Cluster:
 
 
 def term_of(node: Node, election: str = "default") -> int:
-    """The term of the leader that this node knows."""
+    """Return the leader's term as known to this node."""
     answer = node.leadership(election, PATIENCE_S)
     assert answer is not None, f"{node} does not answer"
     return answer.term
 
 
 def record_of(quorum: LocalRedisServers, index: int, election: str = "default") -> dict[str, str]:
-    """What one server keeps about an election, field by field, as it is written there."""
+    """Return the raw fields of an election's record on one server."""
     reply = quorum.execute(index, "HGETALL", f"leader:{CLUSTER}:election:{election}").decode().split("\r\n")
     words = reply[2::2]
     return dict(zip(words[::2], words[1::2], strict=False))
@@ -196,7 +196,7 @@ def record_of(quorum: LocalRedisServers, index: int, election: str = "default") 
 def quorum_of(
     count: int = 3, *, transport: str = "unix", save: bool = False, options: Sequence[str] = ()
 ) -> Iterator[LocalRedisServers]:
-    """Real servers, in a directory of their own."""
+    """Run real Redis servers in a temporary directory."""
     with short_directory() as directory:
         quorum = LocalRedisServers(
             directory, count, "tcp" if transport == "tcp" else "unix", save=save, options=options

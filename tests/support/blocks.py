@@ -1,4 +1,4 @@
-"""Blocks of `once`, in a thread and in a task, that call a function with the tick that they are given."""
+"""Sync and async `once` blocks that pass their tick to a callback."""
 
 import asyncio
 from collections.abc import Callable
@@ -11,17 +11,17 @@ from leader.api.once import ClaimedTick
 
 Body = Callable[[ClaimedTick | None], object]
 Block = Callable[..., None]
-"""Takes the agent's socket, the function, the job, and what `once` takes."""
+"""Takes the agent's socket, the callback, the job name and the options of `once`."""
 
 
 def in_thread(path: Path, body: Body, job: str = "report", **said: Any) -> None:
-    """One of `Client`."""
+    """Call `body` inside `Client.once`."""
     with Client(path).once(job, **said) as tick:
         body(tick)
 
 
 def in_task(path: Path, body: Body, job: str = "report", **said: Any) -> None:
-    """One of `AsyncClient`; the function is called in a thread, so that it may wait."""
+    """Call `body` inside `AsyncClient.once`, in a thread so that it may block."""
 
     async def work() -> None:
         async with AsyncClient(path).once(job, **said) as tick:

@@ -1,6 +1,6 @@
-"""A real browser without a window: it opens pages of our own, and tells what it loads and complains of.
+"""A headless browser that opens the project's pages and reports their requests and errors.
 
-It is asked through two pipes (`--remote-debugging-pipe`), so it listens nowhere; its calls home are off.
+Two pipes control it (`--remote-debugging-pipe`), so it opens no port. Background networking is off.
 """
 
 import fcntl
@@ -21,14 +21,14 @@ FLAGS = (
     "--disable-background-networking",
     "--disable-component-update",
     "--disable-sync",
-    *(("--no-sandbox",) if os.geteuid() == 0 else ()),  # it does not start as root with it
+    *(("--no-sandbox",) if os.geteuid() == 0 else ()),  # Chromium's sandbox does not start as root
 )
 HIGH = 100
-"""Above the two descriptors that it is asked through, 3 and 4."""
+"""A file descriptor number above those of the control pipes, 3 and 4."""
 
 
 class Page:
-    """One page of the browser; `events` are all that it has told."""
+    """One browser page. `events` holds the DevTools events received."""
 
     def __init__(self, orders: int, answers: int) -> None:
         self.events: list[dict[str, Any]] = []
@@ -40,7 +40,7 @@ class Page:
             self.ask(f"{domain}.enable")
 
     def ask(self, method: str, **parameters: object) -> dict[str, Any]:
-        """What it answers to one order."""
+        """Send a DevTools command, and return its result."""
         self._number += 1
         session = {"sessionId": self._session} if self._session else {}
         order = {"id": self._number, "method": method, "params": parameters, **session}
@@ -52,7 +52,7 @@ class Page:
                 return dict(told["result"])
 
     def open(self, url: str, width: int, scheme: str) -> None:
-        """Load a page in a window so wide, in `light` or `dark`."""
+        """Load a page at this window width, in the `light` or `dark` color scheme."""
         self.events.clear()
         self.ask(
             "Emulation.setDeviceMetricsOverride",
@@ -67,16 +67,16 @@ class Page:
         self.wait_for("Page.loadEventFired")
 
     def wait_for(self, event: str, times: int = 1) -> None:
-        """Return when it has told this so often."""
+        """Wait until the event has occurred `times` times."""
         while len(self.told(event)) < times:
             self._next()
 
     def told(self, event: str) -> list[dict[str, Any]]:
-        """What it told of that kind."""
+        """Return the parameters of each received event of this type."""
         return [told["params"] for told in self.events if told["method"] == event]
 
     def value(self, expression: str) -> Any:
-        """What a line of JavaScript says in the page."""
+        """Evaluate a JavaScript expression in the page."""
         answer = self.ask("Runtime.evaluate", expression=expression, returnByValue=True)
         assert "exceptionDetails" not in answer, answer
         return answer["result"].get("value")
@@ -95,7 +95,7 @@ class Page:
 
 @contextmanager
 def browser() -> Iterator[Page]:
-    """Debian's chromium, or whatever has that name on the PATH, with nothing remembered."""
+    """Run `chromium` from PATH with an empty profile, and yield a page."""
     program = shutil.which("chromium")
     assert program is not None
     (orders_read, orders), (answers, answers_written) = os.pipe(), os.pipe()
@@ -111,6 +111,6 @@ def browser() -> Iterator[Page]:
         try:
             yield Page(orders, answers)
         finally:
-            os.close(orders)  # it ends with the pipe
+            os.close(orders)  # the browser exits when the pipe closes
             os.waitpid(process, 0)
             os.close(answers)

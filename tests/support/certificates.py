@@ -1,4 +1,4 @@
-"""A certificate authority of the tests' own, made by the openssl command."""
+"""A test certificate authority, built with the openssl command."""
 
 import subprocess
 from pathlib import Path
@@ -21,7 +21,7 @@ class Authority:
         )
 
     def issue(self, name: str, names: str = VALID_NAMES, days: int = 2) -> tuple[Path, Path]:
-        """A certificate for these names and so many days, which may lie behind us, and its key."""
+        """Return a new certificate for `names` and its key. Negative `days` gives an expired one."""
         key, request, cert, extensions = (
             self.directory / f"{name}.{kind}" for kind in ("key", "csr", "pem", "ext")
         )
@@ -33,7 +33,7 @@ class Authority:
 
 
 def own_certificate(directory: Path, name: str, days: int = 2, authority: str = "FALSE") -> Path:
-    """A certificate that nobody else has signed, with its key in the same file."""
+    """Create a self-signed certificate with its key in the same file."""
     file, key, request, extensions = (directory / f"{name}.{kind}" for kind in ("pem", "key", "csr", "ext"))
     extensions.write_text(f"basicConstraints=CA:{authority}\n")
     openssl(f"req {NEW_KEY} -subj /CN={name} -keyout {key} -out {request}")
@@ -43,7 +43,7 @@ def own_certificate(directory: Path, name: str, days: int = 2, authority: str = 
 
 
 def encrypted(key: Path) -> Path:
-    """The same key behind a passphrase."""
+    """Return a passphrase-protected copy of the key."""
     locked = key.with_suffix(".locked")
     openssl(f"ec -in {key} -out {locked} -aes128 -passout {PASSPHRASE}")
     return locked

@@ -1,7 +1,7 @@
-"""What befalls a cluster of real processes around a tick: each is mended seconds later, as on a real machine.
+"""Faults injected into a cluster of real processes around a tick, each reverted seconds later.
 
-An agent that is gone is started again, as a service manager does; one that was stopped goes on. A majority of
-the instances is up all the time: of two that lose their data the second does so when the first votes again.
+A dead agent is restarted, as by a service manager, and a suspended one is resumed. A majority of instances is
+always up: when two lose their data, the second does so only after the first votes again.
 """
 
 import signal
@@ -16,13 +16,13 @@ from tests.support.ticker import Agenda
 AT_ONCE_S = 0.3
 SOON_S = 1.0
 LATER_S = 4.0
-"""Longer than the lease of 2 s, a beat and a round trip: another node leads meanwhile."""
+"""Longer than the 2 s lease plus a heartbeat and a round trip, so that another node takes over."""
 NEXT_S = 4.0
-"""An instance that has lost its data votes again after one lease, which is seen by the next beat."""
+"""An instance that lost its data votes again after one lease, which the next heartbeat detects."""
 
 
 class Misfortunes:
-    """What can befall, by its name; everything is done at once, and undone on the agenda."""
+    """The faults by name. Each takes effect immediately and schedules its own recovery."""
 
     def __init__(self, cluster: Cluster, quorum: LocalRedisServers, agenda: Agenda) -> None:
         self._cluster = cluster
@@ -42,10 +42,10 @@ class Misfortunes:
             "SIGSTOP of two instances in turn, for 1 s": partial(self._in_turn, self._hang),
         }
 
-    # An agent.
+    # Agent faults.
 
     def _leader(self) -> Node:
-        """The node that leads; any, should there be none."""
+        """Return the leader, or any running node if there is none."""
         return self._cluster.leader() or next(node for node in self._cluster.nodes.values() if node.runs)
 
     def _kill(self, seconds: float) -> None:
@@ -69,10 +69,10 @@ class Misfortunes:
         node.signal(signal.SIGSTOP)
         self._agenda.after(seconds, partial(node.signal, signal.SIGCONT))
 
-    # Instances, other ones each time.
+    # Instance faults, in rotation.
 
     def _turn(self, what: str) -> int:
-        """Which instance it befalls first this time."""
+        """Return the index of the next instance to get this fault."""
         self._times[what] += 1
         return (self._times[what] - 1) % 3
 

@@ -1,4 +1,4 @@
-"""Which crontabs does a real cron refuse? It tells when it has started, so nobody waits for a minute."""
+"""Crontab parsing by real cron daemons, read from their startup logs to avoid waiting for a full minute."""
 
 import os
 import re
@@ -13,7 +13,7 @@ from pathlib import Path
 from tests.support.polling import until
 
 HAS_READ_ALL = "@reboot jobs"
-"""What Debian's cron logs next."""
+"""The message that Debian's cron logs after reading all crontabs."""
 
 REFUSED = re.compile(r"\(\*system\*([^)]+)\) (?:ERROR|INSECURE|WRONG|NUMBER|NOT A)")
 PATIENCE_S = 20.0
@@ -30,14 +30,14 @@ mount --bind spool /var/spool/cron
 mount --bind run /run
 exec cron -f $2
 """
-"""One of its own, as far as cron can tell, whose log is a socket of ours."""
+"""Runs cron on private mounts, with /dev/log bound to the test's socket."""
 
 BUSYBOX = os.environ.get("LEADER_TEST_BUSYBOX", "busybox")
-"""One that has `crond`: Debian's is that of `busybox-static`."""
+"""A BusyBox build that includes `crond`. On Debian, that is `busybox-static`."""
 
 
 def refused_by_debian(files: Mapping[str, bytes], modes: Mapping[str, int], option: str = "") -> set[str]:
-    """The names of those files in /etc/cron.d that Debian's cron does not load, and says so. Needs root."""
+    """Return the names of the /etc/cron.d files that Debian's cron logs as rejected. Needs root."""
     with tempfile.TemporaryDirectory() as directory, _log_in(Path(directory)) as log:
         for name, content in files.items():
             file = Path(directory, "cron.d", name)
@@ -54,7 +54,7 @@ def refused_by_debian(files: Mapping[str, bytes], modes: Mapping[str, int], opti
 
 @contextmanager
 def _log_in(here: Path) -> Iterator[socket.socket]:
-    """What the machine in that directory logs; its folders are made."""
+    """Create the sandbox's directories, and yield its syslog socket."""
     for part in PARTS:
         (here / part).mkdir(parents=True)
     for file in ("crontab", "null"):
@@ -74,7 +74,7 @@ def _until_read(log: socket.socket) -> Iterator[str]:
 
 
 def minutes_of_busybox(lines: list[str]) -> list[list[set[int]] | None]:
-    """What BusyBox's crond makes of each line's five fields; None of one that it cannot read."""
+    """Return each line's five schedule fields as parsed by BusyBox's crond, or None for an invalid line."""
     with tempfile.TemporaryDirectory() as directory:
         spool, log = Path(directory, "spool"), Path(directory, "log")
         spool.mkdir()
@@ -90,7 +90,7 @@ def minutes_of_busybox(lines: list[str]) -> list[list[set[int]] | None]:
 
 
 def _told(log: Path) -> list[str]:
-    """What it logged of each line; the last one is told whole."""
+    """Return the log text for each crontab line, or an empty list while the last is incomplete."""
     told = log.read_text().split("user:root entry:")[1:]
     return told if told and len(_rows(told[-1])) == len(PARTS) + 2 else []
 

@@ -1,4 +1,4 @@
-"""Many clients that ask one node all the time, as a full crontab does."""
+"""Concurrent clients that query one node continuously, like a busy crontab."""
 
 import threading
 from typing import Self
@@ -11,7 +11,7 @@ ASKERS = 4
 
 
 class Crowd:
-    """Many clients that ask one node all the time, as crontabs do, and keep what they were told."""
+    """Threads that query one node continuously, and record the responses and failures."""
 
     def __init__(self, node: Node) -> None:
         self.answers: list[bool] = []

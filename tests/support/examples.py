@@ -1,4 +1,4 @@
-"""Where the examples are, and what the first two lines of each say: what it is, and how it is run."""
+"""The example files and their two-line headers: a description and the command to run."""
 
 import ast
 import json
@@ -12,24 +12,24 @@ INDEX = EXAMPLES / "README.md"
 NONE = {"__pycache__", "pictures"}
 COMMENTS = ("# ", "-- ", "// ")
 BEFORE_A_HEADER = ("#!", "#cloud-config", "---")
-"""What must stand first, where it stands."""
+"""Prefixes of lines that must precede the header when present."""
 
 
 def example(path: str) -> Path:
-    """A file below `examples/`."""
+    """Return the path of an existing file under `examples/`."""
     found = EXAMPLES / path
     assert found.is_file(), f"there is no example {path}"
     return found
 
 
 def all_examples() -> list[str]:
-    """The path of each, below `examples/`; the manual's pictures and pages that explain a folder are none."""
+    """Return all example paths relative to `examples/`, excluding pictures and READMEs."""
     paths = (file.relative_to(EXAMPLES) for file in EXAMPLES.rglob("*") if file.is_file())
     return sorted(str(path) for path in paths if path.name != "README.md" and not NONE & set(path.parts))
 
 
 def header_of(path: str) -> tuple[str, str]:
-    """The first two lines that say something; empty where there is none."""
+    """Return an example's two header lines, with an empty string for a missing one."""
     lines = _first_lines(example(path))
     return next(lines, ""), next(lines, "")
 

@@ -1,4 +1,4 @@
-"""Something else that answers where an agent, or what serves its quorum, should."""
+"""A fake server that replaces an agent or a Redis server on a Unix socket."""
 
 import socket
 import threading
@@ -9,7 +9,7 @@ from pathlib import Path
 
 @contextmanager
 def answering(path: Path, answer: bytes | Callable[[socket.socket], None]) -> Iterator[None]:
-    """Something that answers each connection at this socket so, and closes it."""
+    """Serve each connection with fixed bytes or a handler, then close it."""
     listening = socket.socket(socket.AF_UNIX)
     listening.bind(str(path))
     listening.listen()

@@ -12,23 +12,23 @@ from tests.support.polling import PATIENCE_S
 
 
 def words_of(file: Path, *words: str) -> list[str]:
-    """`leader fence FILE` with these words behind it."""
+    """Return the command `leader fence FILE` with these arguments."""
     return [sys.executable, "-m", "leader", "fence", str(file), *words]
 
 
 def environment(term: object = None) -> dict[str, str]:
-    """Little else than the term; None is no term."""
+    """Return a minimal environment, with `LEADER_TERM` unless `term` is None."""
     places = {"PATH": os.environ.get("PATH", ""), "PYTHONPATH": str(PROJECT)}
     return places if term is None else places | {"LEADER_TERM": str(term)}
 
 
 def fence(file: Path, *words: str, term: object = None) -> Ended:
-    """Run it to its end."""
+    """Run `leader fence` to completion."""
     return ended(words_of(file, *words), term)
 
 
 def ended(command: list[str], term: object = None) -> Ended:
-    """Run a command that has `leader fence` in it to its end."""
+    """Run a command that contains `leader fence` to completion."""
     done = subprocess.run(
         command,
         env=environment(term),
@@ -42,7 +42,7 @@ def ended(command: list[str], term: object = None) -> Ended:
 
 
 def begin(file: Path, *words: str, term: object) -> "subprocess.Popen[str]":
-    """Start it, with pipes to it and from it."""
+    """Start `leader fence` with its standard streams piped."""
     return subprocess.Popen(
         words_of(file, *words),
         env=environment(term),
@@ -56,7 +56,7 @@ def begin(file: Path, *words: str, term: object) -> "subprocess.Popen[str]":
 
 @contextmanager
 def held(file: Path, term: int, *command: str) -> Iterator["subprocess.Popen[str]"]:
-    """A command that runs under the file, and ends when it is told so; the default one says that it began."""
+    """Hold the fence with a command that prints "began". The default one then waits for a line on stdin."""
     holder = begin(file, "--", *(command or ("sh", "-c", "echo began; read end")), term=term)
     with holder:
         assert holder.stdout is not None
@@ -68,18 +68,18 @@ def held(file: Path, term: int, *command: str) -> Iterator["subprocess.Popen[str
 
 
 def lets_go(holder: "subprocess.Popen[str]") -> None:
-    """Tell a command that waits for a line to end."""
+    """Send the line that makes the holding command exit, and wait for it."""
     holder.communicate("end\n", timeout=PATIENCE_S)
 
 
 def waits_for_a_lock(pid: int) -> bool:
-    """Whether that process stands in the kernel's list of those that wait for one. Source: proc_locks(5)."""
+    """Return whether the process is waiting for a file lock. Source: proc_locks(5)."""
     lines = Path("/proc/locks").read_text().splitlines()
     return any("->" in line and str(pid) in line.split() for line in lines)
 
 
 def have_open(file: Path) -> list[int]:
-    """The processes that have this file open."""
+    """Return the PIDs of the processes that have this file open."""
     found = []
     for process in Path("/proc").glob("[0-9]*"):
         try:

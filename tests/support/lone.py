@@ -1,4 +1,4 @@
-"""One node of its own, and the one sentence that a command ends with."""
+"""A standalone node, and a check for one-line error messages."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -8,7 +8,7 @@ from tests.support.agents import Cluster, Ended, Node, Settings, short_directory
 
 @contextmanager
 def lone(settings: Settings) -> Iterator[Node]:
-    """One node of its own, whose agent is not started yet."""
+    """Yield a standalone node without starting its agent."""
     with short_directory() as directory:
         cluster = Cluster(directory, settings, "a")
         try:
@@ -18,7 +18,7 @@ def lone(settings: Settings) -> Iterator[Node]:
 
 
 def only_sentence(ended: Ended) -> str:
-    """The one line that a command ended with; warnings of an agent's log before it do not count."""
+    """Return a command's only error message, ignoring the agent's log lines."""
     lines = [line for line in ended.complaint.splitlines() if line.startswith("leader")]
     assert len(lines) == 1, ended.complaint
     assert "Traceback" not in ended.complaint

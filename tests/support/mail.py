@@ -1,4 +1,4 @@
-"""A mail server of our own, which keeps what it is sent."""
+"""A test SMTP server that records messages."""
 
 import asyncio
 import threading
@@ -11,26 +11,26 @@ from aiosmtpd.smtp import SMTP, Envelope, Session
 
 
 class Mailbox:
-    """What was sent, and the server's address as `HOST:PORT`."""
+    """The received messages, and the server's address as `HOST:PORT`."""
 
     def __init__(self) -> None:
         self.address = ""
         self._letters: list[bytes] = []
 
     async def handle_DATA(self, _server: SMTP, _session: Session, envelope: Envelope) -> str:  # noqa: N802
-        """Take one message. The name is the library's."""
+        """Store one message. aiosmtpd requires this method name."""
         assert isinstance(envelope.content, bytes)
         self._letters.append(envelope.content)
         return "250 kept"
 
     def letters(self) -> list[EmailMessage]:
-        """All that came, in order."""
+        """Return all received messages in order."""
         return [message_from_bytes(letter, policy=policy.default) for letter in list(self._letters)]
 
 
 @contextmanager
 def mail_server() -> Iterator[Mailbox]:
-    """A server on a port of this machine, in a thread."""
+    """Run an SMTP server on a loopback port, in a thread."""
     box, loop = Mailbox(), asyncio.new_event_loop()
     server = loop.run_until_complete(loop.create_server(lambda: SMTP(box, loop=loop), "127.0.0.1", 0))
     box.address = f"127.0.0.1:{server.sockets[0].getsockname()[1]}"

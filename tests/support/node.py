@@ -1,6 +1,6 @@
-"""One node of a cluster under test: a real agent as a process, its files, and what it says.
+"""One node of a test cluster: a real agent process, its files and its API.
 
-Only processes that were started here are ever ended, by their ids.
+Only processes started here are ever killed, and always by PID.
 """
 
 import json
@@ -44,19 +44,19 @@ SURE_S = LEASE_S * 0.9
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """What a configuration file says; `more` is TOML that is appended."""
+    """The contents of a configuration file. `more` is TOML to append."""
 
     urls: Sequence[str]
     lease: str = f"{LEASE_MS}ms"
     elections: dict[str, int] = field(default_factory=dict)
-    """Name to priority; none of them makes the one called `default`."""
+    """Priority by election name. If empty, there is only the `default` election."""
     more: str = ""
     generation: int = 1
     previous: "Settings | None" = None
-    """The list and the lease before the change that is under way."""
+    """The server list and lease before the quorum change in progress."""
 
     def text(self, node: str) -> str:
-        """The file, for this node."""
+        """Render the configuration file for a node."""
         lines = [
             f'cluster = "{CLUSTER}"',
             f'[node]\nname = "{node}"',
@@ -83,11 +83,11 @@ class Node:
         self.config = self.directory / "leader.toml"
         self.log_file = self.directory / "log"
         self.environment: dict[str, str] = {}
-        """Beside the places, which each process gets."""
+        """Extra variables for every process, added to `places()`."""
         self.entrance: tuple[str, ...] = ()
-        """The command that its processes are started through, such as one that enters a namespace."""
+        """A command prefix for the node's processes, such as one that enters a namespace."""
         self.program: tuple[str, ...] = (sys.executable, "-m", "leader")
-        """What `leader` is on this node: this checkout's, or that of another version."""
+        """The node's `leader` command: this checkout's or another version's."""
         self.process: Process | None = None
         self._group = group
         self.directory.mkdir(parents=True)
@@ -96,7 +96,7 @@ class Node:
     def __str__(self) -> str:
         return self.name
 
-    # Its agent's process.
+    # The agent process.
 
     def configure(self, settings: Settings) -> None:
         """Write the configuration, for the next start or reload."""
@@ -104,7 +104,7 @@ class Node:
         self.config.write_text(settings.text(self.name))
 
     def start(self, *options: str, wait: bool = True) -> None:
-        """Start the agent, and wait until it answers."""
+        """Start the agent, and by default wait until it responds."""
         assert not self.runs, f"{self} runs already"
         command = self.command("agent", "--config", str(self.config), *options)
         self.process = spawn(command, self._surroundings(), self.log_file, group=self._group.id)
@@ -112,11 +112,11 @@ class Node:
             until(self.answers, f"the agent of {self} answers; its log says:\n{self.log()}")
 
     def command(self, *arguments: str) -> list[str]:
-        """`leader` with these arguments, started as this node's processes are."""
+        """Return the node's command line for `leader` with these arguments."""
         return [*self.entrance, *self.program, *arguments]
 
     def places(self) -> dict[str, str]:
-        """The environment that says where this node's files are, and little else."""
+        """Return a minimal environment with the node's paths."""
         return {
             "PATH": os.environ.get("PATH", ""),
             "LEADER_CRON_ROOT": "none",
@@ -125,12 +125,12 @@ class Node:
         }
 
     def _surroundings(self) -> dict[str, str]:
-        """The environment of each of its processes."""
+        """Return the full environment of the node's processes."""
         return self.places() | self.environment
 
     @property
     def runs(self) -> bool:
-        """Whether the agent's process is there."""
+        """Whether the agent process is running."""
         return self.process is not None and self.process.poll() is None
 
     @property
@@ -145,45 +145,45 @@ class Node:
         os.kill(self.pid, number)
 
     def reload(self) -> None:
-        """Send SIGHUP, and wait until the process has taken its own place and answers."""
+        """Send SIGHUP, and wait until the agent has re-executed itself and responds."""
         starts = self.log().count("agent starts")
         self.signal(signal.SIGHUP)
         until(lambda: self.log().count("agent starts") > starts, f"{self} starts again")
         until(self.answers, f"{self} answers")
 
     def wait(self, within_s: float = PATIENCE_S) -> int:
-        """The exit code, once the agent has ended."""
+        """Wait for the agent to exit, and return its exit code."""
         assert self.process is not None
         return self.process.wait(within_s)
 
     def stop(self) -> int:
-        """End the agent as a service manager does; return its exit code."""
+        """Stop the agent with SIGTERM, and return its exit code."""
         self.signal(signal.SIGTERM)
         return self.wait()
 
     def kill(self) -> None:
-        """End the agent as `kill -9` does, if it runs."""
+        """Kill the agent with SIGKILL if it is running."""
         if self.process is not None:
             self.process.kill()
             self.process.wait()
 
     @contextmanager
     def paused(self) -> Iterator[None]:
-        """The running agent stands still meanwhile (SIGSTOP)."""
+        """Suspend the agent with SIGSTOP during the block."""
         self.signal(signal.SIGSTOP)
         try:
             yield
         finally:
             self.signal(signal.SIGCONT)
 
-    # What it says.
+    # Queries and commands.
 
     def client(self, timeout_s: float = 1.0) -> Client:
-        """Asks this node's agent."""
+        """Return a client for this node's agent."""
         return Client(self.socket, timeout_s)
 
     def answers(self) -> bool:
-        """Whether the agent answers at all; the process must not have ended."""
+        """Return whether the agent responds. Fail if its process has exited."""
         assert self.process is not None
         assert self.process.poll() is None, f"the agent of {self} has ended:\n{self.log()}"
         try:
@@ -192,61 +192,61 @@ class Node:
             return False
 
     def leadership(self, election: str = "default", timeout_s: float = 1.0) -> LeadershipStatus | None:
-        """What the agent says of an election; None if nothing can be known, or there is no such election."""
+        """Return an election's status, or None if the agent is unreachable or the election is unknown."""
         try:
             return self.client(timeout_s).leadership(election)
         except (AgentUnreachable, UnknownElection):
             return None
 
     def leads(self, election: str = "default") -> bool:
-        """Whether the agent says that this node leads."""
+        """Return whether the agent reports that this node leads."""
         answer = self.leadership(election)
         return answer is not None and answer.leader
 
     def leads_no_more(self, election: str = "default") -> bool:
-        """Whether the agent says that this node does not lead; one that is silent may lead on."""
+        """Return whether the agent denies that this node leads. If unreachable, it may still lead."""
         answer = self.leadership(election)
         return answer is not None and not answer.leader
 
     def status(self) -> dict[str, Any]:
-        """All that the agent knows."""
+        """Return the agent's full status."""
         return dict(self.client(5.0).status())
 
     def votes(self, election: str = "default") -> list[dict[str, Any]]:
-        """What each instance's record says, as this node last saw it."""
+        """Return each instance's record as this node last saw it."""
         return list(self._view(election)["votes"])
 
     def reason(self, election: str = "default") -> str:
-        """Why this node does not lead."""
+        """Return the reason why this node does not lead."""
         return str(self._view(election)["reason"])
 
     def _view(self, election: str) -> dict[str, Any]:
         return next(view for view in self.status()["elections"] if view["election"] == election)
 
     def get(self, path: str) -> int:
-        """The status of the API's answer at that path."""
+        """Send a GET request to the API, and return the HTTP status."""
         return send_request(str(self.socket), path, now_ns() + int(PATIENCE_S * NS_PER_S))[0]
 
     def problems(self) -> dict[str, str]:
-        """By instance, what is wrong with it, in a sentence, or nothing."""
+        """Return each instance's problem message, which is empty for a healthy instance."""
         return {instance["name"]: instance["problem"] for instance in self.status()["instances"]}
 
     def log(self) -> str:
-        """All that the agent has logged."""
+        """Return the agent's log."""
         return self.log_file.read_text() if self.log_file.exists() else ""
 
     def tells(self, words: str) -> None:
-        """See that the agent logs this: a thread writes it, a moment after the fact."""
+        """Wait until the log contains this text, since a background thread writes it with a delay."""
         until(lambda: words in self.log(), f"{self} logs {words!r}")
 
     def run(self, *arguments: str, within_s: float = PATIENCE_S) -> Ended:
-        """`leader` with these arguments, run to its end as a user of this node would."""
+        """Run `leader` with these arguments on this node, and return its result."""
         return run(self.command(*arguments), self._surroundings(), within_s)
 
     def begin(self, *arguments: str, output: Path = Path(os.devnull)) -> Process:
-        """`leader` with these arguments, until the cluster ends; what it says goes to that file."""
+        """Start `leader` in the background, writing to `output`. It is killed when the cluster stops."""
         return spawn(self.command(*arguments), self._surroundings(), output, group=self._group.id)
 
     def run_agent(self, within_s: float = PATIENCE_S) -> Ended:
-        """`leader agent`, which is expected to end by itself."""
+        """Run `leader agent`, expecting it to exit by itself."""
         return self.run("agent", "--config", str(self.config), within_s=within_s)

@@ -1,4 +1,4 @@
-"""Hears what one instance publishes, with the moment of its arrival: renewals, hand-overs, takes."""
+"""A subscriber that timestamps one instance's notifications of renewals, hand-overs and acquisitions."""
 
 import json
 import socket
@@ -15,7 +15,7 @@ from tests.support.agents import CLUSTER
 
 @dataclass(frozen=True, slots=True)
 class Heard:
-    """One record as it was published."""
+    """A published lease record and its arrival time."""
 
     at: int
     election: str
@@ -30,7 +30,7 @@ class Heard:
 
 
 class Ear:
-    """Listens at one instance, from its beginning to its end."""
+    """A context manager that records one instance's notifications."""
 
     def __init__(self, url: str) -> None:
         self.heard: list[Heard] = []
@@ -40,7 +40,7 @@ class Ear:
         self._thread = threading.Thread(target=self._listen, daemon=True)
 
     def all(self, wanted: Callable[[Heard], bool]) -> list[Heard]:
-        """All that were heard and are wanted, in order."""
+        """Return the matching notifications in order of arrival."""
         return [heard for heard in tuple(self.heard) if wanted(heard)]
 
     def _listen(self) -> None:

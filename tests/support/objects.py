@@ -19,22 +19,22 @@ class Objects(ThreadingHTTPServer):
         self.content: dict[str, bytes] = {}
         self.lock = threading.Lock()
         self.may_list = True
-        """Without the right to list a bucket, one is not told that an object is not there."""
+        """Without permission to list the bucket, a missing object gives 403 instead of 404."""
         self.before_a_put: Callable[[], None] | None = None
-        """Is called once, before the next PUT is looked at."""
+        """A callback that runs once, before the next PUT is evaluated."""
 
     @property
     def url(self) -> str:
-        """Where it listens."""
+        """The server's base URL."""
         return f"http://127.0.0.1:{self.server_address[1]}"
 
     def etag(self, path: str) -> str:
-        """The ETag of an object; an empty one if there is none."""
+        """Return an object's ETag, or an empty string if the object does not exist."""
         body = self.content.get(path)
         return "" if body is None else f'"{hashlib.md5(body, usedforsecurity=False).hexdigest()}"'
 
     def put(self, path: str, body: bytes, match: str, none_match: str) -> HTTPStatus:
-        """Write an object if the conditions hold, in one step."""
+        """Write an object atomically if the preconditions hold."""
         with self.lock:
             etag = self.etag(path)
             if match and not etag:
@@ -71,12 +71,12 @@ class _Handler(BaseHTTPRequestHandler):
         self.wfile.write(body)
 
     def log_message(self, *_: object) -> None:
-        """Say nothing."""
+        """Suppress request logging."""
 
 
 @contextmanager
 def objects() -> Iterator[Objects]:
-    """A running store."""
+    """Run an object store in a thread."""
     with Objects() as server:
         thread = threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.01})
         thread.start()

@@ -1,4 +1,4 @@
-"""What is written for users: README, guide and the page on the configuration, with their blocks of code."""
+"""The user documentation (README, guide and configuration page) and its code blocks."""
 
 import re
 from collections.abc import Iterator
@@ -15,7 +15,7 @@ PAGES = (README, CONFIGURATION, *sorted(GUIDE.glob("*.md")))
 
 @dataclass(frozen=True, slots=True)
 class Block:
-    """A block of code, and where it stands."""
+    """A code block and its location."""
 
     page: Path
     section: str
@@ -24,7 +24,7 @@ class Block:
 
 
 def blocks_of(page: Path) -> Iterator[Block]:
-    """Each block of a page in Markdown, in order, under the last heading of the second level."""
+    """Yield a Markdown page's code blocks in order, each with its second-level heading."""
     section = ""
     for part in re.split(r"^(## .*|```[\s\S]*?^```)$", page.read_text(), flags=re.MULTILINE):
         if part.startswith("## "):
@@ -35,11 +35,11 @@ def blocks_of(page: Path) -> Iterator[Block]:
 
 
 def blocks(language: str, section: str = "") -> list[str]:
-    """The text of all blocks in one language, of the README and the guide, or of one section alone."""
+    """Return the text of all code blocks in one language, optionally limited to one section."""
     found = (block for page in PAGES for block in blocks_of(page))
     return [block.text for block in found if block.language == language and section in ("", block.section)]
 
 
 def whole() -> str:
-    """All that the README and the guide say."""
+    """Return the text of all pages."""
     return "\n".join(page.read_text() for page in PAGES)

@@ -1,4 +1,4 @@
-"""How tests wait: they ask again and again until something is so, up to a deadline, and never just sleep."""
+"""Helpers that poll a condition with a timeout, for use instead of fixed sleeps."""
 
 import asyncio
 import time
@@ -10,7 +10,7 @@ from leader.clock import now_ns
 T = TypeVar("T")
 
 PATIENCE_S = 30.0
-"""Far longer than anything takes; a loaded machine must not fail a test."""
+"""A generous timeout, so that a loaded machine does not fail a test."""
 
 POLL_S = 0.02
 NS_PER_S = 1_000_000_000
@@ -19,10 +19,10 @@ NS_PER_S = 1_000_000_000
 def until(
     condition: Callable[[], T | None], what: str, within_s: float = PATIENCE_S, *, poll_s: float = POLL_S
 ) -> T:
-    """The first answer of the condition that is true.
+    """Poll the condition, and return its first truthy result.
 
     Raises:
-        AssertionError: there was none in time; `what` says what was waited for.
+        AssertionError: the wait timed out; the message includes the description `what`.
     """
     deadline = now_ns() + int(within_s * NS_PER_S)
     while True:
@@ -34,22 +34,18 @@ def until(
 
 
 async def eventually(condition: Callable[[], bool], within_s: float = PATIENCE_S) -> None:
-    """Return when the condition holds, with the event loop's other tasks running meanwhile.
+    """Wait for the condition without blocking the event loop.
 
     Raises:
-        TimeoutError: it did not in time.
+        TimeoutError: the wait timed out.
     """
     async with asyncio.timeout(within_s):
-        while not condition():  # noqa: ASYNC110 - what is waited for happens elsewhere
+        while not condition():  # noqa: ASYNC110 - there is no event to await
             await asyncio.sleep(POLL_S)
 
 
 async def throughout(condition: Callable[[], bool], for_s: float) -> None:
-    """Return when the condition held at each look, for so long, with the loop's other tasks running.
-
-    Raises:
-        AssertionError: once it did not.
-    """
+    """Assert that the condition holds at every poll for `for_s` seconds, without blocking the event loop."""
     end = now_ns() + int(for_s * NS_PER_S)
     while now_ns() < end:
         assert condition()
@@ -57,11 +53,7 @@ async def throughout(condition: Callable[[], bool], for_s: float) -> None:
 
 
 def always(condition: Callable[[], bool], what: str, for_s: float) -> None:
-    """Return when the condition held at each look, for so long.
-
-    Raises:
-        AssertionError: once it did not.
-    """
+    """Assert that the condition holds at every poll for `for_s` seconds."""
     end = now_ns() + int(for_s * NS_PER_S)
     while now_ns() < end:
         assert condition(), what

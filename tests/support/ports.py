@@ -1,4 +1,4 @@
-"""Ports of this machine for what a test starts, and HTTP over them."""
+"""Local port reservation and HTTP requests for test servers."""
 
 import socket
 from collections.abc import Iterable
@@ -10,7 +10,7 @@ PATIENCE_S = 10.0
 
 
 class Answer(NamedTuple):
-    """What a server said."""
+    """An HTTP response."""
 
     status: int
     headers: dict[str, str]
@@ -18,13 +18,13 @@ class Answer(NamedTuple):
 
 
 def free_port(host: str = "127.0.0.1", port: int = 0) -> int:
-    """A port of this machine, any by default, that is ours as long as this process lives.
+    """Reserve a local port, by default any free one, for the lifetime of this process.
 
-    A bound socket that does not listen keeps the system from giving the port to others, for their servers or
-    for their end of a connection. A server that is started with this port, and sets SO_REUSEADDR, has it.
+    A bound socket that does not listen keeps the kernel from assigning the port to other servers or outgoing
+    connections. A server that sets SO_REUSEADDR can still bind it explicitly.
 
     Raises:
-        OSError: somebody has that port.
+        OSError: the port is in use.
     """
     with socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET) as keeper:
         keeper.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -35,7 +35,7 @@ def free_port(host: str = "127.0.0.1", port: int = 0) -> int:
 
 
 def keep_ports(urls: Iterable[str]) -> None:
-    """Let no other have the ports of these servers, neither before they start nor while they are down."""
+    """Reserve these servers' ports, so that they stay available before startup and during downtime."""
     for url in urls:
         if port := urlsplit(url).port:
             free_port(port=port)
@@ -44,10 +44,10 @@ def keep_ports(urls: Iterable[str]) -> None:
 def fetch(
     port: int, path: str, method: str = "GET", *, host: str = "127.0.0.1", body: bytes | None = None
 ) -> Answer:
-    """One request on a connection of its own.
+    """Send one request on a new connection.
 
     Raises:
-        OSError: nobody answers there.
+        OSError: the server is unreachable.
     """
     connection = HTTPConnection(host, port, timeout=PATIENCE_S)
     try:

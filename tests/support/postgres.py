@@ -1,4 +1,4 @@
-"""A PostgreSQL server of our own: on a Unix socket in a directory of its own, as an unprivileged user."""
+"""A temporary PostgreSQL server on a Unix socket, run as an unprivileged user."""
 
 import os
 import shutil
@@ -13,18 +13,18 @@ from tests.support.agents import short_directory
 from tests.support.polling import until
 
 USER = "postgres"
-"""It does not run as root. The package makes this user."""
+"""PostgreSQL refuses to run as root. Its package creates this user."""
 
 
 class Postgres:
-    """A running server; `environment` is what its clients need to find it."""
+    """A running server. `environment` holds the connection variables for clients."""
 
     def __init__(self, directory: Path, database: str = "postgres") -> None:
         self.directory = directory
         self.environment = {"PGHOST": str(directory), "PGUSER": USER, "PGDATABASE": database}
 
     def ask(self, *words: str) -> str:
-        """What `psql` prints, with these words."""
+        """Run `psql` with these arguments, and return its output."""
         done = subprocess.run(
             ["psql", "-XqAt", "-v", "ON_ERROR_STOP=1", *words],
             env=self.environment | {"PATH": os.environ["PATH"]},
@@ -37,18 +37,18 @@ class Postgres:
         return done.stdout.strip()
 
     def with_database(self, name: str) -> "Postgres":
-        """The same server, and a new database in it."""
+        """Create a database on this server, and return a handle for it."""
         self.ask("-c", f'CREATE DATABASE "{name}"')
         return Postgres(self.directory, name)
 
     def answers(self) -> bool:
-        """Whether it takes connections by now."""
+        """Return whether the server accepts connections."""
         command = [program("pg_isready"), "-q", "-h", self.environment["PGHOST"]]
         return subprocess.run(command, check=False).returncode == 0
 
 
 def program(name: str) -> str:
-    """Where a program of the server is: not on the PATH of an ordinary user."""
+    """Locate a PostgreSQL executable, which is not in an ordinary user's PATH."""
     found = shutil.which(name, path=SYSTEM_PROGRAMS)
     assert found is not None, f"{name} is not installed"
     return found
@@ -56,7 +56,7 @@ def program(name: str) -> str:
 
 @contextmanager
 def postgres() -> Iterator[Postgres]:
-    """A server that is gone afterwards, with all that it kept."""
+    """Run a server, and delete its data afterwards."""
     as_user = ["setpriv", f"--reuid={USER}", f"--regid={USER}", "--init-groups"] if os.geteuid() == 0 else []
     with short_directory() as directory:
         data, log = directory / "data", directory / "log"

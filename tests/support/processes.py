@@ -1,9 +1,8 @@
-"""How do tests start programs, so that it takes little time and none outlives its test?
+"""Helpers that start processes quickly and keep them from outliving their test.
 
-`leader` itself becomes a process that has its modules loaded already, which is most of a start's work: it is
-forked off a server that Python's own `multiprocessing` keeps for this test process. From `main` on it is what
-a shell would have started: the same words, environment, output and exit code. What it executes later, such as
-itself at a reload, starts as ever.
+Imports dominate the startup time of `leader`, so it is forked from a `multiprocessing` fork server with its
+modules preloaded. From `main` on, it has the same arguments, environment, output and exit code as when a
+shell starts it. Programs that it executes later, including itself on reload, start normally.
 """
 
 import logging
@@ -26,7 +25,7 @@ from tests.support.polling import PATIENCE_S
 
 PROJECT = Path(__file__).resolve().parents[2]
 EARLY = re.compile("PYTHON|LC_|LANG")
-"""How variables begin that Python reads before anything else: a fork is too late for them."""
+"""Prefixes of variables that Python reads at startup, too early for a forked process to apply them."""
 
 get_context("forkserver").set_forkserver_preload(
     [
@@ -39,9 +38,9 @@ get_context("forkserver").set_forkserver_preload(
 
 
 def may_fork(command: Sequence[str], environment: Mapping[str, str]) -> bool:
-    """Whether this is `python -m leader …`, asks nothing of Python itself, and is for a test.
+    """Return whether this is `python -m leader …` under pytest, without interpreter settings.
 
-    What benchmarks measure has to start as it does for users.
+    Benchmarks must measure a normal startup.
     """
     is_plain = list(command[:3]) == [sys.executable, "-m", "leader"]
     return is_plain and "PYTEST_VERSION" in os.environ and not any(map(EARLY.match, environment))
@@ -49,7 +48,7 @@ def may_fork(command: Sequence[str], environment: Mapping[str, str]) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class Ended:
-    """A process that has ended: its exit code and what it said."""
+    """A finished process's exit code, stdout and stderr."""
 
     code: int
     output: str
@@ -57,7 +56,7 @@ class Ended:
 
 
 class Forked(ForkServerProcess):
-    """A command of `leader` that runs, with the names of `subprocess.Popen`."""
+    """A forked `leader` command with the interface of `subprocess.Popen`."""
 
     def __init__(
         self,
@@ -66,7 +65,7 @@ class Forked(ForkServerProcess):
         streams: tuple[Path, Path],
         group: int | None,
     ) -> None:
-        """`command` is a plain one; what it says and complains of is added to those files."""
+        """Start a `python -m leader` command, appending its stdout and stderr to the files in `streams`."""
         super().__init__(daemon=True)
         self._command = list(command)
         self._environment = dict(environment)
@@ -75,8 +74,8 @@ class Forked(ForkServerProcess):
         self.start()
 
     def run(self) -> None:
-        """Be that command, in the new process."""
-        from leader.__main__ import main  # noqa: PLC0415 - this process alone may be `leader`
+        """Run the command in the child process."""
+        from leader.__main__ import main  # noqa: PLC0415 - only the child runs as `leader`
 
         if self._group is not None:
             os.setpgid(0, self._group)
@@ -96,23 +95,23 @@ class Forked(ForkServerProcess):
 
     @property
     def pid(self) -> int:
-        """Its process id."""
+        """The process ID."""
         assert self.ident is not None
         return self.ident
 
     def poll(self) -> int | None:
-        """The exit code, if it has ended."""
+        """Return the exit code, or None if the process is running."""
         return self.exitcode
 
     def wait(self, timeout: float | None = None) -> int:
-        """The exit code, once it has ended."""
+        """Wait for the process to exit, and return its exit code."""
         self.join(timeout)
         if self.exitcode is None:
             raise subprocess.TimeoutExpired(self._command, timeout or 0)
         return self.exitcode
 
     def send_signal(self, number: signal.Signals) -> None:
-        """Send it a signal, if it still runs."""
+        """Send a signal if the process is still running."""
         if self.poll() is None:
             os.kill(self.pid, number)
 
@@ -122,7 +121,7 @@ Process = subprocess.Popen[bytes] | Forked
 
 @contextmanager
 def running(command: Sequence[str | Path], **options: Any) -> Iterator["subprocess.Popen[str]"]:
-    """Any program, until it ends or the block does; the options are those of `subprocess.Popen`."""
+    """Start a program with `subprocess.Popen` options, and kill it when the block ends."""
     with subprocess.Popen(command, text=True, **options) as process:
         try:
             yield process
@@ -137,7 +136,7 @@ def spawn(
     complaint: Path | None = None,
     group: int | None = None,
 ) -> Process:
-    """That command as a process of that group, or of ours; what it says is added to those files."""
+    """Start a command, optionally in another process group, appending its stdout and stderr to files."""
     if may_fork(command, environment):
         return Forked(command, environment, (output, complaint or output), group)
     with output.open("ab") as said, (complaint or output).open("ab") as complained:
@@ -153,7 +152,7 @@ def spawn(
 
 
 def run(command: Sequence[str], environment: Mapping[str, str], within_s: float = PATIENCE_S) -> Ended:
-    """That command, run to its end."""
+    """Run a command to completion."""
     with TemporaryDirectory() as directory:
         output, complaint = Path(directory, "output"), Path(directory, "complaint")
         process = spawn(command, environment, output, complaint)

@@ -20,7 +20,7 @@ main()
 
 
 class Receiver:
-    """What was sent, in order; with another `status` than 200 it is refused, and not kept."""
+    """The received notifications, in order. Unless `status` is 200, they are rejected and not stored."""
 
     def __init__(self) -> None:
         self.url = ""
@@ -31,7 +31,7 @@ class Receiver:
         self.kinds: list[str] = []
 
     def take(self, body: str, kind: str) -> int:
-        """Keep one message, or refuse it; the status of the answer."""
+        """Store or reject one notification, and return the HTTP status."""
         if self.status == 200:
             self.heard.append(body)
             self.kinds.append(kind)
@@ -65,7 +65,7 @@ def receiver(tls: ssl.SSLContext | None = None) -> Iterator[Receiver]:
             self.end_headers()
 
         def log_message(self, *_: object) -> None:
-            """Say nothing."""
+            """Suppress request logging."""
 
     with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
         found.url = f"http://127.0.0.1:{server.server_port}"

@@ -1,7 +1,7 @@
-"""Ticks of several jobs, a misfortune around each group of them, and the account of what was started.
+"""Rounds of job ticks with one fault each, and a record of the jobs that started.
 
-Half of the jobs tick in each round, the other half in the next, so that a job's period is two rounds. What
-befalls a round does so within a second of a tick of it, and is over before the next round begins.
+Half of the jobs tick in each round and the other half in the next, so a job's period is two rounds. A fault
+starts within a second of one of its round's ticks, and ends before the next round.
 """
 
 from collections.abc import Mapping, Sequence
@@ -21,12 +21,12 @@ from tests.support.polling import until
 from tests.support.ticker import NS_PER_S, Agenda, Tick, Ticker
 
 LEAD_IN_S = 3.0
-"""From the begin to the first tick: more than a clock is ahead."""
+"""The delay before the first tick, longer than any clock is ahead."""
 
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """The times of a run, in seconds; `skews` is by how much each node starts its lines too late."""
+    """The timing of a test run, in seconds. `skews` is each node's delay in starting its lines."""
 
     round_s: float = 12.0
     stagger_s: float = 0.5
@@ -35,25 +35,25 @@ class Plan:
 
     @property
     def period_s(self) -> float:
-        """From one tick of a job to its next."""
+        """The interval between two ticks of a job."""
         return 2 * self.round_s
 
     def jobs(self, number: int) -> list[str]:
-        """The jobs that tick in this round."""
+        """Return the jobs that tick in this round."""
         first = number % 2 * self.jobs_per_round
         return [f"job{first + index}" for index in range(self.jobs_per_round)]
 
 
 @dataclass(frozen=True, slots=True)
 class Round:
-    """What befell one round, and the wall time of each job's tick in it."""
+    """One round's fault, and the wall-clock time of each job's tick."""
 
     misfortune: str
     tick_ms: Mapping[str, int]
 
 
 class Rounds:
-    """A whole run: `play` it, then ask what was started."""
+    """A test run: call `play`, then inspect the results."""
 
     def __init__(
         self, cluster: Cluster, quorum: LocalRedisServers, ticker: Ticker, plan: Plan, random: Random
@@ -62,14 +62,14 @@ class Rounds:
         self.misfortunes = Misfortunes(cluster, quorum, self.agenda)
         self.rounds: list[Round] = []
         self.told: dict[tuple[str, str], dict[str, Any]] = {}
-        """By job and tick, the newest that the ledger said."""
+        """The latest run history entry, by job and tick."""
         self._cluster = cluster
         self._ticker = ticker
         self._plan = plan
         self._random = random
 
     def play(self, lines: Mapping[str, str], misfortunes: Sequence[str]) -> None:
-        """Start each line, with its way of doing it, at each tick of a round for each of these."""
+        """Run one round per fault, starting each line at each tick. `lines` is keyed by guard method."""
         begin, wall = now_ns() + int(LEAD_IN_S * NS_PER_S), wall_ms() + int(LEAD_IN_S * 1000)
         for number, misfortune in enumerate(misfortunes):
             offset_s = number * self._plan.round_s
@@ -85,7 +85,7 @@ class Rounds:
         return {job: begin_ms + int(index * self._plan.stagger_s * 1000) for index, job in enumerate(jobs)}
 
     def _lay_out(self, number: int, lines: Mapping[str, str], begin: Instant) -> None:
-        """Put one round on the agenda: the calls of each node, and what befalls it."""
+        """Schedule one round: each node's calls and the fault."""
         jobs = self._plan.jobs(number)
         moments = [begin + int(index * self._plan.stagger_s * NS_PER_S) for index in range(len(jobs))]
         for job, moment in zip(jobs, moments, strict=True):
@@ -99,7 +99,7 @@ class Rounds:
         self.agenda.at(begin + int(earliest_s * NS_PER_S), self.look)
 
     def look(self) -> None:
-        """Read the ledger: it keeps only the last ticks of each job."""
+        """Collect the run history, which retains only each job's latest ticks."""
         try:
             jobs = next(iter(self._cluster.nodes.values())).client(5.0).jobs()
         except AgentUnreachable:
@@ -109,14 +109,14 @@ class Rounds:
             for run in runs:
                 self.told[str(entry["job"]), str(run["tick"])] = run
 
-    # The account.
+    # Results.
 
     def ticks(self, way: str) -> list[Tick]:
-        """Every tick of this way, in order."""
+        """Return all ticks of one guard method, in order."""
         return [Tick(way, job, number) for number, each in enumerate(self.rounds) for job in each.tick_ms]
 
     def ledger(self, tick: Tick) -> list[dict[str, Any]]:
-        """What the ledger says of a tick: the calls that a node's clock may have made at it."""
+        """Return the run history entries that can belong to this tick, allowing for clock skew."""
         at_ms = self.rounds[tick.number].tick_ms[tick.job]
         skews = self._plan.skews.values()
         first, last = at_ms // 1000 + int(min(skews)) - 1, at_ms // 1000 + int(max(skews)) + 3
@@ -124,7 +124,7 @@ class Rounds:
         return [self.told[tick.job, name] for name in names if (tick.job, name) in self.told]
 
     def report(self, tick: Tick) -> str:
-        """All that is known of a tick, for the report of a run that went wrong."""
+        """Describe a tick for a failure report."""
         mails = "\n".join(
             f"  {ended.node}: {ended.code} {ended.mail}" for ended in self._ticker.mails_of(tick)
         )
@@ -135,6 +135,6 @@ class Rounds:
 
 
 def make_ticker(directory: Path, programs: Path, cluster: Cluster) -> Ticker:
-    """A ticker for the nodes of this cluster."""
+    """Create a ticker for the cluster's nodes."""
     sockets = {node.name: node.socket for node in cluster.nodes.values()}
     return Ticker(directory, programs, sockets, cluster.group.id)

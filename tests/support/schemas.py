@@ -1,4 +1,4 @@
-"""What `--json` promises: the schemas of the manual."""
+"""The manual's schemas for `--json` output."""
 
 import json
 from pathlib import Path
@@ -11,11 +11,11 @@ from tests.support.node import PROJECT
 SCHEMAS: dict[str, dict[str, Any]] = {
     file.stem: json.loads(file.read_text()) for file in Path(PROJECT, "leader/manual/schemas").glob("*.json")
 }
-"""By the command that prints it."""
+"""The schemas by command name."""
 
 
 def check(document: object, command: str, part: str = "") -> None:
-    """See that a document has the form that is written down for that command, or for one part of it."""
+    """Validate a document against a command's schema, or against one of its definitions."""
     schema = SCHEMAS[command]
     only = {"$ref": f"#/$defs/{part}", "$defs": schema["$defs"]}
     jsonschema.validate(document, only if part else schema)

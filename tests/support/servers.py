@@ -36,19 +36,19 @@ TABLE = {
 
 
 def installed_servers(environ: Mapping[str, str] = os.environ) -> dict[str, Path]:
-    """The executable of each available server, by name."""
+    """Return the executable of each available server, by name."""
     known = {name: Path(server.program) for name, server in TABLE.items() if server.program}
     pairs = (word.partition("=") for word in environ.get(VARIABLE, "").split())
     return known | {name: Path(path) for name, _, path in pairs}
 
 
 def server_program(name: str) -> Path:
-    """The executable of a server. Skips the test if it is not installed."""
+    """Return a server's executable, or skip the test if it is not installed."""
     return installed_servers().get(name) or pytest.skip(f"needs the server {name}")
 
 
 def servers_here() -> list[str]:
-    """The names of the available servers."""
+    """Return the names of the available servers."""
     return list(installed_servers())
 
 

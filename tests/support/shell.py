@@ -1,8 +1,7 @@
-"""A person at the shell of one node: a machine of its own, as far as its files, processes and name can tell.
+"""Shell sessions on nodes with their own files, processes and hostname. Needs root.
 
-Made of namespaces: what is written below /etc, /usr/bin, /var, /run and /opt is gone with it, and so is every
-process that was started there. The nodes of one `Network` reach each other under the addresses that it has.
-Needs root.
+Each node is a set of namespaces. Its processes and its changes under /etc, /usr/bin, /var, /run and /opt
+disappear with it. Nodes in one `network` reach each other at that network's addresses.
 """
 
 import subprocess
@@ -28,14 +27,14 @@ DONE = "the block is done:"
 
 
 class Answer(NamedTuple):
-    """What a block of commands said, on both streams, and the exit code of its last command."""
+    """A command block's combined stdout and stderr, and its last exit code."""
 
     said: str
     code: int
 
 
 class Shell:
-    """One node's shell, which remembers its jobs from block to block."""
+    """One node's shell, whose background jobs persist between command blocks."""
 
     def __init__(self, name: str, process: "subprocess.Popen[str]", directory: Path) -> None:
         self.name = name
@@ -43,18 +42,18 @@ class Shell:
         self.run(FURNISH.format(writable=" ".join(WRITABLE), name=name, directory=directory))
 
     def run(self, block: str) -> Answer:
-        """Type a block of commands; what it said, once it is done."""
+        """Run a block of commands, and return its result."""
         self.begin(block)
         return self.end()
 
     def begin(self, block: str) -> None:
-        """Type a block of commands, and do not wait."""
+        """Start a block of commands without waiting."""
         assert self._process.stdin is not None
         self._process.stdin.write(f"{block}\necho {DONE} $?\n")
         self._process.stdin.flush()
 
     def end(self) -> Answer:
-        """What the block that was begun said, once it is done."""
+        """Wait for the started block, and return its result."""
         assert self._process.stdout is not None
         said = ""
         for line in self._process.stdout:
@@ -67,7 +66,7 @@ class Shell:
 
 @contextmanager
 def network(addresses: Sequence[str]) -> Iterator[int]:
-    """A network with these addresses and no way out; the process that keeps it."""
+    """Create an isolated network namespace with these addresses, and yield the PID that keeps it alive."""
     adding = "; ".join(f"ip address add {address}/32 dev lo" for address in addresses)
     command = ["unshare", "--net", "sh", "-ec", f"ip link set lo up; {adding}; echo ready; read _"]
     keeper = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
@@ -82,7 +81,7 @@ def network(addresses: Sequence[str]) -> Iterator[int]:
 
 @contextmanager
 def shells(keeper: int, names: Sequence[str], directory: Path) -> Iterator[list[Shell]]:
-    """The shells of nodes in a network, in that directory; all that they started ends with them."""
+    """Yield one shell per node in this network and directory, and kill all their processes afterwards."""
     with ExitStack() as stack:
         yield [Shell(name, stack.enter_context(_process(keeper)), directory) for name in names]
 

@@ -1,4 +1,4 @@
-"""A job that does all it can to stay: it ignores SIGTERM, and has children that left its group."""
+"""A job that resists termination: it ignores SIGTERM and has children outside its process group."""
 
 from pathlib import Path
 
@@ -17,7 +17,7 @@ PROCESSES = 4
 
 
 class StubbornJob:
-    """What to run, and which of its processes are alive."""
+    """The job's command and its live processes."""
 
     def __init__(self, directory: Path, name: str) -> None:
         self.pids_file = directory / f"{name}.pids"
@@ -25,16 +25,16 @@ class StubbornJob:
 
     @property
     def command(self) -> list[str]:
-        """The words of the command."""
+        """The command line."""
         stay = STAY.format(pids=self.pids_file).replace("$", "\\$")
         return ["sh", "-c", SCRIPT.format(pids=self.pids_file, stay=stay)]
 
     def has_begun(self) -> bool:
-        """Whether all of its processes run."""
+        """Return whether all of the job's processes have started."""
         return len(self._pids()) >= PROCESSES
 
     def alive(self) -> list[int]:
-        """Those that have not ended; one that only waits to be reaped has."""
+        """Return the PIDs of the live processes, excluding zombies."""
         return [pid for pid in self._pids() if _runs(pid)]
 
     def _pids(self) -> list[int]:

@@ -1,8 +1,8 @@
-"""Crontabs with a tick of any length: at each, every node's line is started as cron would start it.
+"""A cron emulator with arbitrary intervals, which starts every node's line at each tick.
 
-The lines run through `/bin/sh -c`, with cron's short environment, at the moment at which the node's own wall
-clock shows the tick: a skewed clock starts them earlier or later. Nothing here knows of `leader`, but for the
-folder that the command is found in; a crontab would have that in its PATH, too.
+Lines run through `/bin/sh -c` in cron's minimal environment when the node's wall clock reaches the tick, so
+clock skew starts them earlier or later. Like a crontab, the emulator knows nothing about `leader` except its
+directory in PATH and its socket.
 """
 
 import heapq
@@ -23,12 +23,12 @@ LOOK_S = 0.05
 JOB = """#!/bin/sh
 echo "$1 $2 $TICK $NODE" >> {starts}
 """
-"""The shell opens the file with O_APPEND and writes the line at once: no start is lost, none is torn."""
+"""A single write with O_APPEND, so that no line is lost or torn."""
 
 
 @dataclass(frozen=True, slots=True)
 class Tick:
-    """One tick of one job's line, in one of the ways that are compared."""
+    """One tick of one job under one of the compared guard methods (`way`)."""
 
     way: str
     job: str
@@ -37,7 +37,7 @@ class Tick:
 
 @dataclass(frozen=True, slots=True)
 class Ended:
-    """What became of the line of one node: its exit code, and what cron would have sent by mail."""
+    """The result of one node's line: its exit code and the output that cron would have mailed."""
 
     tick: Tick
     node: str
@@ -46,25 +46,25 @@ class Ended:
 
 
 class Agenda:
-    """Deeds at their moments, one after the other, in the thread that calls `run`."""
+    """Runs scheduled callbacks in order, in the thread that calls `run`."""
 
     def __init__(self) -> None:
         self.latest_ns = 0
-        """By how much the latest deed came too late."""
+        """The maximum delay of any callback."""
         self._deeds: list[tuple[Instant, int, Callable[[], None]]] = []
         self._order = count()
         self._never = threading.Event()
 
     def at(self, moment: Instant, deed: Callable[[], None]) -> None:
-        """Do this at that moment."""
+        """Schedule a callback at an absolute time."""
         heapq.heappush(self._deeds, (moment, next(self._order), deed))
 
     def after(self, seconds: float, deed: Callable[[], None]) -> None:
-        """Do this in so many seconds."""
+        """Schedule a callback after a delay."""
         self.at(now_ns() + int(seconds * NS_PER_S), deed)
 
     def run(self, tend: Callable[[], None]) -> None:
-        """Do everything, and `tend` between the deeds; return when nothing is left to do."""
+        """Run callbacks until none is left, calling `tend` while waiting."""
         while self._deeds:
             left_ns = self._deeds[0][0] - now_ns()
             if left_ns > 0:
@@ -76,12 +76,12 @@ class Agenda:
 
 
 class Ticker:
-    """Starts lines, keeps how they ended, and counts what the jobs themselves wrote down."""
+    """Starts crontab lines, records their results, and counts the starts that the jobs logged."""
 
     def __init__(self, directory: Path, programs: Path, sockets: Mapping[str, Path], group: int) -> None:
-        """`sockets` has each node's, by name; the lines are put in that process group."""
+        """Create the job script. `sockets` is keyed by node name; lines run in the process group `group`."""
         self.job = directory / "job"
-        """What a line starts, with the way and the job as its words."""
+        """The script that each line runs, with the guard method and job name as arguments."""
         self.ended: list[Ended] = []
         self._starts = directory / "starts"
         self._sockets = sockets
@@ -107,7 +107,7 @@ class Ticker:
         self._running.append((tick, node, process))
 
     def _environment(self, tick: Tick, node: str) -> dict[str, str]:
-        """What cron gives, what the node's crontab sets, and what the job is to write down."""
+        """Return cron's default environment, the node's socket, and the values that the job logs."""
         cron = {"HOME": "/", "LOGNAME": "root", "SHELL": "/bin/sh", "PATH": self._path}
         return {
             **cron,
@@ -117,7 +117,7 @@ class Ticker:
         }
 
     def tend(self) -> None:
-        """Take note of the lines that have ended."""
+        """Record the results of finished lines."""
         for item in tuple(self._running):
             tick, node, process = item
             if process.poll() is not None:
@@ -126,20 +126,20 @@ class Ticker:
                 self.ended.append(Ended(tick, node, process.returncode, mail))
 
     def is_idle(self) -> bool:
-        """Whether every line that was started has ended."""
+        """Return whether every started line has finished."""
         self.tend()
         return not self._running
 
     def starts(self) -> Counter[Tick]:
-        """How many times each job was started at each tick."""
+        """Count the starts of each job at each tick."""
         words = (line.split() for line in self._starts.read_text().splitlines())
         return Counter(Tick(way, job, int(number)) for way, job, number, _ in words)
 
     def nodes_of(self, tick: Tick) -> list[str]:
-        """Where it was started, in the order in which the jobs wrote."""
+        """Return the nodes that started this tick's job, in log order."""
         words = (line.split() for line in self._starts.read_text().splitlines())
         return [node for way, job, number, node in words if Tick(way, job, int(number)) == tick]
 
     def mails_of(self, tick: Tick) -> list[Ended]:
-        """How the lines of this tick ended."""
+        """Return the results of this tick's lines."""
         return [ended for ended in self.ended if ended.tick == tick]

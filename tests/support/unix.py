@@ -1,4 +1,4 @@
-"""The agent's API as any client of HTTP sees it, headers and all, by the standard library's own."""
+"""Raw HTTP access to the agent's API, including headers, through the standard library's client."""
 
 import socket
 from http.client import HTTPConnection
@@ -8,7 +8,7 @@ from leader.fastpath import connect, remaining_timeout_s
 
 
 class UnixConnection(HTTPConnection):
-    """A connection to the agent's socket, which gives up at that moment."""
+    """An HTTP connection to the agent's Unix socket, with a deadline."""
 
     def __init__(self, path: str, deadline_ns: int) -> None:
         super().__init__("leader")

@@ -1,7 +1,7 @@
-"""Looks on from outside whether there are ever two leaders: every node is asked all the time.
+"""An external monitor that polls every node to detect two simultaneous leaders.
 
-A yes with `remaining_ms` says that the node leads now and may rely on it for so long; agents on one machine
-share one clock, so two such spans of different nodes must not meet. A planned hand-over ends a span early.
+A positive response guarantees leadership for `remaining_ms`. Agents on one machine share a clock, so these
+intervals must not overlap between nodes. A planned hand-over ends an interval early.
 """
 
 import threading
@@ -19,7 +19,7 @@ PAUSE_S = 0.02
 
 @dataclass(frozen=True, slots=True, order=True)
 class Claim:
-    """One yes: from when it was received, until when it counts, who said it, with which term."""
+    """One positive response: its arrival time, expiry, node and term."""
 
     since: int
     until: int
@@ -28,9 +28,9 @@ class Claim:
 
 
 class Watch:
-    """Asks some nodes from its beginning to its end, each in a thread; checks at its end.
+    """A context manager that polls each node in a thread, and checks the responses on exit.
 
-    What a node said counts no longer once it `hands_over`: an answer may be older than a planned hand-over.
+    `hands_over` ends a node's claims, because a response may predate a planned hand-over.
     """
 
     def __init__(self, nodes: Iterable[Node], election: str = "default") -> None:
@@ -39,33 +39,33 @@ class Watch:
         self._claims: list[Claim] = []
         self._handed_over: dict[tuple[str, int], int] = {}
         self.unknown = 0
-        """How many questions got no answer in time."""
+        """The number of requests that got no response in time."""
         self._threads = [threading.Thread(target=self._ask, args=(node,), daemon=True) for node in nodes]
 
     def hands_over(self, node: Node) -> None:
-        """From now on, what this node says of its present term counts no longer.
+        """Ignore the node's claims for its current term from now on.
 
-        It is asked for that term: it may lead, and not have been heard yet.
+        Query the node for that term, since it may lead without having been polled yet.
         """
         self._handed_over.setdefault((node.name, term_of(node, self._election)), now_ns())
 
     @property
     def claims(self) -> list[Claim]:
-        """All that was heard so far, in order."""
+        """All claims so far, in order."""
         return sorted(self._claims)
 
     def leaders(self) -> list[str]:
-        """Who led, in order, each as often as it was somebody else's turn before."""
+        """Return the sequence of leaders, without consecutive duplicates."""
         names = [claim.node for claim in self.claims]
         return names[:1] + [after for before, after in pairwise(names) if before != after]
 
     def longest_gap_ns(self) -> int:
-        """The longest time for which nobody was heard to lead."""
+        """Return the longest interval between two consecutive claims."""
         claims = self.claims
         return max((after.since - before.since for before, after in pairwise(claims)), default=0)
 
     def check(self) -> None:
-        """Raise AssertionError if two nodes led at one time, or a term fell."""
+        """Raise AssertionError if two nodes led at once or a term decreased."""
         claims = [cut for claim in self.claims if (cut := self._cut(claim))]
         ends: dict[str, int] = {}
         for claim in claims:
@@ -76,7 +76,7 @@ class Watch:
             assert before.term <= after.term, f"the term fell: {before}, {after}"
 
     def _cut(self, claim: Claim) -> Claim | None:
-        """What counts of a claim; nothing, if it was heard after its hand-over had begun."""
+        """Truncate a claim at its hand-over, or return None if it arrived after the hand-over began."""
         end = self._handed_over.get((claim.node, claim.term), claim.until)
         return replace(claim, until=min(claim.until, end)) if claim.since <= end else None
 

@@ -1,7 +1,7 @@
-"""A stand-in for a watchdog device: a FIFO for what is written, and a program that answers the ioctl calls.
+"""A fake watchdog device: a FIFO for writes, and a wrapper program that handles the ioctl calls.
 
-It behaves as the kernel's does: opened, it counts down; each byte begins anew; a file that is closed after
-a `V` stops it; else, at the end of its time, it resets the machine.
+Like the kernel's, it counts down once opened, restarts the countdown on each byte, and stops when closed
+after a `V`. On timeout, it resets the machine.
 """
 
 import contextlib
@@ -38,11 +38,11 @@ watchdog_device.ioctl = ioctl
 from leader.__main__ import main
 main()
 """
-"""Runs `leader` with a watchdog that answers as Linux' softdog does."""
+"""Runs `leader` with ioctl calls that emulate Linux's softdog."""
 
 
 class StandIn:
-    """One device and its clock; `reset` is called, once, when nobody kept it alive in time."""
+    """A fake device and its timer. `reset` is called once if a keepalive is late."""
 
     def __init__(self, directory: Path, reset: Callable[[], None]) -> None:
         self.path = directory / "watchdog"
@@ -50,7 +50,7 @@ class StandIn:
         self.program.write_text(STAND_IN)
         self.written = b""
         self.gaps_ns: list[int] = []
-        """Between one sign of life and the next, while it ran."""
+        """The intervals between keepalives while the timer was running."""
         self.reset_at: int | None = None
         self._reset = reset
         self._ends = threading.Event()
@@ -58,21 +58,21 @@ class StandIn:
         self.say("")
 
     def say(self, words: str) -> None:
-        """What is special about it: nowayout."""
+        """Set the device's options. Only `nowayout` is supported."""
         self.path.with_suffix(".calls").write_text(words)
 
     @property
     def timeout_s(self) -> int:
-        """What it was set to."""
+        """The configured timeout."""
         return int(self.path.with_suffix(".timeout").read_text())
 
     @property
     def is_stopped(self) -> bool:
-        """Whether the last that was written is the magic close."""
+        """Whether the last byte written is the magic close character."""
         return self.written.endswith(b"V")
 
     def watch(self) -> None:
-        """Count down while it runs, until the end."""
+        """Read keepalives until the timeout expires or `close` is called."""
         reader = os.open(self.path, os.O_RDONLY | os.O_NONBLOCK)
         poll = select.poll()
         poll.register(reader, select.POLLIN)
@@ -95,17 +95,17 @@ class StandIn:
         os.close(reader)
 
     def spare(self) -> None:
-        """Reset nothing from now on, however slow the machine is."""
+        """Disable resets, however slow the machine is."""
         self._reset = lambda: None
 
     def close(self) -> None:
-        """Watch no more."""
+        """Stop monitoring."""
         self._ends.set()
 
 
 @contextlib.contextmanager
 def stand_in(directory: Path, reset: Callable[[], None]) -> Iterator[StandIn]:
-    """A device that counts down meanwhile."""
+    """Run a fake watchdog during the block."""
     device = StandIn(directory, reset)
     thread = threading.Thread(target=device.watch, daemon=True)
     thread.start()

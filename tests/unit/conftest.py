@@ -7,5 +7,5 @@ import pytest
 
 @pytest.fixture
 def path(tmp_path: Path) -> Path:
-    """Where the server of this test listens."""
+    """Return the server's socket path."""
     return tmp_path / "leader.sock"

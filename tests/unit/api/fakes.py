@@ -1,6 +1,6 @@
-"""A source of answers written by hand, and an API server of its own around it, in this process or another.
+"""A fake data source for the API server, and helpers that serve it in this process or another.
 
-`python -m tests.unit.api.fakes SOCKET [SETTINGS]`, with SETTINGS as JSON, serves until it is ended.
+`python -m tests.unit.api.fakes SOCKET [SETTINGS]`, with SETTINGS as JSON, serves until it is terminated.
 """
 
 import asyncio
@@ -53,7 +53,7 @@ PROJECT = Path(__file__).resolve().parents[3]
 
 @dataclass
 class HandmadeControl:
-    """Does what it is asked, unless it has been given a sentence to refuse with."""
+    """Records control requests, or rejects them if `refusal` holds a message."""
 
     refusal: str = ""
     draining: bool = False
@@ -97,7 +97,7 @@ class HandmadeControl:
 
 
 def happened() -> asyncio.Event:
-    """What has happened already."""
+    """Return an event that is already set."""
     event = asyncio.Event()
     event.set()
     return event
@@ -105,7 +105,7 @@ def happened() -> asyncio.Event:
 
 @dataclass
 class HandmadeSource:
-    """Says what it was told to say."""
+    """A data source with configurable responses."""
 
     leads: bool = True
     remaining_ms: int = 8000
@@ -196,13 +196,13 @@ class HandmadeSource:
         return report_from_status(view, view.jobs, self.past.incidents, 1_800_000_000_000)
 
     async def refresh_jobs(self) -> None:
-        """There is no Redis server to read."""
+        """Do nothing, since there is no Redis server to read."""
 
     def job_operations(self) -> "HandmadeSource":
         return self
 
     async def wait_synced(self) -> None:
-        """There are no shared records to wait for."""
+        """Return immediately, since there are no shared records."""
 
     def report(self, _only: str = "") -> JobStatusReport:
         return JobStatusReport(self.node, 1_800_000_000_000)
@@ -238,25 +238,25 @@ class HandmadeSource:
         return lambda: guards.remove(listener)
 
     def tell_guards(self, change: ChangeEvent, election: str = "default") -> None:
-        """Tell all guards of an election."""
+        """Notify all guards of an election."""
         for listener in tuple(self.guards.get(election, ())):
             listener(change)
 
     def publish(self, change: ChangeEvent) -> None:
-        """Tell all listeners."""
+        """Notify all listeners."""
         for listener in tuple(self.listeners):
             listener(change)
 
 
 def no(election: str) -> LeadershipResponse:
-    """What an agent answers that has not resumed its leadership yet."""
+    """Return the response of an agent that has not resumed its leadership yet."""
     return LeadershipResponse(
         LeadershipStatus(election, "web-1", leader=False, term=0, holder="", remaining_ms=0), 0
     )
 
 
 class LateAtFirst(HandmadeSource):
-    """Leads, and its first answer has waited until nothing was left of the lease."""
+    """A leader whose first response has no lease time left, as if it had been delayed."""
 
     def leadership(self, election: str) -> LeadershipStatus:
         answer = super().leadership(election)
@@ -271,7 +271,7 @@ class LateAtFirst(HandmadeSource):
 async def serving(
     path: Path, source: HandmadeSource | None = None, limits: HttpServerLimits | None = None
 ) -> AsyncIterator[HandmadeSource]:
-    """A server on this event loop, and the source it answers from."""
+    """Run a server on this event loop, and yield its data source."""
     source = source or HandmadeSource()
     listening = bind_socket(path)
     server = ApiServer(source, limits or HttpServerLimits())
@@ -285,7 +285,7 @@ async def serving(
 
 @contextmanager
 def thread(path: Path, source: HandmadeSource | None = None) -> Iterator["Served"]:
-    """A server in a thread of this process, whose source the test may change meanwhile."""
+    """Run a server in a thread. The test may modify its data source meanwhile."""
     source = source or HandmadeSource()
     ended, begun, loop = asyncio.Event(), threading.Event(), asyncio.new_event_loop()
 
@@ -307,25 +307,25 @@ def thread(path: Path, source: HandmadeSource | None = None) -> Iterator["Served
 
 @dataclass(frozen=True, slots=True)
 class Served:
-    """What answers in a thread: its source, and its event loop."""
+    """The data source and event loop of a server thread."""
 
     source: HandmadeSource
     loop: asyncio.AbstractEventLoop
 
     def tell_guards(self, change: ChangeEvent) -> None:
-        """Tell all guards of the election `default`."""
+        """Notify all guards of the default election."""
         self.loop.call_soon_threadsafe(self.source.tell_guards, change)
 
     def guards(self) -> int:
-        """How many guards that election has."""
+        """Count the guards of the default election."""
         return len(self.source.guards.get("default", ()))
 
 
 @contextmanager
 def process(path: Path, **settings: object) -> "Iterator[subprocess.Popen[str]]":
-    """A server process that answers from a source with these settings, and is ended at the end.
+    """Run a server process during the block, with these settings for its data source.
 
-    It has a session of its own, as a daemon has: the scheduler shares the processors between sessions.
+    Like a daemon, it has its own session, because the scheduler divides CPU time between sessions.
     """
     command = [sys.executable, "-m", "tests.unit.api.fakes", str(path), json.dumps(settings)]
     with subprocess.Popen(
@@ -340,7 +340,7 @@ def process(path: Path, **settings: object) -> "Iterator[subprocess.Popen[str]]"
 
 
 async def serve_until_ended(path: Path, settings: dict[str, object]) -> None:
-    """Serve until SIGTERM; a line on standard output says that it has begun."""
+    """Serve until SIGTERM, printing a line to stdout when ready."""
     ended = asyncio.Event()
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, ended.set)
     source = HandmadeSource(**settings)

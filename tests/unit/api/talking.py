@@ -1,4 +1,4 @@
-"""How the tests talk to a server: bytes in, bytes out, within a bounded time."""
+"""Raw byte exchanges with a server, with a timeout."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -11,7 +11,7 @@ Ends = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 @asynccontextmanager
 async def connected(path: Path) -> AsyncIterator[Ends]:
-    """A connection that is closed at the end, however that comes."""
+    """Yield a connection, and always close it afterwards."""
     reader, writer = await asyncio.open_unix_connection(path)
     try:
         yield reader, writer
@@ -22,7 +22,7 @@ async def connected(path: Path) -> AsyncIterator[Ends]:
 
 
 async def talk(path: Path, sent: bytes) -> bytes:
-    """All that the server says until it closes, after it was sent these bytes."""
+    """Send bytes, and return everything received until the server closes the connection."""
     received = b""
     async with asyncio.timeout(PATIENCE_S), connected(path) as (reader, writer):
         writer.write(sent)
@@ -33,10 +33,10 @@ async def talk(path: Path, sent: bytes) -> bytes:
 
 
 async def get(path: Path, target: str, method: str = "GET") -> bytes:
-    """The whole answer to one request."""
+    """Send one request, and return the raw response."""
     return await talk(path, request(target, method, "Connection: close\r\n"))
 
 
 def request(target: str, method: str = "GET", headers: str = "") -> bytes:
-    """One request, ready to be sent."""
+    """Encode an HTTP request."""
     return f"{method} {target} HTTP/1.1\r\nHost: leader\r\n{headers}\r\n".encode()

@@ -1,4 +1,4 @@
-"""Crontabs that break a rule, each with one that comes near and keeps it, and their machine."""
+"""Crontabs that violate a rule, each paired with a similar valid one, and their fake hosts."""
 
 from dataclasses import dataclass, replace
 
@@ -13,7 +13,7 @@ USERS = {"root", "www-data"}
 
 
 def finds(program: str, path: str) -> bool:
-    """A machine with `leader` and `job` in two folders."""
+    """Return whether a program is found on a host with `leader` and `job` in two directories."""
     if "/" in program:
         return program in {PROGRAM, "/bin/bash", "/bin/sh"} or program.rpartition("/")[0] in FOLDERS
     return program in {"leader", "job"} and bool(FOLDERS & set(path.split(":")))
@@ -25,14 +25,14 @@ HOST = CronHostEnvironment(
 BARE = replace(
     HOST, has_program=lambda program, path: program == PROGRAM or "/usr/local/bin" in path.split(":")
 )
-"""The same machine without `leader` in the folders that cron searches by itself."""
+"""The same host without `leader` in cron's default PATH."""
 NAMESAKE = replace(HOST, is_user=(USERS | {"leader"}).__contains__)
-"""A machine on which a user is called `leader`, as the agent's own may be."""
+"""A host with a user named `leader`, as the agent's user may be."""
 
 
 @dataclass(frozen=True)
 class Case:
-    """A rule, a text that breaks it, and one that comes near and keeps it."""
+    """A rule, a crontab that violates it, and a similar one that does not."""
 
     code: str
     broken: str

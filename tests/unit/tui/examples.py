@@ -1,4 +1,4 @@
-"""A cluster made up by hand: five instances, three nodes, two elections, one instance down."""
+"""An example cluster: five instances, three nodes, two elections, one instance down."""
 
 from dataclasses import asdict, replace
 from typing import Any
@@ -27,12 +27,12 @@ ROUND_TRIPS_MS = (0.4, 0.4, 0.9, 3.1, 0.6, 0.4)
 def vote(
     instance: str, state: str = "held", holder: str = "web-1", *, granted: bool = False
 ) -> ServerLeaseView:
-    """One instance's record."""
+    """Build one instance's lease record."""
     return ServerLeaseView(instance, state, TERM if state != "unknown" else 0, holder, 1200, granted)
 
 
 def instance(name: str, problem: str = "") -> RedisServerView:
-    """One instance; with a problem it has not answered for 40 s."""
+    """Build an instance view. With a problem, the instance has been unreachable for 40 s."""
     if problem:
         return RedisServerView(
             name, f"redis://{name}:6379", False, 40_000, None, None, "", "", problem, {"refused": 12}
@@ -53,7 +53,7 @@ def instance(name: str, problem: str = "") -> RedisServerView:
 
 
 def node(name: str, role: str, priority: int = 100) -> NodeView:
-    """One node in good health."""
+    """Build a healthy node's view."""
     roles = {"default": role, "reports": "observer"}
     return NodeView(
         name=name,
@@ -158,7 +158,7 @@ LEADERS = {"default": "web-1", "billing-export": "web-3", "reports": "web-2"}
 
 
 def states(name: str) -> dict[str, str]:
-    """The role of a node in each of these elections."""
+    """Return a node's role in each election of `LEADERS`."""
     return {election: "holder" if leader == name else "candidate" for election, leader in LEADERS.items()}
 
 
@@ -197,7 +197,7 @@ HEALTHY = replace(
 
 
 def lone(name: str) -> NodeView:
-    """A candidate of the one election there is."""
+    """Build a candidate node in a cluster with only the default election."""
     return replace(node(name, ""), roles={"default": "candidate"}, priority={"default": 100})
 
 
@@ -282,12 +282,12 @@ VACANT = replace(
 
 
 def document() -> dict[str, Any]:
-    """The same as the API says it."""
+    """Return `CLUSTER` as an API document."""
     return asdict(CLUSTER)
 
 
 def large(elections: int, nodes: int) -> ClusterStatusView:
-    """A view of so many elections and nodes, each of which leads its share."""
+    """Build a cluster view of this size, with leaderships spread across the nodes."""
     names = [f"election-{number:02}" for number in range(elections)]
     leaders = {name: f"node-{number * 7 % nodes:03}" for number, name in enumerate(names)}
     return replace(

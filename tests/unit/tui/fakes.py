@@ -1,4 +1,4 @@
-"""An agent for top that says what it is told to say, and what stands on top's screen, as plain text."""
+"""A fake agent for `top`, and helpers that read its screen as plain text."""
 
 import asyncio
 import json
@@ -34,7 +34,7 @@ LEADING = replace(CLUSTER, elections=(LED, *CLUSTER.elections[1:]))
 
 
 class FakeAgent:
-    """Answers from `view`; away while `is_away`; declines with `sentence`, if there is one."""
+    """Responds from `view`, is offline while `is_away`, and rejects actions if `sentence` holds a message."""
 
     def __init__(self, view: ClusterStatusView = CLUSTER) -> None:
         self.view = view
@@ -90,11 +90,11 @@ class FakeAgent:
         return self._done("resume", {"resumed": True})
 
     def tell(self, change: Mapping[str, Any]) -> None:
-        """Send one change."""
+        """Publish one change event."""
         self._queue.put_nowait(change)
 
     def go_away(self) -> None:
-        """End the stream, and answer nothing."""
+        """End the event stream and go offline."""
         self.is_away = True
         self._queue.put_nowait(None)
 
@@ -106,17 +106,17 @@ class FakeAgent:
 
 
 def top(agent: FakeAgent, *, in_ascii: bool = False) -> TopApp:
-    """Top on clocks that stand still."""
+    """Create the `top` app with frozen clocks."""
     return TopApp(agent, lambda: 0, lambda: WALL_MS, in_ascii=in_ascii)
 
 
 def screen(app: TopApp) -> str:
-    """What stands there, without blanks at the ends of lines."""
+    """Return the screen's text without trailing spaces."""
     strips = app.screen._compositor.render_strips()
     return "".join(f"{strip.text.rstrip()}\n" for strip in strips)
 
 
 async def shows(pilot: "Pilot[None]", app: TopApp, *texts: str) -> None:
-    """Return once all of this stands there."""
+    """Wait until the screen contains all these texts."""
     await pilot.pause()
     await eventually(lambda: all(text in screen(app) for text in texts))
