@@ -1,8 +1,7 @@
-"""`make chaos MINUTES=n SEED=s`: chaos on real agents and servers, and a verdict.
+"""`make chaos MINUTES=n SEED=s`: inject faults into real agents and servers, and check the guarantees.
 
-Exit code 1 if a promise was broken, 3 if a run of some length proves too little all the same. It needs root,
-for namespaces of networks, mounts and boot clocks; it first goes into a namespace of mounts of its own, so
-that its small disks end with it.
+Exits with 1 if a guarantee was violated, or 3 if a long run covered too little. Needs root for network, mount
+and time namespaces. It first enters a private mount namespace, so its small disks disappear on exit.
 """
 
 import argparse
@@ -29,7 +28,7 @@ VERDICTS = {
 
 
 def main() -> int:
-    """Run what the words say."""
+    """Run the chaos test and return the exit code."""
     parser = argparse.ArgumentParser(prog="chaos", description=__doc__)
     parser.add_argument("--minutes", type=float, default=10.0)
     parser.add_argument("--seed", default="1")
@@ -45,7 +44,7 @@ def main() -> int:
     trial = Trial.bent(options.bent) if options.bent else LEADER
     plan = Plan(options.seed, for_minutes(options.minutes), options.only, options.changes)
     outcome = run(plan, directory, trial)
-    print(f"seed {options.seed}, {options.minutes:g} minutes")  # noqa: T201 - a report is what this is for
+    print(f"seed {options.seed}, {options.minutes:g} minutes")  # noqa: T201 - report output
     print(report(outcome))  # noqa: T201 - likewise
     wanted = possible_kinds().intersection(options.only or KINDS) | ({CHANGED} if options.changes else set())
     lacking = list(lacks(outcome.history, wanted))

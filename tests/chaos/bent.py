@@ -1,6 +1,6 @@
-"""An agent with one line of the protocol bent, to show that the lab would find a broken promise.
+"""An agent with one mutated protocol line, to show that the lab detects violations.
 
-The lines are the simulation's mutants. The change is in this process' memory only.
+The mutants are those of the simulation, applied only in this process's memory.
 
     python -m tests.chaos.bent MUTANT agent …
 """
@@ -12,10 +12,10 @@ from tests.simulation.mutants import MUTANTS
 
 
 def main() -> None:
-    """Be `leader` with these words, but for that line."""
+    """Install the mutant and run `leader` with the remaining arguments."""
     name = sys.argv.pop(1)
     sys.meta_path.insert(0, Finder(next(mutant for mutant in MUTANTS if mutant.name == name)))
-    from leader.__main__ import main as leader  # noqa: PLC0415 - after the line is bent
+    from leader.__main__ import main as leader  # noqa: PLC0415 - after the mutant is installed
 
     leader()
 

@@ -1,8 +1,8 @@
-"""The operator of the lab: changes the quorum while faults go on, as the manual says, and never in a hurry.
+"""A simulated operator that changes the quorum during faults, following the manual.
 
-One server more, one fewer, a longer lease, and all that back: each change is two steps, every node is brought
-to one after the other, and `leader quorum` says when the next step may begin. What a move is stands here;
-when it is made is the nemesis' affair.
+It adds a server, removes one, lengthens the lease, then reverts everything. Each change has two steps. A step
+is applied to one node at a time, and `leader quorum` reports when the next may begin. This module defines the
+actions; the nemesis schedules them.
 """
 
 import signal
@@ -18,14 +18,14 @@ from tests.support.node import Settings
 from tests.support.polling import until
 
 LONGER = 1.2
-"""Leases."""
+"""Factor by which the lease is lengthened."""
 BROUGHT_WITHIN_S = 120.0
 FINISHED_WITHIN_S = 300.0
-"""Both for a machine that is overloaded; of the second 45 s are the memory of ticks, twice at most."""
+"""Both timeouts allow for overload. The second includes up to two 45 s periods of tick retention."""
 
 
 def steps(first: Settings, spare: str, longer: str) -> Iterator[Settings]:
-    """What all nodes are to run next, again and again, from the step after the first list on."""
+    """Yield the settings that follow `first`, in an endless cycle."""
     more = (*first.urls, spare)
     changes = ((more, first.lease), (more[1:], first.lease), (more[1:], longer), (first.urls, first.lease))
     step = first
@@ -37,24 +37,24 @@ def steps(first: Settings, spare: str, longer: str) -> Iterator[Settings]:
 
 
 class Operator:
-    """Makes one move at a time."""
+    """Change the quorum one action at a time."""
 
     def __init__(self, lab: Lab) -> None:
         shape, urls = lab.shape, lab.urls
         self.step = Settings(urls[: shape.servers], f"{shape.lease_ms}ms")
-        """What all nodes run, or are to run."""
+        """Target settings of all nodes."""
         self.completed = 0
-        """Changes that are over."""
+        """Number of completed changes."""
         self._lab = lab
         self._steps = steps(self.step, urls[-1], f"{int(shape.lease_ms * LONGER)}ms")
 
     @property
     def next_node(self) -> LabNode | None:
-        """Who is to be brought to the present step next."""
+        """Return the next node that needs the current step, if any."""
         return next((node for node in self._lab.nodes.values() if node.settings != self.step), None)
 
     def bring(self, node: LabNode) -> None:
-        """Give it the file of the present step, and reload it; return when it runs that."""
+        """Write the current step to the node's configuration, reload it and wait until it applies."""
         node.configure(self.step)
         until(node.is_settled, f"{node} has started", BROUGHT_WITHIN_S)
         node.signal(signal.SIGHUP)
@@ -69,7 +69,7 @@ class Operator:
             return False
 
     def ask(self, node: LabNode) -> bool:
-        """Have `leader quorum` say there whether the next step may begin; it is the present one then."""
+        """Run `leader quorum` on the node; advance to the next step and return True if it succeeds."""
         ended = node.run("quorum", "--config", str(node.config), within_s=BROUGHT_WITHIN_S)
         self._lab.timeline.tell(
             f"leader quorum on {node}: {(ended.output or ended.complaint).splitlines()[-1]}"
@@ -79,10 +79,10 @@ class Operator:
         return ended.code == 0
 
     def finish(self) -> None:
-        """Bring the change that is under way to its end, now that nothing else goes on.
+        """Complete the change in progress after all faults have ended.
 
         Raises:
-            AssertionError: it did not come to an end.
+            AssertionError: the change timed out.
         """
         until(
             self._is_finished, f"generation {self.step.generation} is run, and is the last", FINISHED_WITHIN_S

@@ -1,7 +1,7 @@
-"""Did the history keep the promises? Each rule reads it from outside, as a user could.
+"""Rules that check a history against the guarantees, using only data visible to users.
 
-Independent of what is under test: nothing of `leader` is imported, here or in what is imported here. A rule
-that could not fail would say nothing, so each has a doctored history that it must reject, in its test.
+Neither this module nor its imports use `leader`, so it is independent of the code under test. To show that
+every rule can fail, each is tested with a fabricated history that it must reject.
 """
 
 from bisect import bisect_left
@@ -13,32 +13,32 @@ from itertools import accumulate
 from tests.chaos.history import CHANGED, NS_PER_MS, NS_PER_S, SET_CLOCK, Answer, Calm, History, Spell, Tick
 
 SEEN_LATE_NS = 50 * NS_PER_MS
-"""How much later than the release itself its announcement may have been read."""
+"""Max delay between a release and the receipt of its notification."""
 ANSWER_WITHIN_S = 15.0
-"""Of the last fault: then every agent answers, also one that was just started; so long may Python take."""
+"""Max time from the last fault until every agent responds, including Python's startup after a restart."""
 AGREE_WITHIN_LEASES = 3.0
-"""Of that: then all nodes agree on a leader.
+"""Max time from when all agents respond until they agree on a leader.
 
-A dead connection is found and replaced within a beat and two time-outs (1/3 + 2/10), a record is watched for
-a lease, a claim may fail once and be held back (1/4 + 1/2), and a beat and a time-out later everybody knows
-of the leader (1/3 + 1/10): 2.7 leases.
+A dead connection is detected and replaced within a heartbeat and two timeouts (1/3 + 2/10), a record is
+watched for a lease, a claim may fail once and back off (1/4 + 1/2), and all nodes learn of the leader a
+heartbeat and a timeout later (1/3 + 1/10): 2.7 leases.
 """
 MORE_RESIDENT = 5 * 1024 * 1024
 SURE_SHARE = 0.9
-"""No more of a lease than this is ever sure."""
+"""Max fraction of a lease that a node may report as remaining."""
 BEFORE_NS = NS_PER_S
-"""A fault that ended so shortly before a tick still counts as one during it: a lease, and a beat."""
+"""A fault that ended this shortly before a tick still affects it: a lease and a heartbeat."""
 TO_CLAIM_NS = 2 * NS_PER_S
-"""A leader that is known so long before a tick's wait is over can claim it."""
+"""Time that a leader needs to claim a tick before the tick's wait ends."""
 HEARD_WITHIN_NS = 2 * NS_PER_S
-"""Of the end of a calm, which the lab lets last for so long."""
+"""Grace period for probes after a recovery period; the lab injects no faults for this long."""
 MILD = frozenset({"agent killed", "agent ended", "agent reloaded", "stepped down", CHANGED})
-"""A tick starts all the same: the agent that claims it comes back within the wait, if it is one of these."""
+"""Faults under which a tick must still start, because the claiming agent returns within the wait."""
 
 
 @dataclass(frozen=True, slots=True, order=True)
 class Violation:
-    """One promise that was broken: when, and in which way."""
+    """The time, rule and description of a violated guarantee."""
 
     at: int
     rule: str
@@ -49,17 +49,17 @@ class Violation:
 
 
 def check(history: History) -> list[Violation]:
-    """Every broken promise, in the order of time."""
+    """Return all violations in chronological order."""
     return sorted(violation for rule in RULES for violation in rule(history))
 
 
 def yeses(history: History) -> list[Answer]:
-    """All that said that their node leads, in the order in which they were received."""
+    """Return the responses that report leadership, in order of receipt."""
     return sorted((answer for answer in history.answers if answer.is_yes), key=lambda answer: answer.received)
 
 
 def terms_are_of_one_node(history: History) -> Iterator[Violation]:
-    """No two nodes ever lead with one term."""
+    """Check that no two nodes lead with the same term."""
     first: dict[int, Answer] = {}
     for answer in yeses(history):
         before = first.setdefault(answer.term, answer)
@@ -70,7 +70,7 @@ def terms_are_of_one_node(history: History) -> Iterator[Violation]:
 
 
 def terms_grow(history: History) -> Iterator[Violation]:
-    """After a yes of some term was received, no question sent later is answered yes with a lower one."""
+    """Check that no request sent after a leader's response was received finds a leader with a lower term."""
     heard = yeses(history)
     moments = [answer.received for answer in heard]
     highest = list(accumulate((answer.term for answer in heard), max))
@@ -84,7 +84,7 @@ def terms_grow(history: History) -> Iterator[Violation]:
 
 
 def leases_are_apart(history: History) -> Iterator[Violation]:
-    """Two terms are sure at one time only if the lower one was released before the higher was heard."""
+    """Check that two terms overlap only if the lower was released before the higher was observed."""
     for low, high, at in unreleased_overlaps(history):
         shared_ms = (min(low.end, high.end) - at) / NS_PER_MS
         both = f"{low.asked} ({low.term}) and {high.asked} ({high.term})"
@@ -92,7 +92,7 @@ def leases_are_apart(history: History) -> Iterator[Violation]:
 
 
 def unreleased_overlaps(history: History) -> Iterator[tuple[Answer, Answer, int]]:
-    """The overlaps that no release excuses."""
+    """Yield the overlaps that no release explains."""
     released: dict[int, int] = {}
     for release in history.releases:
         released[release.term] = min(release.at, released.get(release.term, release.at))
@@ -105,7 +105,7 @@ def unreleased_overlaps(history: History) -> Iterator[tuple[Answer, Answer, int]
 
 
 def overlaps(history: History) -> Iterator[tuple[Answer, Answer, int]]:
-    """For each two terms that were sure at one time: the first words that say so, and when."""
+    """Yield the first two responses and the time for each pair of terms that were valid at once."""
     sure: dict[int, Answer] = {}
     told = set()
     for answer in yeses(history):
@@ -123,7 +123,7 @@ def overlaps(history: History) -> Iterator[tuple[Answer, Answer, int]]:
 
 
 def answers_make_sense(history: History) -> Iterator[Violation]:
-    """A node says yes or no, in its own name, and promises no more than the lease."""
+    """Check each response's status and node name, and that it promises no more than the lease."""
     for answer in history.answers:
         if answer.status not in (200, 503):
             yield Violation(answer.received, "answer", f"{answer.asked} answered with {answer.status}")
@@ -136,7 +136,7 @@ def answers_make_sense(history: History) -> Iterator[Violation]:
 
 
 def clocks_that_are_set_unseat(history: History) -> Iterator[Violation]:
-    """Who led when its wall clock was set does not lead on with that term once the fault is over."""
+    """Check that a leader whose wall clock was stepped has given up its term when the fault ends."""
     for spell in history.spells:
         if spell.kind != SET_CLOCK:
             continue
@@ -150,7 +150,7 @@ def clocks_that_are_set_unseat(history: History) -> Iterator[Violation]:
 
 
 def clocks_that_are_nudged_do_not(history: History) -> Iterator[Violation]:
-    """No agent takes a wall clock that moves by less than a tenth of the lease for one that was set."""
+    """Check that no agent reports a wall clock change below a tenth of the lease as a jump."""
     sets = Counter(name for spell in history.spells if spell.kind == SET_CLOCK for name in spell.touches)
     for node, told in history.jumps.items():
         if told > sets[f"agent:{node}"]:
@@ -161,7 +161,7 @@ def clocks_that_are_nudged_do_not(history: History) -> Iterator[Violation]:
 
 
 def ticks_start_once_at_most(history: History) -> Iterator[Violation]:
-    """No tick starts twice, unless a majority of the servers forgot it while nodes still waited."""
+    """Check that no tick starts twice, unless a majority of servers lost it while nodes still waited."""
     starts = starts_of(history)
     for tick in history.ticks:
         nodes = starts[tick.number]
@@ -170,7 +170,7 @@ def ticks_start_once_at_most(history: History) -> Iterator[Violation]:
 
 
 def ticks_start_where_promised(history: History) -> Iterator[Violation]:
-    """A tick starts if a majority is up all the time, and its claimer's machine lives."""
+    """Check that a tick starts if a majority of servers and the claiming machine stay up."""
     starts = starts_of(history)
     for tick in promised(history):
         if not starts[tick.number]:
@@ -178,7 +178,7 @@ def ticks_start_where_promised(history: History) -> Iterator[Violation]:
 
 
 def a_leader_is_found(history: History) -> Iterator[Violation]:
-    """After the last of some faults all agents soon answer, and then soon agree on a leader."""
+    """Check that all agents respond and then agree on a leader soon after the faults end."""
     for calm in history.calms:
         silent_ns = quiet_ns(history, calm.begin, calm.answered or calm.end)
         if silent_ns > ANSWER_WITHIN_S * NS_PER_S:
@@ -194,9 +194,10 @@ def a_leader_is_found(history: History) -> Iterator[Violation]:
 
 
 def everybody_is_heard(history: History) -> Iterator[Violation]:
-    """In each calm every node was heard, and a leader with a lease: what was not seen would pass as kept.
+    """Check that every node, and a leader with a valid lease, was recorded in each recovery period.
 
-    The lab asks for itself; what is judged here was written down by programs of their own, which may fail.
+    The lab polls the nodes itself, but the history comes from separate programs. If those failed, the other
+    rules would pass for lack of data.
     """
     nodes = {answer.asked for answer in history.answers}
     for calm in history.calms:
@@ -211,12 +212,12 @@ def everybody_is_heard(history: History) -> Iterator[Violation]:
 
 
 def recovery_ns(history: History, calm: Calm) -> int:
-    """For how long all agents answered and did not agree, without the machine keeping them from running."""
+    """Return the longest time without overload in which all agents responded but did not agree."""
     return 0 if calm.answered is None else quiet_ns(history, calm.answered, calm.agreed or calm.end)
 
 
 def quiet_ns(history: History, begin: int, end: int) -> int:
-    """The longest time in a row, of that between two moments, in which the machine was not overloaded."""
+    """Return the longest continuous time without overload between `begin` and `end`."""
     within = [one for one in history.overloads if begin < one.end and one.begin < end]
     begins = [begin, *(one.end for one in within)]
     ends = [*(one.begin for one in within), end]
@@ -224,12 +225,12 @@ def quiet_ns(history: History, begin: int, end: int) -> int:
 
 
 def overloaded_ns(history: History, begin: int, end: int) -> int:
-    """How much of the time between two moments the machine was overloaded."""
+    """Return the total time of overload between `begin` and `end`."""
     return sum(max(0, min(end, one.end) - max(begin, one.begin)) for one in history.overloads)
 
 
 def nothing_leaks(history: History) -> Iterator[Violation]:
-    """An agent has as many descriptors at the end as at the beginning, and about as much memory."""
+    """Check that each agent ends with its initial file descriptor count and about as much memory."""
     for size in history.sizes:
         before, after = size.descriptors
         if before != after:
@@ -240,7 +241,7 @@ def nothing_leaks(history: History) -> Iterator[Violation]:
 
 
 def nothing_crashes(history: History) -> Iterator[Violation]:
-    """No agent ends by itself, and none writes a traceback."""
+    """Check that no agent exits unexpectedly or logs a traceback."""
     return (Violation(0, "crash", crash) for crash in history.crashes)
 
 
@@ -261,7 +262,7 @@ RULES: tuple[Callable[[History], Iterator[Violation]], ...] = (
 
 
 def starts_of(history: History) -> dict[int, list[str]]:
-    """The nodes on which each tick's job was started."""
+    """Return the nodes that started each tick's job."""
     starts: dict[int, list[str]] = defaultdict(list)
     for start in history.starts:
         starts[start.number].append(start.node)
@@ -269,22 +270,22 @@ def starts_of(history: History) -> dict[int, list[str]]:
 
 
 def during(history: History, tick: Tick, long_ns: int) -> list[Spell]:
-    """The faults that ran in so much time after this tick, or shortly before it."""
+    """Return the faults active shortly before the tick or within `long_ns` after it."""
     begin, end = tick.at - BEFORE_NS, tick.at + long_ns
     return [spell for spell in history.spells if spell.begin < end and begin < spell.end]
 
 
 def is_forgotten(history: History, tick: Tick) -> bool:
-    """Whether so many servers lost their memory of the tick that a second start is no broken promise."""
+    """Return whether enough servers lost the tick for a second start to be allowed."""
     servers = {server for spell in during(history, tick, tick.wait + BEFORE_NS) for server in spell.forgets}
     return len(servers) >= history.majority
 
 
 def promised(history: History) -> list[Tick]:
-    """The ticks that must start, if the machine is not overloaded for too much of the time to claim them.
+    """Return the ticks that must start, excluding those with too much overload during their wait.
 
-    Either nothing goes on, and a leader is there; or what goes on while nodes wait is mild, or at a minority
-    of the servers only, and a leader is there in good time.
+    A tick must start if there is a leader and no fault. It must also start if all faults during its wait are
+    mild or affect only a minority of servers, and a leader is elected in time.
     """
     asked = sorted(answer.sent for answer in yeses(history))
     return [
@@ -299,13 +300,13 @@ def promised(history: History) -> list[Tick]:
 
 
 def is_led(asked: Sequence[int], begin: int, long_ns: int) -> bool:
-    """Whether a question was answered yes in so much time; `asked` has the moments of all those that were."""
+    """Return whether a probe found a leader in the interval; `asked` has the send times of such probes."""
     first = bisect_left(asked, begin)
     return first < len(asked) and asked[first] < begin + long_ns
 
 
 def bears(history: History, tick: Tick) -> bool:
-    """Whether all that goes on while nodes wait for this tick is mild, or at a minority of the servers."""
+    """Return whether all faults during the tick's wait are mild or affect only a minority of servers."""
     spells = [spell for spell in during(history, tick, tick.wait) if spell.kind not in MILD]
     wounds = {name for spell in spells for name in spell.touches}
     is_at_servers = all(name.startswith("server:") for name in wounds)
@@ -313,5 +314,5 @@ def bears(history: History, tick: Tick) -> bool:
 
 
 def counts(history: History) -> Counter[str]:
-    """How often each kind of fault ran."""
+    """Count the faults of each kind."""
     return Counter(spell.kind for spell in history.spells)

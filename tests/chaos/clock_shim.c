@@ -1,6 +1,6 @@
-/* A wall clock of its own for one process, loaded by LD_PRELOAD: CHAOS_CLOCK names a file of eight bytes, mapped
-   shared, that holds how many microseconds the clock is ahead. Whoever writes there moves the clock at once; a row of
-   small writes makes it run fast or slow. The other clocks, by which a process waits, are left alone. */
+/* A per-process wall clock, loaded by LD_PRELOAD. CHAOS_CLOCK names an eight-byte file, mapped shared, that
+   holds the offset in microseconds. A write steps the clock at once; a series of small writes makes it run
+   fast or slow. The other clocks, which a process uses for waiting, are unchanged. */
 #define _GNU_SOURCE
 #include <fcntl.h>
 #include <stdint.h>

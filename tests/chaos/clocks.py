@@ -1,4 +1,4 @@
-"""A wall clock of its own for one process, which the lab sets while it runs: how it is given and set."""
+"""Per-process wall clocks that the lab can set at run time."""
 
 import struct
 import subprocess
@@ -11,7 +11,7 @@ SOURCE, COMPILER = Path(__file__).with_name("clock_shim.c"), "gcc"
 
 
 def compiled_shim(directory: Path) -> Path | None:
-    """The library that gives a process a clock of its own; None without a compiler."""
+    """Compile the clock preload library and return its path, or None without a compiler."""
     shim = directory / "clock_shim.so"
     try:
         subprocess.run([COMPILER, "-shared", "-fPIC", "-O2", "-o", str(shim), str(SOURCE)], check=True)
@@ -21,7 +21,7 @@ def compiled_shim(directory: Path) -> Path | None:
 
 
 class WallClock:
-    """The clock of what is started with this environment; without a compiled library, that of the host."""
+    """The wall clock of processes started with `environment`; the host's clock if there is no shim."""
 
     def __init__(self, file: Path, shim: Path | None) -> None:
         self._file = file
@@ -32,11 +32,11 @@ class WallClock:
         )
 
     def set_ahead(self, seconds: float) -> None:
-        """Let it be ahead of the host's by so much from now on."""
+        """Set the offset from the host's clock."""
         self.ahead_s = seconds
         with self._file.open("r+b") as file, mmap(file.fileno(), 8) as ahead:
             ahead[:] = struct.pack("q", int(seconds * US_PER_S))
 
     def step(self, seconds: float) -> None:
-        """Set it ahead by so much, against what it showed; or back."""
+        """Step the clock forward, or backward if `seconds` is negative."""
         self.set_ahead(self.ahead_s + seconds)

@@ -1,8 +1,7 @@
-"""`make peers MINUTES=n SEEDS=a,b`: this project and a Redlock in one lab, under the same faults.
+"""`make peers MINUTES=n SEEDS=a,b`: compare this project with Redlock under the same faults.
 
-With each seed, `leader` is on trial for so many minutes, and then Redlock, with as many servers, for the same
-acts of faults. It needs root, as `make chaos` does. What is compared is in `overlaps.py`, and how Redlock is
-used in `peer_lock.py`.
+For each seed, `leader` runs for the given minutes, then Redlock runs with the same server count and fault
+rounds. Needs root, like `make chaos`. See `overlaps.py` for the metric and `peer_lock.py` for Redlock usage.
 """
 
 import argparse
@@ -24,7 +23,7 @@ a lease before. An overlap counts in each such row; as alone, where no fault of 
 
 
 def main() -> int:
-    """Run what the words say, and print the table."""
+    """Run the comparison and print the table."""
     parser = argparse.ArgumentParser(prog="compare", description=__doc__)
     parser.add_argument("--minutes", type=float, default=10.0, help="for each seed and each on trial")
     parser.add_argument("--seeds", default="1", help="with commas between them")
@@ -39,12 +38,12 @@ def main() -> int:
                 accounts[trial].add(outcome.history)
                 tell(seed, trial, outcome)
     lines = table(list(accounts.values()), KINDS.values(), each_kind=options.kinds)
-    print(*lines, CAPTION, *accounts.values(), sep="\n")  # noqa: T201 - a report is what this is for
+    print(*lines, CAPTION, *accounts.values(), sep="\n")  # noqa: T201 - report output
     return 1 if accounts[LEADER].overlaps else 0
 
 
 def both(seed: str, minutes: float, directory: Path) -> Iterator[tuple[Trial, Outcome]]:
-    """One run of each: the second one plays the acts that the first one had time for."""
+    """Run `leader`, then run Redlock through the same fault rounds."""
     acts: Iterable[Harm] = for_minutes(minutes)
     for trial in (LEADER, REDLOCK):
         own = directory / f"{seed}-{trial.name}"
@@ -55,7 +54,7 @@ def both(seed: str, minutes: float, directory: Path) -> Iterator[tuple[Trial, Ou
 
 
 def tell(seed: str, trial: Trial, outcome: Outcome) -> None:
-    """Say what came of one run, as soon as it is over."""
+    """Print the summary of one run immediately."""
     history = outcome.history
     found = [calm for calm in history.calms if calm.agreed is not None]
     words = [

@@ -1,4 +1,4 @@
-"""Small disks that can be full: each is a mount of its own, in a namespace that ends with the lab."""
+"""Small disks for disk-full faults, mounted in a namespace that ends with the lab."""
 
 import os
 import subprocess
@@ -10,25 +10,25 @@ INSIDE = "CHAOS_INSIDE"
 
 
 def go_inside() -> None:
-    """Begin this program anew in a namespace of mounts of its own, if it is not there yet."""
+    """Re-execute this program in a private mount namespace, unless it is already in one."""
     if INSIDE not in os.environ:
-        os.execvpe(  # noqa: S606 - it becomes itself, inside
+        os.execvpe(  # noqa: S606 - re-executes this program
             "unshare", ["unshare", "-m", sys.executable, *sys.orig_argv[1:]], os.environ | {INSIDE: "1"}
         )
 
 
 def mount(*options: str) -> None:
-    """`mount`, in this process' namespace."""
+    """Run `mount` in this process's namespace."""
     subprocess.run(["mount", *options], check=True, stdin=subprocess.DEVNULL)
 
 
 def unmount(directory: Path) -> None:
-    """Take a disk away, with all that is on it."""
+    """Unmount a disk, discarding its contents."""
     subprocess.run(["umount", "--lazy", str(directory)], check=True, stdin=subprocess.DEVNULL)
 
 
 def fill(ballast: Path) -> None:
-    """Write to that file until its disk has no byte left."""
+    """Write to `ballast` until its disk is full."""
     with ballast.open("wb", buffering=0) as file:
         size = BLOCK
         while size:

@@ -1,4 +1,4 @@
-"""What can befall an agent: its process, descriptors, disk, share of the processor, planned ends."""
+"""Agent faults: signals, step-downs, file descriptors, disk, CPU, DNS and wall clock."""
 
 import math
 import os
@@ -16,19 +16,19 @@ from tests.support.polling import until
 
 BUSY = "import sys, time\nend = time.monotonic() + float(sys.argv[1])\nwhile time.monotonic() < end: pass"
 LOOPS = 3
-"""More than this machine may have processors to spare."""
+"""Number of busy loops; more than the spare CPUs expected on this machine."""
 LONGEST_LOOP_S = 4
 IDLE_NICE = 19
 STEP_DOWN_WITHIN_S = 2.0
 CLOCK_STEPS_LEASES = (0.15, 0.5, 5.0)
-"""No more: `leader once` and `leader quorum` count on clocks that are some seconds apart at most."""
+"""No larger: `leader once` and `leader quorum` assume that clocks differ by a few seconds at most."""
 CLOCK_NUDGES_LEASES = (0.01, 0.04)
-"""Two of them within one look are no step either."""
+"""Small enough that two between clock checks still do not count as a step."""
 
 
 @kind("agent killed", On.AGENT, spares_one=True)
 def killed(aim: Aim) -> Iterator[None]:
-    """`kill -9`, and started again later, as a service manager does."""
+    """Send SIGKILL and restart the agent later, as a service manager does."""
     aim.node.kill()
     yield
     aim.node.start(wait=False)
@@ -36,7 +36,7 @@ def killed(aim: Aim) -> Iterator[None]:
 
 @kind("agent ended", On.AGENT, spares_one=True)
 def ended(aim: Aim) -> Iterator[None]:
-    """SIGTERM, so it hands over; started again later."""
+    """Send SIGTERM, which causes a handover, and restart the agent later."""
     aim.node.signal(signal.SIGTERM)
     yield
     aim.node.wait()
@@ -45,7 +45,7 @@ def ended(aim: Aim) -> Iterator[None]:
 
 @kind("agent reloaded", On.AGENT, longest_leases=0.5, spares_one=True)
 def reloaded(aim: Aim) -> Iterator[None]:
-    """SIGHUP: the process executes itself anew, and resumes what it holds, if it has started."""
+    """Send SIGHUP if the agent has started, so that it re-executes and resumes its leases."""
     if aim.node.answers():
         aim.node.signal(signal.SIGHUP)
     yield
@@ -53,7 +53,7 @@ def reloaded(aim: Aim) -> Iterator[None]:
 
 @kind("agent stopped", On.AGENT)
 def stopped(aim: Aim) -> Iterator[None]:
-    """SIGSTOP, shorter or longer than the lease, and SIGCONT."""
+    """Suspend the agent with SIGSTOP, for less or more than a lease."""
     aim.node.signal(signal.SIGSTOP)
     yield
     aim.node.signal(signal.SIGCONT)
@@ -61,7 +61,7 @@ def stopped(aim: Aim) -> Iterator[None]:
 
 @kind("stepped down", On.AGENT, longest_leases=0.5)
 def stepped_down(aim: Aim) -> Iterator[None]:
-    """It is asked to hand over, which it does if it leads."""
+    """Request a step-down, which takes effect if the agent is the leader."""
     deadline_ns = now_ns() + int(STEP_DOWN_WITHIN_S * NS_PER_S)
     try:
         send_request(str(aim.node.socket), "/v1/elections/default/step-down", deadline_ns, b"{}")
@@ -72,7 +72,7 @@ def stepped_down(aim: Aim) -> Iterator[None]:
 
 @kind("agent out of descriptors", On.AGENT)
 def out_of_descriptors(aim: Aim) -> Iterator[None]:
-    """It may open none beside those that it has."""
+    """Limit the agent's file descriptors to the number already open."""
     pid = aim.node.pid
     soft, hard = resource.prlimit(pid, resource.RLIMIT_NOFILE)
     resource.prlimit(pid, resource.RLIMIT_NOFILE, (aim.node.descriptors, hard))
@@ -82,7 +82,7 @@ def out_of_descriptors(aim: Aim) -> Iterator[None]:
 
 @kind("agent's disk full", On.AGENT)
 def disk_full(aim: Aim) -> Iterator[None]:
-    """Nothing can be written where it keeps its state."""
+    """Fill the agent's state disk."""
     aim.node.fill_disk()
     yield
     aim.node.free_disk()
@@ -90,7 +90,7 @@ def disk_full(aim: Aim) -> Iterator[None]:
 
 @kind("agent starved", On.AGENT, longest_leases=2.0)
 def starved(aim: Aim) -> Iterator[None]:
-    """It has the least right to the processor, and others are busy."""
+    """Give the agent the lowest CPU priority and start competing busy loops."""
     pid, nice = aim.node.pid, os.getpriority(os.PRIO_PROCESS, aim.node.pid)
     os.setpriority(os.PRIO_PROCESS, pid, IDLE_NICE)
     loops = [subprocess.Popen([sys.executable, "-c", BUSY, str(LONGEST_LOOP_S)]) for _ in range(LOOPS)]
@@ -103,7 +103,7 @@ def starved(aim: Aim) -> Iterator[None]:
 
 @kind("names hang", On.AGENT)
 def names_hang(aim: Aim) -> Iterator[None]:
-    """Its name server is silent, and its connections are cut, so that it asks for names again."""
+    """Drop the agent's DNS queries and close its connections to force new lookups."""
     aim.node.order(names_hang=True, cut=True, at=[server.number for server in aim.lab.servers])
     yield
     aim.node.order(names_hang=False)
@@ -111,20 +111,20 @@ def names_hang(aim: Aim) -> Iterator[None]:
 
 @kind(SET_CLOCK, On.AGENT, least_leases=1.0, needs_clock=True)
 def clock_set(aim: Aim) -> Iterator[None]:
-    """The wall clock of its node is set, by more than a tenth of the lease, while it runs."""
+    """Step a running agent's wall clock by more than a tenth of the lease."""
     step_clock(aim, CLOCK_STEPS_LEASES)
     yield
 
 
 @kind("agent's clock nudged", On.AGENT, least_leases=1.0, needs_clock=True)
 def clock_nudged(aim: Aim) -> Iterator[None]:
-    """The wall clock of its node is set by less than that, and it is to go on."""
+    """Step the agent's wall clock by less than a tenth of the lease, which it must tolerate."""
     step_clock(aim, CLOCK_NUDGES_LEASES)
     yield
 
 
 def step_clock(aim: Aim, leases: Sequence[float]) -> None:
-    """Set it by one of these, towards what is true; one that is only starting would not notice."""
+    """Step the clock toward true time by one of `leases`, once the agent has started and can notice."""
     until(aim.node.is_settled, "the agent has started")
     ahead_s = aim.node.clock.ahead_s
     sign = -math.copysign(1, ahead_s) if ahead_s else aim.random.choice((-1, 1))

@@ -1,4 +1,4 @@
-"""What can befall the network between some nodes and some servers, in one direction or both."""
+"""Network faults between nodes and servers, in one direction or both."""
 
 from collections.abc import Iterator
 
@@ -6,7 +6,7 @@ from tests.chaos.kinds import Aim, On, Play, Share, kind
 from tests.faults.proxy import Fault
 
 DELAYS_S = (0.005, 0.03, 0.1, 0.3)
-"""Up to where a call is too late, and beyond."""
+"""Delays below, at and above the request timeout."""
 
 LASTING = {
     "cut off": Fault.SWALLOW_ALL,
@@ -21,7 +21,7 @@ LASTING = {
 
 
 def misbehaving(fault: Fault) -> Play:
-    """The links do that meanwhile; what they hold goes on at the end, however late."""
+    """Return an injector for a proxy fault; held data is delivered when it ends, however late."""
 
     def play(aim: Aim) -> Iterator[None]:
         for node in aim.nodes:
@@ -44,7 +44,7 @@ kind("cut off from a majority", On.LINK, least_leases=1.5, share=Share.MAJORITY)
 
 @kind("delayed", On.LINK)
 def delayed(aim: Aim) -> Iterator[None]:
-    """Each chunk waits, always as long."""
+    """Delay each chunk by a constant time."""
     delay_s = aim.random.choice(DELAYS_S)
     for node in aim.nodes:
         node.order(at=aim.numbers, delay_s=delay_s)
@@ -55,7 +55,7 @@ def delayed(aim: Aim) -> Iterator[None]:
 
 @kind("jitter", On.LINK)
 def jitter(aim: Aim) -> Iterator[None]:
-    """Each chunk waits as long as chance will have it."""
+    """Delay each chunk by a random time."""
     most_s = aim.random.choice(DELAYS_S)
     for node in aim.nodes:
         node.order(at=aim.numbers, jitter_s=most_s)
@@ -66,7 +66,7 @@ def jitter(aim: Aim) -> Iterator[None]:
 
 @kind("connections cut", On.LINK, longest_leases=0.3)
 def connections_cut(aim: Aim) -> Iterator[None]:
-    """Every connection ends; new ones are welcome."""
+    """Close all open connections; new ones work."""
     for node in aim.nodes:
         node.order(at=aim.numbers, cut=True)
     yield
@@ -74,7 +74,7 @@ def connections_cut(aim: Aim) -> Iterator[None]:
 
 @kind("half open", On.LINK, longest_leases=0.3)
 def half_open(aim: Aim) -> Iterator[None]:
-    """Every connection carries nothing any more, and no end is told; new ones are welcome."""
+    """Silently drop all traffic on open connections; new ones work."""
     for node in aim.nodes:
         node.order(at=aim.numbers, lose=True)
     yield

@@ -1,4 +1,4 @@
-"""What makes a server forget, or remember what is no longer so: restarts, roll-backs, replicas, eviction."""
+"""Faults that leave a server with lost or stale data: restarts, rollbacks, replicas and eviction."""
 
 from collections.abc import Iterator
 from contextlib import ExitStack
@@ -7,14 +7,14 @@ from tests.chaos.kinds import Aim, Harm, On, Share, kind
 from tests.chaos.redis import Connection
 
 FILLING = 3000
-"""Values that are written while a server evicts: some megabytes."""
+"""Number of values written to force eviction: a few megabytes in total."""
 VALUE = "x" * 2048
 ROOM_BYTES = 1_000_000
 
 
 @kind("server restarted with nothing", On.SERVER, Harm.FORGETS)
 def restarted_with_nothing(aim: Aim) -> Iterator[None]:
-    """It ends, and later starts without any data."""
+    """Kill the servers and restart them later without data."""
     for server in aim.servers:
         server.kill()
     yield
@@ -24,7 +24,7 @@ def restarted_with_nothing(aim: Aim) -> Iterator[None]:
 
 @kind("server rolled back", On.SERVER, Harm.FORGETS)
 def rolled_back(aim: Aim) -> Iterator[None]:
-    """It ends, and starts with data of some time ago."""
+    """Restart the servers from an earlier snapshot."""
     for server in aim.servers:
         server.save()
     yield
@@ -34,7 +34,7 @@ def rolled_back(aim: Aim) -> Iterator[None]:
 
 @kind("server restarted in order", On.SERVER)
 def restarted_in_order(aim: Aim) -> Iterator[None]:
-    """It saves all that it has, ends, and starts with it."""
+    """Shut the servers down cleanly and restart them with all their data."""
     for server in aim.servers:
         server.ask("SHUTDOWN", "SAVE")
     yield
@@ -44,7 +44,7 @@ def restarted_in_order(aim: Aim) -> Iterator[None]:
 
 @kind("server flushed", On.SERVER, Harm.FORGETS, longest_leases=0.5)
 def flushed(aim: Aim) -> Iterator[None]:
-    """FLUSHALL."""
+    """Run FLUSHALL."""
     for server in aim.servers:
         server.ask("FLUSHALL")
     yield
@@ -52,7 +52,7 @@ def flushed(aim: Aim) -> Iterator[None]:
 
 @kind("server followed a lagging replica", On.SERVER, Harm.FORGETS, share=Share.ONE)
 def followed(aim: Aim) -> Iterator[None]:
-    """A replica lags; the server follows it, so it has older data, and is then made a master again."""
+    """Sync the server from a lagging replica, then make it a master again with the stale data."""
     (server,) = aim.servers
     with server.copied() as copy:
         yield
@@ -61,7 +61,7 @@ def followed(aim: Aim) -> Iterator[None]:
 
 @kind("lagging replica promoted", On.SERVER, Harm.FORGETS, share=Share.ONE)
 def promoted(aim: Aim) -> Iterator[None]:
-    """The server dies, and a replica that lags takes its place."""
+    """Stop the server and promote a lagging replica in its place."""
     (server,) = aim.servers
     with server.copied() as copy:
         yield
@@ -70,7 +70,7 @@ def promoted(aim: Aim) -> Iterator[None]:
 
 @kind("server evicting", On.SERVER, Harm.FORGETS)
 def evicting(aim: Aim) -> Iterator[None]:
-    """It is full, under `allkeys-lru`, and others write: keys are lost that nobody deleted."""
+    """Fill the servers' memory under `allkeys-lru`, so that they evict keys."""
     with ExitStack() as stack:
         connections = [stack.enter_context(server.connect()) for server in aim.servers]
         for connection in connections:
@@ -85,7 +85,7 @@ def evicting(aim: Aim) -> Iterator[None]:
 
 
 def evict(connection: Connection) -> None:
-    """Write more than has room. Were there a backlog for a replica, it would take the room of all values."""
+    """Write past `maxmemory`, first shrinking the replication backlog so that it leaves room for values."""
     connection.ask("CONFIG", "SET", "repl-backlog-size", "16kb")
     used = next(
         int(line.partition(":")[2])

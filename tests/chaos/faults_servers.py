@@ -1,4 +1,4 @@
-"""What can befall a server that runs on: stopped, paused, busy, full, shut, and its wall clock."""
+"""Faults of a running server: suspension, pauses, busy scripts, resource limits and wall clock errors."""
 
 import os
 import signal
@@ -17,13 +17,13 @@ PAUSES_MS = ("100", "300", "900", "1100", "2000", "3000")
 MINUTE_MS = "60000"
 CLOCK_STEPS_S = (0.5, 5.0, 60.0, 3600.0, 86400.0)
 SKEWS = (-0.09, -0.02, 0.02, 0.09)
-"""How much faster than true a wall clock runs."""
+"""Drift rates of a wall clock; positive is fast."""
 SKEW_STEP_S = 0.02
 
 
 @kind("server stopped", On.SERVER)
 def stopped(aim: Aim) -> Iterator[None]:
-    """SIGSTOP, shorter or longer than the lease, and SIGCONT: what came meanwhile is then carried out."""
+    """Suspend the servers for less or more than a lease; queued commands run after SIGCONT."""
     for server in aim.servers:
         os.kill(server.pid, signal.SIGSTOP)
     yield
@@ -33,7 +33,7 @@ def stopped(aim: Aim) -> Iterator[None]:
 
 @kind("server paused", On.SERVER)
 def paused(aim: Aim) -> Iterator[None]:
-    """CLIENT PAUSE: what is sent is carried out later; no order can end that, so it ends by itself."""
+    """Defer all commands with CLIENT PAUSE and wait for it to expire, since no command can end it."""
     for server in aim.servers:
         server.ask("CLIENT", "PAUSE", aim.random.choice(PAUSES_MS))
     yield
@@ -43,7 +43,7 @@ def paused(aim: Aim) -> Iterator[None]:
 
 @kind("server's writes paused", On.SERVER)
 def writes_paused(aim: Aim) -> Iterator[None]:
-    """CLIENT PAUSE of what may write: scripts wait, other commands do not."""
+    """Pause writes with CLIENT PAUSE, which blocks scripts but not reads."""
     for server in aim.servers:
         server.ask("CLIENT", "PAUSE", MINUTE_MS, "WRITE")
     yield
@@ -53,7 +53,7 @@ def writes_paused(aim: Aim) -> Iterator[None]:
 
 @kind("server busy", On.SERVER)
 def busy(aim: Aim) -> Iterator[None]:
-    """A script of somebody else does not end, until it is killed."""
+    """Run an endless script from another client, then kill it."""
     with ExitStack() as stack:
         for server in aim.servers:
             server.ask("CONFIG", "SET", "lua-time-limit", BUSY_AFTER_MS)
@@ -64,13 +64,13 @@ def busy(aim: Aim) -> Iterator[None]:
 
 
 def has_killed(server: Server) -> bool:
-    """Whether no script runs there any more; what runs is killed."""
+    """Kill any running script and return whether the server was already idle."""
     return b"NOTBUSY" in server.ask("SCRIPT", "KILL")
 
 
 @kind("server out of connections", On.SERVER)
 def out_of_connections(aim: Aim) -> Iterator[None]:
-    """Whoever connects anew is refused, and all are made to connect anew."""
+    """Refuse new connections and force all agents to reconnect."""
     with ExitStack() as stack:
         connections = [stack.enter_context(server.connect()) for server in aim.servers]
         for connection in connections:
@@ -84,7 +84,7 @@ def out_of_connections(aim: Aim) -> Iterator[None]:
 
 @kind("server's disk full", On.SERVER)
 def disk_full(aim: Aim) -> Iterator[None]:
-    """It cannot save, and so takes no writes."""
+    """Fill the servers' disks, so that saving fails and they reject writes."""
     for server in aim.servers:
         server.fill_disk()
         server.ask("CONFIG", "SET", "save", "3600 1")
@@ -97,13 +97,13 @@ def disk_full(aim: Aim) -> Iterator[None]:
 
 
 def cannot_save(server: Server) -> bool:
-    """Whether its last attempt has failed."""
+    """Return whether the last background save failed."""
     return b"last_bgsave_status:err" in server.ask("INFO", "persistence")
 
 
 @kind("clock ahead", On.SERVER, Harm.AHEAD, share=Share.ONE, needs_clock=True)
 def ahead(aim: Aim) -> Iterator[None]:
-    """The wall clock of one server is ahead, by any amount."""
+    """Set one server's wall clock ahead by a random amount."""
     (server,) = aim.servers
     server.program.clock.set_ahead(aim.random.choice(CLOCK_STEPS_S))
     yield
@@ -112,7 +112,7 @@ def ahead(aim: Aim) -> Iterator[None]:
 
 @kind("clocks stepped", On.SERVER, Harm.LIES, needs_clock=True)
 def clocks_stepped(aim: Aim) -> Iterator[None]:
-    """Wall clocks jump, each its own way, and back."""
+    """Step each server's wall clock by a different random amount, then restore it."""
     for server in aim.servers:
         server.program.clock.set_ahead(aim.random.choice(CLOCK_STEPS_S) * aim.random.choice((-1, 1)))
     yield
@@ -122,7 +122,7 @@ def clocks_stepped(aim: Aim) -> Iterator[None]:
 
 @kind("clocks skewed", On.SERVER, Harm.LIES, needs_clock=True)
 def clocks_skewed(aim: Aim) -> Iterator[None]:
-    """Wall clocks run fast or slow, each its own way, and jump back at the end."""
+    """Make each server's wall clock drift at a random rate, then restore it."""
     over = threading.Event()
     rates = [aim.random.choice(SKEWS) for _ in aim.servers]
 

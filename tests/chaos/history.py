@@ -1,7 +1,7 @@
-"""What is kept of a run: what each node answered, what was released and started, and which faults ran.
+"""The record of a run: probe responses, releases, job starts and faults.
 
-Every instant is read off the host's one boot clock, in nanoseconds. The files are lines of JSON, so that a
-run can be judged again later. Knows nothing of `leader`, but for what its users see.
+All timestamps are nanoseconds on the host's boot clock. The files are JSON Lines, so a run can be checked
+again later. This module depends only on the user-visible behavior of `leader`.
 """
 
 import json
@@ -13,40 +13,40 @@ from typing import Any
 NS_PER_S = 1_000_000_000
 NS_PER_MS = 1_000_000
 CHANGED = "quorum changed"
-"""What the operator does at one node: no fault, but it restarts an agent all the same."""
+"""The operator's action on one node. It is not a fault, but it restarts the agent."""
 SET_CLOCK = "agent's clock set"
 """The kind of fault that sets a node's wall clock by more than a tenth of the lease."""
 
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """What one node said when it was asked who leads: when that was sent and received, and in which words."""
+    """A node's response to a leadership probe, with send and receive times."""
 
     asked: str
-    """The node whose socket was asked."""
+    """The probed node."""
     sent: int
     received: int
     status: int
-    """200: it leads. 503: it does not."""
+    """200 if the node is the leader, 503 if not."""
     term: int = 0
     node: str = ""
-    """Who the answer says that it comes from."""
+    """The node name in the response."""
     remaining_ms: int = 0
 
     @property
     def is_yes(self) -> bool:
-        """Whether it says that the node leads."""
+        """Return whether the node reported being the leader."""
         return self.status == 200
 
     @property
     def end(self) -> int:
-        """Up to when a yes counts: what is left of the lease counts from the question."""
+        """Return the lease's expiry time, counted from when the request was sent."""
         return self.sent + self.remaining_ms * NS_PER_MS
 
 
 @dataclass(frozen=True, slots=True)
 class Release:
-    """A server announced that the leadership with this term was given up."""
+    """A server's notification that a term was released."""
 
     term: int
     at: int
@@ -54,18 +54,18 @@ class Release:
 
 @dataclass(frozen=True, slots=True)
 class Tick:
-    """One tick: every node called `leader once` for this job then, ready to wait for so long."""
+    """A scheduled time at which every node called `leader once` for a job."""
 
     number: int
     job: str
     at: int
     wait: int
-    """Nanoseconds."""
+    """Max wait in nanoseconds."""
 
 
 @dataclass(frozen=True, slots=True)
 class Start:
-    """A job was started for this tick, there."""
+    """The start of a tick's job on a node."""
 
     number: int
     node: str
@@ -73,7 +73,7 @@ class Start:
 
 @dataclass(frozen=True, slots=True)
 class Spell:
-    """A fault, from its beginning to its end, and whom it touches."""
+    """The interval and targets of an injected fault."""
 
     kind: str
     begin: int
@@ -81,24 +81,24 @@ class Spell:
     touches: tuple[str, ...] = ()
     """Such as `agent:a`, `server:1`, `link:a:1`."""
     forgets: tuple[int, ...] = ()
-    """Servers that may have lost data, or whose clocks lied: their memory of ticks counts no more."""
+    """Servers whose tick records are unreliable because of possible data loss or a wrong clock."""
 
 
 @dataclass(frozen=True, slots=True)
 class Calm:
-    """A time without any fault, in which the lab waited for all nodes to agree on a leader."""
+    """A fault-free period in which the lab waited for all nodes to agree on a leader."""
 
     begin: int
     answered: int | None
-    """When every agent had answered again, of which some are started at the end of a fault; None: never."""
+    """Time by which all agents responded, including restarted ones; None if they never did."""
     agreed: int | None
-    """When all named one leader; None: they did not."""
+    """Time at which all nodes named the same leader; None if they never did."""
     end: int
 
 
 @dataclass(frozen=True, slots=True)
 class Overload:
-    """A time in which this machine did not let the agents run when they were ready to."""
+    """An interval in which runnable agents had to wait for a CPU."""
 
     begin: int
     end: int
@@ -106,7 +106,7 @@ class Overload:
 
 @dataclass(frozen=True, slots=True)
 class Size:
-    """How big one agent's process was, at two calm moments: descriptors, and resident bytes."""
+    """An agent's file descriptor count and resident bytes at two fault-free times."""
 
     node: str
     descriptors: tuple[int, int]
@@ -115,7 +115,7 @@ class Size:
 
 @dataclass(slots=True)
 class History:
-    """All of a run."""
+    """All data recorded in a run."""
 
     servers: int
     lease_ms: int
@@ -126,23 +126,23 @@ class History:
     spells: list[Spell] = field(default_factory=list)
     calms: list[Calm] = field(default_factory=list)
     overloads: list[Overload] = field(default_factory=list)
-    """In the order of time."""
+    """In chronological order."""
     sizes: list[Size] = field(default_factory=list)
     jumps: dict[str, int] = field(default_factory=dict)
-    """How often each agent said that its wall clock jumped, by node."""
+    """Number of wall clock jumps logged, by node."""
     changes: int = 0
-    """How often the quorum was changed, in two steps each."""
+    """Number of completed two-step quorum changes."""
     crashes: list[str] = field(default_factory=list)
-    """Each agent that ended by itself, and each traceback in a log, in a sentence."""
+    """One message per unexpected agent exit or log with a traceback."""
 
     @property
     def majority(self) -> int:
-        """How many servers are enough."""
+        """Return the number of servers in a majority."""
         return self.servers // 2 + 1
 
 
 def lines_of(file: Path) -> Iterator[dict[str, Any]]:
-    """The objects in a file that is written line by line; a last line that is torn counts for nothing."""
+    """Yield the objects of a JSON Lines file, ignoring an incomplete last line."""
     if file.exists():
         for line in file.read_text().splitlines(keepends=True):
             if line.endswith("\n"):
@@ -150,10 +150,10 @@ def lines_of(file: Path) -> Iterator[dict[str, Any]]:
 
 
 def answers_of(lines: Iterable[dict[str, Any]]) -> list[Answer]:
-    """The answers that a prober wrote down."""
+    """Parse the responses recorded by the prober."""
     return [Answer(**line) for line in lines]
 
 
 def releases_of(lines: Iterable[dict[str, Any]]) -> list[Release]:
-    """The releases that a listener wrote down."""
+    """Parse the releases recorded by the listener."""
     return [Release(**line) for line in lines]

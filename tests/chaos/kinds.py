@@ -1,7 +1,6 @@
-"""What is a kind of fault: its name, what it befalls, how it begins and ends? All are registered here.
+"""The registry of fault kinds, with their names, targets and injectors.
 
-A fault is a context: it is begun on entering, and healed on leaving. When, and which together, is the
-nemesis' affair.
+A fault is a context manager that injects on entry and heals on exit. The nemesis schedules and combines them.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -17,40 +16,40 @@ from tests.chaos.servers import Server
 
 
 class On(Enum):
-    """What a fault befalls: as long as it does, no other fault of that sort has the same target."""
+    """The type of a fault's target. A target has at most one fault at a time."""
 
     AGENT = auto()
-    """One agent's process, or what it stands on."""
+    """One agent's process or its resources."""
     SERVER = auto()
     """One server or several."""
     LINK = auto()
-    """What is between some nodes and some servers."""
+    """The network between some nodes and some servers."""
 
 
 class Harm(Enum):
-    """What a server's memory suffers; two sorts of harm are never done in one half of a run."""
+    """A fault's effect on server state. FORGETS and LIES never occur in the same half of a run."""
 
     NONE = auto()
     FORGETS = auto()
-    """It may lose what it was told."""
+    """The server may lose data."""
     LIES = auto()
-    """Its wall clock may be behind, or a majority of the wall clocks ahead."""
+    """The server's wall clock may be behind, or a majority of clocks ahead."""
     AHEAD = auto()
-    """Its wall clock may be ahead, and no other server's: that goes with either sort."""
+    """Only this server's wall clock may be ahead. Compatible with FORGETS and LIES."""
 
 
 class Share(Enum):
-    """Of how many servers a fault takes hold."""
+    """The number of servers that a fault affects."""
 
     SOME = auto()
     ONE = auto()
     MAJORITY = auto()
-    """Just as many as a majority has."""
+    """The smallest majority."""
 
 
 @dataclass(frozen=True, slots=True)
 class Aim:
-    """Whom one fault befalls; the randomness is for what else it has to choose."""
+    """A fault's targets, and a random generator for its other parameters."""
 
     lab: Lab
     nodes: Sequence[LabNode]
@@ -59,12 +58,12 @@ class Aim:
 
     @property
     def node(self) -> LabNode:
-        """The one node of a fault that befalls one."""
+        """Return the target of a single-node fault."""
         return self.nodes[0]
 
     @property
     def numbers(self) -> list[int]:
-        """The numbers of the servers."""
+        """Return the numbers of the target servers."""
         return [server.number for server in self.servers]
 
 
@@ -83,13 +82,13 @@ class Kind:
     longest_leases: float = 3.0
     share: Share = Share.SOME
     spares_one: bool = False
-    """The last node's agent never suffers it, so that one process lives from the beginning to the end."""
+    """Never targets the last node, so that one agent process lasts the whole run."""
     needs_clock: bool = False
-    """It moves the wall clock of one process, which takes a compiler."""
+    """Changes a process's wall clock, which requires a compiler."""
 
 
 class More(TypedDict, total=False):
-    """What else may be said of a kind."""
+    """Optional attributes of a fault kind."""
 
     least_leases: float
     longest_leases: float

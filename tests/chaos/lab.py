@@ -1,8 +1,8 @@
-"""Five agents, some servers, and a proxy between each two: built, looked at, and taken down again.
+"""Setup, inspection and teardown of five agents, several servers and a proxy per agent-server pair.
 
-Each node has namespaces of its own, kept by its wire; the servers are outside of them all, on Unix sockets.
-So the names and addresses of the servers are the same for every agent, as one configuration demands, and
-still each agent has a network of its own. Nothing here knows of faults.
+Each node has its own namespaces, kept alive by its proxy process (`wire.py`). The servers run outside them,
+on Unix sockets. Every agent thus has a private network but sees the same server names and addresses, as a
+shared configuration requires. Faults are defined elsewhere.
 """
 
 import threading
@@ -30,39 +30,39 @@ from tests.support.servers import installed_servers
 
 NODES = "abcde"
 QUICK_S = 0.3
-"""So long one node may take to answer; one that is stopped does not."""
+"""Timeout of a request to one node, which may be suspended."""
 LOOKS, LOOK_S = 20, 0.03
 Sizes = dict[str, tuple[int, int, int]]
-"""Of each agent: process id, descriptors, bytes of memory."""
+"""Process ID, file descriptor count and resident bytes, by node."""
 GIVEN_UP_AFTER_NS = 20 * NS_PER_S
-"""Longer than the checker allows, so that it is known how long it took."""
+"""Longer than the checker allows, so that a slow recovery is still measured."""
 LONGEST_CALM_S = 600.0
 
 
 @dataclass(frozen=True, slots=True)
 class Shape:
-    """What a lab is made of."""
+    """The parameters of a lab."""
 
     servers: int
     lease_ms: int
     boots_s: Sequence[int]
     """How far each node's boot clock is ahead of the host's."""
     spares: int = 0
-    """Servers more, that no configuration names at first."""
+    """Number of extra servers outside the initial configuration."""
 
     @classmethod
     def drawn(cls, random: Random, lease_ms: int) -> Self:
-        """One that the seed decides."""
+        """Return random parameters."""
         return cls(random.choice((3, 4, 5)), lease_ms, [random.randrange(10**7) for _ in NODES])
 
 
 def programs() -> list[Path]:
-    """The server programs of this machine: of several makers and ages, where there are several."""
+    """Return the installed server executables of all vendors and versions."""
     return list(installed_servers().values())
 
 
 class Agreement:
-    """Since when have all nodes said the same?"""
+    """Track how long all nodes have agreed on the leader."""
 
     def __init__(self, agreed: Callable[[], tuple[str, int] | None], long_ns: int) -> None:
         self.on: tuple[str, int] | None = None
@@ -71,7 +71,7 @@ class Agreement:
         self._long_ns = long_ns
 
     def lasts(self) -> bool:
-        """Whether they have for long enough."""
+        """Return whether the nodes have agreed for long enough."""
         now, said = now_ns(), self._agreed()
         if said is None or said != self.on:
             self.on, self.since = said, now_ns()
@@ -79,7 +79,7 @@ class Agreement:
 
 
 class Lab:
-    """The processes, while it is entered."""
+    """A context manager that runs the agents, servers and proxies."""
 
     def __init__(self, directory: Path, shape: Shape, timeline: Timeline, trial: Trial = LEADER) -> None:
         self.shape = shape
@@ -122,20 +122,20 @@ class Lab:
     def __exit__(self, *_: object) -> None:
         self._stack.close()
 
-    # What it looks like.
+    # Inspection.
 
     @property
     def urls(self) -> list[str]:
-        """Where agents find all servers."""
+        """Return the server URLs that agents use."""
         return urls(len(self.servers))
 
     def leader(self) -> LabNode | None:
-        """The node that says that it leads."""
+        """Return the node that reports being the leader, if any."""
         answers = ((node, node.leadership(timeout_s=QUICK_S)) for node in self.nodes.values() if node.runs)
         return next((node for node, answer in answers if answer and answer.leader), None)
 
     def agreed(self) -> tuple[str, int] | None:
-        """Whom all nodes that know others name as the leader, with which term; it says so of itself."""
+        """Return the leader and term if the leader itself and all nodes that track it agree."""
         answers = [node.leadership(timeout_s=QUICK_S) for node in self.nodes.values() if node.runs]
         knowing = [answer for answer in answers if answer and (answer.leader or self._trial.knows_others)]
         named = {(answer.holder, answer.term) for answer in knowing}
@@ -144,7 +144,7 @@ class Lab:
         return named.pop() if alike and is_led else None
 
     def calm_down(self) -> bool:
-        """Wait until all agents run and agree on a leader for a lease; return whether they did in the end."""
+        """Wait until all agents run and agree on a leader for a lease; return False on timeout."""
         self.look_for_crashes()
         begin, answered = now_ns(), None
         agreement = Agreement(self.agreed, self.shape.lease_ms * NS_PER_MS)
@@ -162,17 +162,17 @@ class Lab:
         return True
 
     def mend(self) -> bool:
-        """Empty the servers, as a person would who finds that nobody leads; return whether that helped."""
+        """Flush the servers, as an operator without a leader would; return whether the nodes recover."""
         self.timeline.tell("the servers are emptied by hand")
         for server in self.servers:
             server.ask("FLUSHALL")
         return self.calm_down()
 
     def _wait_for(self, condition: Callable[[], bool], what: str) -> None:
-        """Return once it holds; time on a machine that is overloaded does not count.
+        """Wait for `condition`, restarting the timeout after each overload.
 
         Raises:
-            AssertionError: it does not hold in good time.
+            AssertionError: the wait timed out.
         """
         begin = now_ns()
 
@@ -194,7 +194,7 @@ class Lab:
         return all(node.runs and node.leadership(timeout_s=QUICK_S) for node in self.nodes.values())
 
     def look_for_crashes(self) -> None:
-        """Note each agent that has ended though nobody ended it, and start it again."""
+        """Record and restart each agent that exited unexpectedly."""
         for node in self.nodes.values():
             if not node.runs:
                 code = node.process.poll() if node.process else None
@@ -203,11 +203,11 @@ class Lab:
                 node.start(wait=False)
 
     def sizes(self) -> Sizes:
-        """How big each agent is; of its descriptors the least of some looks, for a question is one."""
+        """Measure each agent, taking the lowest of several descriptor counts since requests add to them."""
         return {name: self._size(node) for name, node in self.nodes.items()}
 
     def _size(self, node: LabNode) -> tuple[int, int, int]:
-        """With all its connections, if it gets them: one that a busy machine costs it is no leak."""
+        """Measure the agent when fully connected, if possible: a connection lost to overload is no leak."""
         with suppress(AssertionError):
             return until(partial(self._whole_size, node), f"{node} has all its connections")
         return self._look_at(node)
@@ -224,7 +224,7 @@ class Lab:
         return node.pid, min(looks), node.resident
 
     def tracebacks(self) -> list[str]:
-        """The nodes whose agents wrote one, in a sentence each."""
+        """Return a message for each agent that logged a traceback."""
         return [
             f"the agent of {node} wrote a traceback"
             for node in self.nodes.values()

@@ -1,8 +1,8 @@
-"""Writes down which leaderships were given up, as the servers themselves announce it.
+"""A standalone program that records the lease releases that the servers publish.
 
-Whoever may read the keys may listen on their channel; each announcement is one JSON list. Released early is
-the one reason for which a yes may be outlived by another leader. A program of its own, that imports nothing
-of what is under test; a thread for each server, which connects again whenever its server is gone.
+Any client that may read the keys may subscribe to their channel; each notification is a JSON list. An early
+release is the only valid reason for a new leader to appear before a reported lease expires. The program
+imports no code under test. It runs one thread per server, which reconnects after each disconnect.
 
     python listener.py FILE SOCKET …
 """
@@ -19,19 +19,19 @@ PAUSE_S = 0.005
 CONNECT_S = 2.0
 SUBSCRIBE = b"*2\r\n$10\r\nPSUBSCRIBE\r\n$8\r\nleader:*\r\n"
 STATE, HOLDER = 5, 7
-"""Where an announcement has them."""
+"""Field indexes in a notification."""
 
 
 def now_ns() -> int:
-    """The host's boot clock."""
-    return time.clock_gettime_ns(time.CLOCK_BOOTTIME)  # noqa: TID251 - independent of what is under test
+    """Read the host's boot clock."""
+    return time.clock_gettime_ns(time.CLOCK_BOOTTIME)  # noqa: TID251 - independent of the code under test
 
 
 def read(stream: BinaryIO) -> object:
-    """One reply, in Redis' protocol.
+    """Read one RESP reply.
 
     Raises:
-        EOFError: the server is gone.
+        EOFError: the connection closed.
     """
     line = stream.readline()
     if not line.endswith(b"\r\n"):
@@ -45,7 +45,7 @@ def read(stream: BinaryIO) -> object:
 
 
 def term_released(reply: object) -> int | None:
-    """The term of the leadership that this announcement says was given up."""
+    """Return the released term, or None if the reply is not a release notification."""
     match reply:
         case ["pmessage", _, str(channel), str(payload)] if not channel.endswith(":records"):
             words = json.loads(payload)
@@ -57,10 +57,10 @@ def term_released(reply: object) -> int | None:
 
 
 def listen_once(path: str, sink: BinaryIO, over: threading.Event) -> None:
-    """Listen to one server until it is gone.
+    """Record one server's releases until the connection ends.
 
     Raises:
-        OSError, EOFError: it is.
+        OSError, EOFError: the connection failed or closed.
     """
     with socket.socket(socket.AF_UNIX) as connection:
         connection.settimeout(CONNECT_S)
@@ -75,7 +75,7 @@ def listen_once(path: str, sink: BinaryIO, over: threading.Event) -> None:
 
 
 def listen(path: str, sink: BinaryIO, over: threading.Event) -> None:
-    """Listen to whatever is at that path, until it is over."""
+    """Record releases from the server at `path`, reconnecting until `over` is set."""
     while not over.wait(PAUSE_S):
         try:
             listen_once(path, sink, over)
@@ -84,7 +84,7 @@ def listen(path: str, sink: BinaryIO, over: threading.Event) -> None:
 
 
 def main(file: str, *paths: str) -> None:
-    """Listen to all of them, until standard input ends."""
+    """Listen to all servers until standard input closes."""
     over = threading.Event()
     with Path(file).open("ab", buffering=0) as sink:
         for path in paths:

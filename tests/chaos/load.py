@@ -1,8 +1,8 @@
-"""When did this machine not let the lab's processes run in time? What is judged by time does not count that.
+"""Detection of CPU overload, which the timing rules exclude.
 
-The kernel says of each process how long it was ready to run, and had to wait for a processor. An agent asks
-an instance again after a tenth of a lease: where it, or the proxy in between, waited for half of that, or
-whoever looks came late itself, a slow election says nothing about the agents.
+The kernel reports how long each runnable process waited for a CPU. An agent retries a request after a tenth
+of a lease. If the agent, its proxy or the monitor itself was delayed by half of that, a slow election says
+nothing about the agents.
 """
 
 import threading
@@ -17,10 +17,10 @@ LOOK_S = 0.1
 
 
 class Load:
-    """Looks all the time, in a thread, while it is entered."""
+    """A context manager that samples scheduling delays in a thread."""
 
     def __init__(self, pids: Callable[[], Iterable[int]], lease_ms: int) -> None:
-        """`pids` says which processes are to run in time."""
+        """Monitor the processes that `pids` returns."""
         self.overloads: list[Overload] = []
         self._pids = pids
         self._most_ns = lease_ms * NS_PER_MS // 20
@@ -36,7 +36,7 @@ class Load:
         self._thread.join()
 
     def quiet_since(self, begin: int) -> int:
-        """Since when the machine has let them, at the earliest since that moment."""
+        """Return the end of the last overload, or `begin` if that is later."""
         return max(begin, self.overloads[-1].end) if self.overloads else begin
 
     def _turn(self) -> None:
@@ -50,7 +50,7 @@ class Load:
             before, waited_before = now, waited
 
     def _waited(self) -> Iterator[tuple[int, int]]:
-        """Of each process the nanoseconds that it has waited for a processor so far."""
+        """Yield each process's ID and total CPU wait time in nanoseconds."""
         for pid in self._pids():
             try:
                 yield pid, int(Path(f"/proc/{pid}/schedstat").read_text().split()[1])
@@ -58,7 +58,7 @@ class Load:
                 continue
 
     def _note(self, begin: int, end: int) -> None:
-        """Note that between two looks; what follows at once is one overload."""
+        """Record an overload between two samples, merging adjacent intervals."""
         if self.overloads and self.overloads[-1].end == begin:
             self.overloads[-1] = Overload(self.overloads[-1].begin, end)
         else:

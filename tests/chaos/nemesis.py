@@ -1,7 +1,7 @@
-"""Which faults, when, and which together? One seed decides it; after each act of faults comes a calm.
+"""Seeded scheduling of faults in rounds, each followed by a recovery period.
 
-A plan names its targets before it begins, but for the leader, who is whoever leads when the fault begins.
-Faults of one target never run at once: the later one waits.
+Targets are chosen in advance, except for the leader, which is looked up when the fault begins. Faults with
+the same target never run at once: the later one waits.
 """
 
 import subprocess
@@ -24,21 +24,21 @@ from tests.chaos.redis import Refused
 
 T = TypeVar("T")
 MODULES = (faults_agents, faults_links, faults_memory, faults_servers)
-"""They are imported for what they register."""
+"""Imported to register their faults."""
 
 LEADER = "the leader"
 LEADER_SHARE = 0.5
-"""So often a fault that befalls one node is for the one that leads."""
+"""Probability that an agent or network fault targets the leader."""
 ACT_S = 4.0
-"""Faults begin within so much time."""
+"""All faults of a round are scheduled to begin within this time."""
 MOST_FAULTS = 5
 LEASES = (0.02, 0.1, 0.25, 1 / 3, 0.5, 0.9, 1.0, 1.1, 2.0, 3.0)
-"""How long faults last: around the protocol's own times."""
+"""Fault durations in leases, chosen around the protocol's intervals."""
 
 
 @dataclass(frozen=True, slots=True)
 class Planned:
-    """One fault to come: when it begins and for how long, in seconds, its kind, and whom it befalls."""
+    """A scheduled fault: start and duration in seconds, kind and targets."""
 
     at_s: float
     for_s: float
@@ -46,7 +46,7 @@ class Planned:
     nodes: tuple[str, ...]
     servers: tuple[int, ...]
     seed: str
-    """For what else it has to choose."""
+    """Seed for the fault's other parameters."""
 
     def __str__(self) -> str:
         whom = [*self.nodes, *(f"server {number + 1}" for number in self.servers)]
@@ -54,19 +54,19 @@ class Planned:
 
 
 def kinds_for(harm: Harm, *, clocks: bool) -> list[Kind]:
-    """The kinds that go with that sort of harm; those that need a clock only where one can be had."""
+    """Return the fault kinds compatible with `harm`, including clock faults only if `clocks` is set."""
     wanted = {Harm.NONE, Harm.AHEAD, harm}
     return [kind for kind in KINDS.values() if kind.harm in wanted and (clocks or not kind.needs_clock)]
 
 
 def possible_kinds() -> set[str]:
-    """The names of all that a run of some length plays on this machine."""
+    """Return the names of all fault kinds available on this machine."""
     clocks = which(COMPILER) is not None
     return {kind.name for harm in (Harm.FORGETS, Harm.LIES) for kind in kinds_for(harm, clocks=clocks)}
 
 
 class Deck:
-    """Kinds in an order that a seed decides: none comes again before all others have come."""
+    """Fault kinds in seeded random order; none repeats until all have been drawn."""
 
     def __init__(self, kinds: Sequence[Kind], seed: str) -> None:
         self._kinds = kinds
@@ -74,21 +74,21 @@ class Deck:
         self._left: list[Kind] = []
 
     def draw(self) -> Kind:
-        """The next one."""
+        """Return the next fault kind."""
         if not self._left:
             self._left = self._random.sample(self._kinds, len(self._kinds))
         return self._left.pop()
 
 
 def planned(seed: str, deck: Deck, servers: int, lease_ms: int) -> list[Planned]:
-    """One act: some faults of the next kinds, in the order in which they begin."""
+    """Plan one round of faults from the deck, sorted by start time."""
     random = Random(seed)
     chosen = [draw(random, deck.draw(), servers, lease_ms) for _ in range(random.randint(1, MOST_FAULTS))]
     return sorted(chosen, key=lambda fault: fault.at_s)
 
 
 def draw(random: Random, kind: Kind, servers: int, lease_ms: int) -> Planned:
-    """One fault of that kind."""
+    """Plan one fault of the given kind."""
     nodes = drawn_nodes(random, kind)
     numbers = () if kind.on is On.AGENT else drawn_servers(random, kind.share, servers)
     leases = max(kind.least_leases, min(random.choice(LEASES), kind.longest_leases)) * random.uniform(
@@ -99,7 +99,7 @@ def draw(random: Random, kind: Kind, servers: int, lease_ms: int) -> Planned:
 
 
 def drawn_nodes(random: Random, kind: Kind) -> tuple[str, ...]:
-    """The nodes that a fault of that kind befalls."""
+    """Choose a fault's target nodes."""
     if kind.on is On.SERVER:
         return ()
     if random.random() < LEADER_SHARE:
@@ -108,7 +108,7 @@ def drawn_nodes(random: Random, kind: Kind) -> tuple[str, ...]:
 
 
 def drawn_servers(random: Random, share: Share, servers: int) -> tuple[int, ...]:
-    """The servers that a fault takes hold of."""
+    """Choose a fault's target servers."""
     match share:
         case Share.ONE:
             return (random.randrange(servers),)
@@ -119,12 +119,12 @@ def drawn_servers(random: Random, share: Share, servers: int) -> tuple[int, ...]
 
 
 def some(random: Random, of: Sequence[T], most: int) -> tuple[T, ...]:
-    """One to `most` of these; often just one, and often as many as may be."""
+    """Sample one to `most` items, favoring both extremes."""
     return tuple(random.sample(list(of), random.choice((1, random.randint(1, most), most))))
 
 
 def touches(kind: Kind, aim: Aim) -> list[str]:
-    """What this fault needs for itself."""
+    """Return the resources that the fault needs exclusively."""
     match kind.on:
         case On.AGENT:
             return [f"agent:{aim.node}"]
@@ -136,14 +136,14 @@ def touches(kind: Kind, aim: Aim) -> list[str]:
 
 
 class Nemesis:
-    """Plays acts in a lab."""
+    """Run rounds of faults in a lab."""
 
     def __init__(
         self, lab: Lab, seed: str, only: Sequence[str] = (), operator: Operator | None = None
     ) -> None:
-        """`only`: the kinds that are played; without, all. `operator`: makes a move in each act."""
+        """Use the fault kinds in `only`, or all if empty; `operator` acts once per round."""
         self.troubles: list[str] = []
-        """Faults that could not be begun or healed, in a sentence each: the lab is broken."""
+        """Messages about faults that could not be injected or healed; these are errors of the lab."""
         self._lab = lab
         self._seed = seed
         self._decks = {
@@ -164,7 +164,7 @@ class Nemesis:
         self._never = threading.Event()
 
     def play(self, number: int, harm: Harm) -> None:
-        """Play one act to its end, when all is healed; servers suffer that sort of harm."""
+        """Run one round of faults compatible with `harm`, and wait until all are healed."""
         shape, deck = self._lab.shape, self._decks[harm]
         act = planned(f"{self._seed}:{number}", deck, len(self._lab.servers), shape.lease_ms)
         self._lab.timeline.tell(f"act {number}: {'; '.join(map(str, act))}")
@@ -177,7 +177,7 @@ class Nemesis:
             thread.join()
 
     def _play(self, fault: Planned) -> None:
-        """Play one fault, once no other has its target."""
+        """Inject one fault once its targets are free."""
         self._never.wait(fault.at_s)
         aim = self._aim(fault)
         wanted = touches(fault.kind, aim)
@@ -185,7 +185,7 @@ class Nemesis:
             self._befall(fault, aim, wanted)
 
     def _operate(self, operator: Operator) -> None:
-        """Change the quorum by one move: bring a node to the present step, or ask for the next."""
+        """Apply the current quorum step to one node, or check whether the next step may begin."""
         node = operator.next_node
         if node is None:
             with self._told("leader quorum"):
@@ -197,14 +197,14 @@ class Nemesis:
                 operator.bring(node)
 
     def finish(self) -> None:
-        """Bring to its end what goes on over several acts."""
+        """Complete any quorum change in progress."""
         if self._operator is not None:
             with self._told("the change of the quorum"):
                 self._operator.finish()
 
     @contextmanager
     def _told(self, what: str) -> Iterator[None]:
-        """Whatever cannot be done is a trouble of the lab."""
+        """Record a failure in the block as a lab error."""
         try:
             yield
         except (
@@ -223,7 +223,7 @@ class Nemesis:
             self._never.wait(fault.for_s)
 
     def _aim(self, fault: Planned) -> Aim:
-        """Whom it befalls, now that it begins: somebody, where it is for a leader that is away or spared."""
+        """Resolve the fault's targets, using a random node if the leader is absent or exempt."""
         random = Random(fault.seed)
         names = list(fault.nodes)
         if names == [LEADER]:
@@ -235,7 +235,7 @@ class Nemesis:
 
     @contextmanager
     def _holding(self, wanted: Sequence[str]) -> Iterator[None]:
-        """Nobody else has these meanwhile."""
+        """Lock the resources for the duration of the block."""
         with self._given_back:
             self._given_back.wait_for(lambda: not self._taken.intersection(wanted))
             self._taken.update(wanted)

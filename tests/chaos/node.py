@@ -1,7 +1,6 @@
-"""One node of the lab: an agent in namespaces of its own, and the wire that keeps them.
+"""A lab node: an agent in private namespaces, and the proxy process that keeps them alive.
 
-What the wire does to the node's network, and what fills the node's disk, is ordered here; when, is not
-known here.
+This module controls the node's network and disk faults; the nemesis schedules them.
 """
 
 import json
@@ -30,7 +29,7 @@ SAMPLES = 20
 
 
 class LabNode(Node):
-    """A node whose processes run where its wire is, so they reach every server through proxies of its own."""
+    """A node that runs in its proxy process's namespaces and reaches all servers through its own proxies."""
 
     def __init__(
         self,
@@ -41,11 +40,11 @@ class LabNode(Node):
         boot_s: int,
         group: KillOnExitProcessGroup,
     ) -> None:
-        """`boot_s`: how far its boot clock is ahead of the host's."""
+        """Create a node whose boot clock is `boot_s` ahead of the host's."""
         super().__init__(name, directory, Settings(urls(len(servers)), f"{lease_ms}ms"), group)
         self.boot_s = boot_s
         self.on_trial = LEADER.program
-        """The module that is this node's agent, and words of its own."""
+        """The agent's module and extra arguments."""
         self.environment["PYTHONPATH"] = str(PROJECT)
         self.clock = WallClock(self.directory / "clock", None)
         self._starts = 0
@@ -68,16 +67,16 @@ class LabNode(Node):
         )
 
     def _first_word(self, wire: "subprocess.Popen[str]") -> int:
-        """The id of the process in the namespaces, once it is ready."""
+        """Wait until the proxy process is ready and return its ID."""
         assert wire.stdout is not None
         assert wire.stdout.readline() == "ready\n", f"the wire of {self} did not start"
         children = Path(f"/proc/{wire.pid}/task/{wire.pid}/children").read_text().split()
         return int(children[0])
 
-    # Its network.
+    # Network.
 
     def order(self, **what: object) -> None:
-        """Let the wire do this; it is in force when this returns."""
+        """Send a command to the proxy process and wait until it takes effect."""
         assert self._wire.stdin is not None
         assert self._wire.stdout is not None
         with self._lock:
@@ -86,38 +85,38 @@ class LabNode(Node):
             assert self._wire.stdout.readline() == "done\n", f"the wire of {self} is gone"
 
     def misbehave(self, fault: Fault, servers: Sequence[int]) -> None:
-        """Let the connections to these servers do that from now on."""
+        """Apply `fault` to the connections to these servers."""
         self.order(fault=fault.name, at=list(servers))
 
     @property
     def wire_pid(self) -> int:
-        """The process through which all goes that the agent and the servers send each other."""
+        """Return the ID of the process that proxies all traffic between the agent and the servers."""
         return self._wire_pid
 
-    # Its disk.
+    # Disk.
 
     def fill_disk(self) -> None:
-        """Leave no byte free where the agent keeps its state."""
+        """Fill the agent's state disk."""
         fill(self._ballast)
 
     def free_disk(self) -> None:
-        """Undo that."""
+        """Remove the file that fills the disk."""
         self._ballast.unlink(missing_ok=True)
 
     @property
     def _ballast(self) -> Path:
-        """Seen from outside of the node's namespaces."""
+        """Return the filler file's path as seen from outside the node's namespaces."""
         return Path(f"/proc/{self._wire_pid}/root{self.state}/ballast")
 
-    # Its clock, and its agent's process.
+    # Clock and agent process.
 
     def give_clock(self, shim: Path | None) -> None:
-        """Have its processes started with a wall clock of its own from now on, where that can be had."""
+        """Give the node's future processes a private wall clock, if the shim is available."""
         self.clock = WallClock(self.directory / "clock", shim)
         self.environment.update(self.clock.environment)
 
     def start(self, *options: str, wait: bool = True) -> None:
-        """Start the agent, and wait until it answers, if that is wanted."""
+        """Start the agent and, if `wait` is set, wait until it responds."""
         self._expect_start()
         super().start(*options, wait=wait)
 
@@ -135,17 +134,17 @@ class LabNode(Node):
         return self.log().count("agent starts")
 
     def is_settled(self) -> bool:
-        """Whether it has told of its last start, be it a reload, and answers."""
+        """Return whether the agent has logged its latest start or reload and responds."""
         return self._starts_told >= self._starts and self.answers()
 
     def command(self, *arguments: str) -> list[str]:
-        """`leader` with these arguments, in the node's namespaces; the agent is what is on trial."""
+        """Build a `leader` command for the node's namespaces; `agent` runs the system under test."""
         if arguments[0] != "agent":
             return super().command(*arguments)
         return [*self.entrance, sys.executable, "-m", *self.on_trial, *arguments]
 
     def misses_nothing(self) -> bool:
-        """Whether it says that nothing is wrong with any server, nor with its way there."""
+        """Return whether the agent reports no server or connection problems."""
         try:
             return not any(self.problems().values())
         except AgentUnreachable:
@@ -153,26 +152,26 @@ class LabNode(Node):
 
     @property
     def jumps_told(self) -> int:
-        """How often it said so far that its wall clock jumped."""
+        """Count the wall clock jumps that the agent logged."""
         return sum(" warning the wall clock jumped " in line for line in self.log().splitlines())
 
     @property
     def descriptors(self) -> int:
-        """How many the agent has open."""
+        """Count the agent's open file descriptors."""
         return sum(1 for _ in Path(f"/proc/{self.pid}/fd").iterdir())
 
     @property
     def resident(self) -> int:
-        """Bytes of memory that the agent occupies."""
+        """Return the agent's resident memory in bytes."""
         return int(Path(f"/proc/{self.pid}/statm").read_text().split()[1]) * resource.getpagesize()
 
     def releases(self) -> list[Release]:
-        """What the agent itself wrote down of its releases, by its boot clock; `leader`'s has no need to."""
+        """Return the releases that the agent recorded itself, in host time; `leader` records none."""
         own = lines_of(self.directory / "releases")
         return [Release(line["term"], line["at"] - self.boot_s * NS_PER_S) for line in own]
 
     def close(self) -> None:
-        """End what runs in the namespaces, and so the namespaces."""
+        """Stop the node's processes, which removes its namespaces."""
         self.kill()
         assert self._wire.stdin is not None
         self._wire.stdin.close()
@@ -181,5 +180,5 @@ class LabNode(Node):
         self._wire.stdout.close()
 
     def wait_until_it_answers(self) -> None:
-        """Return once the agent answers."""
+        """Wait until the agent responds."""
         until(self.answers, f"the agent of {self} answers; its log says:\n{self.log()}")

@@ -1,9 +1,9 @@
-"""How often did two nodes lead at once, beside which faults? One account for each of those on trial.
+"""Counts of leadership overlaps, by fault kind and system under test.
 
-An overlap is what the checker calls so: two nodes gave leases that are sure at one time, and the earlier one
-was not released before. Each is counted once, at every kind of fault that ran when it began, or that had
-ended within a lease before it; so the counts of the kinds add up to more than there were. It is counted as
-`alone` where nothing but this kind, or this group of kinds, ran so: then no other fault can be to blame.
+As in the checker, an overlap means that two nodes reported leases valid at the same time and the earlier one
+had not been released. It counts once for every fault kind that was active when it began or had ended within
+the previous lease, so the rows add up to more than the total. It counts as `alone` if only that kind or group
+was active in that window, which rules out other causes.
 """
 
 from collections import Counter
@@ -25,19 +25,19 @@ LIES = "wall clocks of servers stepped and skewed"
 
 
 def group_of(kind: Kind) -> str:
-    """The sort of faults that this one is of."""
+    """Return the table group of a fault kind."""
     return GROUPS[kind.on] if kind.harm is Harm.NONE else FORGETS if kind.harm is Harm.FORGETS else LIES
 
 
 @dataclass(slots=True)
 class Account:
-    """What befell one of those on trial in all its runs, and how often two led."""
+    """The faults and overlaps of one system under test, over all its runs."""
 
     name: str
     played: Counter[str] = field(default_factory=Counter)
     """How often each kind of fault ran."""
     overlaps: list[frozenset[str]] = field(default_factory=list)
-    """Of each, the kinds of faults that may be to blame."""
+    """The fault kinds that may have caused each overlap."""
 
     def __str__(self) -> str:
         return f"{self.name}: {len(self.overlaps)} overlaps beside {self.played.total()} faults"
@@ -49,7 +49,7 @@ class Account:
 
 
 def overlaps_in(history: History) -> Iterator[frozenset[str]]:
-    """Each time that two nodes led at once: the kinds of faults that ran then, or shortly before."""
+    """Yield the fault kinds active at or shortly before each overlap between two nodes."""
     lease_ns = history.lease_ms * NS_PER_MS
     for low, high, at in unreleased_overlaps(history):
         if low.asked != high.asked:
@@ -58,7 +58,7 @@ def overlaps_in(history: History) -> Iterator[frozenset[str]]:
 
 
 def table(accounts: Sequence[Account], kinds: Collection[Kind], *, each_kind: bool) -> Iterator[str]:
-    """The account in Markdown: a row for each group of kinds; `each_kind`: and one for each of them."""
+    """Yield a Markdown table with a row per group and, if `each_kind` is set, per fault kind."""
     heads = [f"{head}, {account.name}" for head in ("times", "overlaps", "alone") for account in accounts]
     yield f"| fault | {' | '.join(heads)} |"
     yield f"| --- |{' ---: |' * len(heads)}"
@@ -70,7 +70,7 @@ def table(accounts: Sequence[Account], kinds: Collection[Kind], *, each_kind: bo
 
 
 def row(title: str, accounts: Sequence[Account], names: Collection[str]) -> str:
-    """One line of the table: these kinds together."""
+    """Format one table row that combines the named fault kinds."""
     times = [sum(account.played[name] for name in names) for account in accounts]
     here = [[near for near in account.overlaps if near.intersection(names)] for account in accounts]
     alone = [sum(near.issubset(names) for near in overlaps) for overlaps in here]

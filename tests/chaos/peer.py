@@ -1,10 +1,10 @@
-"""A Redlock agent, to be put on trial where `leader agent` is: same configuration, same servers, same lease.
+"""A Redlock agent that replaces `leader agent` in the lab, with the same configuration, servers and lease.
 
-It contends for a lock of pottery's, and answers the same question on the same socket: `HEAD /leader` is 200
-while it holds the lock, and says for how many milliseconds that is sure. It has no terms; the number that it
-gives as one is the moment at which its leadership began, and only names it. What else `leader agent` can do
-it does as far as Redlock has an equal: SIGTERM and the order to step down release the lock, and SIGHUP, at
-which `leader agent` resumes what it holds, changes nothing.
+It contends for a pottery lock and serves the same request on the same socket: while it holds the lock, `HEAD
+/leader` returns 200 and the remaining milliseconds. Redlock has no terms, so the reported term is the
+leadership's start time, used only as an identifier. Other features are matched where Redlock has an
+equivalent: SIGTERM and a step-down request release the lock. SIGHUP, after which `leader agent` resumes its
+leases, changes nothing.
 
     python -m tests.chaos.peer agent --config FILE
 """
@@ -25,7 +25,7 @@ from tests.chaos.peer_lock import HeldLock
 
 
 class Server(ThreadingUnixStreamServer):
-    """Answers on the agent's socket, each question in a thread of its own."""
+    """An HTTP server on the agent's socket, with one thread per request."""
 
     daemon_threads = True
     request_queue_size = 64
@@ -38,31 +38,31 @@ class Server(ThreadingUnixStreamServer):
 
 
 class Handler(BaseHTTPRequestHandler):
-    """One question."""
+    """The handler of one HTTP request."""
 
     server: Server
 
     def handle(self) -> None:
-        """Answer, unless nobody waits for that any more: the lab is impatient."""
+        """Handle the request, ignoring disconnects caused by the lab's short timeouts."""
         with suppress(ConnectionError):
             super().handle()
 
     def do_GET(self) -> None:
-        """Whether this node leads, whatever is asked."""
+        """Report whether this node is the leader, for any path."""
         body = self._answer()
         self.wfile.write(body)
 
     def do_HEAD(self) -> None:
-        """The same without a body."""
+        """Respond as to GET, without a body."""
         self._answer()
 
     def do_POST(self) -> None:
-        """Step down: there is no other order."""
+        """Step down, which is the only supported action."""
         self.server.lock.let_go()
         self.do_GET()
 
-    def log_message(self, format: str, *args: object) -> None:  # noqa: A002 - as in the class above
-        """Log no questions: there are many."""
+    def log_message(self, format: str, *args: object) -> None:  # noqa: A002 - as in the base class
+        """Suppress the access log, since probes are frequent."""
 
     def _answer(self) -> bytes:
         node = self.server.node
@@ -86,8 +86,8 @@ class Handler(BaseHTTPRequestHandler):
 
 
 def tell_start() -> None:
-    """Say what `leader agent` says at its start and at SIGHUP, for the lab waits for that."""
-    print("agent starts", flush=True)  # noqa: T201 - it is its log
+    """Log the line that the lab expects from `leader agent` at startup and after SIGHUP."""
+    print("agent starts", flush=True)  # noqa: T201 - log output
 
 
 def main() -> None:

@@ -1,15 +1,15 @@
-"""A Redlock that is held for as long as it can be, as pottery's documentation has it.
+"""A Redlock held for as long as possible, following pottery's documentation.
 
-Where the documentation leaves a choice, it is made so that two nodes lead less often, not more:
+Where the documentation leaves a choice, this module takes the one that causes fewer overlaps:
 
-- whether the node leads is computed at each question, from the earlier of two ends: the lease counted from
-  *before* the call that acquired or extended the lock, less the margin that pottery itself keeps for clocks
-  that drift; and what `locked()` said was left. So no pause of the process carries a yes past the lease;
-- `locked()` is asked each tenth of the lease, and the lock extended each third of it, without a limit;
-- an extension that fails, and a `locked()` that says no, end the leadership at once, even where the network
-  alone was to blame; the keys are then left to expire, since a node that was told yes may rely on it so long;
-- each try to acquire is with a new `Redlock`, as pottery advises, and after the same pause as pottery's own;
-- a server may take as long as an instance may take for `leader`: a tenth of the lease, and one try.
+- Leadership is computed per request from the earlier of two deadlines: the lease counted from *before* the
+  call that acquired or extended the lock, less pottery's clock drift margin; and the remaining time from
+  `locked()`. A paused process therefore never reports leadership past the lease.
+- `locked()` is called every tenth of the lease, and the lock is extended every third, without limit.
+- A failed extension or a false `locked()` ends leadership at once, even if only the network failed. The keys
+  are then left to expire, since a client may rely on a reported lease until then.
+- Each acquisition attempt uses a new `Redlock`, as pottery advises, and pottery's own retry delay.
+- The server timeout is the same as for `leader`: a tenth of the lease, without retries.
 """
 
 import json
@@ -33,22 +33,22 @@ from leader.clock import now_ns
 KEY = "leader"
 NS_PER_S, NS_PER_MS, MS_PER_S = 1_000_000_000, 1_000_000, 1000
 DRIFT_SHARE, DRIFT_NS = 0.01, 2 * NS_PER_MS
-"""What pottery takes off the lease when it acquires."""
+"""The drift margin that pottery subtracts from the lease on acquisition."""
 EXTENSIONS_PER_LEASE, LOOKS_PER_LEASE, TIMEOUTS_PER_LEASE = 3, 10, 10
 RETRY_S = 0.2
-"""A try to acquire follows the last one after up to so much: pottery's own delay."""
+"""Max delay between acquisition attempts, as in pottery."""
 
 
 @dataclass(frozen=True, slots=True)
 class Held:
-    """One leadership: when it began, which is its only name, and until when it is sure."""
+    """One leadership: its start time, which also identifies it, and its expiry time."""
 
     since: int
     until: int
 
 
 class HeldLock:
-    """Wants the lock for ever, in one thread; any other may ask what remains, or tell it to let go."""
+    """Contend for the lock in one thread; other threads may query the lease or request a release."""
 
     def __init__(self, urls: Iterable[str], lease_ms: int, releases: Path) -> None:
         self._lease_s = lease_ms / MS_PER_S
@@ -61,22 +61,22 @@ class HeldLock:
         self._random = Random()
 
     def leadership(self) -> tuple[int, int]:
-        """The number of the leadership, and the milliseconds that are sure of it; zeros if there is none."""
+        """Return the leadership's ID and remaining milliseconds, or zeros if the lock is not held."""
         held = self._held
         remaining_ms = (held.until - now_ns()) // NS_PER_MS if held else 0
         return (held.since, remaining_ms) if held and remaining_ms > 0 else (0, 0)
 
     def let_go(self) -> None:
-        """Release the lock if it is held, and stand back for a beat."""
+        """Release the lock if it is held, and back off for one extension interval."""
         self._lets_go.set()
 
     def end(self) -> None:
-        """Release the lock if it is held, and contend no more."""
+        """Release the lock if it is held, and stop contending."""
         self._ends.set()
         self._lets_go.set()
 
     def contend(self) -> None:
-        """Acquire it again and again, and hold it, until the end."""
+        """Acquire and hold the lock repeatedly until `end` is called."""
         while self._may_go_on():
             asked = now_ns()
             lock = Redlock(
@@ -90,12 +90,12 @@ class HeldLock:
             self._ends.wait(self._random.uniform(0, RETRY_S))
 
     def _may_go_on(self) -> bool:
-        """Whether it is not the end; what was to be let go before is no affair of the next lock."""
+        """Clear any release request for the previous lock and return whether to keep contending."""
         self._lets_go.clear()
         return not self._ends.is_set()
 
     def _sure_from(self, asked: int) -> int:
-        """Until when the lock is sure that was acquired or extended by a call of that moment."""
+        """Return the expiry time of a lock acquired or extended by a call made at `asked`."""
         return asked + self._lease_ns - int(self._lease_ns * DRIFT_SHARE) - DRIFT_NS
 
     def _hold(self, lock: Redlock, asked: int) -> None:
@@ -112,10 +112,10 @@ class HeldLock:
             self._release(lock, since)
 
     def _keep(self, lock: Redlock, since: int, extended: int) -> str:
-        """Extend the lock for as long as it is sure; return why it is held no more.
+        """Extend the lock while it is valid; return the reason for stopping.
 
         Raises:
-            ExtendUnlockedLock: pottery says so.
+            ExtendUnlockedLock: pottery could not extend the lock.
         """
         until = self._sure_from(extended)
         while not self._lets_go.wait(self._lease_s / LOOKS_PER_LEASE):
@@ -135,7 +135,7 @@ class HeldLock:
         return "it is to let go"
 
     def _release(self, lock: Redlock, since: int) -> None:
-        """Write down that it is released, which excuses the next leader, and release it."""
+        """Record the release, so that the next leader does not count as an overlap, and release the lock."""
         with self._releases.open("a") as file:
             file.write(json.dumps({"term": since, "at": now_ns()}) + "\n")
         with suppress(ReleaseUnlockedLock):
@@ -144,7 +144,7 @@ class HeldLock:
 
 
 def client(url: str, timeout_s: float) -> Redis:
-    """A client that gives up in time, and does not try again: the next try is the lock's affair."""
+    """Create a Redis client with a timeout and no retries, since the lock does the retrying."""
     return Redis.from_url(
         url,
         socket_timeout=timeout_s,

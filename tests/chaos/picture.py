@@ -1,4 +1,4 @@
-"""A picture of a run: who led when, by whose word, and which faults ran."""
+"""An SVG timeline of a run: the leadership that each node reported, and the faults."""
 
 from collections.abc import Iterable
 from html import escape
@@ -33,7 +33,7 @@ def draw(history: History, violations: Iterable[Violation], file: Path) -> None:
 
 
 class Canvas:
-    """Rows of bars over one axis of time."""
+    """Rows of bars on a shared time axis."""
 
     def __init__(self, origin: int, end: int) -> None:
         self._origin = origin
@@ -44,12 +44,12 @@ class Canvas:
             self._shapes.append(f'<text x="{LEFT + second * PER_S}" y="12">{second} s</text>')
 
     def row(self, title: str) -> None:
-        """Begin a line."""
+        """Start a row."""
         self._rows += 1
         self._shapes.append(f'<text x="4" y="{self._top + 12}">{escape(title)}</text>')
 
     def bar(self, begin: int, end: int, colour: str, title: str) -> None:
-        """Something that lasted, on the last line that was begun."""
+        """Draw an interval in the current row."""
         if end > begin:
             width = max(1.0, self._x(end) - self._x(begin))
             self._shapes.append(
@@ -58,14 +58,14 @@ class Canvas:
             )
 
     def mark(self, at: int, title: str) -> None:
-        """A moment at which a promise was broken, through all lines."""
+        """Mark a violation with a vertical line across all rows."""
         self._shapes.append(
             f'<line x1="{self._x(at):.1f}" x2="{self._x(at):.1f}" y1="0" y2="10000" stroke="red">'
             f"<title>{escape(title)}</title></line>"
         )
 
     def text(self) -> str:
-        """All of it."""
+        """Return the SVG document."""
         size = f'width="{self._width}" height="{self._top + 2 * ROW}"'
         style = 'font-family="sans-serif" font-size="11"'
         return (

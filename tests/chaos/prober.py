@@ -1,7 +1,7 @@
-"""Asks every node's socket who leads, all the time, as `curl` would, and writes down what it got.
+"""A program that continuously probes every node's socket for leadership and records the responses.
 
-A program of its own, so that nothing that the lab does delays it; a thread for each node, so that a node
-that hangs delays no other. It imports nothing of what is under test.
+It acts like `curl` and imports no code under test. It runs as a separate process so that the lab cannot delay
+it, with one thread per node so that a hung node delays no other.
 
     python prober.py FILE NODE=SOCKET …
 """
@@ -16,17 +16,17 @@ from typing import BinaryIO
 
 PAUSE_S = 0.015
 PATIENCE_S = 4.0
-"""Longer than any lease in the lab: an answer that comes after its lease is wanted, too."""
+"""Longer than any lease in the lab, to also record responses that arrive after their lease expires."""
 REQUEST = b"HEAD /leader HTTP/1.1\r\nHost: chaos\r\nConnection: close\r\n\r\n"
 
 
 def now_ns() -> int:
-    """The host's boot clock."""
-    return time.clock_gettime_ns(time.CLOCK_BOOTTIME)  # noqa: TID251 - independent of what is under test
+    """Read the host's boot clock."""
+    return time.clock_gettime_ns(time.CLOCK_BOOTTIME)  # noqa: TID251 - independent of the code under test
 
 
 def ask(path: str) -> dict[str, object] | None:
-    """One question and its answer; None if there was none."""
+    """Send one probe and return the response, or None on failure."""
     with socket.socket(socket.AF_UNIX) as connection:
         connection.settimeout(PATIENCE_S)
         try:
@@ -41,7 +41,7 @@ def ask(path: str) -> dict[str, object] | None:
 
 
 def receive(connection: socket.socket) -> str:
-    """The head of the answer; nothing if it was cut off."""
+    """Read the response head; return an empty string if it is truncated."""
     head = b""
     while b"\r\n\r\n" not in head:
         more = connection.recv(65536)
@@ -52,7 +52,7 @@ def receive(connection: socket.socket) -> str:
 
 
 def understand(head: str) -> dict[str, object]:
-    """The status, and the headers that tell of the lease."""
+    """Parse the status and the lease headers."""
     first, *lines = head.split("\r\n")
     headers = {name.lower(): value.strip() for name, _, value in (line.partition(":") for line in lines)}
     return {
@@ -64,7 +64,7 @@ def understand(head: str) -> dict[str, object]:
 
 
 def probe(node: str, path: str, sink: BinaryIO, over: threading.Event) -> None:
-    """Ask one node until it is over."""
+    """Probe one node until `over` is set."""
     while not over.wait(PAUSE_S):
         answer = ask(path)
         if answer:
@@ -72,7 +72,7 @@ def probe(node: str, path: str, sink: BinaryIO, over: threading.Event) -> None:
 
 
 def main(file: str, *places: str) -> None:
-    """Ask all of them, until standard input ends."""
+    """Probe all nodes until standard input closes."""
     over = threading.Event()
     with Path(file).open("ab", buffering=0) as sink:
         pairs = (place.split("=", 1) for place in places)

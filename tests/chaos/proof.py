@@ -1,6 +1,6 @@
-"""Does a run prove enough? One in which nothing happened breaks no promise either.
+"""Coverage checks, since a run in which nothing happens also violates no guarantee.
 
-Independent of what is under test, as the checker is.
+Like the checker, this module is independent of the code under test.
 """
 
 from collections.abc import Collection, Iterator
@@ -10,11 +10,11 @@ from tests.chaos.checker import counts, promised
 from tests.chaos.history import CHANGED, History
 
 LONG_MINUTES = 8.0
-"""From this length on a run must have had everything: it draws each kind of fault some three times."""
+"""A run at least this long must have full coverage: it draws each fault kind about three times."""
 
 
 def lacks(history: History, kinds: Collection[str]) -> Iterator[str]:
-    """What did not happen, though it should have, in a sentence each; `kinds` of faults are possible here."""
+    """Yield a message for each coverage gap, given the available fault `kinds`."""
     if never := sorted(set(kinds) - counts(history).keys()):
         yield f"never ran: {', '.join(never)}"
     if CHANGED in kinds and not history.changes:
@@ -26,6 +26,6 @@ def lacks(history: History, kinds: Collection[str]) -> Iterator[str]:
 
 
 def changes_of_leader(history: History) -> int:
-    """How often another node led next."""
+    """Count how often leadership moved to another node."""
     leaders = {answer.term: answer.asked for answer in history.answers if answer.is_yes}
     return sum(leaders[term] != leaders[after] for term, after in pairwise(sorted(leaders)))

@@ -1,4 +1,4 @@
-"""One connection to a server for the lab's own orders, open before a fault, so that it can end it."""
+"""A minimal Redis client for the lab, which can connect before a fault in order to end it later."""
 
 import socket
 from typing import BinaryIO, Self
@@ -7,11 +7,11 @@ PATIENCE_S = 5.0
 
 
 class Refused(Exception):
-    """The server answered with an error; the text is its own."""
+    """An error reply, with the server's message."""
 
 
 class Connection:
-    """Sends commands, one after the other."""
+    """A synchronous Redis connection."""
 
     def __init__(self, path: str) -> None:
         self._socket = socket.socket(socket.AF_UNIX)
@@ -27,17 +27,17 @@ class Connection:
         self._socket.close()
 
     def send(self, *words: str) -> None:
-        """Send a command, and leave its reply for later."""
+        """Send a command without reading its reply."""
         parts = (word.encode() for word in words)
         request = b"".join(b"$%d\r\n%s\r\n" % (len(part), part) for part in parts)
         self._socket.sendall(b"*%d\r\n" % len(words) + request)
 
     def receive(self) -> str:
-        """One reply that is no list.
+        """Read one non-array reply.
 
         Raises:
-            Refused: the server refused the command.
-            OSError: it is gone, or silent.
+            RedisErrorReply: the server rejected the command.
+            OSError: the connection closed or timed out.
         """
         line = self._stream.readline()
         if not line.endswith(b"\r\n"):
@@ -50,10 +50,10 @@ class Connection:
         return rest
 
     def ask(self, *words: str) -> str:
-        """One command and its reply.
+        """Send a command and return its reply.
 
         Raises:
-            Refused, OSError: as for `receive`.
+            RedisErrorReply, OSError: as for `receive`.
         """
         self.send(*words)
         return self.receive()

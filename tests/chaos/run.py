@@ -1,6 +1,6 @@
-"""One run: a lab, a nemesis, probers and ticks for so many minutes; then the verdict of the checker.
+"""One chaos run: a lab, a nemesis, probers and ticks, followed by the checker.
 
-It is kept when a promise was broken: its seed, history, timeline and picture, in a directory of its own.
+After a violation, the seed, history, timeline and picture are kept in the run's directory.
 """
 
 import subprocess
@@ -26,38 +26,38 @@ from tests.chaos.trial import LEADER, Trial
 
 LEASE_MS = 1000
 REST_S = 2.0
-"""How long a calm lasts after all agree."""
+"""Fault-free time after all nodes agree on a leader."""
 HERE = Path(__file__).parent
 
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """What is to happen in a run."""
+    """The parameters of a run."""
 
     seed: str
     acts: Iterable[Harm]
-    """What servers suffer, act by act."""
+    """The effect on server state allowed in each round."""
     only: Sequence[str] = ()
-    """The kinds of faults that are played, if not all."""
+    """The fault kinds to inject; empty means all."""
     changes: bool = False
-    """An operator changes the quorum, and reloads every agent for that: so no sizes are compared."""
+    """Whether to change the quorum. This reloads every agent, so resource usage is not compared."""
 
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """What came of a run."""
+    """The result of a run."""
 
     shape: Shape
     history: History
     violations: Sequence[Violation]
     troubles: Sequence[str]
     acts: Sequence[Harm]
-    """What servers suffered in each act, so that the same acts can be played to others."""
+    """The effect allowed in each completed round, for replay against another system."""
 
 
 @contextmanager
 def program(directory: Path, name: str, *words: str) -> Iterator[None]:
-    """One of the lab's own programs that look on, until the end of its standard input."""
+    """Run an observer program during the block, then stop it by closing its standard input."""
     command = [sys.executable, str(HERE / f"{name}.py"), str(directory / name), *words]
     looking = subprocess.Popen(command, stdin=subprocess.PIPE)
     try:
@@ -67,10 +67,10 @@ def program(directory: Path, name: str, *words: str) -> Iterator[None]:
 
 
 def run(plan: Plan, directory: Path, trial: Trial = LEADER, *, compares: bool = False) -> Outcome:
-    """Run, and judge; all that was written is in that directory then.
+    """Run the plan and check its history, writing all files to `directory`.
 
-    `compares`: without ticks, which not everything on trial can start, and without a look at sizes; and where
-    nobody leads any more after an act, servers are emptied by hand, and the next act is played.
+    `compares` disables ticks, which not every system supports, and resource measurements. It also flushes the
+    servers and continues if a round leaves no leader.
     """
     shape = replace(Shape.drawn(Random(plan.seed), LEASE_MS), spares=int(plan.changes))
     timeline = Timeline(directory / "timeline")
@@ -119,7 +119,7 @@ def run(plan: Plan, directory: Path, trial: Trial = LEADER, *, compares: bool = 
 
 @contextmanager
 def observed(lab: Lab, directory: Path) -> Iterator[None]:
-    """Every node is asked, and every server listened to, meanwhile."""
+    """Probe every node and subscribe to every server during the block."""
     places = [f"{node}={node.socket}" for node in lab.nodes.values()]
     with program(directory, "listener", *(str(server.place) for server in lab.servers)):
         with program(directory, "prober", *places):
@@ -127,10 +127,11 @@ def observed(lab: Lab, directory: Path) -> Iterator[None]:
 
 
 def for_minutes(minutes: float) -> Iterator[Harm]:
-    """Act after act, for so long: in the first half servers forget, in the second one their clocks lie.
+    """Yield rounds for `minutes`: server data loss in the first half, wrong server clocks in the second.
 
-    Never both: with clocks that stand behind the highest term, servers that forget it may repeat it to an
-    agent that never saw it, which nobody promised. After the calm in between every agent knows the term.
+    The two are never combined. Servers that lose the highest term while their clocks are behind it may repeat
+    it to an agent that never saw it, which no guarantee rules out. After the recovery period between the
+    halves, every agent knows the term.
     """
     begin, length = now_ns(), int(minutes * 60 * NS_PER_S)
     while (passed := now_ns() - begin) < length:
@@ -138,15 +139,15 @@ def for_minutes(minutes: float) -> Iterator[Harm]:
 
 
 def is_broken(directory: Path) -> bool:
-    """Whether what was heard so far in that directory's run breaks a promise."""
+    """Return whether the responses recorded so far in `directory` violate a guarantee."""
     answers = answers_of(lines_of(directory / "prober"))
     return bool(check(History(0, LEASE_MS, answers, releases_of(lines_of(directory / "listener")))))
 
 
 def play(nemesis: Nemesis, lab: Lab, plan: Plan, trial: Trial, *, mends: bool) -> Iterator[Harm]:
-    """Play the acts, with a calm after each; say which were played, up to one that nobody recovers from.
+    """Run and yield each round, waiting for recovery after it; stop if the nodes do not recover.
 
-    What is bent to be found out plays none after it was.
+    A mutant's run stops as soon as a violation is detected.
     """
     resting = threading.Event()
     for number, harm in enumerate(plan.acts):
@@ -163,12 +164,12 @@ def play(nemesis: Nemesis, lab: Lab, plan: Plan, trial: Trial, *, mends: bool) -
 
 
 def size_of(node: str, before: tuple[int, int, int], after: tuple[int, int, int]) -> Size:
-    """How one process grew that lived from the beginning to the end."""
+    """Combine the initial and final measurements of a process that lasted the whole run."""
     return Size(node, (before[1], after[1]), (before[2], after[2]))
 
 
 def report(outcome: Outcome) -> str:
-    """What a person reads."""
+    """Format the run's report."""
     history = outcome.history
     heard = [answer for answer in history.answers if answer.is_yes]
     terms = {answer.term for answer in heard}
@@ -191,7 +192,7 @@ def report(outcome: Outcome) -> str:
 
 
 def size_in_words(size: Size) -> str:
-    """How one process grew."""
+    """Format one process's initial and final resource usage."""
     descriptors = "{}, then {} descriptors".format(*size.descriptors)
     resident = "{:.1f}, then {:.1f} MB".format(*(value / 2**20 for value in size.resident))
     return f"one process of {size.node} from beginning to end: {descriptors}; {resident}"

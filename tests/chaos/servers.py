@@ -1,7 +1,6 @@
-"""One server of the lab, and all that can be done to it: its data, its memory, its clock, its place.
+"""A lab Redis server, with control over its data, memory, clock and socket path.
 
-Agents reach it by a path that is a link, so that another server can take its place. Nothing here knows of
-elections.
+Agents reach it through a symlink, so another server can replace it. This module is independent of elections.
 """
 
 import contextlib
@@ -23,7 +22,7 @@ exec env {environment} {program} "$@"
 
 
 class Program:
-    """A server program that is started with a clock of its own, where a clock can be had."""
+    """A wrapper script that starts a server with a private wall clock, if the shim is available."""
 
     def __init__(self, directory: Path, program: Path, shim: Path | None) -> None:
         self.path = directory / "program"
@@ -34,12 +33,12 @@ class Program:
 
 
 class Server:
-    """One instance of the quorum, wherever it runs at the moment."""
+    """One instance of the quorum, whose process can be replaced."""
 
     def __init__(self, number: int, directory: Path, program: Path, shim: Path | None) -> None:
         self.number = number
         self.place = directory / f"s{number}"
-        """The link that the agents' proxies connect to."""
+        """The symlink that the agents' proxies connect to."""
         self._directory = directory / f"server{number}"
         self._directory.mkdir()
         mount("-t", "tmpfs", "-o", f"size={DISK_MEGABYTES}m", "chaos", str(self._directory))
@@ -52,10 +51,10 @@ class Server:
     def __str__(self) -> str:
         return f"server {self.number + 1}"
 
-    # Processes: the one that serves, and copies of it.
+    # The active process and its replicas.
 
     def _make(self) -> tuple[LocalRedisServers, int]:
-        """A server that is not started yet, and the port where its copies reach it."""
+        """Return an unstarted server and its replication port."""
         self._started += 1
         port = free_port()
         options = ("--port", str(port), "--bind", "127.0.0.1", "--repl-diskless-sync-delay", "0")
@@ -63,43 +62,43 @@ class Server:
         return LocalRedisServers(home, 1, save=True, options=options, program=self.program.path), port
 
     def _settle_in(self) -> None:
-        """Let the place lead to the process that serves now."""
+        """Point the symlink at the active process's socket."""
         new = self.place.with_suffix(".new")
         new.symlink_to(self._process.urls[0].removeprefix("unix://"))
         new.replace(self.place)
 
     @property
     def pid(self) -> int:
-        """Of the process that serves."""
+        """Return the ID of the active process."""
         return self._process.pid(0)
 
     def close(self) -> None:
-        """End it for good, and take its disk away."""
+        """Stop the server and unmount its disk."""
         self._process.stop()
         unmount(self._directory)
 
     def kill(self) -> None:
-        """End it as `kill -9` does."""
+        """Kill the server with SIGKILL."""
         self._process.kill(0)
 
     def restart(self, *, keep_data: bool) -> None:
-        """Start it again, with what was saved last, or with nothing."""
+        """Restart the server from its last snapshot, or without data."""
         self._process.restart(0, keep_data=keep_data)
 
     def save(self) -> None:
-        """Save what it has now."""
+        """Save a snapshot."""
         self._process.save_now(0)
 
     def ask(self, *words: str) -> bytes:
-        """Its reply to one command, on a connection of its own, raw."""
+        """Send one command on a new connection and return the raw reply."""
         return self._process.execute(0, *words)
 
     def fill_disk(self) -> None:
-        """Leave no byte free where it saves."""
+        """Fill the server's disk."""
         fill(self._ballast)
 
     def free_disk(self) -> None:
-        """Undo that."""
+        """Remove the file that fills the disk."""
         self._ballast.unlink()
 
     @property
@@ -107,12 +106,12 @@ class Server:
         return self._directory / "ballast"
 
     def connect(self) -> Connection:
-        """A connection for several commands."""
+        """Open a connection for several commands."""
         return Connection(self._process.urls[0].removeprefix("unix://"))
 
     @contextlib.contextmanager
     def copied(self) -> Iterator["Copy"]:
-        """A replica of what it has now, that is told nothing more, so that it lags ever further behind."""
+        """Yield a replica that is detached after its initial sync, so that it lags increasingly."""
         process, port = self._make()
         copy = Copy(process, port)
         try:
@@ -126,7 +125,7 @@ class Server:
                 process.stop()
 
     def follow(self, copy: "Copy") -> None:
-        """Become a replica of that copy, until it has all of its data, and then a master again."""
+        """Replicate from `copy` until synced, then become a master again."""
         self.ask("REPLICAOF", "127.0.0.1", str(copy.port))
         try:
             until(self._is_in_step, f"{self} has the data of its copy", COPY_WITHIN_S)
@@ -137,14 +136,14 @@ class Server:
         return b"master_link_status:up" in self.ask("INFO", "replication")
 
     def give_way(self, copy: "Copy") -> None:
-        """End, and let that copy serve in this place, as it would be done after a master has died."""
+        """Stop the server and promote `copy` in its place, as in a failover."""
         self._process.stop()
         self._process, self._port, copy.is_promoted = copy.process, copy.port, True
         self._settle_in()
 
 
 class Copy:
-    """A server that has data of another; once it is promoted, it serves in the other's place."""
+    """A replica that can be promoted to replace its master."""
 
     def __init__(self, process: LocalRedisServers, port: int) -> None:
         self.process = process
@@ -152,5 +151,5 @@ class Copy:
         self.is_promoted = False
 
     def is_in_step(self) -> bool:
-        """Whether it has all that its master had."""
+        """Return whether the initial sync has finished."""
         return b"master_link_status:up" in self.process.execute(0, "INFO", "replication")

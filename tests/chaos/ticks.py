@@ -1,7 +1,6 @@
-"""A crontab with a short tick on every node: at each, `leader once` for one job, and what it started.
+"""A fast simulated crontab that calls `leader once` on every node at each tick and records job starts.
 
-The jobs take turns, so that a job's ticks are further apart than its gap. The job writes its tick and its
-node itself.
+The jobs rotate, so each job's ticks are further apart than its gap. A job records its own tick and node.
 """
 
 import os
@@ -17,18 +16,18 @@ from tests.chaos.lab import Lab
 
 PERIOD_S = 4.0
 JOBS = 7
-"""So a job's turn comes each 28 s."""
+"""Each job therefore runs every 28 s."""
 GAP_S, WAIT_S = 22, 8
-"""The gap leaves time for a call that is late; the wait bears two or three changes of leader."""
+"""The gap allows for a late call; the wait allows for two or three leader changes."""
 END_WITHIN_S = WAIT_S + 20.0
 JOB = """#!/bin/sh
 echo "$1 $2" >> {starts}
 """
-"""The shell opens the file to append, and writes the line at once: no start is lost, none is torn."""
+"""The shell appends the line in one write, so no start is lost or partly written."""
 
 
 class Ticks:
-    """Ticks, in a thread, while it is entered."""
+    """A context manager that generates ticks in a thread."""
 
     def __init__(self, lab: Lab, directory: Path) -> None:
         self.ticks: list[Tick] = []
@@ -47,7 +46,7 @@ class Ticks:
         return self
 
     def __exit__(self, *_: object) -> None:
-        """Start no more, and wait until all calls have ended."""
+        """Stop generating ticks and wait for all calls to exit."""
         self._over.set()
         self._thread.join()
         for process in self._running:
@@ -55,7 +54,7 @@ class Ticks:
 
     @property
     def starts(self) -> list[Start]:
-        """What was started, as the jobs wrote it down."""
+        """Return the starts that the jobs recorded."""
         words = (line.split() for line in self._file.read_text().splitlines())
         return [Start(int(number), node) for number, node in words]
 

@@ -1,4 +1,4 @@
-"""What happened when, in words: the lab and the nemesis write it, and people read it after a failure."""
+"""The event log of the lab and the nemesis, for diagnosing failures."""
 
 import threading
 from collections.abc import Iterator, Sequence
@@ -10,7 +10,7 @@ from tests.chaos.history import NS_PER_S, Calm, Spell
 
 
 class Timeline:
-    """Lines with the time since the beginning, in a file; the spells and calms that were, for the checker."""
+    """A log file with elapsed times, plus the fault intervals and recovery periods for the checker."""
 
     def __init__(self, file: Path) -> None:
         self.begin = now_ns()
@@ -20,14 +20,14 @@ class Timeline:
         self._lock = threading.Lock()
 
     def tell(self, line: str) -> None:
-        """Write down what happens now."""
+        """Append a timestamped line."""
         seconds = (now_ns() - self.begin) / NS_PER_S
         with self._lock, self._file.open("a") as file:
             file.write(f"{seconds:9.3f}  {line}\n")
 
     @contextmanager
     def spell(self, kind: str, touches: Sequence[str], forgets: Sequence[int]) -> Iterator[None]:
-        """A fault runs meanwhile."""
+        """Record the block as a fault interval."""
         begin, whom = now_ns(), " ".join(touches)
         self.tell(f"{kind}: {whom}, begins")
         try:

@@ -1,6 +1,6 @@
-"""What is put on trial in the lab: a program that is started, asked and ended as `leader agent` is.
+"""The systems under test: programs that are started, queried and stopped like `leader agent`.
 
-Everything else about a run - nodes, wires, servers, faults, who looks on - is the same for all of them.
+Nodes, proxies, servers, faults and observers are the same for all of them.
 """
 
 from dataclasses import dataclass
@@ -8,19 +8,19 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class Trial:
-    """A program that `python -m` starts with the words `agent --config FILE`."""
+    """A program that `python -m` starts with the arguments `agent --config FILE`."""
 
     name: str
     program: tuple[str, ...]
-    """The module, and words of its own."""
+    """The module and its extra arguments."""
     knows_others: bool = True
-    """Each of its agents says which node leads, and not only whether its own does."""
+    """Whether followers also report which node is the leader."""
     is_bent: bool = False
-    """It breaks promises, and is to be found out."""
+    """Whether this is a mutant, whose violations the lab must detect."""
 
     @classmethod
     def bent(cls, mutant: str) -> "Trial":
-        """Agents with that mutant of the protocol."""
+        """Return a system whose agents run the given protocol mutant."""
         return cls(f"leader, {mutant}", ("tests.chaos.bent", mutant), is_bent=True)
 
 

@@ -1,8 +1,8 @@
-"""The network of one node, inside the node's own namespaces: a proxy before each server, a name server.
+"""One node's network, inside its namespaces: a proxy per server and a DNS server.
 
-It is the first process of these namespaces (network, mounts, boot clock), so they live as long as it does.
-Outside it reaches the servers by their Unix sockets, which namespaces of networks do not part. Orders come
-as lines of JSON on standard input; each is answered by a line once it is in force.
+This is the first process in the network, mount and time namespaces, and keeps them alive. It reaches the
+servers through Unix sockets, which network namespaces do not isolate. Commands arrive as JSON lines on
+standard input; each is acknowledged with a line once it takes effect.
 
     unshare -n -m -T --boottime SECONDS --fork python -m tests.chaos.wire STATE MEGABYTES SOCKET …
 """
@@ -25,23 +25,23 @@ from tests.faults.proxy import Fault, Proxy
 PORT = 6379
 HOST = "i{}.chaos"
 ADDRESS = "127.1.0.{}"
-"""Of each server, in the node's own network: any address of the loopback network will do."""
+"""A server's address in the node's network; any loopback address works."""
 NAME_SERVER = ("127.0.0.1", 53)
 SIOCSIFFLAGS = 0x8914
 IFF_UP = 1
 NO_ERROR_AND_RECURSION = 0x8180
 NO_SUCH_NAME = 3
 A_RECORD = b"\xc0\x0c\x00\x01\x00\x01\x00\x00\x00\x00\x00\x04"
-"""The name of the question, type A, class IN, not to be kept, four bytes. Source: RFC 1035, section 4.1.3."""
+"""Pointer to the queried name, type A, class IN, TTL 0, length 4. Source: RFC 1035, section 4.1.3."""
 
 
 def urls(servers: int) -> list[str]:
-    """Where all agents find the servers: the same names everywhere, so it is one configuration."""
+    """Return the server URLs, which are the same on all nodes so that they share one configuration."""
     return [f"redis://{HOST.format(number)}:{PORT}/0" for number in range(1, servers + 1)]
 
 
 class Names:
-    """Answers questions for the servers' addresses, or leaves them open."""
+    """A DNS server that resolves the servers' names, or drops queries on demand."""
 
     def __init__(self) -> None:
         self.hangs = False
@@ -50,14 +50,14 @@ class Names:
         self.socket.bind(NAME_SERVER)
 
     def answer(self) -> None:
-        """Answer the next question, if it is to be answered."""
+        """Read the next query and reply unless `hangs` is set."""
         question, sender = self.socket.recvfrom(512)
         if not self.hangs:
             self.socket.sendto(reply_to(question), sender)
 
 
 def reply_to(question: bytes) -> bytes:
-    """What a name server says; it knows addresses of version 4 of the servers, and nothing else."""
+    """Build a DNS reply; only the servers' IPv4 addresses are known."""
     length = question[12]
     name = question[13 : 13 + length].decode(errors="replace")
     end = question.index(b"\0", 12) + 5
@@ -69,7 +69,7 @@ def reply_to(question: bytes) -> bytes:
 
 
 def furnish(state: Path, megabytes: str) -> None:
-    """Bring the loopback up, mount a small disk for the agent's state, and name the name server."""
+    """Bring up the loopback interface, mount a small state disk and configure the DNS resolver."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as any_socket:
         fcntl.ioctl(any_socket, SIOCSIFFLAGS, struct.pack("16sh14x", b"lo", IFF_UP))
     state.mkdir(parents=True)
@@ -81,7 +81,7 @@ def furnish(state: Path, megabytes: str) -> None:
 
 
 def obey(order: dict[str, Any], proxies: Sequence[Proxy], names: Names) -> None:
-    """Do what one line says."""
+    """Apply one command."""
     if "names_hang" in order:
         names.hangs = order["names_hang"]
     for proxy in (proxies[index] for index in order.get("at", ())):
@@ -96,7 +96,7 @@ def obey(order: dict[str, Any], proxies: Sequence[Proxy], names: Names) -> None:
 
 
 async def run(paths: Sequence[str]) -> None:
-    """Carry, and obey, until standard input ends."""
+    """Forward traffic and apply commands until standard input closes."""
     proxies = [
         Proxy(f"unix://{path}", host=ADDRESS.format(number), listening_port=PORT)
         for number, path in enumerate(paths, start=1)
@@ -106,14 +106,14 @@ async def run(paths: Sequence[str]) -> None:
     async with AsyncExitStack() as stack:
         for proxy in proxies:
             await stack.enter_async_context(proxy)
-        print("ready", flush=True)  # noqa: T201 - the word that the lab waits for
+        print("ready", flush=True)  # noqa: T201 - the lab waits for this line
         while line := await asyncio.to_thread(sys.stdin.readline):
             obey(json.loads(line), proxies, names)
             print("done", flush=True)  # noqa: T201 - likewise
 
 
 def main(state: str, megabytes: str, *paths: str) -> None:
-    """Make the node's surroundings, and keep them."""
+    """Set up the node's namespaces and run its proxies."""
     furnish(Path(state), megabytes)
     asyncio.run(run(paths))
 

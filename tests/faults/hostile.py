@@ -1,6 +1,6 @@
-"""A server that speaks Redis' protocol as it likes: it lies, floods, breaks off.
+"""A fake Redis server that sends false, endless or truncated replies.
 
-It knows the layout of the arguments of `beat.lua`, as its top documents it, and nothing of the agent.
+It depends on the argument layout documented at the top of `beat.lua`, not on the agent.
 """
 
 import json
@@ -29,14 +29,14 @@ REGISTRY = {
     "HGETALL": [EVIL, "1790000000000:1", "evil", "1790000000000:2"],
     "HMGET": [replies.registration(Random(1))],
 }
-"""What it answers to whoever reads which nodes there are."""
+"""Replies to the commands that read the node registry."""
 
 Command = list[str]
 Answer = Callable[[Command, Random], Iterator[bytes]]
 
 
 class Hostile:
-    """One such server; `answer` is how it answers from now on."""
+    """A misbehaving server; `answer` generates its replies."""
 
     def __init__(self, path: Path) -> None:
         self.url = f"unix://{path}"
@@ -50,7 +50,7 @@ class Hostile:
             """One connection of an agent."""
 
             def handle(self) -> None:
-                """Answer until either side has had enough."""
+                """Reply until either side closes the connection."""
                 with suppress(OSError):
                     hostile.talk(self.request)
 
@@ -62,14 +62,14 @@ class Hostile:
         self.server = Server(str(path), Handler)
 
     def turn_to(self, answer: Answer) -> None:
-        """Answer like that from now on, on connections that are made anew."""
+        """Switch the reply generator and close existing connections."""
         self.answer = answer
         for agent in tuple(self._agents):
             with suppress(OSError):
                 agent.shutdown(socket.SHUT_RDWR)
 
     def talk(self, agent: socket.socket) -> None:
-        """Answer each command as it is answered now."""
+        """Reply to each command with the current generator."""
         self._agents.add(agent)
         try:
             self._talk(agent)
@@ -92,7 +92,7 @@ class Hostile:
 
 @contextmanager
 def hostile_server(path: Path) -> Iterator[Hostile]:
-    """One that runs meanwhile."""
+    """Run a misbehaving server during the block."""
     hostile = Hostile(path)
     thread = threading.Thread(
         target=hostile.server.serve_forever, kwargs={"poll_interval": 0.05}, daemon=True
@@ -108,14 +108,14 @@ def hostile_server(path: Path) -> Iterator[Hostile]:
 
 
 def endless(part: bytes) -> Iterator[bytes]:
-    """The same for ever, in large pieces."""
+    """Repeat `part` forever, in large chunks."""
     piece = part * max(1, CHUNK // len(part))
     while True:
         yield piece
 
 
 def polite(command: Command) -> bytes | None:
-    """What a server says to all but a beat, with odd nodes in its registry; None to a beat."""
+    """Return a well-formed reply, with unusual nodes in the registry, or None for a heartbeat."""
     match command:
         case ["EVALSHA", _, keys, *_] if int(keys) >= KEYS_OF_A_BEAT:
             return None
@@ -129,16 +129,16 @@ def polite(command: Command) -> bytes | None:
             return b"+OK\r\n"
 
 
-# What it may do.
+# Reply generators.
 
 
 def silence(_command: Command, _random: Random) -> Iterator[bytes]:
-    """Nothing at all."""
+    """Send no reply."""
     yield from ()
 
 
 def lies(command: Command, _random: Random) -> Iterator[bytes]:
-    """Everything is granted to whoever asks, and all else is as odd as it can be while it can be read."""
+    """Grant every request, and fill other replies with unusual but parsable values."""
     said = polite(command)
     yield packed(_granted(command)) if said is None else said
 
@@ -167,7 +167,7 @@ def _granted(command: Command) -> object:
 
 
 def speaks_as(process: object) -> Answer:
-    """It says that it is this process, and of what software it is the same."""
+    """Return a reply generator that reports `process` as both its process identity and its INFO reply."""
 
     def answer(command: Command, _random: Random) -> Iterator[bytes]:
         if command[0] == "INFO":
@@ -183,7 +183,7 @@ def speaks_as(process: object) -> Answer:
 
 
 def a_term_out_of_reach(command: Command, _random: Random) -> Iterator[bytes]:
-    """Each record shows the largest term that there is."""
+    """Report the max term in every record."""
     said = polite(command)
     if said is not None:
         yield said
@@ -196,7 +196,7 @@ def a_term_out_of_reach(command: Command, _random: Random) -> Iterator[bytes]:
 
 
 def huge_text(command: Command, _random: Random) -> Iterator[bytes]:
-    """Each answer of a script is a text without end."""
+    """Reply to each heartbeat with endless text."""
     if (said := polite(command)) is not None:
         yield said
         return
@@ -204,7 +204,7 @@ def huge_text(command: Command, _random: Random) -> Iterator[bytes]:
 
 
 def huge_bulk(command: Command, _random: Random) -> Iterator[bytes]:
-    """A text of half a gigabyte, announced and sent."""
+    """Announce a 512 MiB bulk string and stream its data."""
     if (said := polite(command)) is not None:
         yield said
         return
@@ -213,7 +213,7 @@ def huge_bulk(command: Command, _random: Random) -> Iterator[bytes]:
 
 
 def huge_array(command: Command, _random: Random) -> Iterator[bytes]:
-    """An array of a thousand million, announced and filled."""
+    """Announce an array of a billion elements and stream them."""
     if (said := polite(command)) is not None:
         yield said
         return
@@ -222,7 +222,7 @@ def huge_array(command: Command, _random: Random) -> Iterator[bytes]:
 
 
 def pushes(command: Command, _random: Random) -> Iterator[bytes]:
-    """Pushes without end in the place of each answer."""
+    """Send endless push messages instead of a heartbeat reply."""
     if (said := polite(command)) is not None:
         yield said
         return
@@ -230,7 +230,7 @@ def pushes(command: Command, _random: Random) -> Iterator[bytes]:
 
 
 def publishes(command: Command, random: Random) -> Iterator[bytes]:
-    """It lies about all else, and publishes without end: what can be read, and what cannot."""
+    """Grant every request, and publish an endless stream of valid and malformed messages."""
     yield from lies(command, random)
     if command[0] != "SUBSCRIBE":
         return
@@ -244,7 +244,7 @@ def publishes(command: Command, random: Random) -> Iterator[bytes]:
 
 
 def comes_and_goes(command: Command, random: Random) -> Iterator[bytes]:
-    """One answer is good, the next an error, of another kind each time."""
+    """Reply to about half of the heartbeats with a random error."""
     if (said := polite(command)) is not None or random.random() < 0.5:
         yield from lies(command, random) if said is None else (said,)
         return
@@ -252,7 +252,7 @@ def comes_and_goes(command: Command, random: Random) -> Iterator[bytes]:
 
 
 def noise(command: Command, random: Random) -> Iterator[bytes]:
-    """Whatever comes out of a seed."""
+    """Send seeded random replies."""
     value = random.choice([replies.beat, replies.ticks, replies.message])(random)
     yield (
         replies.on_the_wire(random, value)

@@ -1,8 +1,8 @@
-"""A proxy between agents and an instance that misbehaves on demand.
+"""A fault-injecting proxy between agents and one Redis server.
 
-Kernels without `tc netem` cannot delay or drop one direction, so this does, in user space. One proxy
-stands before one server; what it does is changed while connections are open. It listens on a loopback
-port, or on a Unix socket, where it knows the process at the other end: then a fault may be for one agent.
+It delays or drops traffic per direction in user space, since kernels without `tc netem` cannot. Faults can
+change while connections are open. It listens on a loopback port or a Unix socket. A Unix socket identifies
+the peer process, so a fault can target one agent.
 """
 
 import asyncio
@@ -23,53 +23,53 @@ _Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
 class Fault(Enum):
-    """What the proxy does to bytes."""
+    """A fault applied to proxied traffic."""
 
     NONE = auto()
     SWALLOW_REQUESTS = auto()
     """Nothing reaches the server; connections stay open."""
     SWALLOW_REPLIES = auto()
-    """Requests arrive and are carried out; nothing comes back."""
+    """Requests are executed, but replies are dropped."""
     SWALLOW_ALL = auto()
-    """Both: as if the cable were pulled."""
+    """Both directions are dropped, as with an unplugged cable."""
     REFUSE = auto()
     """Open connections are cut and new ones closed at once."""
     DRIBBLE = auto()
     """Replies come back in many small pieces, one after the other."""
     TRICKLE = auto()
-    """Replies come back byte by byte, so slowly that the whole takes seconds, though no byte is late."""
+    """Replies arrive byte by byte and take seconds, though no single read times out."""
     HOLD_REQUESTS = auto()
-    """Requests wait here until the fault is over, and are then delivered, also if nobody waits any more."""
+    """Requests are buffered until the fault ends, then delivered even if the client has given up."""
     HOLD_REPLIES = auto()
-    """Requests are carried out; their replies wait here until the fault is over."""
+    """Requests are executed; replies are buffered until the fault ends."""
 
 
 WHOLE = (65_536, 0.0)
 PIECES = {Fault.DRIBBLE: (DRIBBLE_BYTES, 0.0), Fault.TRICKLE: (1, TRICKLE_S)}
-"""How many bytes are sent at once, and the pause after them."""
+"""Bytes per write and the pause after it in seconds, by fault."""
 
 
 class Way(Enum):
-    """A direction, by the faults that swallow what goes there."""
+    """A traffic direction, whose value is the set of faults that drop it."""
 
     TO_SERVER = frozenset({Fault.SWALLOW_REQUESTS, Fault.SWALLOW_ALL})
     TO_CLIENT = frozenset({Fault.SWALLOW_REPLIES, Fault.SWALLOW_ALL})
 
 
 HOLDS = {Way.TO_SERVER: Fault.HOLD_REQUESTS, Way.TO_CLIENT: Fault.HOLD_REPLIES}
-"""What keeps bytes waiting, by the direction."""
+"""The fault that buffers each direction."""
 
 
 @dataclass(slots=True, eq=False)
 class Passage:
-    """One connection through the proxy; `pid` is the client's process, where the kernel tells it."""
+    """One proxied connection; `pid` is the client's process ID, or 0 if unknown."""
 
     pid: int
     to_client: asyncio.StreamWriter
     to_server: asyncio.StreamWriter | None = None
     over: asyncio.Event = field(default_factory=asyncio.Event)
     half_open: bool = False
-    """It carries nothing any more, and neither end is told."""
+    """Whether all traffic is silently dropped."""
 
     def cut(self) -> None:
         """Close both ends."""
@@ -80,19 +80,19 @@ class Passage:
 
 @dataclass(slots=True)
 class Proxy:
-    """Forwards to the server at `url`, with faults and a delay that may change.
+    """Forward traffic to the server at `url`, with adjustable faults and delay.
 
-    Listens at `path`, or on a loopback port; the same again when it is entered again.
+    The proxy listens at `path` or on a loopback port, and reuses that address when entered again.
     """
 
     url: str
     path: Path | None = None
     host: str = "127.0.0.1"
-    """Where it listens, without a path."""
+    """Listening address if `path` is not set."""
     delay_s: float = 0.0
     """Added to each chunk, in each direction."""
     jitter_s: float = 0.0
-    """Up to so much more, drawn for each chunk."""
+    """Max additional random delay per chunk."""
     listening_port: int = 0
     connections: int = 0
     """Accepted so far."""
@@ -123,11 +123,11 @@ class Proxy:
 
     @property
     def own_url(self) -> str:
-        """Where an agent finds the instance."""
+        """Return the URL that agents connect to."""
         return f"unix://{self.path}" if self.path else f"redis://{self.host}:{self.listening_port}/0"
 
     def misbehave(self, fault: Fault, *, pid: int = 0) -> None:
-        """Do this from now on, to open connections too: to all clients, or to one process."""
+        """Apply `fault` to new and open connections of all clients, or only of process `pid`."""
         if pid:
             self._faults[pid] = fault
         else:
@@ -145,12 +145,12 @@ class Proxy:
                 passage.cut()
 
     def lose_connections(self) -> None:
-        """Carry nothing any more on the connections that are open, and tell neither end; new ones work."""
+        """Silently drop all traffic on open connections; new ones work."""
         for passage in self._passages:
             passage.half_open = True
 
     async def _fault_now(self, passage: Passage, way: Way) -> Fault:
-        """What is done to a chunk that goes that way, once it is held up no longer."""
+        """Wait until this direction is no longer buffered, then return the active fault."""
         while (fault := self._fault_for(passage.pid)) is HOLDS[way]:
             await self._changed.wait()
         return fault
@@ -184,9 +184,9 @@ class Proxy:
     async def _forward(
         self, passage: Passage, source: asyncio.StreamReader, sink: asyncio.StreamWriter, way: Way
     ) -> None:
-        """Carry bytes one way until either end closes.
+        """Forward bytes in one direction until either end closes.
 
-        Once a chunk was swallowed the connection carries nothing more that way: TCP has no gaps.
+        After one chunk is dropped, all later ones in that direction are too, since TCP streams have no gaps.
         """
         swallows = False
         with contextlib.suppress(OSError):
@@ -203,7 +203,7 @@ class Proxy:
 
 
 async def connect(url: str) -> _Streams:
-    """A stream to the server at that URL."""
+    """Open a connection to the server at `url`."""
     parts = urlsplit(url)
     if parts.scheme == "unix":
         return await asyncio.open_unix_connection(parts.path)
@@ -218,7 +218,7 @@ async def _write(sink: asyncio.StreamWriter, chunk: bytes, size: int, pause_s: f
 
 
 def _pid_of(client: asyncio.StreamWriter) -> int:
-    """The process at the other end of a Unix socket; 0 where nobody tells."""
+    """Return the peer process ID of a Unix socket, or 0 if unavailable."""
     peer: socket.socket = client.get_extra_info("socket")
     if peer.family != socket.AF_UNIX or os.uname().sysname != "Linux":
         return 0

@@ -1,6 +1,6 @@
-"""A proxy before each server of a quorum, on an event loop in a thread of its own.
+"""One proxy per server of a quorum, on an event loop in a separate thread.
 
-So tests that poll and wait need not be asynchronous, and never hold up what the agents send.
+Tests can therefore poll synchronously without blocking the agents' traffic.
 """
 
 import asyncio
@@ -13,10 +13,10 @@ from tests.faults.proxy import Fault, Proxy
 
 
 class Wall:
-    """The proxies, in the order of the servers; whatever is done to one takes effect before it returns."""
+    """The proxies, in server order. Each method takes effect before it returns."""
 
     def __init__(self, urls: Sequence[str], directory: Path | None = None) -> None:
-        """With a directory, the proxies listen on Unix sockets there, else on loopback ports."""
+        """Use Unix sockets in `directory` if given, otherwise loopback ports."""
         self.proxies = [
             Proxy(url, directory / f"p{index}" if directory else None) for index, url in enumerate(urls)
         ]
@@ -25,31 +25,31 @@ class Wall:
 
     @property
     def urls(self) -> list[str]:
-        """Where agents find the instances."""
+        """Return the URLs that agents connect to."""
         return [proxy.own_url for proxy in self.proxies]
 
     def misbehave(self, fault: Fault, *indices: int, pid: int = 0) -> None:
-        """Let these proxies do this to all agents, or to one."""
+        """Apply `fault` on these proxies to all agents, or only to process `pid`."""
         for index in indices:
             self._do(lambda index=index: self.proxies[index].misbehave(fault, pid=pid))
 
     def delay(self, seconds: float, *indices: int) -> None:
-        """Let these proxies hold up each chunk, in each direction."""
+        """Delay each chunk on these proxies, in both directions."""
         for index in indices:
             self.proxies[index].delay_s = seconds
 
     def cut(self, *indices: int) -> None:
-        """Close every connection through these proxies; new ones are welcome."""
+        """Close every connection through these proxies; new ones work."""
         for index in indices:
             self._do(self.proxies[index].cut)
 
     def lose_connections(self, *indices: int) -> None:
-        """Leave every connection through these proxies half open; new ones are welcome."""
+        """Leave every connection through these proxies half open; new ones work."""
         for index in indices:
             self._do(self.proxies[index].lose_connections)
 
     def mend(self) -> None:
-        """Let all proxies behave."""
+        """Clear all faults and delays."""
         self.delay(0.0, *range(len(self.proxies)))
         self.misbehave(Fault.NONE, *range(len(self.proxies)))
 
@@ -66,7 +66,7 @@ class Wall:
 
 @contextmanager
 def wall(urls: Sequence[str], directory: Path | None = None) -> Iterator[Wall]:
-    """A wall that stands meanwhile."""
+    """Run a proxy for each URL during the block."""
     built = Wall(urls, directory)
     built._thread.start()
     stack = AsyncExitStack()

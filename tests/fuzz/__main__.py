@@ -1,4 +1,4 @@
-"""A million requests and a million replies: `python -m tests.fuzz --count 1000000 --jobs 2`."""
+"""The request and reply fuzzer: `python -m tests.fuzz --count 1000000 --jobs 2`."""
 
 import argparse
 import sys
@@ -11,11 +11,11 @@ from tests.fuzz.runs import run_messages, run_replies, run_requests
 
 CHUNK = 5000
 MESSAGES_SHARE = 10
-"""One in so many replies is a connection on which a server publishes: it takes ten times as long."""
+"""One in this many reply cases is a pub/sub connection, which takes ten times as long."""
 
 
 def run_all(run: Callable[[int, int], Counter[str]], count: int, jobs: int) -> Counter[str]:
-    """The account of so many seeds, from 0 on."""
+    """Run `count` seeds from 0 in parallel and count the outcomes."""
     with ProcessPoolExecutor(jobs) as pool:
         starts = range(0, count, CHUNK)
         chunks = [pool.submit(run, first, min(CHUNK, count - first)) for first in starts]
@@ -26,7 +26,7 @@ def run_all(run: Callable[[int, int], Counter[str]], count: int, jobs: int) -> C
 
 
 def main() -> None:
-    """Run all, and print how many inputs there were, what became of them, and how long it took."""
+    """Run all fuzzers and print their input counts, outcomes and durations."""
     parser = argparse.ArgumentParser()
     parser.add_argument("--count", type=int, default=1_000_000)
     parser.add_argument("--jobs", type=int, default=2)

@@ -1,6 +1,6 @@
-"""Requests that nobody should send, a million of them if need be: bytes out of a seed, and who takes them in.
+"""Seeded generators of malformed HTTP requests, and a harness that serves them.
 
-In one process, without sockets: the same connections and routes as the agent's, on a transport made up here.
+The agent's real connection and routing code runs in this process on a fake transport, without sockets.
 """
 
 import asyncio
@@ -21,7 +21,7 @@ from leader.server.source import EventListener, Unsubscribe
 from tests.unit.api.fakes import HandmadeSource
 
 MOST_BUFFERED = 200_000
-"""Bytes that one connection may keep of what was sent to it, whatever that was."""
+"""Max bytes that one connection may buffer, for any input."""
 
 METHODS = ["GET", "HEAD", "OPTIONS", "POST", "PUT", "DELETE", "CONNECT", "TRACE", "FOO", "get", "", "G\x00T"]
 PATHS = [
@@ -57,7 +57,7 @@ KEYS = [
 
 
 def target(random: Random) -> str:
-    """A path, or nearly one."""
+    """Generate a possibly malformed request target."""
     path = random.choice(PATHS)
     if random.random() < 0.4:
         path = path.replace(random.choice(["default", "report", "b", "v1"]), random.choice(NAMES))
@@ -67,7 +67,7 @@ def target(random: Random) -> str:
 
 
 def body(random: Random) -> bytes:
-    """A JSON object, or nearly one."""
+    """Generate a possibly malformed JSON object."""
     content = {random.choice(KEYS): random.choice(VALUES) for _ in range(random.randrange(5))}
     text = json.dumps(content).encode()
     dice = random.random()
@@ -77,7 +77,7 @@ def body(random: Random) -> bytes:
 
 
 def request(random: Random) -> bytes:
-    """One request, or nearly one."""
+    """Generate a possibly malformed request."""
     headers = [random.choice(HEADERS) for _ in range(random.randrange(4))]
     if random.random() < 0.8:
         headers.insert(0, "Host: leader")
@@ -91,7 +91,7 @@ def request(random: Random) -> bytes:
 
 
 def spoilt(random: Random, data: bytes) -> bytes:
-    """The same with something of it changed, doubled or left out."""
+    """Randomly replace, duplicate or delete parts of `data`."""
     for _ in range(random.randrange(3)):
         where = random.randrange(len(data) + 1)
         what = random.choice(
@@ -102,7 +102,7 @@ def spoilt(random: Random, data: bytes) -> bytes:
 
 
 def session(random: Random) -> list[bytes]:
-    """What one client sends, in the pieces in which it arrives."""
+    """Generate the chunks that one client sends."""
     dice = random.random()
     if dice < 0.05:
         return [random.randbytes(random.randrange(400))]
@@ -118,7 +118,7 @@ def session(random: Random) -> list[bytes]:
 
 
 class Transport(asyncio.Transport):
-    """Keeps what the server says, and whether it has ended the connection."""
+    """A fake transport that records the server's output and whether it closed the connection."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -127,11 +127,11 @@ class Transport(asyncio.Transport):
         self.paused = False
 
     def get_extra_info(self, name: str, default: object = None) -> Any:  # noqa: ARG002 - asyncio's
-        """The socket, which is none: so nobody can tell who asks, unless the test says it."""
+        """Return a fake socket, so the peer is unknown unless the test sets it."""
         return NoSocket()
 
     def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
-        """Nothing is ever left to be written."""
+        """Ignore the limits, since writes are never buffered."""
 
     def get_write_buffer_size(self) -> int:
         return 0
@@ -144,7 +144,7 @@ class Transport(asyncio.Transport):
         return True
 
     def write_eof(self) -> None:
-        """The server has said all it had to say."""
+        """Ignore the end of the server's output."""
 
     def is_closing(self) -> bool:
         return self.closed
@@ -163,10 +163,10 @@ class Transport(asyncio.Transport):
 
 
 class NoSocket:
-    """What is asked who its peer is, and cannot tell."""
+    """A fake socket without peer credentials."""
 
     def setsockopt(self, *_: object) -> None:
-        """Nothing has a buffer."""
+        """Ignore the option, since there is no buffer to size."""
 
     def getsockopt(self, *_: object) -> bytes:
         raise OSError("no socket")
@@ -174,7 +174,7 @@ class NoSocket:
 
 @dataclass
 class Host:
-    """What a connection reports to: answers as the agent's server does."""
+    """A fake owner of connections that responds like the agent's HTTP server."""
 
     source: HandmadeSource
     respond_to: Callable[[HandmadeSource, HttpRequest], HttpResponse] = respond
@@ -189,17 +189,17 @@ class Host:
 
     def record_unread(self, connection: HttpConnection, waiting_bytes: int) -> None: ...
 
-    def closed(self, connection: HttpConnection) -> None:  # noqa: ARG002 - as in the connection's own
+    def closed(self, connection: HttpConnection) -> None:  # noqa: ARG002 - required by the interface
         while self.leaves:
             self.leaves.pop()()
 
     def respond(self, request: HttpRequest) -> HttpResponse:
         return self.respond_to(self.source, request)
 
-    def may_defer(self, connection: HttpConnection) -> bool:  # noqa: ARG002 - as in the connection's own
+    def may_defer(self, connection: HttpConnection) -> bool:  # noqa: ARG002 - required by the interface
         return True
 
-    def may_stream(self, connection: HttpConnection) -> bool:  # noqa: ARG002 - as in the connection's own
+    def may_stream(self, connection: HttpConnection) -> bool:  # noqa: ARG002 - required by the interface
         return True
 
     def start_stream(
@@ -212,7 +212,7 @@ ROOT = PeerCredentials(1, 0, 0, frozenset({0}))
 
 
 async def converse(host: Host, pieces: list[bytes], peer: PeerCredentials | None) -> bytes:
-    """What the server says to a client that sends this, when all that is to be said was said."""
+    """Feed `pieces` to a new connection and return the server's complete output."""
     transport, connection = Transport(), HttpConnection(host)
     connection.connection_made(transport)
     connection.peer = peer
@@ -237,10 +237,10 @@ async def converse(host: Host, pieces: list[bytes], peer: PeerCredentials | None
 
 
 def check(said: bytes) -> int:
-    """The number of answers in what was said: each is whole HTTP, and none says that there is a bug.
+    """Validate the head of the first response; return 1, or 0 if there is none.
 
     Raises:
-        AssertionError: it is something else.
+        AssertionError: the response is malformed or has status 500.
     """
     answers, client = 0, None
     while said:
@@ -259,5 +259,5 @@ def check(said: bytes) -> int:
             assert bytes(name + value).isascii(), value
             assert bytes(value).decode().isprintable(), value
         answers += 1
-        break  # how long the first is depends on its request: HEAD has no body
+        break  # the first response's length depends on its request: HEAD has no body
     return answers

@@ -1,4 +1,4 @@
-"""Replies that no server should give, a million of them if need be: values and bytes out of a seed."""
+"""Seeded generators of malformed Redis replies, as values and as bytes."""
 
 import json
 from random import Random
@@ -40,27 +40,27 @@ ODD: list[Any] = [
 
 
 def beat(random: Random) -> Any:
-    """A reply to one beat, or nearly one."""
+    """Generate a possibly malformed heartbeat reply."""
     configuration = random.choice([[], ["2", "f" * 16, "", "10000", "n2"]])
     reply = ["1", "ok", "run:repl", "1700000000000", configuration, [["observed", *RECORD]]]
     return spoilt(random, reply)
 
 
 def ticks(random: Random) -> Any:
-    """A reply to one call about jobs, or nearly one."""
+    """Generate a possibly malformed reply to a job request."""
     return spoilt(random, ["1", "run:repl", [["seen", *(list(RUN) for _ in range(random.randrange(3)))]]])
 
 
 def index(random: Random) -> Any:
-    """What a server shows of who registered when, or nearly that."""
+    """Generate a possibly malformed node registry index."""
     return spoilt(random, [word for node in ("n1", "n2") for word in (node, "1700000000000:" + "5" * 12)])
 
 
 def check_index(reply: object) -> bool:
-    """Whether it is read as an index; what is read is within its bounds.
+    """Return whether the reply parses as a registry index.
 
     Raises:
-        AssertionError: it is not.
+        AssertionError: a parsed value is out of bounds.
     """
     try:
         found = read_index(require_strings(reply), 1_700_000_000_000)
@@ -71,7 +71,7 @@ def check_index(reply: object) -> bool:
 
 
 def registration(random: Random) -> str:
-    """What a node registers, or nearly that."""
+    """Generate a possibly malformed node registry entry."""
     entry = dict(ENTRY)
     for _ in range(random.randrange(3)):
         entry[random.choice(list(ENTRY))] = random.choice(ODD)
@@ -80,12 +80,12 @@ def registration(random: Random) -> str:
 
 
 def message(random: Random) -> Any:
-    """What is published about a record or a run, or nearly that."""
+    """Generate a possibly malformed notification of a record or run."""
     return spoilt(random, random.choice([["default", *RECORD], list(RUN)]))
 
 
 def spoilt(random: Random, value: Any) -> Any:
-    """The same with something of it changed, wherever in it."""
+    """Randomly mutate `value` at any depth."""
     for _ in range(random.choice([0, 1, 1, 1, 2, 5])):
         value = _spoilt_once(random, value)
     return value
@@ -109,7 +109,7 @@ def _spoilt_once(random: Random, value: Any) -> Any:
 
 
 def on_the_wire(random: Random, value: Any) -> bytes:
-    """The value as a server writes it, or nearly so."""
+    """Encode `value` as RESP, possibly corrupted."""
     data = bytearray(packed(value))
     for _ in range(random.choice([0, 0, 1, 2, 8])):
         where = random.randrange(len(data) + 1)
@@ -125,7 +125,7 @@ def on_the_wire(random: Random, value: Any) -> bytes:
 
 
 def packed(value: Any) -> bytes:
-    """The value as a server writes it."""
+    """Encode `value` as RESP."""
     if isinstance(value, list):
         return b"*%d\r\n" % len(value) + b"".join(map(packed, value))
     if isinstance(value, int) and not isinstance(value, bool):
@@ -137,10 +137,10 @@ def packed(value: Any) -> bytes:
 
 
 def check_beat(reply: object) -> bool:
-    """Whether it is read as a reply; what is read is within its bounds.
+    """Return whether the reply parses as a heartbeat reply.
 
     Raises:
-        AssertionError: it is not.
+        AssertionError: a parsed value is out of bounds.
     """
     try:
         outcome = wire.decode(reply, CALLS)
@@ -163,7 +163,7 @@ def _check_reply(reply: HeartbeatReply) -> None:
 
 
 def check_ticks(reply: object) -> bool:
-    """Whether it is read as a reply about jobs."""
+    """Return whether the reply parses as a job reply."""
     try:
         jobs_wire.decode(reply, TICKS)
     except ValueError:
@@ -172,7 +172,7 @@ def check_ticks(reply: object) -> bool:
 
 
 def check_message(values: object) -> bool:
-    """Whether it is read as a record, a run or an announcement that was published."""
+    """Return whether the values parse as a published record, run or announcement."""
     found = 0
     for read in (wire.decode_notice, jobs_wire.decode_run, wire.decode_announcement):
         try:

@@ -1,7 +1,7 @@
-"""One elector driven by hand: the test says what every instance answers, and reads what was asked.
+"""A test driver for one elector: the test supplies every reply and inspects the requests.
 
-No instance, no network and no clock: time passes when the test says so, and every record is written
-in the test. The two disks (term, holders) answer by themselves, until the test makes them fail.
+There is no instance, network or clock: the test advances time and builds every record. Writes to the two
+disks (term, holders) succeed automatically unless the test makes them fail.
 """
 
 from dataclasses import dataclass, replace
@@ -52,14 +52,14 @@ WALL_MS = 1_790_000_000_000
 CONFIGURATION = QuorumConfiguration(1, "the list", LEASE_MS)
 IDENTITY = ElectorSettings("default", "a", "a-1", JointQuorum((NAMES,)), CONFIGURATION)
 OTHER = LeaseHolder("b", "b-1", 7)
-"""The holder that records name where a test needs another node's."""
+"""The holder for records that belong to another node."""
 
 Op = TypeVar("Op", ObserveLease, TakeLease, RenewLease, ResumeLease, ReleaseLease)
 Kept = TypeVar("Kept", bound=ElectorEffect)
 
 
 def fresh(sequence: int = 1, *, process: str = "", term: int = 0) -> LeaseRecord:
-    """A record that its instance wrote anew."""
+    """Build a newly initialized record."""
     return LeaseRecord(process, LeaseRecordVersion(sequence, f"n{sequence}"), LeaseState.FRESH, term)
 
 
@@ -71,7 +71,7 @@ def held(
     term: int = 0,
     lease_ms: int = LEASE_MS,
 ) -> LeaseRecord:
-    """A record that names a holder; its stored term is the holder's, or the one given."""
+    """Build a held record whose stored term is the higher of `term` and the holder's."""
     return LeaseRecord(
         process,
         LeaseRecordVersion(sequence, f"n{sequence}"),
@@ -85,13 +85,13 @@ def held(
 def released(
     sequence: int = 1, holder: LeaseHolder = OTHER, *, process: str = "", successor: str | None = None
 ) -> LeaseRecord:
-    """A record whose holder has released it."""
+    """Build a released record."""
     version = LeaseRecordVersion(sequence, f"n{sequence}")
     return LeaseRecord(process, version, LeaseState.RELEASED, holder.term, holder, LEASE_MS, successor)
 
 
 class Disk(Enum):
-    """What becomes of a write."""
+    """The outcome of a disk write."""
 
     WORKS = auto()
     FAILS = auto()
@@ -100,7 +100,7 @@ class Disk(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Asked:
-    """A call that the elector sent, and when."""
+    """A request that the elector sent, with its send time."""
 
     instance: str
     call: LeaseRequest
@@ -108,7 +108,7 @@ class Asked:
 
 
 class Driver:
-    """One elector and the shell around it, both in the hands of the test. Times are milliseconds."""
+    """One elector with test-controlled I/O. Times are in milliseconds."""
 
     def __init__(
         self,
@@ -125,7 +125,7 @@ class Driver:
         self.holder_disk = holder_disk
         self.jobs_end_at_once = True
         self.prompt: set[str] = set()
-        """The instances that grant every renewal in the moment it is sent."""
+        """The instances that grant every renewal immediately."""
         self.effects: list[ElectorEffect] = []
         self.asked: list[Asked] = []
         self._now_ns = 0
@@ -135,11 +135,11 @@ class Driver:
 
     @property
     def now_ms(self) -> float:
-        """How long this elector has lived."""
+        """Return the time since the elector started."""
         return self._now_ns / NS_PER_MS
 
     def wait(self, duration_ms: float) -> None:
-        """Let time pass; the elector is woken whenever it asked to be."""
+        """Advance time, firing the elector's timers."""
         end = self._now_ns + round(duration_ms * NS_PER_MS)
         while self.elector.wake_at <= end:
             assert self.elector.wake_at > self._now_ns, "the elector spins"
@@ -148,17 +148,17 @@ class Driver:
         self._now_ns = end
 
     def pause(self, duration_ms: float) -> None:
-        """Let time pass while the elector's process stands still."""
+        """Advance time as if the elector's process were suspended."""
         self._now_ns += round(duration_ms * NS_PER_MS)
 
     def wait_until(self, moment_ms: float) -> None:
-        """Let time pass up to this moment."""
+        """Advance time to `moment_ms`."""
         self.wait(moment_ms - self.now_ms)
 
-    # What happens to it.
+    # Inputs.
 
     def handle(self, event: ElectorEvent) -> list[ElectorEffect]:
-        """Hand over one event; return its effects, after they were carried out."""
+        """Deliver one event, then apply and return its effects."""
         effects = self.elector.handle(event, self._now_ns)
         self._carry_out(effects)
         return effects
@@ -193,7 +193,7 @@ class Driver:
         wall_ms: int = WALL_MS,
         configuration: QuorumConfiguration | None = CONFIGURATION,
     ) -> None:
-        """Let an instance answer a call: the one given, or the newest that it was sent."""
+        """Reply to the given request, or to the named instance's latest one."""
         asked = self.newest(asked) if isinstance(asked, str) else asked
         record = replace(record, process=record.process or f"process-{asked.instance}")
         self.handle(
@@ -210,12 +210,12 @@ class Driver:
         )
 
     def answer_all(self, record: LeaseRecord, *names: str) -> None:
-        """Let these instances (all, if none is named) show this record."""
+        """Reply with `record` from the named instances, or from all by default."""
         for name in names or self.elector.settings.quorum.instances:
             self.answer(name, record)
 
     def grant(self, asked: Asked | str, *, process: str = "") -> None:
-        """Let an instance grant a call: the one given, or its newest take, renew or resume."""
+        """Grant the given request, or the named instance's latest take, renew or resume."""
         if isinstance(asked, str):
             asked = next(
                 a for a in reversed(self.asked) if a.instance == asked and holder_of(a.call.operation)
@@ -227,24 +227,24 @@ class Driver:
         self.answer(asked, held(sequence, holder, process=process), LeaseVerdict.GRANTED)
 
     def miss(self, asked: Asked | str) -> None:
-        """Let a call go without an answer."""
+        """Report a request as unanswered."""
         asked = self.newest(asked) if isinstance(asked, str) else asked
         self.handle(LeaseRequestUnanswered(asked.instance, asked.call.nonce))
 
     def notice(self, instance: str, record: LeaseRecord) -> None:
-        """Let an instance publish a record."""
+        """Publish a record from an instance."""
         self.handle(
             LeaseRecordPublished(instance, replace(record, process=record.process or f"process-{instance}"))
         )
 
-    # What it did.
+    # Outputs and state.
 
     def newest(self, instance: str) -> Asked:
-        """The newest call to this instance."""
+        """Return the latest request to the instance."""
         return next(asked for asked in reversed(self.asked) if asked.instance == instance)
 
     def calls(self, kind: type[Op], instance: str | None = None) -> list[Asked]:
-        """All calls of one kind, oldest first, to one instance or to all."""
+        """Return the requests of one kind to one or all instances, oldest first."""
         return [
             asked
             for asked in self.asked
@@ -252,7 +252,7 @@ class Driver:
         ]
 
     def operations(self, kind: type[Op], instance: str | None = None) -> list[Op]:
-        """What those calls ask for."""
+        """Return the operations of the requests that `calls` selects."""
         return [
             asked.call.operation
             for asked in self.calls(kind, instance)
@@ -260,26 +260,26 @@ class Driver:
         ]
 
     def did(self, kind: type[Kept]) -> list[Kept]:
-        """All effects of one kind, oldest first."""
+        """Return the effects of one kind, oldest first."""
         return [effect for effect in self.effects if isinstance(effect, kind)]
 
     def leads(self) -> bool:
-        """Whether it leads at this moment."""
+        """Return whether the elector is the leader now."""
         return self.elector.leads(self._now_ns)
 
     def settled(self) -> bool:
-        """Whether nothing is held any more and every release was answered."""
+        """Return whether no lease is held and every release was answered."""
         return self.elector.is_released
 
     @property
     def remaining_ms(self) -> float:
-        """How long its lease is still sure."""
+        """Return the lease's remaining validity."""
         return self.elector.remaining_ns(self._now_ns) / NS_PER_MS
 
-    # Shorter ways to where a test begins.
+    # Setup shortcuts.
 
     def claim(self) -> LeaseHolder:
-        """Show a released record at x and y, which opens the election; return the holder that claims."""
+        """Open the election with released records from x and y; return the claiming holder."""
         self.answer_all(released(), "x", "y")
         return self.operations(TakeLease)[-1].holder
 
@@ -292,13 +292,13 @@ class Driver:
         return holder
 
     def renew(self, *names: str) -> None:
-        """Let these instances grant the newest renewal that they were sent."""
+        """Grant the latest renewal sent to each named instance."""
         for name in names:
             self.grant(self.calls(RenewLease, name)[-1])
 
 
 def holder_of(operation: LeaseOperation) -> LeaseHolder | None:
-    """The holder that the record names once this operation is granted; None if it names none."""
+    """Return the record's holder after a granted take, renew or resume; otherwise None."""
     match operation:
         case TakeLease() | RenewLease():
             return operation.holder

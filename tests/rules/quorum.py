@@ -1,4 +1,4 @@
-"""Three model instances that answer hand-driven electors at once, for what takes two nodes to show."""
+"""Three model instances that reply immediately to driven electors, for tests that need several nodes."""
 
 from leader.protocol.events import LeaseRecordPublished, LeaseReplyReceived
 from tests.rules.driver import LEASE_MS, NAMES, WALL_MS, Driver
@@ -8,7 +8,7 @@ STEP_MS = LEASE_MS / 120
 
 
 class Quorum:
-    """Instances x, y and z and their nodes: those in `cut` reach none, and none reaches those in `dead`."""
+    """Instances x, y and z and their nodes. Nodes in `cut` and instances in `dead` are unreachable."""
 
     def __init__(self, *nodes: Driver) -> None:
         self.nodes = list(nodes)
@@ -23,7 +23,7 @@ class Quorum:
         self._passed_ms = 0.0
 
     def run(self, duration_ms: float) -> None:
-        """Let time pass in small steps; at each, every call is answered and the leaders are counted."""
+        """Advance time in small steps, answering all requests and counting leaders at each."""
         end = self._passed_ms + duration_ms
         while self._passed_ms < end:
             self._passed_ms += STEP_MS
@@ -32,7 +32,7 @@ class Quorum:
             self.settle()
 
     def settle(self) -> None:
-        """Answer every open call, and what follows from the answers, until nobody asks any more."""
+        """Answer pending requests, and those they trigger, until none remain."""
         while any(self._serve(node) for node in self.nodes):
             self._look()
         self._look()

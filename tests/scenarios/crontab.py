@@ -1,4 +1,4 @@
-"""What stories tell of `leader once`: calls, what is told of them, and what instances keep."""
+"""Scenario commands for `leader once`: calls, their results and the runs stored on instances."""
 
 from dataclasses import dataclass, field
 
@@ -9,12 +9,12 @@ from tests.simulation.world import World
 
 
 class Diverged(Exception):
-    """The story did not go as told; with a bent protocol it need not."""
+    """The scenario deviated from its script, as it may with a mutated protocol."""
 
 
 @dataclass
 class Crontab:
-    """The commands of a story that are about ticks."""
+    """The scenario commands for ticks."""
 
     world: World
     schedule: Schedule = Schedule(60_000, 45_000, 20_000)  # noqa: RUF009  # it is frozen
@@ -25,18 +25,18 @@ class Crontab:
         self.promises = TickPromises(self.world.time, self.world.servers, self.world.nodes)
 
     def strike_tick(self, place: str, before: str) -> None:
-        """Let a story's crash strike before a claim or a decision."""
+        """Trigger a scripted crash before a claim or a decision."""
         if self.traps.pop((place, before.split()[1]), ""):
             self.world.nodes[place].crash()
 
     def do_schedule(self, *options: str) -> None:
-        """`schedule gap=45 wait=20 overlap=skip`: how `once` is called from now on, in seconds."""
+        """Set the options of later `once` calls, in seconds: `schedule gap=45 wait=20 overlap=skip`."""
         given = dict(option.split("=") for option in options)
         gap_ms, wait_ms = (int(float(given.get(name, "20")) * 1000) for name in ("gap", "wait"))
         self.schedule = Schedule(60_000, gap_ms, wait_ms, overlaps=given.get("overlap") != "skip")
 
     def do_once(self, name: str, tick: str, *rest: str) -> None:
-        """`once A 1`, `once A 1 for 30 s`: a call of the first tick; its job takes so long, 50 ms else."""
+        """Call `once` for a tick, with a job of 50 ms by default: `once A 1`, `once A 1 for 30 s`."""
         seconds = float(rest[1]) if rest else 0.05
         node = self.world.nodes[name]
         duration = int(seconds * 1000) * NS_PER_MS
@@ -54,7 +54,7 @@ class Crontab:
         self.world.time.after(SAMPLE_NS, self._keep_sampling)
 
     def do_told(self, name: str, tick: str, *words: str) -> None:
-        """`told A 1 yours`, `told A 1 nothing`: what its call was answered by now."""
+        """Check a call's result so far: `told A 1 yours`, `told A 1 nothing`."""
         once = self.onces[f"{name}/{tick}"]
         told = str(once.said or ("undecided" if once.is_undecided else "nothing"))
         if told != words[0]:
@@ -62,19 +62,19 @@ class Crontab:
             raise Diverged(message)
 
     def do_judge(self, tick: str, how: str = "") -> None:
-        """`judge 1`: all calls of this tick have ended; it was started, or somebody says why not.
+        """Check that a tick whose calls have all ended was started, or a reason was reported: `judge 1`.
 
-        `judge 1 calm`: nothing was wrong, so that it must have been started.
+        `judge 1 calm` declares that there was no fault, so the tick must have started.
         """
         self.promises.ticks[int(tick)].is_calm = how == "calm"
         self.promises.judge(int(tick))
 
     def do_die(self, name: str) -> None:
-        """`die A`: the machine, with all that runs there."""
+        """Crash a machine with all its processes: `die A`."""
         self.world.nodes[name].reboot()
 
     def do_ledger(self, *names: str) -> None:
-        """`ledger 1 2`: tell what these instances keep of the job."""
+        """Log the job's runs stored on these instances: `ledger 1 2`."""
         for name in names:
             server = self.world.servers[name]
             runs = server.model.ledger.shown(JOB, server.wall_ms)

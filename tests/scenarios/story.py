@@ -1,8 +1,8 @@
-"""Plays a story: a text of commands, one a line, and under each what happened then.
+"""The scenario runner. A scenario has one command per line, each followed by its recorded events.
 
-A story is a scripted run of the simulated world. Lines that begin with four blanks are what was
-recorded; a test compares them, and writes them anew when asked. The idea is that of etcd-raft's
-`testdata`. The commands are the methods below whose names begin with `do_`.
+A scenario is a scripted run of the simulation. Lines indented by four spaces are recorded output, which a
+test compares or, on request, regenerates. The idea comes from etcd-raft's `testdata`. The commands are the
+`do_` methods below.
 """
 
 from collections.abc import Callable
@@ -28,7 +28,7 @@ STEADY = Weather(shortest_ns=NS_PER_MS, longest_ns=NS_PER_MS)
 
 @dataclass(slots=True)
 class Ending:
-    """How a story ended: what it now reads like, and which promise was broken, if one was."""
+    """A scenario's transcript, and any violated guarantee or deviation from the script."""
 
     text: str
     broken: str = ""
@@ -37,14 +37,14 @@ class Ending:
 
 @dataclass
 class Story(Crontab):
-    """A story being played."""
+    """A running scenario."""
 
     _holds: dict[str, Hold] = field(default_factory=dict)
     _saved: dict[str, Data] = field(default_factory=dict)
     _steps: list[changes.Step] = field(default_factory=list)
 
     def do(self, line: str) -> None:
-        """Carry out one command."""
+        """Execute one command."""
         words = line.split()
         commands: dict[str, Callable[..., None]] = {
             name.removeprefix("do_").replace("_", " "): getattr(self, name)
@@ -59,10 +59,10 @@ class Story(Crontab):
         message = f"no such command: {line}"
         raise ValueError(message)
 
-    # Who takes part.
+    # Cluster setup.
 
     def do_instances(self, *names: str) -> None:
-        """`instances 1 2 3`: put up instances."""
+        """Create instances: `instances 1 2 3`."""
         self.world.network.weather = STEADY
         self.world.promises.clocks_honest = True
         self.world.instances = names
@@ -70,11 +70,11 @@ class Story(Crontab):
             self.world.add_server(name).on_ticks = self.promises.executed
 
     def do_elections(self, *names: str) -> None:
-        """`elections default reports`: what nodes contend for, from the next node on."""
+        """Set the elections of nodes created later: `elections default reports`."""
         self.world.elections = names
 
     def do_wall(self, name: str, wall_ms: str) -> None:
-        """`wall 1 1000`: an instance's wall clock shows this and stands still; `wall 1 +5000`: it is set."""
+        """Freeze an instance's wall clock at a value (`wall 1 1000`) or step it (`wall 1 +5000`)."""
         server = self.world.servers[name]
         if wall_ms[0] in "+-":
             server.step_wall(int(wall_ms))
@@ -83,12 +83,11 @@ class Story(Crontab):
             self.world.promises.clocks_honest = False
 
     def do_node(self, name: str, *options: str) -> None:
-        """`node A rate=953 priority=50 instances=3,4,5 disk=0.5 jobs=0.2`: put up a node, start its agent.
+        """Create and start a node: `node A rate=953 priority=50 instances=3,4,5 disk=0.5 jobs=0.2`.
 
-        `disk`, `jobs`, `hooks`: how long it takes to save a term, to end jobs, and to run hooks, which there
-        are only then; in leases. `lease`: the one that
-        it is configured with, as a share of everybody else's. `preempt=3`: it makes room for a better node
-        that has been there for so many leases.
+        `disk`, `jobs` and `hooks` are the times, in leases, to save a term, stop jobs and run hooks. The node
+        has hooks only if `hooks` is given. `lease` is its lease as a multiple of the default. With
+        `preempt=3`, it yields to a better node that has been present for three leases.
         """
         given = dict(option.split("=") for option in options)
         names = tuple(given["instances"].split(",")) if "instances" in given else None
@@ -111,14 +110,14 @@ class Story(Crontab):
         node.start()
 
     def do_move(self, name: str, instances: str) -> None:
-        """`move A 1,2,6`: a node that does not run gets another list of instances."""
+        """Change a stopped node's instance list: `move A 1,2,6`."""
         self.world.move_node(name, tuple(instances.split(",")))
 
     def do_step(self, *options: str) -> None:
-        """`step instances=1,4,5 lease=0.5`: the next generation of the quorum, the first one or one after it.
+        """Define the first or next quorum generation: `step instances=1,4,5 lease=0.5`.
 
-        The first stands alone; after one that stands alone comes one that begins a change to this list and
-        this lease, and then, without options, the one that ends it.
+        The first generation is stable. A step after a stable one begins a change to the given list and lease.
+        The next step, without options, completes the change.
         """
         given = dict(option.split("=") for option in options)
         names = tuple(given["instances"].split(",")) if "instances" in given else None
@@ -132,7 +131,7 @@ class Story(Crontab):
         self._steps.append(step)
 
     def do_bring(self, name: str, _: str, generation: str) -> None:
-        """`bring A to 2`: start its agent again under that generation."""
+        """Restart an agent with the given generation: `bring A to 2`."""
         node, step = self.world.nodes[name], self._steps[int(generation) - 1]
         node.crash()
         node.voters, node.configuration = step.voters, step.configuration
@@ -141,15 +140,15 @@ class Story(Crontab):
     # Time.
 
     def do_calm(self) -> None:
-        """`calm`: from now on a lost leadership is a broken promise."""
+        """Treat any later loss of leadership as a violation: `calm`."""
         self.world.promises.calm = True
 
     def do_run(self, amount: str, unit: str) -> None:
-        """`run 1.5 leases`, `run 20 ms`: let time pass."""
+        """Advance time: `run 1.5 leases`, `run 20 ms`."""
         self.world.time.run_until(self.world.time.now + _duration(amount, unit))
 
     def do_wait(self, name: str, _: str = "leads", election: str = "default") -> None:
-        """`wait A leads`: until it does."""
+        """Advance time until a node leads: `wait A leads`."""
 
         def leads() -> bool:
             leader = self.world.leader(election)
@@ -160,7 +159,7 @@ class Story(Crontab):
             raise Diverged(message)
 
     def do_expect(self, name: str, *rest: str) -> None:
-        """`expect A leads`, `expect nobody leads`, `expect somebody within 50 ms`."""
+        """Check the leader: `expect A leads`, `expect nobody leads`, `expect somebody within 50 ms`."""
         self.world.sample()
         if rest[0] == "within":
             self._expect_within(name, _duration(*rest[1:3]))
@@ -179,7 +178,7 @@ class Story(Crontab):
             promise = "found"
             raise BrokenPromise(promise, f"{name} does not lead within {limit / LEASE_NS} leases")
 
-    # What happens to nodes.
+    # Node events.
 
     def _agent(self, name: str) -> Agent:
         agent = self.world.nodes[name].agent
@@ -189,15 +188,15 @@ class Story(Crontab):
         return agent
 
     def do_freeze(self, name: str) -> None:
-        """`freeze A`: as by SIGSTOP."""
+        """Suspend an agent, as with SIGSTOP: `freeze A`."""
         self._agent(name).freeze()
 
     def do_thaw(self, name: str) -> None:
-        """`thaw A`."""
+        """Continue a suspended agent: `thaw A`."""
         self._agent(name).thaw()
 
     def do_crash(self, name: str, when: str = "", effect: str = "") -> None:
-        """`crash A`, or `crash A before SaveLeaseHolder`: at once, or just before it does that."""
+        """Crash an agent now or just before an effect: `crash A`, `crash A before SaveLeaseHolder`."""
         if when:
             self.traps[name, effect] = when
         else:
@@ -208,54 +207,54 @@ class Story(Crontab):
             self.world.nodes[place].crash()
 
     def do_reboot(self, name: str) -> None:
-        """`reboot A`: crash, and come back with another boot id."""
+        """Crash a node and give it a new boot ID: `reboot A`."""
         self.world.nodes[name].reboot()
 
     def do_start(self, *names: str) -> None:
-        """`start A`."""
+        """Start agents: `start A`."""
         for name in names:
             self.world.nodes[name].start()
 
     def do_stop(self, name: str) -> None:
-        """`stop A`: as by SIGTERM."""
+        """Stop an agent, as with SIGTERM: `stop A`."""
         self.world.nodes[name].stop()
 
     def do_reload(self, name: str) -> None:
-        """`reload A`: as by SIGHUP; it keeps what it leads."""
+        """Reload an agent, as with SIGHUP, keeping its leases: `reload A`."""
         self.world.nodes[name].reload()
 
     def do_step_down(self, name: str, _: str = "to", successor: str | None = None) -> None:
-        """`step down A`, `step down A to B`."""
+        """Request a step-down: `step down A`, `step down A to B`."""
         self.world.nodes[name].step_down(successor)
 
     def do_job(self, name: str, amount: str, unit: str) -> None:
-        """`job A 2 leases`: one begins under its leadership, if it may, and lasts so long."""
+        """Start a job of the given length under a node's leadership, if allowed: `job A 2 leases`."""
         self.world.nodes[name].begin_job("default", _duration(amount, unit))
 
     def do_scheduled_run(self, name: str, amount: str, unit: str) -> None:
-        """`scheduled run A 2 leases`: start a plain `once` run of that length on a leader."""
+        """Start a plain `once` run of the given length on a leader: `scheduled run A 2 leases`."""
         self.world.nodes[name].begin_run("default", _duration(amount, unit))
 
     def do_defer_preemption(self, name: str, amount: str, unit: str) -> None:
-        """`defer preemption A 2 leases`: an `is-leader` line is due there for so long."""
+        """Mark an `is-leader` line as due on a node for the given time: `defer preemption A 2 leases`."""
         agent = self.world.nodes[name].agent
         assert agent is not None
         agent.tell(PreemptionDeferred(agent.now, agent.now + _duration(amount, unit)))
 
     def do_drain(self, name: str, amount: str, unit: str) -> None:
-        """`drain A 2 leases`: it hands over once its jobs have ended; who asked gives up after so long."""
+        """Request a handover once a node's jobs have ended, with a timeout: `drain A 2 leases`."""
         self.world.nodes[name].drain("default", _duration(amount, unit))
 
     def do_pause(self, name: str) -> None:
-        """`pause A`: its operator lets it contend no more."""
+        """Stop a node from contending: `pause A`."""
         self.world.nodes[name].allow(allowed=False)
 
     def do_resume(self, name: str) -> None:
-        """`resume A`."""
+        """Let a paused node contend again: `resume A`."""
         self.world.nodes[name].allow(allowed=True)
 
     def do_disk(self, name: str, what: str, state: str) -> None:
-        """`disk A terms full`, `disk A holders full`, `disk A holders good`."""
+        """Set a disk's state: `disk A terms full`, `disk A holders full`, `disk A holders good`."""
         disk = self.world.nodes[name].disk
         if what == "terms":
             disk.terms_writable = state == "good"
@@ -263,55 +262,55 @@ class Story(Crontab):
             disk.runtime_writable = state == "good"
 
     def do_copy(self, name: str, place: str) -> None:
-        """`copy A A2`: another machine directory with the same content, and an agent in it."""
+        """Copy a node's directory and start an agent in the copy: `copy A A2`."""
         self.world.nodes[place] = self.world.nodes[name].copied(place)
         self.world.nodes[place].start()
 
-    # What happens to instances.
+    # Instance events.
 
     def do_restart(self, name: str, _: str, what: str, *__: str) -> None:
-        """`restart 1 with all data`, `with no data`, `with older data`: what it saved."""
+        """Restart an instance: `restart 1 with all data`, `with no data`, `with older data` (last `save`)."""
         data = {"all": None, "no": NOTHING, "older": self._saved.get(name, NOTHING)}[what]
         self.world.servers[name].restart(data)
 
     def do_save(self, *names: str) -> None:
-        """`save 1`: keep what it has now."""
+        """Take a snapshot of each instance: `save 1`."""
         for name in names:
             self._saved[name] = self.world.servers[name].model.snapshot()
 
     def do_roll_back(self, name: str) -> None:
-        """`roll back 1`: to what it saved, without a restart."""
+        """Restore an instance's snapshot without a restart: `roll back 1`."""
         self.world.servers[name].roll_back(self._saved[name])
 
     def do_back_up(self, *names: str) -> None:
-        """`back up 1`: as by `redis-cli --rdb`, for which a master gives itself another replication id."""
+        """Change a master's replication ID, as `redis-cli --rdb` does: `back up 1`."""
         for name in names:
             self.world.servers[name].change_id()
 
     def do_flush(self, *names: str) -> None:
-        """`flush 1`."""
+        """Delete all data of these instances: `flush 1`."""
         for name in names:
             self.world.servers[name].flush()
 
     def do_evict(self, what: str, *names: str) -> None:
-        """`evict configuration 1 2`, `evict default 1`: lose one key."""
+        """Evict one key: `evict configuration 1 2`, `evict default 1`."""
         for name in names:
             self.world.servers[name].evict(None if what == "configuration" else what)
 
     def do_hang(self, name: str) -> None:
-        """`hang 1`."""
+        """Make an instance hang: `hang 1`."""
         self.world.servers[name].hang()
 
     def do_go_on(self, name: str) -> None:
-        """`go on 1`."""
+        """Let a hung instance continue: `go on 1`."""
         self.world.servers[name].go_on()
 
     def do_kill(self, name: str) -> None:
-        """`kill 1`."""
+        """Kill an instance: `kill 1`."""
         self.world.servers[name].go_down()
 
     def do_point(self, name: str, _: str, server: str, __: str = "", node: str = "") -> None:
-        """`point 3 at 2 for A`, `point 3 at 2`: another server answers under that name, one node or all."""
+        """Redirect a name to another server, for one node or all: `point 3 at 2 for A`, `point 3 at 2`."""
         network, found = self.world.network, self.world.servers[server]
         if node:
             network.misdirected[node, name] = found
@@ -319,18 +318,18 @@ class Story(Crontab):
             network.destinations[name] = found
 
     def do_lie(self, name: str) -> None:
-        """`lie 1`: its record of the election has an absurd term."""
+        """Give an instance's election record an implausible term: `lie 1`."""
         self.world.servers[name].lie("default")
 
-    # What happens between them.
+    # Network events.
 
     def do_cut(self, name: str, instances: str, *directions: str) -> None:
-        """`cut A 1,2`, `cut A 1 replies`, `cut A all notices`."""
+        """Drop traffic: `cut A 1,2`, `cut A 1 replies`, `cut A all notices`."""
         for instance in self._names(name, instances):
             self.world.network.cut(name, instance, *directions)
 
     def do_mend(self, name: str, instances: str) -> None:
-        """`mend A 1,2`, `mend A all`."""
+        """Restore traffic: `mend A 1,2`, `mend A all`."""
         for instance in self._names(name, instances):
             self.world.network.mend(name, instance)
 
@@ -338,7 +337,7 @@ class Story(Crontab):
         return self.world.nodes[node].voters.instances if instances == "all" else tuple(instances.split(","))
 
     def do_hold(self, direction: str, name: str, instances: str, kind: str = "") -> None:
-        """`hold requests A 1,2 release`, `hold replies A all`, `hold notices B 1 held`: keep back."""
+        """Hold messages: `hold requests A 1,2 release`, `hold replies A all`, `hold notices B 1 held`."""
         wanted = self._names(name, instances)
 
         def matches(way: str, place: str, instance: str, kinds: frozenset[str]) -> bool:
@@ -349,18 +348,18 @@ class Story(Crontab):
         self.world.network.holds.append(hold)
 
     def do_let_go(self, *words: str) -> None:
-        """`let go requests A 1,2 release`: deliver what is kept back, and keep nothing more back."""
+        """Deliver held messages and stop holding: `let go requests A 1,2 release`."""
         hold = self._holds.pop(" ".join(words))
         self.world.network.holds.remove(hold)
         for deliver in hold.kept:
             deliver()
 
     def do_enough(self, *words: str) -> None:
-        """`enough requests A 1,2 release`: keep what is kept back, but let what follows pass."""
+        """Keep held messages but let later ones pass: `enough requests A 1,2 release`."""
         self._holds[" ".join(words)].matches = lambda *_: False
 
     def do_lose(self, *words: str) -> None:
-        """`lose requests A 1,2 release`: forget what is kept back."""
+        """Discard held messages and stop holding: `lose requests A 1,2 release`."""
         self.world.network.holds.remove(self._holds.pop(" ".join(words)))
 
 
@@ -370,7 +369,7 @@ def _duration(amount: str, unit: str) -> int:
 
 
 def play(text: str, *, checks_deadline: bool = True) -> Ending:
-    """Play a story from the beginning; return how it ended, with what happened under each command."""
+    """Run a scenario and return its result, with the recorded events under each command."""
     world = World(0, (), keeps_log=True, checks_deadline=checks_deadline, agent_type=JobAgent)
     story = Story(world)
     told: list[str] = []
