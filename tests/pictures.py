@@ -51,7 +51,7 @@ FAIL_OVERS = 3
 
 
 @dataclass(frozen=True, slots=True)
-class Named(Settings):
+class ScreenshotSettings(Settings):
     """Settings for a cluster called prod, with named instances to hide their socket paths."""
 
     def text(self, node: str) -> str:
@@ -82,7 +82,7 @@ def without_font(svg: str) -> str:
 def nodes() -> Iterator[list[Node]]:
     """Yield three nodes, leader first, of a cluster with several elections and completed jobs."""
     with quorum_of(3) as quorum, short_directory() as directory:
-        settings = Named(quorum.urls, lease="10s", elections=dict.fromkeys(ELECTIONS, 100))
+        settings = ScreenshotSettings(quorum.urls, lease="10s", elections=dict.fromkeys(ELECTIONS, 100))
         with Cluster(directory, settings, "") as cluster:
             found = [cluster.add(f"web-{number}") for number in (1, 2, 3)]
             for node in found:
@@ -93,7 +93,7 @@ def nodes() -> Iterator[list[Node]]:
             inventory_of(leader)
             for job in JOBS:
                 assert leader.run("once", job, "--", "true").code == 0
-            until(lambda: _seen_to_lead(leader) == set(ELECTIONS), "it is seen who leads")
+            until(lambda: _elections_with_leader(leader) == set(ELECTIONS), "it is seen who leads")
             yield sorted(found, key=lambda node: node is not leader)
 
 
@@ -102,7 +102,7 @@ def _all_led(found: list[Node]) -> bool:
     return all(any(node.leads(election) for node in found) for election in ELECTIONS)
 
 
-def _seen_to_lead(node: Node) -> set[str]:
+def _elections_with_leader(node: Node) -> set[str]:
     """Return the elections that have a leader according to the node registry."""
     roles = (seen["roles"].items() for seen in node.status()["nodes"])
     return {election for pairs in roles for election, role in pairs if role == "holder"}
@@ -120,14 +120,14 @@ def draw_status(node: Node) -> str:
 def make_history(node: Node, others: list[Node]) -> None:
     """Run the jobs several times, hand an election over, disable one job and let another fail."""
     for job in JOBS:
-        until(lambda job=job: _ran(node, job, "true") >= RUNS, f"{job} has run some times")
+        until(lambda job=job: _run_and_count(node, job, "true") >= RUNS, f"{job} has run some times")
     assert next(each for each in (node, *others) if each.leads("mail")).run("step-down", "mail").code == 0
     assert node.run("job", "disable", JOBS[0]).code == 0
-    ran = _ran(node, JOBS[-1], "false")
-    until(lambda: _ran(node, JOBS[-1], "false") > ran, "a job has failed")
+    ran = _run_and_count(node, JOBS[-1], "false")
+    until(lambda: _run_and_count(node, JOBS[-1], "false") > ran, "a job has failed")
 
 
-def _ran(node: Node, job: str, command: str) -> int:
+def _run_and_count(node: Node, job: str, command: str) -> int:
     """Run a job once more, and return its number of recorded runs."""
     node.run("once", job, "--gap", "0s", "--", command)
     return len(json.loads(node.run("jobs", job, "--json").output)["runs"])

@@ -18,17 +18,17 @@ from pathlib import Path
 import leader
 from leader.jobs.processes import adopt_orphans
 from tests.benchmarks import surroundings
-from tests.benchmarks.plan import PROGRAMS, STEPS, Group, chosen, fitting, timetable
-from tests.benchmarks.results import HERE, known, load, save
+from tests.benchmarks.plan import PROGRAMS, STEPS, Group, groups_within, select_groups, timetable
+from tests.benchmarks.results import HERE, load, load_step, save
 from tests.benchmarks.running import Session, minute, run_together
-from tests.benchmarks.table import plain
+from tests.benchmarks.table import render_table
 
-CUT_OFF = 130
+EXIT_INTERRUPTED = 130
 
 
 def main() -> int:
     """Run the selected steps; return 1 on failure, 3 if a goal was missed, 130 if interrupted."""
-    options = read()
+    options = parse_arguments()
     with ExitStack() as stack:
         out = options.out or HERE
         if options.quick and not options.out:
@@ -36,19 +36,19 @@ def main() -> int:
         session = Session(
             out, options.quick, options.minutes, minute(), surroundings.machine(), surroundings.versions()
         )
-        groups = chosen(options.part, quick=options.quick)
+        groups = select_groups(options.part, quick=options.quick)
         if options.resume:
-            groups = [left for group in groups if (left := still_to_do(group, session))]
+            groups = [left for group in groups if (left := pending_steps(group, session))]
         if options.within:
-            groups = fitting(groups, options.within, quick=options.quick)
+            groups = groups_within(groups, options.within, quick=options.quick)
         try:
-            return carry_out(groups, session)
+            return run_groups(groups, session)
         except KeyboardInterrupt:
             print(f"\ncut off: --resume (RESUME=1) goes on with what {out} lacks", file=sys.stderr)
-            return CUT_OFF
+            return EXIT_INTERRUPTED
 
 
-def read() -> argparse.Namespace:
+def parse_arguments() -> argparse.Namespace:
     """Parse the command line."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("--quick", action="store_true", help="few repetitions")
@@ -61,20 +61,20 @@ def read() -> argparse.Namespace:
     return parser.parse_args()
 
 
-def still_to_do(group: Group, session: Session) -> Group:
+def pending_steps(group: Group, session: Session) -> Group:
     """Return the steps that have not completed with the same versions on this machine."""
     return tuple(step for step in group if not is_done(step.slug, session))
 
 
 def is_done(slug: str, session: Session) -> bool:
     """Return whether a step has complete results for this mode, machine and versions."""
-    found = known(session.out, slug)
+    found = load_step(session.out, slug)
     return found is not None and found[0].serves(
         quick=session.quick, machine=session.machine, versions=session.versions
     )
 
 
-def carry_out(groups: list[Group], session: Session) -> int:
+def run_groups(groups: list[Group], session: Session) -> int:
     """Run the groups in sequence, print all results and return the exit code."""
     adopt_orphans()
     signal.signal(signal.SIGTERM, signal.default_int_handler)
@@ -86,7 +86,7 @@ def carry_out(groups: list[Group], session: Session) -> int:
             runs += run_together(group, session)
         finally:
             save(session.out)
-    print(f"\n{plain(load(session.out).rows)}")
+    print(f"\n{render_table(load(session.out).rows)}")
     if not all(run.is_complete for run in runs):
         return 1
     return max((run.code for run in runs), default=0)

@@ -56,7 +56,7 @@ async def slow(url: str) -> None:
 
 
 @contextmanager
-def burdened(*commands: tuple[str, ...]) -> Iterator[list["Popen[str]"]]:
+def run_stressors(*commands: tuple[str, ...]) -> Iterator[list["Popen[str]"]]:
     """Run one stressor process per command during the block."""
     with ExitStack() as stack:
         processes = []
@@ -70,14 +70,14 @@ def burdened(*commands: tuple[str, ...]) -> Iterator[list["Popen[str]"]]:
 
 
 @contextmanager
-def slowed(urls: list[str]) -> Iterator[list[str]]:
+def with_slow_instance(urls: list[str]) -> Iterator[list[str]]:
     """Yield the URLs with the first replaced by that of a delaying proxy."""
-    with burdened(("slow", urls[0])) as (process,):
+    with run_stressors(("slow", urls[0])) as (process,):
         assert process.stdout is not None
         yield [process.stdout.readline().strip(), *urls[1:]]
 
 
-def lose_packets() -> bool:
+def enable_packet_loss() -> bool:
     """Enable 1 % packet loss in this network namespace; return False without kernel or nft support."""
     try:
         subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
@@ -88,7 +88,7 @@ def lose_packets() -> bool:
 
 
 @contextmanager
-def losing() -> Iterator[None]:
+def expect_packet_loss() -> Iterator[None]:
     """Assert that the kernel drops packets during the block."""
     before = lost_packets()
     yield

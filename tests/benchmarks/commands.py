@@ -20,7 +20,7 @@ from statistics import median
 
 from leader.clock import now_ns
 from tests.benchmarks.own import own_cluster
-from tests.benchmarks.rows import OWN, Figure, exit_code, spread, tell
+from tests.benchmarks.rows import OWN, Figure, exit_code, latency_figures, report_row
 from tests.e2e.installed import install
 
 BASELINE = "python -c pass"
@@ -56,7 +56,7 @@ def main() -> int:
     for command, limit in MAX_RATIOS.items():
         times = [each[command] for each in rounds]
         ratio = Figure("ratio", median(times) / baseline_ms, "times bare Python", most=limit)
-        tell(command, OWN, [*spread(times), ratio], "on a pseudo-terminal")
+        report_row(command, OWN, [*latency_figures(times), ratio], "on a pseudo-terminal")
     return exit_code()
 
 

@@ -29,7 +29,7 @@ from leader.protocol.calls import HeartbeatReply, LeaseRequest, TakeLease
 
 
 @dataclass(frozen=True, slots=True)
-class Crowded:
+class AgentHostOptions:
     """The names and settings of the agents in one process."""
 
     names: Sequence[str]
@@ -45,7 +45,7 @@ class Crowded:
         return json.dumps(asdict(self))
 
 
-class Told(RedisServerClient):
+class ClaimReportingClient(RedisServerClient):
     """A Redis client that prints an event for each lease claim it sends."""
 
     node = ""
@@ -60,18 +60,18 @@ class Told(RedisServerClient):
     ) -> HeartbeatReply:
         """Print an event if the requests include a claim, then send them."""
         if any(isinstance(call.operation, TakeLease) for call in calls):
-            tell("claims", self.node, now_ns(), self.name)
+            print_event("claims", self.node, now_ns(), self.name)
         return await super().call(
             calls, registration=registration, timeout_ns=timeout_ns, prefetch_registry=prefetch_registry
         )
 
 
-def tell(*words: object) -> None:
+def print_event(*words: object) -> None:
     """Print an event line for the parent process."""
     print(*words, flush=True)
 
 
-class Member:
+class HostedAgent:
     """One in-process agent."""
 
     def __init__(self, name: str, config: Config, directory: Path) -> None:
@@ -81,7 +81,7 @@ class Member:
             place.mkdir(parents=True, exist_ok=True)
         instances = make_instances(config)
         for instance in instances:
-            instance.__class__ = Told  # same attributes, but also prints claims
+            instance.__class__ = ClaimReportingClient  # same attributes, but also prints claims
             instance.node = name
         os.environ["LEADER_CRON_ROOT"] = "none"
         self._agent = Agent(config, directories, directory / "s", instances)
@@ -90,7 +90,7 @@ class Member:
 
     def _happened(self, change: dict[str, object]) -> None:
         if change["event"] in ("gained", "lost"):
-            tell(change["event"], self.name, now_ns(), change["election"])
+            print_event(change["event"], self.name, now_ns(), change["election"])
 
     def start(self) -> None:
         """Start the agent."""
@@ -111,7 +111,7 @@ class Member:
             await lane.instance.close()
 
 
-def configured(crowded: Crowded, name: str) -> Config:
+def build_config(crowded: AgentHostOptions, name: str) -> Config:
     """Build the configuration of one agent."""
     return from_document(
         {
@@ -124,18 +124,18 @@ def configured(crowded: Crowded, name: str) -> Config:
     )
 
 
-async def host(crowded: Crowded) -> None:
+async def host(crowded: AgentHostOptions) -> None:
     """Start all agents, then execute commands until standard input closes."""
-    members: dict[str, Member] = {}
+    members: dict[str, HostedAgent] = {}
     gc.disable()  # a collection over the objects of hundreds of agents would pause them all
     begins = now_ns()
     for number, name in enumerate(crowded.names):
         due_s = crowded.spread_s * number / len(crowded.names) - (now_ns() - begins) / 1e9
         await asyncio.sleep(max(0, due_s))
-        members[name] = started(crowded, name)
+        members[name] = start_agent(crowded, name)
     gc.freeze()
     gc.enable()
-    tell("started", "-", now_ns(), "-")
+    print_event("started", "-", now_ns(), "-")
     reader = asyncio.StreamReader()
     await asyncio.get_running_loop().connect_read_pipe(
         lambda: asyncio.StreamReaderProtocol(reader), sys.stdin
@@ -148,12 +148,12 @@ async def host(crowded: Crowded) -> None:
             case "release":
                 await members[name].release()
             case "start":
-                members[name] = started(crowded, name)
+                members[name] = start_agent(crowded, name)
 
 
-def started(crowded: Crowded, name: str) -> Member:
+def start_agent(crowded: AgentHostOptions, name: str) -> HostedAgent:
     """Create and start one agent."""
-    member = Member(name, configured(crowded, name), Path(crowded.directory) / name)
+    member = HostedAgent(name, build_config(crowded, name), Path(crowded.directory) / name)
     member.start()
     return member
 
@@ -162,7 +162,7 @@ def main() -> None:
     """Host the agents described by the command-line argument."""
     logging.getLogger("leader").setLevel(logging.ERROR)
     raise_limit()
-    asyncio.run(host(Crowded(**json.loads(sys.argv[1]))))
+    asyncio.run(host(AgentHostOptions(**json.loads(sys.argv[1]))))
 
 
 if __name__ == "__main__":

@@ -16,14 +16,14 @@ from typing import NamedTuple
 
 from leader.clock import now_ns
 from leader.protocol.successors import rank_key
-from tests.benchmarks.crowd import Crowded
+from tests.benchmarks.crowd import AgentHostOptions
 
-PROCESSES, FIRST = 3, 8
+PROCESSES, TOP_RANKED_COUNT = 3, 8
 """The number of processes for lower-ranked candidates, and the number of top-ranked candidates."""
 NS_PER_S = 1_000_000_000
 
 
-class Told(NamedTuple):
+class AgentEvent(NamedTuple):
     """An agent's timestamped event: `gained` or `lost` for an election, or `claims` for an instance."""
 
     what: str
@@ -33,7 +33,7 @@ class Told(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Ending:
+class FailoverResult:
     """One failover: the time without a leader, the number of claimants and the winner's claim count."""
 
     leaderless_ms: float
@@ -44,7 +44,7 @@ class Ending:
     """The maximum number of claims that the winner sent to one instance."""
 
 
-class Crowd:
+class AgentPool:
     """The processes that host the agents, and the leader of each election."""
 
     def __init__(self, processes: Sequence[subprocess.Popen[bytes]]) -> None:
@@ -58,7 +58,7 @@ class Crowd:
             assert process.stdout is not None
             self._selector.register(process.stdout, selectors.EVENT_READ, process)
 
-    def listen(self, for_s: float) -> Iterator[Told]:
+    def listen(self, for_s: float) -> Iterator[AgentEvent]:
         """Yield events for `for_s` seconds."""
         until = now_ns() + int(for_s * NS_PER_S)
         while (left := until - now_ns()) > 0:
@@ -74,7 +74,7 @@ class Crowd:
         for _ in self.listen(for_s):
             pass
 
-    def _take_in(self, process: subprocess.Popen[bytes], line: str) -> Told:
+    def _take_in(self, process: subprocess.Popen[bytes], line: str) -> AgentEvent:
         what, node, at, where = line.split()
         self._home[node] = process
         if what == "gained":
@@ -82,7 +82,7 @@ class Crowd:
         elif what == "lost" and self.holders.get(where) == node:
             del self.holders[where]
         self.started += what == "started"
-        return Told(what, node, int(at), where)
+        return AgentEvent(what, node, int(at), where)
 
     def settled(self, elections: int, within_s: float) -> bool:
         """Wait until all agents have started and each election has a leader; return False on timeout."""
@@ -93,7 +93,7 @@ class Crowd:
                 return True
         return False
 
-    def end_leader(self, how: str, within_s: float) -> Ending | None:
+    def end_leader(self, how: str, within_s: float) -> FailoverResult | None:
         """Make the leader of the only election crash or release its lease, and measure the failover.
 
         Return None if waiting for the old or the new leader times out.
@@ -104,13 +104,13 @@ class Crowd:
         del self.holders[election]
         began = now_ns()
         self._order(how, leader)
-        claims: list[Told] = []
+        claims: list[AgentEvent] = []
         ending = None
         for told in self.listen(within_s):
             if told.what == "claims" and told.node != leader:
                 claims.append(told)
             if told.what == "gained":
-                ending = _ending(began, told, [claim for claim in claims if claim.at <= told.at])
+                ending = _failover_result(began, told, [claim for claim in claims if claim.at <= told.at])
                 break
         self._order("start", leader)
         return ending
@@ -122,9 +122,9 @@ class Crowd:
         order.flush()
 
 
-def _ending(began: int, gained: Told, claims: Sequence[Told]) -> Ending:
+def _failover_result(began: int, gained: AgentEvent, claims: Sequence[AgentEvent]) -> FailoverResult:
     own = [claim.where for claim in claims if claim.node == gained.node]
-    return Ending(
+    return FailoverResult(
         (gained.at - began) / 1e6,
         (gained.at - min(claim.at for claim in claims)) / 1e6,
         len({claim.node for claim in claims}),
@@ -133,28 +133,33 @@ def _ending(began: int, gained: Told, claims: Sequence[Told]) -> Ending:
 
 
 @contextmanager
-def crowd_of(nodes: int, elections: int, urls: Sequence[str], lease: str, spread_s: float) -> Iterator[Crowd]:
+def start_agent_pool(
+    nodes: int, elections: int, urls: Sequence[str], lease: str, spread_s: float
+) -> Iterator[AgentPool]:
     """Start agents over `spread_s` seconds, and kill their processes on exit.
 
     The top-ranked candidates get a separate process, and the other processes run at low priority. In
     production each has its own machine, so a thousand others handling a notification do not delay it.
     """
     names = sorted((f"n{number}" for number in range(nodes)), key=lambda name: rank_key("e0", name, 100))
-    parts = [names[:FIRST], *(names[FIRST + number :: PROCESSES] for number in range(PROCESSES))]
+    parts = [
+        names[:TOP_RANKED_COUNT],
+        *(names[TOP_RANKED_COUNT + number :: PROCESSES] for number in range(PROCESSES)),
+    ]
     with tempfile.TemporaryDirectory(prefix="lb-") as directory:
         processes = []
         try:
             for number, part in enumerate(filter(None, parts)):
-                crowded = Crowded(part, elections, urls, lease, directory, spread_s)
+                crowded = AgentHostOptions(part, elections, urls, lease, directory, spread_s)
                 processes.append(_start(crowded, Path(directory) / f"log{number}", gives_way=number > 0))
-            yield Crowd(processes)
+            yield AgentPool(processes)
         finally:
             for process in processes:
                 process.kill()
                 process.communicate()
 
 
-def _start(crowded: Crowded, log: Path, *, gives_way: bool) -> subprocess.Popen[bytes]:
+def _start(crowded: AgentHostOptions, log: Path, *, gives_way: bool) -> subprocess.Popen[bytes]:
     command = [sys.executable, "-m", "tests.benchmarks.crowd", crowded.words()]
     with log.open("wb") as complaints:
         return subprocess.Popen(

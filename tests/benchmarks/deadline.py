@@ -18,7 +18,7 @@ from pathlib import Path
 from leader.clock import now_ns
 from leader.errors import AgentUnreachable
 from leader.instances.embedded import LocalRedisServers
-from tests.benchmarks.goals import exit_code, judge
+from tests.benchmarks.goals import check_max, exit_code
 from tests.benchmarks.nodes import Cluster, Node
 from tests.support.polling import until
 from tests.support.stubborn_job import StubbornJob
@@ -27,7 +27,7 @@ INSTANCES = 3
 NS_PER_MS = 1_000_000
 
 
-def sure_until_ns(node: Node) -> int:
+def lease_deadline_ns(node: Node) -> int:
     """Return the lease deadline that the agent reports, or 0 if it does not report leadership."""
     asked_ns = now_ns()
     try:
@@ -52,10 +52,10 @@ def measure(cluster: Cluster, quorum: LocalRedisServers, directory: Path) -> flo
             quorum.hang(index)
         deadline_ns = 0
         while job.alive():
-            deadline_ns = max(deadline_ns, sure_until_ns(node))
+            deadline_ns = max(deadline_ns, lease_deadline_ns(node))
             time.sleep(0.001)
         gone_ns = now_ns()
-        while sure := sure_until_ns(node):
+        while sure := lease_deadline_ns(node):
             deadline_ns = max(deadline_ns, sure)
         for index in range(INSTANCES):
             quorum.resume(index)
@@ -79,9 +79,10 @@ def main() -> int:
         finally:
             cluster.stop()
     late = -min(margins)
+    verdict = check_max("a stubborn job is gone after the deadline", late, 0, "ms")
     print(
         f"job gone before the deadline: {times} times, median {statistics.median(margins):.0f} ms before, "
-        f"at least {min(margins):.0f} ms, {judge('a stubborn job is gone after the deadline', late, 0, 'ms')}"
+        f"at least {min(margins):.0f} ms, {verdict}"
     )
     return exit_code()
 

@@ -17,7 +17,7 @@ from leader.clock import now_ns
 from tests.support.ports import free_port
 
 NODES = 3
-PATIENCE_NS = 30_000_000_000
+START_TIMEOUT_NS = 30_000_000_000
 ABSENT = "absent: apt install etcd-server etcd-client"
 
 
@@ -38,14 +38,14 @@ class Etcd:
         return done.returncode == 0
 
 
-def is_here() -> bool:
+def is_installed() -> bool:
     """Return whether the server and the client are installed."""
     return all(shutil.which(program) for program in ("etcd", "etcdctl"))
 
 
 def version() -> str:
     """Return the name and version, such as `etcd 3.4.23`."""
-    if not is_here():
+    if not is_installed():
         return "etcd"
     said = subprocess.run(["etcd", "--version"], capture_output=True, text=True, check=True).stdout
     found = re.search(r"Version: (\S+)", said)
@@ -53,7 +53,7 @@ def version() -> str:
 
 
 @contextmanager
-def etcd_of(directory: Path) -> Iterator[Etcd]:
+def start_cluster(directory: Path) -> Iterator[Etcd]:
     """Start three nodes, wait until they are healthy, and kill them on exit."""
     ports = [free_port() for _ in range(2 * NODES)]
     clients = [f"http://127.0.0.1:{port}" for port in ports[:NODES]]
@@ -73,7 +73,7 @@ def etcd_of(directory: Path) -> Iterator[Etcd]:
             processes.append(stack.enter_context(process))
             stack.callback(process.kill)
         cluster = Etcd(",".join(clients), tuple(processes))
-        deadline = now_ns() + PATIENCE_NS
+        deadline = now_ns() + START_TIMEOUT_NS
         while not cluster.is_healthy():
             if now_ns() > deadline:
                 raise TimeoutError(f"etcd does not become healthy; see {directory}/etcd0.log")

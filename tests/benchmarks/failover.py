@@ -25,10 +25,10 @@ from statistics import median
 
 from leader.instances.embedded import LocalRedisServers
 from tests.benchmarks import etcd
-from tests.benchmarks.own import own_cluster, replaced
+from tests.benchmarks.own import measure_failover_ms, own_cluster
 from tests.benchmarks.peers import Peers
-from tests.benchmarks.precedence import how_observed
-from tests.benchmarks.rows import OWN, Figure, exit_code, spread, tell
+from tests.benchmarks.precedence import describe_priority
+from tests.benchmarks.rows import OWN, Figure, exit_code, latency_figures, report_row
 
 HAND_OVER_LEASE_S = 2
 PAUSE_RANGE_S = (0.3, 0.3 + HAND_OVER_LEASE_S / 3)
@@ -42,7 +42,7 @@ PLANNED = {2: (100, 3), 10: (30, 5)}
 
 
 @dataclass(frozen=True, slots=True)
-class Crashes:
+class CrashOptions:
     """Parameters of a crash benchmark; the crashes are divided among parallel clusters."""
 
     lease_s: int
@@ -63,7 +63,7 @@ def main() -> int:
         if options.what == "crashes":
             times, clusters = PLANNED[options.lease]
             times = options.times or times
-            crashes = Crashes(options.lease, options.candidates, times, min(times, clusters))
+            crashes = CrashOptions(options.lease, options.candidates, times, min(times, clusters))
             compare_crashes(crashes, endpoints, url)
         else:
             compare_hand_overs(options.candidates, options.times or 100, endpoints, url)
@@ -77,17 +77,17 @@ def peers() -> Iterator[tuple[str, str]]:
         tempfile.TemporaryDirectory(prefix="lb-") as directory,
         LocalRedisServers(Path(directory) / "q", 1, "tcp") as server,
     ):
-        if not etcd.is_here():
+        if not etcd.is_installed():
             yield "", server.urls[0]
             return
-        with etcd.etcd_of(Path(directory)) as nodes:
+        with etcd.start_cluster(Path(directory)) as nodes:
             yield nodes.endpoints, server.urls[0]
 
 
 # Crashes.
 
 
-def compare_crashes(crashes: Crashes, endpoints: str, url: str) -> None:
+def compare_crashes(crashes: CrashOptions, endpoints: str, url: str) -> None:
     """Measure and report crash failover for the agents, etcd and the Redis lock concurrently."""
     case = f"crash of the leader, lease {crashes.lease_s} s, {crashes.candidates} candidates"
     measures: list[Callable[[int], list[float]]] = [
@@ -95,25 +95,29 @@ def compare_crashes(crashes: Crashes, endpoints: str, url: str) -> None:
         *([partial(lock_crashes, crashes, endpoints)] if endpoints else []),
         partial(set_nx_crashes, crashes, url),
     ]
-    own, *locks, loop = side_by_side(crashes, measures)
+    own, *locks, loop = measure_in_parallel(crashes, measures)
     goal = crashes.lease_s * 1000 + TOLERATED_MS
     clusters = f"{crashes.clusters} such cluster{'s' if crashes.clusters > 1 else ''} of each contender"
-    tell(
+    report_row(
         case,
         OWN,
-        spread(own, p99=goal),
+        latency_figures(own, p99=goal),
         f"kill -9 of `leader agent`, {INSTANCES} instances; {clusters} side by side",
     )
     lock = f"`etcdctl lock --ttl={crashes.lease_s} NAME`"
     for times in locks:
-        tell(case, etcd.version(), spread(times), f"kill -9 of {lock}, {etcd.NODES} nodes")
+        report_row(case, etcd.version(), latency_figures(times), f"kill -9 of {lock}, {etcd.NODES} nodes")
     if not locks:
-        tell(case, "etcd", (), etcd.ABSENT)
+        report_row(case, "etcd", (), etcd.ABSENT)
     lock = f"`redis.lock.Lock(client, NAME, timeout={crashes.lease_s}, sleep=0.1)`"
-    tell(case, SET_NX, spread(loop), f"kill -9 of a loop that extends {lock} each third, one server")
+    report_row(
+        case, SET_NX, latency_figures(loop), f"kill -9 of a loop that extends {lock} each third, one server"
+    )
 
 
-def side_by_side(crashes: Crashes, measures: list[Callable[[int], list[float]]]) -> list[list[float]]:
+def measure_in_parallel(
+    crashes: CrashOptions, measures: list[Callable[[int], list[float]]]
+) -> list[list[float]]:
     """Run all clusters in parallel, and return each system's times."""
     with ProcessPoolExecutor(crashes.clusters * len(measures)) as pool:
         pending = [
@@ -122,27 +126,27 @@ def side_by_side(crashes: Crashes, measures: list[Callable[[int], list[float]]])
         return [[time for one in each for time in one.result()] for each in pending]
 
 
-def own_crashes(crashes: Crashes, _number: int) -> list[float]:
+def own_crashes(crashes: CrashOptions, _number: int) -> list[float]:
     """Measure failover times in one cluster of agents."""
     with own_cluster(crashes.lease_s, crashes.candidates, INSTANCES) as cluster:
-        return [replaced(cluster, signal.SIGKILL, pause) for pause in pauses(crashes)]
+        return [measure_failover_ms(cluster, signal.SIGKILL, pause) for pause in pauses(crashes)]
 
 
-def lock_crashes(crashes: Crashes, endpoints: str, number: int) -> list[float]:
+def lock_crashes(crashes: CrashOptions, endpoints: str, number: int) -> list[float]:
     """Measure failover times in one group of clients that compete for an etcd lock."""
     command = etcdctl(endpoints, "lock", f"--ttl={crashes.lease_s}", f"lock{crashes}{number}")
     with Peers(command, crashes.candidates) as group:
         return [group.replaced(signal.SIGKILL, pause) for pause in pauses(crashes)]
 
 
-def set_nx_crashes(crashes: Crashes, url: str, number: int) -> list[float]:
+def set_nx_crashes(crashes: CrashOptions, url: str, number: int) -> list[float]:
     """Measure failover times in one group of clients that compete for a Redis lock."""
     command = set_nx(url, f"lock{crashes}{number}", crashes.lease_s)
     with Peers(command, crashes.candidates) as group:
         return [group.replaced(signal.SIGKILL, pause) for pause in pauses(crashes)]
 
 
-def pauses(crashes: Crashes) -> Iterator[float]:
+def pauses(crashes: CrashOptions) -> Iterator[float]:
     """Yield the seconds to wait before each crash, so that new candidates join and heartbeats pass."""
     for _ in range(-(-crashes.times // crashes.clusters)):
         yield random.uniform(1, 1 + crashes.lease_s / 3)
@@ -173,19 +177,21 @@ def compare_hand_overs(candidates: int, times: int, endpoints: str, url: str) ->
         for _ in range(times):
             if electing:
                 ends["etcd"].append(electing.replaced(signal.SIGTERM, random.uniform(*PAUSE_RANGE_S)))
-            ends["own"].append(replaced(cluster, signal.SIGTERM, random.uniform(*PAUSE_RANGE_S)))
+            ends["own"].append(measure_failover_ms(cluster, signal.SIGTERM, random.uniform(*PAUSE_RANGE_S)))
             ends["loop"].append(looping.replaced(signal.SIGTERM, random.uniform(*PAUSE_RANGE_S)))
-    figures = list(spread(ends["own"]))
+    figures = list(latency_figures(ends["own"]))
     if electing:
         ratio = median(ends["own"]) / median(ends["etcd"])
         figures.append(Figure("ratio", ratio, "times etcd", most=MAX_RATIO_TO_ETCD))
-    tell(case, OWN, figures, f"SIGTERM to `leader agent`, {how_observed()}")
+    report_row(case, OWN, figures, f"SIGTERM to `leader agent`, {describe_priority()}")
     if electing:
-        tell(case, etcd.version(), spread(ends["etcd"]), "SIGTERM to `etcdctl elect NAME VALUE`")
+        report_row(
+            case, etcd.version(), latency_figures(ends["etcd"]), "SIGTERM to `etcdctl elect NAME VALUE`"
+        )
     else:
-        tell(case, "etcd", (), etcd.ABSENT)
+        report_row(case, "etcd", (), etcd.ABSENT)
     released = "SIGTERM to the loop, which then calls `lock.release()`"
-    tell(case, SET_NX, spread(ends["loop"]), released)
+    report_row(case, SET_NX, latency_figures(ends["loop"]), released)
 
 
 if __name__ == "__main__":

@@ -18,14 +18,14 @@ from urllib.parse import urlsplit
 
 from leader.clock import now_ns
 from leader.instances.embedded import LocalRedisServers
-from tests.benchmarks.goals import exit_code, judge
+from tests.benchmarks.goals import check_max, exit_code
 from tests.benchmarks.nodes import Cluster
 from tests.benchmarks.own import settle
 
 LEASE_S = 2.0
-BEAT_MS = LEASE_S * 1000 / 3
-WATCHED_S = 10 * LEASE_S
-STRIKES_AFTER_S = 2 * LEASE_S
+HEARTBEAT_MS = LEASE_S * 1000 / 3
+DURATION_S = 10 * LEASE_S
+FAULT_AFTER_S = 2 * LEASE_S
 WARM_UP_S = 5 * LEASE_S
 """Time for an agent to finish its start-up work."""
 
@@ -52,7 +52,7 @@ def lateness_ms(urls: list[str], fault: Callable[[], object]) -> list[float]:
         selector.register(channel, selectors.EVENT_READ)
     heard: dict[int, list[int]] = {channel.fileno(): [] for channel in channels}
     began = now_ns()
-    strikes_at, ends_at = (began + int(seconds * 1e9) for seconds in (STRIKES_AFTER_S, WATCHED_S))
+    strikes_at, ends_at = (began + int(seconds * 1e9) for seconds in (FAULT_AFTER_S, DURATION_S))
     struck = False
     while (now := now_ns()) < ends_at:
         if not struck and now >= strikes_at:
@@ -65,7 +65,7 @@ def lateness_ms(urls: list[str], fault: Callable[[], object]) -> list[float]:
         channel.close()
     selector.close()
     return [
-        (later - earlier) / 1e6 - BEAT_MS
+        (later - earlier) / 1e6 - HEARTBEAT_MS
         for moments in heard.values()
         for earlier, later in pairwise(moments)
     ]
@@ -80,7 +80,7 @@ def observe(cluster: Cluster, quorum: LocalRedisServers, what: str, fault: Calla
     renewals, leaderships = f"{what}: the latest renewal", f"{what}: leaderships lost"
     print(
         f"{what}: {len(late)} renewals of the others, the latest by {max(late):.1f} ms, "
-        f"{judge(renewals, max(late), 10, 'ms')}; lost: {lost}, {judge(leaderships, lost, 0, '')}",
+        f"{check_max(renewals, max(late), 10, 'ms')}; lost: {lost}, {check_max(leaderships, lost, 0, '')}",
         flush=True,
     )
 

@@ -16,10 +16,10 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from tests.benchmarks import etcd
-from tests.benchmarks.meter import memory, using
+from tests.benchmarks.meter import measure_usage, memory
 from tests.benchmarks.nodes import in_memory
 from tests.benchmarks.peers import Peers
-from tests.benchmarks.rows import OWN, Figure, exit_code, tell
+from tests.benchmarks.rows import OWN, Figure, exit_code, report_row
 from tests.support.agents import Cluster, Node, Settings, quorum_of
 from tests.support.cron_cluster import cron_cluster
 from tests.support.inventories import CrontabTree, inventory_of
@@ -54,13 +54,15 @@ def main() -> int:
         groups = {(case, OWN): agents}
         if single and len(servers) == etcd.NODES:
             groups[SERVER_CASE, OWN] = servers
-            if etcd.is_here():
+            if etcd.is_installed():
                 groups[case, "`etcdctl lock`"], groups[SERVER_CASE, etcd.version()] = start_etcd(stack)
             else:
-                tell(case, "etcd", (), etcd.ABSENT)
+                report_row(case, "etcd", (), etcd.ABSENT)
         time.sleep(seconds / 4)  # exclude the work that follows start-up
         with ExitStack() as meters:
-            usage = {pid: meters.enter_context(using(pid)) for pids in groups.values() for pid in pids}
+            usage = {
+                pid: meters.enter_context(measure_usage(pid)) for pids in groups.values() for pid in pids
+            }
             time.sleep(seconds)
         for (name, system), pids in groups.items():
             max_rss, max_cpu = budget if single and pids is agents else (None, None)
@@ -70,7 +72,7 @@ def main() -> int:
                 Figure("CPU", max(usage[pid].cpu for pid in pids), "%", most=max_cpu),
                 Figure("wakeups", max(usage[pid].wakeups for pid in pids), "/s"),
             ]
-            tell(name, system, figures, f"maximum of {len(pids)} processes over {seconds} s")
+            report_row(name, system, figures, f"maximum of {len(pids)} processes over {seconds} s")
     return exit_code()
 
 
@@ -122,7 +124,7 @@ def start_agents_with_cron(stack: ExitStack, count: int) -> list[int]:
 def start_etcd(stack: ExitStack) -> tuple[list[int], list[int]]:
     """Start etcd with clients that compete for a lock, and return the process ids of clients and servers."""
     directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="lb-")))
-    servers = stack.enter_context(etcd.etcd_of(directory))
+    servers = stack.enter_context(etcd.start_cluster(directory))
     clients = stack.enter_context(Peers(servers.command("lock", f"--ttl={LEASE_S}", "NAME"), len(NODES)))
     return clients.pids, [process.pid for process in servers.processes]
 

@@ -2,17 +2,17 @@
 
 from tests.benchmarks.rows import OWN, Figure, Row, exit_code, part, record
 
-__all__ = ["exit_code", "judge", "judge_least"]
+__all__ = ["check_max", "check_min", "exit_code"]
 
 
-def judge(what: str, measured: float, most: float, unit: str) -> str:
+def check_max(what: str, measured: float, most: float, unit: str) -> str:
     """Record a value with its upper limit, and return the goal and verdict as text."""
     figure = Figure("", measured, unit, most=most)
     record(Row(part(), what, OWN, (figure,)))
     return f"goal at most {most:g} {unit}: {'reached' if figure.reached else 'MISSED'}"
 
 
-def judge_least(what: str, measured: float, least: float, unit: str) -> str:
+def check_min(what: str, measured: float, least: float, unit: str) -> str:
     """Record a value with its lower limit, and return the goal and verdict as text."""
     figure = Figure("", measured, unit, least=least)
     record(Row(part(), what, OWN, (figure,)))

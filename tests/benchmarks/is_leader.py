@@ -23,7 +23,7 @@ from leader.clock import now_ns
 from leader.instances.embedded import LocalRedisServers
 from tests.benchmarks import etcd
 from tests.benchmarks.own import own_cluster
-from tests.benchmarks.rows import OWN, Figure, exit_code, spread, tell
+from tests.benchmarks.rows import OWN, Figure, exit_code, latency_figures, report_row
 from tests.e2e.installed import install, run
 
 LEADER, FOLLOWER, IN_PYTHON = "on the leader", "on a follower", "on the leader, in Python"
@@ -72,9 +72,9 @@ def main() -> int:
         times |= time_interleaved(pythons | peers, runs)
         for case, (baseline, limit) in BASELINES.items():
             ratio = Figure("ratio", median(times[case]) / median(times[baseline]), f"times {baseline}", limit)
-            tell(case, OWN, [*spread(times[case]), ratio])
+            report_row(case, OWN, [*latency_figures(times[case]), ratio])
             for peer in peers:
-                tell(case, peer, spread(times[peer]))
+                report_row(case, peer, latency_figures(times[peer]))
         report_concurrent_calls(shells[LEADER], 5 * runs)
     return exit_code()
 
@@ -82,8 +82,8 @@ def main() -> int:
 def start_peers(stack: ExitStack, directory: Path) -> dict[str, Command]:
     """Store a key in each installed peer, and return the commands that read it."""
     peers = {}
-    if etcd.is_here():
-        endpoint = stack.enter_context(etcd.etcd_of(directory)).endpoints.split(",")[0]
+    if etcd.is_installed():
+        endpoint = stack.enter_context(etcd.start_cluster(directory)).endpoints.split(",")[0]
         client = ["etcdctl", f"--endpoints={endpoint}"]
         run([*client, "put", "leader", "n0"])
         peers["`etcdctl get`"] = Command([*client, "get", "leader"])
@@ -120,7 +120,9 @@ def report_concurrent_calls(command: Command, count: int) -> None:
     codes = subprocess.check_output(
         ["/bin/sh", "-c", script, "sh", *command.argv], env=command.environment, start_new_session=True
     )
-    tell(f"{count} concurrent calls", OWN, [Figure("wrong", count - codes.split().count(b"0"), "", most=0)])
+    report_row(
+        f"{count} concurrent calls", OWN, [Figure("wrong", count - codes.split().count(b"0"), "", most=0)]
+    )
 
 
 if __name__ == "__main__":

@@ -14,7 +14,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 
 from leader.clock import MILLISECOND_NS, now_ns
-from tests.benchmarks.goals import exit_code, judge
+from tests.benchmarks.goals import check_max, exit_code
 from tests.benchmarks.status import COMMAND, on_terminal, piped
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.example_jobs import install_crontab
@@ -62,7 +62,7 @@ def main() -> int:
                 samples[node].append((now_ns() - started_ns) / MILLISECOND_NS)
             few, many = map(statistics.median, samples.values())
             case = f"500 jobs against 50, {label}"
-            goal = judge(case, many / few, MAX_RATIO, "x")
+            goal = check_max(case, many / few, MAX_RATIO, "x")
             print(f"{case}: {many:.0f} / {few:.0f} ms = {many / few:.2f}; {goal}")
     return exit_code()
 

@@ -21,20 +21,20 @@ from pathlib import Path
 from leader.clock import now_ns
 from leader.instances.embedded import LocalRedisServers
 from leader.tui.decode import read_history
-from tests.benchmarks.burdens import burdened, lose_packets, losing, slowed
+from tests.benchmarks.burdens import enable_packet_loss, expect_packet_loss, run_stressors, with_slow_instance
 from tests.benchmarks.nodes import Cluster
-from tests.benchmarks.rows import OWN, Figure, exit_code, say, tell
+from tests.benchmarks.rows import OWN, Figure, exit_code, print_progress, report_row
 
 LEASES_S = (1, 2, 5, 10)
 STEADY_FROM_S = 5
 NODES, INSTANCES = 3, 3
 CORES = len(os.sched_getaffinity(0))
-TOLD_EACH_S = 60
+PROGRESS_INTERVAL_S = 60
 INSIDE = "--inside"
 
 
 @dataclass(frozen=True, slots=True)
-class Burden:
+class Stressor:
     """A stressor's name, its description and the context manager that applies it."""
 
     name: str
@@ -43,40 +43,40 @@ class Burden:
     slow: bool = False
 
 
-BURDENS = {
-    "cores": Burden(
+STRESSORS = {
+    "cores": Stressor(
         "cores busy",
         f"{2 * CORES} processes that compute on {CORES} cores",
-        lambda: burdened(*[("spin",)] * 2 * CORES),
+        lambda: run_stressors(*[("spin",)] * 2 * CORES),
     ),
-    "disk": Burden(
+    "disk": Stressor(
         "disk busy",
         "2 processes that write 64 MB and fsync, over and over",
-        lambda: burdened(*[("write", tempfile.gettempdir())] * 2),
+        lambda: run_stressors(*[("write", tempfile.gettempdir())] * 2),
     ),
-    "slow": Burden(
+    "slow": Stressor(
         "an instance slowed to 200 ms", "a proxy that delays by 100 ms in each direction", slow=True
     ),
-    "loss": Burden("1 % of packets lost", "nftables drops one packet in a hundred", losing),
+    "loss": Stressor("1 % of packets lost", "nftables drops one packet in a hundred", expect_packet_loss),
 }
 
 
 def main() -> int:
     """Run the benchmark; return 3 if a goal was missed."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
-    parser.add_argument("burden", choices=BURDENS)
+    parser.add_argument("burden", choices=STRESSORS)
     parser.add_argument("--quick", action="store_true")
     parser.add_argument("--minutes", type=float)
     parser.add_argument(INSIDE, action="store_true", help="in a network namespace that was made for it")
     options = parser.parse_args()
     minutes = options.minutes or (0.5 if options.quick else 15)
     if options.burden == "loss":
-        return lose(minutes, inside=options.inside)
-    observe(BURDENS[options.burden], minutes)
+        return measure_packet_loss(minutes, inside=options.inside)
+    observe(STRESSORS[options.burden], minutes)
     return exit_code()
 
 
-def observe(burden: Burden, minutes: float) -> None:
+def observe(burden: Stressor, minutes: float) -> None:
     """Run the clusters under a stressor, and report one row per lease."""
     with ExitStack() as stack:
         clusters = {
@@ -84,16 +84,16 @@ def observe(burden: Burden, minutes: float) -> None:
         }
         with burden.begins():
             watch(burden, minutes, clusters)
-        tell_all(burden, minutes, clusters)
+        report_results(burden, minutes, clusters)
 
 
-def watch(burden: Burden, minutes: float, clusters: dict[int, Cluster]) -> None:
+def watch(burden: Stressor, minutes: float, clusters: dict[int, Cluster]) -> None:
     """Wait for `minutes`, printing the number of lost leaderships every minute."""
     ends = now_ns() + int(minutes * 60e9)
     while (left_s := (ends - now_ns()) / 1e9) > 0:
-        time.sleep(min(left_s, TOLD_EACH_S))
-        lost = {f"{lease_s} s": endings(cluster)[0] for lease_s, cluster in clusters.items()}
-        say(f"   {burden.name}: lost so far, by lease: {lost}")
+        time.sleep(min(left_s, PROGRESS_INTERVAL_S))
+        lost = {f"{lease_s} s": lost_leaderships(cluster)[0] for lease_s, cluster in clusters.items()}
+        print_progress(f"   {burden.name}: lost so far, by lease: {lost}")
 
 
 @contextmanager
@@ -103,7 +103,7 @@ def cluster_of(lease_s: float, *, slow: bool) -> Iterator[Cluster]:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="lb-")))
         urls = stack.enter_context(LocalRedisServers(directory / "q", INSTANCES, "tcp")).urls
         if slow:
-            urls = stack.enter_context(slowed(urls))
+            urls = stack.enter_context(with_slow_instance(urls))
         cluster = Cluster(directory, urls, f"{lease_s:g}s")
         stack.callback(cluster.stop)
         cluster.start(NODES)
@@ -111,11 +111,11 @@ def cluster_of(lease_s: float, *, slow: bool) -> Iterator[Cluster]:
         yield cluster
 
 
-def tell_all(burden: Burden, minutes: float, clusters: dict[int, Cluster]) -> None:
+def report_results(burden: Stressor, minutes: float, clusters: dict[int, Cluster]) -> None:
     """Report the rows for one stressor."""
     for lease_s, cluster in clusters.items():
-        lost, leaderless_ms = endings(cluster)
-        tell(
+        lost, leaderless_ms = lost_leaderships(cluster)
+        report_row(
             f"{burden.name}: lease {lease_s} s",
             OWN,
             [
@@ -127,7 +127,7 @@ def tell_all(burden: Burden, minutes: float, clusters: dict[int, Cluster]) -> No
         )
 
 
-def endings(cluster: Cluster) -> tuple[int, int]:
+def lost_leaderships(cluster: Cluster) -> tuple[int, int]:
     """Return the number of ended leaderships and the milliseconds without a leader, from node histories."""
     gaps = {
         view.term: view.gap_ms or 0
@@ -138,18 +138,18 @@ def endings(cluster: Cluster) -> tuple[int, int]:
     return len(gaps), sum(gaps.values())
 
 
-def lose(minutes: float, *, inside: bool) -> int:
+def measure_packet_loss(minutes: float, *, inside: bool) -> int:
     """Run the packet loss benchmark in a separate network namespace, and return the exit code."""
-    burden = BURDENS["loss"]
-    if inside and lose_packets():
+    burden = STRESSORS["loss"]
+    if inside and enable_packet_loss():
         observe(burden, minutes)
     elif inside:
-        tell(burden.name, OWN, (), "absent: apt install nftables, and a kernel that has it")
+        report_row(burden.name, OWN, (), "absent: apt install nftables, and a kernel that has it")
     elif os.geteuid() == 0:
         again = ["unshare", "--net", sys.executable, "-m", "tests.benchmarks.load", "loss", INSIDE]
         return subprocess.run([*again, "--minutes", str(minutes)], check=False).returncode
     else:
-        tell(burden.name, OWN, (), "absent: a network namespace needs root")
+        report_row(burden.name, OWN, (), "absent: a network namespace needs root")
     return exit_code()
 
 

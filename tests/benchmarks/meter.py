@@ -28,7 +28,7 @@ class Memory:
 
 
 @dataclass(slots=True)
-class Used:
+class ProcessUsage:
     """CPU usage in percent of a core, and wakeups per second; set when the block exits."""
 
     cpu: float = 0.0
@@ -36,7 +36,7 @@ class Used:
 
 
 @dataclass(slots=True)
-class Served:
+class ServerTraffic:
     """An instance's script calls, commands and bytes per second; set when the block exits."""
 
     scripts: float = 0.0
@@ -68,9 +68,9 @@ def switches(pid: int) -> int:
 
 
 @contextmanager
-def using(pid: int) -> Iterator[Used]:
+def measure_usage(pid: int) -> Iterator[ProcessUsage]:
     """Measure a process's resource usage during the block."""
-    used, began, cpu, before = Used(), now_ns(), cpu_ns(pid), switches(pid)
+    used, began, cpu, before = ProcessUsage(), now_ns(), cpu_ns(pid), switches(pid)
     yield used
     seconds = (now_ns() - began) / 1e9
     used.cpu = (cpu_ns(pid) - cpu) / 1e9 / seconds * 100
@@ -78,10 +78,10 @@ def using(pid: int) -> Iterator[Used]:
 
 
 @contextmanager
-def serving(url: str) -> Iterator[Served]:
+def measure_traffic(url: str) -> Iterator[ServerTraffic]:
     """Measure an instance's traffic during the block, from its own counters."""
     with Redis.from_url(url) as instance:
-        served, began, before = Served(), now_ns(), _counters(instance)
+        served, began, before = ServerTraffic(), now_ns(), _counters(instance)
         yield served
         seconds = (now_ns() - began) / 1e9
         rates = [(now - then) / seconds for now, then in zip(_counters(instance), before, strict=True)]

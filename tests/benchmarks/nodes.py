@@ -19,7 +19,7 @@ from leader.api.client import Client
 from leader.clock import now_ns
 from leader.errors import AgentUnreachable
 
-PATIENCE_NS = 60_000_000_000
+TIMEOUT_NS = 60_000_000_000
 POLL_S = 0.002
 MEMORY = Path("/dev/shm")  # noqa: S108  only the parent of a new directory
 """An in-memory file system, like `/run`, which normally holds an agent's runtime directory."""
@@ -105,7 +105,7 @@ class Cluster:
     def follow(self, name: str) -> None:
         """Open an agent's event stream once it accepts connections."""
         node = self.nodes[name]
-        deadline = now_ns() + PATIENCE_NS
+        deadline = now_ns() + TIMEOUT_NS
         while now_ns() < deadline:
             stream = socket.socket(socket.AF_UNIX)
             try:
@@ -143,7 +143,7 @@ class Cluster:
 
     def wait_for_leader(self) -> Node:
         """Wait for a leader and return it."""
-        deadline = now_ns() + PATIENCE_NS
+        deadline = now_ns() + TIMEOUT_NS
         while now_ns() < deadline:
             if (node := self.leader()) is not None:
                 return node

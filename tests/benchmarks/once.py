@@ -23,15 +23,18 @@ from pathlib import Path
 
 from leader.clock import now_ns
 from leader.instances.embedded import LocalRedisServers
-from tests.benchmarks.goals import exit_code, judge
+from tests.benchmarks.goals import check_max, exit_code
 from tests.benchmarks.nodes import Cluster, Node
 
 INSTANCES, NODES, LEASE = 5, 3, "10s"
 NS_PER_MS = 1_000_000
-STARTS, LEAVES = "a job starts later than alone (median)", "another node leaves after the claim (median)"
-BESIDE = "`leader-once -c` beside `leader once -c` (median)"
+START_CASE, FOLLOWER_EXIT_CASE = (
+    "a job starts later than alone (median)",
+    "another node leaves after the claim (median)",
+)
+SHELL_CASE = "`leader-once -c` beside `leader once -c` (median)"
 COMMAND = str(Path(sys.executable).with_name("leader"))
-TELL_TIME = [
+PRINT_TIME_COMMAND = [
     sys.executable,
     "-I",
     "-S",
@@ -66,32 +69,34 @@ def measure_starts(leader: Node, count: int) -> None:
     """Compare a job's start latency with and without `once`, alternating between them."""
     alone, guarded = [], []
     for number in range(count):
-        alone.append(started_after_ms(TELL_TIME, leader))
-        guarded.append(started_after_ms([COMMAND, "once", f"start{number}", "--", *TELL_TIME], leader))
+        alone.append(started_after_ms(PRINT_TIME_COMMAND, leader))
+        guarded.append(
+            started_after_ms([COMMAND, "once", f"start{number}", "--", *PRINT_TIME_COMMAND], leader)
+        )
     added = statistics.median(guarded) - statistics.median(alone)
     print(
         f"start on the leader: {count} times, alone {statistics.median(alone):.1f} ms, under once "
         f"{statistics.median(guarded):.1f} ms (medians), added {added:.1f} ms, "
-        f"{judge(STARTS, added, 40, 'ms')}",
+        f"{check_max(START_CASE, added, 40, 'ms')}",
         flush=True,
     )
 
 
 def measure_lines(leader: Node, count: int) -> None:
     """Compare a line's start latency under `leader-once` and `leader once`, alternating between them."""
-    line, named, shell = shlex.join(TELL_TIME), [], []
+    line, named, shell = shlex.join(PRINT_TIME_COMMAND), [], []
     for number in range(count):
         named.append(started_after_ms([COMMAND, "once", f"named{number}", "-c", line], leader))
         shell.append(started_after_ms([f"{COMMAND}-once", "-c", f"LEADER_JOB=shell{number} {line}"], leader))
     ratio = statistics.median(shell) / statistics.median(named)
     print(
         f"start of a line: {count} times, leader once -c {statistics.median(named):.1f} ms, leader-once -c "
-        f"{statistics.median(shell):.1f} ms (medians), {judge(BESIDE, ratio, 1.1, 'times')}",
+        f"{statistics.median(shell):.1f} ms (medians), {check_max(SHELL_CASE, ratio, 1.1, 'times')}",
         flush=True,
     )
 
 
-class Claims:
+class ClaimEventReader:
     """A reader of the leading agent's tick claim events."""
 
     def __init__(self, node: Node) -> None:
@@ -110,9 +115,9 @@ class Claims:
                 return received_ns
 
 
-def measure_leaves(leader: Node, other: Node, count: int) -> None:
+def measure_follower_exits(leader: Node, other: Node, count: int) -> None:
     """Measure the time from a claim until a waiting `once` on another node exits."""
-    claims, late = Claims(leader), []
+    claims, late = ClaimEventReader(leader), []
     for number in range(count):
         job = f"leave{number}"
         waiter = once(other, job, "false")
@@ -124,7 +129,7 @@ def measure_leaves(leader: Node, other: Node, count: int) -> None:
         claimer.communicate()
     print(
         f"another node leaves: {count} times, {statistics.median(late):.1f} ms after the claim (median), "
-        f"worst {max(late):.1f} ms, {judge(LEAVES, statistics.median(late), 10, 'ms')}",
+        f"worst {max(late):.1f} ms, {check_max(FOLLOWER_EXIT_CASE, statistics.median(late), 10, 'ms')}",
         flush=True,
     )
 
@@ -138,7 +143,7 @@ def settle(waiter: "subprocess.Popen[str]") -> None:
     raise AssertionError("it did not wait")
 
 
-ASK = """
+PROBE_SCRIPT = """
 import sys, time
 from tests.support.unix import UnixConnection
 from leader.clock import now_ns
@@ -153,11 +158,11 @@ while True:
 """
 
 
-class Asker:
+class LatencyProbe:
     """A client that polls the agent on one connection, from a separate process and session."""
 
     def __init__(self, node: Node) -> None:
-        command = [sys.executable, "-c", ASK, str(node.socket_path)]
+        command = [sys.executable, "-c", PROBE_SCRIPT, str(node.socket_path)]
         self._process = subprocess.Popen(command, stdout=subprocess.PIPE, text=True, start_new_session=True)
         assert self._process.stdout is not None
         assert self._process.stdout.readline() == "asks\n"
@@ -169,9 +174,9 @@ class Asker:
         return sorted(float(line) for line in said.splitlines() if line.endswith(tuple("0123456789")))
 
 
-def measure_crowd(cluster: Cluster, leader: Node, count: int) -> None:
+def measure_concurrent_jobs(cluster: Cluster, leader: Node, count: int) -> None:
     """Start `count` jobs at once on every node; report start counts and API latency."""
-    asker, began_ns = Asker(leader), now_ns()
+    asker, began_ns = LatencyProbe(leader), now_ns()
     calls = [
         once(node, f"crowd{number}", "echo", f"crowd{number}")
         for number in range(count)
@@ -188,8 +193,8 @@ def measure_crowd(cluster: Cluster, leader: Node, count: int) -> None:
     print(
         f"{count} jobs on {len(cluster.nodes)} nodes at once: {right} started once, {failed} calls failed, "
         f"all done after {took_s:.1f} s; a client meanwhile, {len(times)} questions: median "
-        f"{statistics.median(times):.1f} ms, p99 {p99:.1f} ms, {judge(meanwhile, p99, 100, 'ms')}; "
-        f"wrong: {judge(wrong, count - right + failed, 0, '')}",
+        f"{statistics.median(times):.1f} ms, p99 {p99:.1f} ms, {check_max(meanwhile, p99, 100, 'ms')}; "
+        f"wrong: {check_max(wrong, count - right + failed, 0, '')}",
         flush=True,
     )
     shown = json.dumps(leader.client.status()["jobs"])
@@ -214,8 +219,8 @@ def main() -> int:
             other = next(node for node in cluster.nodes.values() if node is not leader)
             measure_starts(leader, options.starts)
             measure_lines(leader, options.starts)
-            measure_leaves(leader, other, options.leaves)
-            measure_crowd(cluster, leader, options.jobs)
+            measure_follower_exits(leader, other, options.leaves)
+            measure_concurrent_jobs(cluster, leader, options.jobs)
         finally:
             cluster.stop()
     return exit_code()

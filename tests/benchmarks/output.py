@@ -21,7 +21,7 @@ from secrets import token_hex
 import psutil
 
 from leader.clock import MILLISECOND_NS, now_ns
-from tests.benchmarks.goals import exit_code, judge
+from tests.benchmarks.goals import check_max, exit_code
 from tests.e2e.installed import install
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
 
@@ -88,10 +88,10 @@ def main() -> int:
                     [elapsed_ms(node, shell, line) for shell in ("sh", ONCE_SHELL)] for _ in range(times)
                 ]
                 plain, relayed = map(statistics.median, zip(*pairs, strict=True))
-                verdict = judge(f"200 MB of {name}, relative to the shell", relayed / plain, 1.5, "times")
+                verdict = check_max(f"200 MB of {name}, relative to the shell", relayed / plain, 1.5, "times")
                 print(f"{name}: sh {plain:.0f} ms, leader-once {relayed:.0f} ms (medians), {verdict}")
             small, large = relay_peak_mb(node, SIZE // 10), relay_peak_mb(node, SIZE)
-            verdict = judge("memory of the relay, 200 MB relative to 20 MB", large / small, 1.2, "times")
+            verdict = check_max("memory of the relay, 200 MB relative to 20 MB", large / small, 1.2, "times")
             print(f"relay: {small:.1f} MB after 20 MB, {large:.1f} MB after 200 MB, {verdict}")
     return exit_code()
 

@@ -13,10 +13,10 @@ from pathlib import Path
 from leader.clock import now_ns
 from leader.instances.embedded import LocalRedisServers
 from tests.benchmarks.nodes import Cluster, Node
-from tests.benchmarks.precedence import precedence
+from tests.benchmarks.precedence import realtime_priority
 
 NS_PER_MS = 1_000_000
-PATIENCE_S = 30.0
+TIMEOUT_S = 30.0
 
 
 @contextmanager
@@ -35,7 +35,7 @@ def own_cluster(lease_s: float, candidates: int, instances: int) -> Iterator[Clu
             cluster.stop()
 
 
-def replaced(cluster: Cluster, number: signal.Signals, settling_s: float) -> float:
+def measure_failover_ms(cluster: Cluster, number: signal.Signals, settling_s: float) -> float:
     """Signal the leading agent, and return the milliseconds until another node reports leadership.
 
     On a busy machine the node may have lost its lease before the signal; the measurement is then retried.
@@ -44,13 +44,13 @@ def replaced(cluster: Cluster, number: signal.Signals, settling_s: float) -> flo
         settle(cluster, settling_s)
         leader = cluster.wait_for_leader()
         cluster.drain()
-        with precedence():
+        with realtime_priority():
             began = now_ns()
             os.kill(leader.pid, number)
             successor = next_leader(cluster)
             took_ms = (now_ns() - began) / NS_PER_MS
         if successor:
-            wait_for_yes(successor)
+            wait_until_leader(successor)
         cluster.forget(leader.name)
         cluster.launch(leader.name)
         cluster.follow(leader.name)
@@ -61,12 +61,12 @@ def replaced(cluster: Cluster, number: signal.Signals, settling_s: float) -> flo
 def next_leader(cluster: Cluster) -> Node | None:
     """Wait until a node reports that it leads; return None if none does, because one led already."""
     try:
-        return cluster.next_gain(PATIENCE_S)
+        return cluster.next_gain(TIMEOUT_S)
     except TimeoutError:
         return None
 
 
-def wait_for_yes(node: Node) -> None:
+def wait_until_leader(node: Node) -> None:
     """Poll the node until it reports leadership."""
     while not node.client.is_leader():
         pass

@@ -13,9 +13,9 @@ from types import TracebackType
 from typing import Self
 
 from leader.clock import now_ns
-from tests.benchmarks.precedence import precedence
+from tests.benchmarks.precedence import realtime_priority
 
-PATIENCE_S = 60.0
+TIMEOUT_S = 60.0
 NS_PER_MS = 1_000_000
 
 
@@ -57,13 +57,13 @@ class Peers:
         """
         self._let_pass(settling_s)
         leader = self._leader()
-        with precedence():
+        with realtime_priority():
             began = now_ns()
             os.kill(leader.pid, number)
             self._forget(leader)
             self._leader()
             took_ms = (now_ns() - began) / NS_PER_MS
-        leader.communicate(timeout=PATIENCE_S)
+        leader.communicate(timeout=TIMEOUT_S)
         self._start()
         return took_ms
 
@@ -79,11 +79,11 @@ class Peers:
 
     def _leader(self) -> subprocess.Popen[bytes]:
         """Wait for a leader and return it."""
-        deadline = now_ns() + int(PATIENCE_S * 1e9)
+        deadline = now_ns() + int(TIMEOUT_S * 1e9)
         while not self._said:
             if now_ns() > deadline:
                 raise TimeoutError(f"nobody leads: {self._command}")
-            self._hear(PATIENCE_S)
+            self._hear(TIMEOUT_S)
         return next(reversed(self._said))
 
     def _let_pass(self, seconds: float) -> None:
@@ -99,7 +99,7 @@ class Peers:
                 self._said[key.data] = None
             else:
                 self._forget(key.data)
-                key.data.communicate(timeout=PATIENCE_S)
+                key.data.communicate(timeout=TIMEOUT_S)
                 self._start()
 
 

@@ -52,7 +52,7 @@ text { font: 12px system-ui, sans-serif; fill: #24292f }
 """
 
 
-def drawn(rows: Sequence[Row]) -> str:
+def render_svg(rows: Sequence[Row]) -> str:
     """Render all panels as one SVG image."""
     parts, y = [], 0
     for panel in PANELS:

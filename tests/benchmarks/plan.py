@@ -66,7 +66,7 @@ def footprint(label: str, *arguments: str) -> Step:
     return Step("footprint", label, arguments, (*arguments, "--quick"), 1.2, 0.5)
 
 
-def burden(label: str, word: str) -> Step:
+def stress_step(label: str, word: str) -> Step:
     """Return a 15-minute stress step; parallel steps are also exposed to each other's stressors."""
     return Step("load", label, (word,), (word, "--quick"), 15.6, 1.2)
 
@@ -86,10 +86,10 @@ PLAN: tuple[Group, ...] = (
     (Step("scale", "100 and 300 nodes", ("--nodes", "100", "300"), ("--nodes", "30", "--quick"), 5.4),),
     (Step("served", "", (), ("--seconds", "10"), 1.6, 0.7),),
     (
-        burden("cores busy", "cores"),
-        burden("disk busy", "disk"),
-        burden("slow instance", "slow"),
-        burden("lost packets", "loss"),
+        stress_step("cores busy", "cores"),
+        stress_step("disk busy", "disk"),
+        stress_step("slow instance", "slow"),
+        stress_step("lost packets", "loss"),
     ),
     (Step("faults", "", (), (), 1.5, 1.5),),
     (Step("once", "", (), ("--starts", "10", "--leaves", "5", "--jobs", "30"), 2.0, 0.5),),
@@ -108,7 +108,7 @@ STEPS = tuple(step for group in PLAN for step in group)
 PROGRAMS = tuple(dict.fromkeys(step.program for step in STEPS))
 
 
-def chosen(names: Sequence[str], *, quick: bool) -> list[Group]:
+def select_groups(names: Sequence[str], *, quick: bool) -> list[Group]:
     """Select steps by program name or slug, keeping their groups; select all if `names` is empty."""
     wanted = [
         tuple(
@@ -122,7 +122,7 @@ def chosen(names: Sequence[str], *, quick: bool) -> list[Group]:
     return [group for group in wanted if group]
 
 
-def fitting(groups: Sequence[Group], within: float, *, quick: bool) -> list[Group]:
+def groups_within(groups: Sequence[Group], within: float, *, quick: bool) -> list[Group]:
     """Return the initial groups whose planned durations fit into `within` minutes."""
     left = within
     fit = []

@@ -9,15 +9,15 @@ import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-FIRST = os.SCHED_FIFO | os.SCHED_RESET_ON_FORK
+REALTIME_POLICY = os.SCHED_FIFO | os.SCHED_RESET_ON_FORK
 
 
 @contextmanager
-def precedence() -> Iterator[bool]:
+def realtime_priority() -> Iterator[bool]:
     """Run this thread at real-time priority during the block; yield False if that is not permitted."""
     policy, parameters = os.sched_getscheduler(0), os.sched_getparam(0)
     try:
-        os.sched_setscheduler(0, FIRST, os.sched_param(os.sched_get_priority_min(os.SCHED_FIFO)))
+        os.sched_setscheduler(0, REALTIME_POLICY, os.sched_param(os.sched_get_priority_min(os.SCHED_FIFO)))
     except PermissionError:
         yield False
         return
@@ -27,7 +27,7 @@ def precedence() -> Iterator[bool]:
         os.sched_setscheduler(0, policy, parameters)
 
 
-def how_observed() -> str:
+def describe_priority() -> str:
     """Describe the observer's priority for a result row."""
-    with precedence() as may:
+    with realtime_priority() as may:
         return "observed at real-time priority" if may else "observed at the same priority"

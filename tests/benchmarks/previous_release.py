@@ -22,7 +22,7 @@ from typing import NamedTuple
 from leader.clock import SECOND_NS, now_ns
 from leader.protocol.runs import MAX_STORED_RUNS
 from tests.benchmarks.meter import cpu_ns
-from tests.benchmarks.rows import OWN, Figure, exit_code, tell
+from tests.benchmarks.rows import OWN, Figure, exit_code, report_row
 from tests.e2e.installed import PROJECT, install
 from tests.e2e.released import RELEASES, Release, install_release
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
@@ -90,7 +90,9 @@ def compare(
         Figure("time ratio", median(new.wall_s / old.wall_s for new, old in pairs), "times", most=max_ratio),
         Figure("CPU ratio", median(new.cpu_s / old.cpu_s for new, old in pairs), "times"),
     )
-    tell(f"{case}, against the release", OWN, figures, f"medians of {rounds} rounds; release {RELEASES[-1]}")
+    report_row(
+        f"{case}, against the release", OWN, figures, f"medians of {rounds} rounds; release {RELEASES[-1]}"
+    )
 
 
 def read_clocks(node: Node) -> Sample:

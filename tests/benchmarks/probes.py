@@ -18,7 +18,7 @@ from pathlib import Path
 import psutil
 
 from leader.instances.embedded import LocalRedisServers
-from tests.benchmarks.goals import exit_code, judge_least
+from tests.benchmarks.goals import check_min, exit_code
 from tests.support.agents import Cluster, Node, Settings
 from tests.support.ports import free_port
 
@@ -63,7 +63,7 @@ def main() -> int:
                 for method, options in METHODS.items():
                     measure(node, ports[name], requests // 10, options)
                     per_cpu, per_s = measure(node, ports[name], requests, options)
-                    told = judge_least(f"{role} {method}", per_cpu, GOAL, "requests per CPU second")
+                    told = check_min(f"{role} {method}", per_cpu, GOAL, "requests per CPU second")
                     print(
                         f"{role} {method:7}: {per_cpu:,.0f} requests per CPU second, {told}; {per_s:,.0f}/s"
                     )

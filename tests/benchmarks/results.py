@@ -9,7 +9,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 
 from tests.benchmarks.page import page
-from tests.benchmarks.picture import drawn
+from tests.benchmarks.picture import render_svg
 from tests.benchmarks.plan import PROGRAMS, STEPS
 from tests.benchmarks.rows import Row, from_line, to_line
 from tests.benchmarks.runs import Run
@@ -32,14 +32,14 @@ def path_of(directory: Path, slug: str) -> Path:
     return directory / DATA / f"{slug}.jsonl"
 
 
-def keep(directory: Path, run: Run, rows: str) -> None:
+def save_step(directory: Path, run: Run, rows: str) -> None:
     """Write one step's results as JSON lines."""
     path = path_of(directory, run.step)
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_text(json.dumps(asdict(run), ensure_ascii=False) + "\n" + rows, encoding="utf-8")
 
 
-def known(directory: Path, slug: str) -> tuple[Run, tuple[Row, ...]] | None:
+def load_step(directory: Path, slug: str) -> tuple[Run, tuple[Row, ...]] | None:
     """Load a step's stored run and rows; return None if it has no result file."""
     path = path_of(directory, slug)
     if not path.exists():
@@ -50,7 +50,7 @@ def known(directory: Path, slug: str) -> tuple[Run, tuple[Row, ...]] | None:
 
 def load(directory: Path = HERE) -> Results:
     """Load all results in a directory, and add the derived rows."""
-    found = [each for step in STEPS if (each := known(directory, step.slug))]
+    found = [each for step in STEPS if (each := load_step(directory, step.slug))]
     rows = [row for _, rows in found for row in rows]
     rows = sorted([*rows, *lowest_lease(rows)], key=lambda row: PROGRAMS.index(row.part))
     return Results(tuple(run for run, _ in found), tuple(rows))
@@ -60,7 +60,7 @@ def save(directory: Path) -> None:
     """Generate the page and the chart from the stored results."""
     results = load(directory)
     (directory / PAGE).write_text(page(results.runs, results.rows), encoding="utf-8")
-    (directory / PICTURE).write_text(drawn(results.rows), encoding="utf-8")
+    (directory / PICTURE).write_text(render_svg(results.rows), encoding="utf-8")
 
 
 def as_lines(rows: tuple[Row, ...]) -> str:

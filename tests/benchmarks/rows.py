@@ -75,7 +75,7 @@ class Row:
 
     def __str__(self) -> str:
         goals = [figure.goal for figure in self.figures if figure.goal]
-        return f"{self.case}: {self.who}: {'; '.join([shown(self), *goals])}"
+        return f"{self.case}: {self.who}: {'; '.join([format_figures(self), *goals])}"
 
 
 def number(value: float) -> str:
@@ -87,12 +87,12 @@ def number(value: float) -> str:
     return said.rstrip("0").rstrip(".") if "." in said else said
 
 
-def shown(row: Row) -> str:
+def format_figures(row: Row) -> str:
     """Format a row's figures on one line, or the reason why it has none."""
     return ", ".join(str(figure) for figure in row.figures) or row.how.partition(":")[0]
 
 
-def spread(
+def latency_figures(
     times_ms: Sequence[float], *, p50: float | None = None, p99: float | None = None
 ) -> tuple[Figure, ...]:
     """Return the median, 99th percentile, maximum and count of times in milliseconds."""
@@ -106,14 +106,14 @@ def spread(
     )
 
 
-def tell(case: str, who: str, figures: Sequence[Figure], how: str = "") -> None:
+def report_row(case: str, who: str, figures: Sequence[Figure], how: str = "") -> None:
     """Print a row of the current benchmark with a timestamp, and record it."""
     row = Row(part(), case, who, tuple(figures), how)
-    say(str(row))
+    print_progress(str(row))
     record(row)
 
 
-def say(what: str) -> None:
+def print_progress(what: str) -> None:
     """Print a progress message with a timestamp."""
     print(f"{utc_iso(wall_ms())[11:19]} {what}", flush=True)
 

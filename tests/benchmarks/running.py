@@ -17,11 +17,11 @@ from leader.clock import now_ns, utc_iso, wall_ms
 from leader.jobs.processes import kill_all
 from tests.benchmarks import surroundings
 from tests.benchmarks.plan import GRACE_S, Group, Step
-from tests.benchmarks.results import as_lines, keep, path_of
-from tests.benchmarks.rows import OWN, RECORD, Row, say
+from tests.benchmarks.results import as_lines, path_of, save_step
+from tests.benchmarks.rows import OWN, RECORD, Row, print_progress
 from tests.benchmarks.runs import Run
 
-TOLD_EACH_S, LOOKS_EACH_S, UNWINDS_WITHIN_S = 120.0, 0.2, 60.0
+PROGRESS_INTERVAL_S, POLL_INTERVAL_S, STOP_TIMEOUT_S = 120.0, 0.2, 60.0
 
 
 @dataclass(slots=True)
@@ -37,7 +37,7 @@ class Session:
     versions: str
 
 
-class Running:
+class StepProcess:
     """The process and output files of one running step."""
 
     def __init__(self, step: Step, group: Group, session: Session) -> None:
@@ -84,7 +84,7 @@ class Running:
         if self.process.poll() is None:
             os.killpg(self.process.pid, signal.SIGINT)
             try:
-                self.process.wait(UNWINDS_WITHIN_S)
+                self.process.wait(STOP_TIMEOUT_S)
             except subprocess.TimeoutExpired:
                 os.killpg(self.process.pid, signal.SIGKILL)
                 self.process.wait()
@@ -105,7 +105,7 @@ class Running:
         )
         rows = self._rows.read_text(encoding="utf-8")
         rows += "" if run.is_complete else as_lines((self._failure(),))
-        keep(self._session.out, run, rows)
+        save_step(self._session.out, run, rows)
         self._rows.unlink()
         self._complaints.unlink()
         return run
@@ -125,8 +125,8 @@ def minute() -> str:
 
 def run_together(group: Group, session: Session) -> list[Run]:
     """Run a group's steps in parallel; leave no process behind, even if interrupted."""
-    say(f"== {', '.join(step.name for step in group)}")
-    running = [Running(step, group, session) for step in group]
+    print_progress(f"== {', '.join(step.name for step in group)}")
+    running = [StepProcess(step, group, session) for step in group]
     runs = []
     try:
         while left := [each for each in running if each.is_alive]:
@@ -135,19 +135,19 @@ def run_together(group: Group, session: Session) -> list[Run]:
         for each in running:
             each.end()
             runs.append(each.keep())
-            say(f"   {runs[-1].step} took {runs[-1].seconds / 60:.1f} min, exit {runs[-1].code}")
+            print_progress(f"   {runs[-1].step} took {runs[-1].seconds / 60:.1f} min, exit {runs[-1].code}")
         kill_all(running[0].process.pid)
     return runs
 
 
-def wait_for(left: Sequence[Running]) -> None:
+def wait_for(left: Sequence[StepProcess]) -> None:
     """Wait for any step to exit; if none does in time, print progress and stop the overdue steps."""
-    until_ns = now_ns() + int(min(TOLD_EACH_S, *(max(1.0, each.left_s) for each in left)) * 1e9)
+    until_ns = now_ns() + int(min(PROGRESS_INTERVAL_S, *(max(1.0, each.left_s) for each in left)) * 1e9)
     while now_ns() < until_ns:
         if not all(each.is_alive for each in left):
             return
-        time.sleep(LOOKS_EACH_S)
-    say(f"   still {'; '.join(map(str, left))}")
+        time.sleep(POLL_INTERVAL_S)
+    print_progress(f"   still {'; '.join(map(str, left))}")
     for each in left:
         if each.left_s <= 0:
             each.end(late=True)

@@ -24,14 +24,14 @@ from itertools import product
 from pathlib import Path
 
 from leader.instances.embedded import LocalRedisServers
-from tests.benchmarks.crowds import Crowd, Ending, crowd_of
-from tests.benchmarks.meter import Served, Used, serving, using
-from tests.benchmarks.rows import OWN, Figure, exit_code, tell
+from tests.benchmarks.crowds import AgentPool, FailoverResult, start_agent_pool
+from tests.benchmarks.meter import ProcessUsage, ServerTraffic, measure_traffic, measure_usage
+from tests.benchmarks.rows import OWN, Figure, exit_code, report_row
 
 LEASE_S = 10
 """The lease that the goals apply to."""
-MOST_CPU, MOST_CLAIMS = 5.0, 2.0
-PATIENCE, STARTS_WITHIN = 6, 12
+MAX_CPU_PERCENT, MAX_CLAIMS = 5.0, 2.0
+FAILOVER_TIMEOUT_LEASES, START_TIMEOUT_LEASES = 6, 12
 """Timeouts, in multiples of the lease duration."""
 
 
@@ -58,7 +58,7 @@ def main() -> int:
         cpu = measure(size)
         if cpu is not None and size.ends:
             costs[size.nodes] = cpu
-    tell_curve(costs)
+    report_scaling(costs)
     return exit_code()
 
 
@@ -85,47 +85,51 @@ def measure(size: Size) -> float | None:
     with (
         tempfile.TemporaryDirectory(prefix="lb-") as directory,
         LocalRedisServers(Path(directory) / "q", size.instances, "tcp") as quorum,
-        crowd_of(size.nodes, size.elections, quorum.urls, f"{size.lease_s}s", size.lease_s) as crowd,
+        start_agent_pool(size.nodes, size.elections, quorum.urls, f"{size.lease_s}s", size.lease_s) as crowd,
     ):
-        if not crowd.settled(size.elections, STARTS_WITHIN * size.lease_s):
-            tell_failure(size, crowd, quorum)
+        if not crowd.settled(size.elections, START_TIMEOUT_LEASES * size.lease_s):
+            report_failure(size, crowd, quorum)
             return None
         crowd.wait(size.lease_s)  # let the last agents join and be discovered
         cpu = meter(size, crowd, quorum)
         for how in ("crash", "release") if size.ends else ():
-            tell_endings(size, how, [end(size, crowd, how) for _ in range(size.ends)])
+            report_failovers(size, how, [measure_failover(size, crowd, how) for _ in range(size.ends)])
         return cpu
 
 
-def end(size: Size, crowd: Crowd, how: str) -> Ending | None:
+def measure_failover(size: Size, crowd: AgentPool, how: str) -> FailoverResult | None:
     """Measure one failover, then wait one lease for the old leader to rejoin."""
-    ending = crowd.end_leader(how, PATIENCE * size.lease_s)
+    ending = crowd.end_leader(how, FAILOVER_TIMEOUT_LEASES * size.lease_s)
     crowd.wait(size.lease_s)
     return ending
 
 
-def meter(size: Size, crowd: Crowd, quorum: LocalRedisServers) -> float:
+def meter(size: Size, crowd: AgentPool, quorum: LocalRedisServers) -> float:
     """Measure and report the steady-state load, and return the instances' mean CPU percentage."""
     with ExitStack() as stack:
-        instances = [stack.enter_context(using(quorum.pid(index))) for index in range(size.instances)]
-        processes = [stack.enter_context(using(process.pid)) for process in crowd.processes]
-        served = stack.enter_context(serving(quorum.urls[0]))
+        instances = [stack.enter_context(measure_usage(quorum.pid(index))) for index in range(size.instances)]
+        processes = [stack.enter_context(measure_usage(process.pid)) for process in crowd.processes]
+        served = stack.enter_context(measure_traffic(quorum.urls[0]))
         lost = sum(told.what == "lost" for told in crowd.listen(size.seconds))
-    tell_steady(size, instances, processes, served, lost)
+    report_steady_state(size, instances, processes, served, lost)
     return mean_cpu(instances)
 
 
-def mean_cpu(instances: Sequence[Used]) -> float:
+def mean_cpu(instances: Sequence[ProcessUsage]) -> float:
     """Return the instances' mean CPU usage, in percent of a core."""
     return statistics.mean(used.cpu for used in instances)
 
 
-def tell_steady(
-    size: Size, instances: Sequence[Used], processes: Sequence[Used], served: Served, lost: int
+def report_steady_state(
+    size: Size,
+    instances: Sequence[ProcessUsage],
+    processes: Sequence[ProcessUsage],
+    served: ServerTraffic,
+    lost: int,
 ) -> None:
     """Report the steady-state row."""
     cpu = mean_cpu(instances)
-    tell(
+    report_row(
         f"{size}: steady",
         OWN,
         [
@@ -144,10 +148,10 @@ def tell_steady(
 
 def cost(size: Size, cpu: float) -> Figure:
     """Return an instance's CPU figure, with the goal if it applies to this lease."""
-    return Figure("CPU of an instance", cpu, "%", most=MOST_CPU if size.lease_s == LEASE_S else None)
+    return Figure("CPU of an instance", cpu, "%", most=MAX_CPU_PERCENT if size.lease_s == LEASE_S else None)
 
 
-def tell_curve(costs: Mapping[int, float]) -> None:
+def report_scaling(costs: Mapping[int, float]) -> None:
     """Report CPU growth and the node count that saturates a core, extrapolated from the two largest sizes."""
     if len(costs) < 2:
         return
@@ -155,7 +159,7 @@ def tell_curve(costs: Mapping[int, float]) -> None:
     power = math.log(dear / cheap) / math.log(many / few)
     if power <= 0:
         return
-    tell(
+    report_row(
         "an instance is saturated",
         OWN,
         [
@@ -166,37 +170,37 @@ def tell_curve(costs: Mapping[int, float]) -> None:
     )
 
 
-def tell_endings(size: Size, how: str, endings: Sequence[Ending | None]) -> None:
+def report_failovers(size: Size, how: str, endings: Sequence[FailoverResult | None]) -> None:
     """Report the failovers after crashes or after releases."""
     case = f"{size}: {how} of the leader"
     known = [ending for ending in endings if ending is not None]
     unsettled = Figure("unsettled", len(endings) - len(known), f"of {len(endings)}", most=0)
     if not known:
-        tell(case, OWN, [unsettled])
+        report_row(case, OWN, [unsettled])
         return
-    tell(
+    report_row(
         case,
         OWN,
         [
             Figure("p50", statistics.median(each.leaderless_ms for each in known), "ms"),
             Figure("worst", max(each.leaderless_ms for each in known), "ms"),
             Figure("from the first claim", statistics.median(each.settling_ms for each in known), "ms"),
-            Figure("claims of the winner", max(each.claims for each in known), "", most=MOST_CLAIMS),
+            Figure("claims of the winner", max(each.claims for each in known), "", most=MAX_CLAIMS),
             Figure("herd", max(each.herd for each in known), "claimed"),
             unsettled,
         ],
     )
 
 
-def tell_failure(size: Size, crowd: Crowd, quorum: LocalRedisServers) -> None:
+def report_failure(size: Size, crowd: AgentPool, quorum: LocalRedisServers) -> None:
     """Report a size that overloaded the quorum or this machine."""
     with ExitStack() as stack:
-        instances = [stack.enter_context(using(quorum.pid(index))) for index in range(size.instances)]
+        instances = [stack.enter_context(measure_usage(quorum.pid(index))) for index in range(size.instances)]
         crowd.wait(size.lease_s)
     cpu = mean_cpu(instances)
     of = len(crowd.processes)
-    tell(
-        f"{size}: not settled within {STARTS_WITHIN * size.lease_s} s",
+    report_row(
+        f"{size}: not settled within {START_TIMEOUT_LEASES * size.lease_s} s",
         OWN,
         [
             Figure("led", len(crowd.holders), f"of {size.elections} elections", least=size.elections),

@@ -29,17 +29,17 @@ from leader.instances.embedded import LocalRedisServers
 from leader.instances.instance import RedisServerClient
 from leader.instances.registry import NodeRegistryPayloadCache
 from leader.protocol.calls import LeaseRequest, ObserveLease, QuorumConfiguration
-from tests.benchmarks.meter import cpu_ns, serving, using
+from tests.benchmarks.meter import cpu_ns, measure_traffic, measure_usage
 from tests.benchmarks.nodes import Cluster
-from tests.benchmarks.rows import OWN, Figure, exit_code, tell
+from tests.benchmarks.rows import OWN, Figure, exit_code, report_row
 
 LEASE_S = 10
-BEAT_S = LEASE_S / 3
+HEARTBEAT_S = LEASE_S / 3
 SERVERS = 5
 """A node reads the registry from each server in turn, so from this one at every fifth heartbeat."""
 TIMEOUT_NS = LEASE_S * 10**9 // 10
 GOAL = 5.0
-WITHOUT_PAUSE = 5000
+BURST_HEARTBEATS = 5000
 
 
 def main() -> int:
@@ -61,16 +61,16 @@ def main() -> int:
         try:
             cluster.start(1)
             cluster.wait_for_leader()
-            with played(quorum.urls[0], options.nodes - 1) as crowd:
+            with emulate_followers(quorum.urls[0], options.nodes - 1) as crowd:
                 measure(options.nodes, options.seconds, quorum, crowd)
-            measure_awake(options.nodes, quorum)
+            measure_burst(options.nodes, quorum)
         finally:
             cluster.stop()
     return exit_code()
 
 
 @dataclass(slots=True)
-class Crowd:
+class FollowerStats:
     """Counters of the emulated followers."""
 
     calls: int = 0
@@ -80,9 +80,9 @@ class Crowd:
 
 
 @contextmanager
-def played(url: str, count: int) -> Iterator[Crowd]:
+def emulate_followers(url: str, count: int) -> Iterator[FollowerStats]:
     """Emulate followers on a separate thread; yield after an average of two heartbeats each."""
-    crowd, over = Crowd(), threading.Event()
+    crowd, over = FollowerStats(), threading.Event()
     registration, instances = followers(url, count)
 
     async def play() -> None:
@@ -122,7 +122,7 @@ def followers(url: str, count: int) -> tuple[str, list[RedisServerClient]]:
     return registration, instances
 
 
-async def follow(instance: RedisServerClient, registration: str, crowd: Crowd) -> None:
+async def follow(instance: RedisServerClient, registration: str, crowd: FollowerStats) -> None:
     """Emulate a follower: receive notifications, and query the lease and register at each heartbeat."""
 
     def hear(_notice: object) -> None:
@@ -130,19 +130,19 @@ async def follow(instance: RedisServerClient, registration: str, crowd: Crowd) -
 
     listening = asyncio.create_task(instance.listen(hear))
     try:
-        await asyncio.sleep(random.uniform(0, 2 * BEAT_S))
+        await asyncio.sleep(random.uniform(0, 2 * HEARTBEAT_S))
         first = random.randrange(SERVERS)
         for number in itertools.count(first):
             began = clock.now_ns()
-            crowd.known = await beat(instance, registration, number) or crowd.known
+            crowd.known = await send_heartbeat(instance, registration, number) or crowd.known
             crowd.calls += 1
-            await asyncio.sleep(BEAT_S - (clock.now_ns() - began) / 1e9)
+            await asyncio.sleep(HEARTBEAT_S - (clock.now_ns() - began) / 1e9)
     finally:
         listening.cancel()
         await instance.close()
 
 
-async def beat(instance: RedisServerClient, registration: str, number: int) -> int:
+async def send_heartbeat(instance: RedisServerClient, registration: str, number: int) -> int:
     """Send one heartbeat; return the node count if it reads the registry from this server, otherwise 0."""
     reads = number % SERVERS == 0
     ask = LeaseRequest("default", f"played-{number}", 0, ObserveLease())
@@ -150,12 +150,12 @@ async def beat(instance: RedisServerClient, registration: str, number: int) -> i
     return len(await instance.read_registry(timeout_ns=TIMEOUT_NS)) if reads else 0
 
 
-def measure(nodes: int, seconds: float, quorum: LocalRedisServers, crowd: Crowd) -> None:
+def measure(nodes: int, seconds: float, quorum: LocalRedisServers, crowd: FollowerStats) -> None:
     """Measure and report the server's load over `seconds`."""
     calls, notices = crowd.calls, crowd.notices
-    with using(quorum.pid(0)) as used, serving(quorum.urls[0]) as served:
+    with measure_usage(quorum.pid(0)) as used, measure_traffic(quorum.urls[0]) as served:
         threading.Event().wait(seconds)
-    tell(
+    report_row(
         f"{nodes:,} nodes, as one server has them",
         OWN,
         [
@@ -170,26 +170,26 @@ def measure(nodes: int, seconds: float, quorum: LocalRedisServers, crowd: Crowd)
     )
 
 
-def measure_awake(nodes: int, quorum: LocalRedisServers) -> None:
+def measure_burst(nodes: int, quorum: LocalRedisServers) -> None:
     """Report the server's CPU time per back-to-back heartbeat, with all nodes registered."""
     registration, (instance,) = followers(quorum.urls[0], 1)
 
     async def ask_on() -> None:
-        for number in range(WITHOUT_PAUSE):
-            await beat(instance, registration, number)
+        for number in range(BURST_HEARTBEATS):
+            await send_heartbeat(instance, registration, number)
         await instance.close()
 
     before = cpu_ns(quorum.pid(0))
     asyncio.run(ask_on())
-    each_us = (cpu_ns(quorum.pid(0)) - before) / 1000 / WITHOUT_PAUSE
-    tell(
+    each_us = (cpu_ns(quorum.pid(0)) - before) / 1000 / BURST_HEARTBEATS
+    report_row(
         f"{nodes:,} nodes, as a server has them that is awake",
         OWN,
         [
             Figure("a beat", each_us, "us of it"),
-            Figure("for all", each_us * nodes / BEAT_S / 10_000, "%, calculated"),
+            Figure("for all", each_us * nodes / HEARTBEAT_S / 10_000, "%, calculated"),
         ],
-        f"{WITHOUT_PAUSE:,} beats of one node, without a pause",
+        f"{BURST_HEARTBEATS:,} beats of one node, without a pause",
     )
 
 

@@ -36,8 +36,8 @@ from leader.server.binding import bind_socket
 from leader.server.http import json_line
 from leader.server.server import ApiServer
 from leader.tui.page import write_page
-from tests.benchmarks.goals import exit_code, judge
-from tests.unit.api.fakes import HandmadeSource
+from tests.benchmarks.goals import check_max, exit_code
+from tests.unit.api.fakes import FakeSource
 from tests.unit.tui.examples import large
 
 SIZES = ((50, 200, 400),)
@@ -58,16 +58,16 @@ def main() -> int:
     if options.serve:
         path, elections, nodes = options.serve
         asyncio.run(serve(Path(path), large(int(elections), int(nodes))))
-    bare = measured(lambda: piped(BARE), options.times)
+    bare = time_runs(lambda: piped(BARE), options.times)
     print(f"python -I -c pass: {bare}")
     for elections, nodes, goal in SIZES:
         compare(elections, nodes, goal, options.times, bare)
-    hold(options.times)
+    measure_loop_blocking(options.times)
     return exit_code()
 
 
 @dataclass(frozen=True, slots=True)
-class Took:
+class Timing:
     """Median and maximum wall time, and median CPU time, of several runs in milliseconds."""
 
     wall: float
@@ -78,20 +78,20 @@ class Took:
         return f"median {self.wall:.1f} ms, worst {self.worst:.1f} ms, processor {self.processor:.1f} ms"
 
 
-def compare(elections: int, nodes: int, goal: int, times: int, bare: Took) -> None:
+def compare(elections: int, nodes: int, goal: int, times: int, bare: Timing) -> None:
     """Time the command at one cluster size, piped and on a terminal."""
     with tempfile.TemporaryDirectory(prefix="lb-") as directory:
         path = Path(directory) / "s"
         with serving(path, elections, nodes):
             command = [str(COMMAND), "status", "--socket", str(path)]
             for how, run in (("piped", piped), ("on a terminal", on_terminal)):
-                took = measured(lambda run=run: run(command), times)
+                took = time_runs(lambda run=run: run(command), times)
                 what = f"{elections} x {nodes} {how}"
                 ratio = took.processor / bare.processor
-                print(f"{what}: {took}, {ratio:.1f} x bare; {judge(what, took.wall, goal, 'ms')}")
+                print(f"{what}: {took}, {ratio:.1f} x bare; {check_max(what, took.wall, goal, 'ms')}")
 
 
-def measured(action: Callable[[], object], times: int, who: int = resource.RUSAGE_CHILDREN) -> Took:
+def time_runs(action: Callable[[], object], times: int, who: int = resource.RUSAGE_CHILDREN) -> Timing:
     """Time repeated runs of an action, after one warm-up run."""
     action()
     wall, processor = [], []
@@ -100,7 +100,7 @@ def measured(action: Callable[[], object], times: int, who: int = resource.RUSAG
         action()
         wall.append((now_ns() - began) / NS_PER_MS)
         processor.append(used_ms(who) - used)
-    return Took(statistics.median(wall), max(wall), statistics.median(processor))
+    return Timing(statistics.median(wall), max(wall), statistics.median(processor))
 
 
 def used_ms(who: int) -> float:
@@ -139,7 +139,7 @@ def drain(descriptor: int) -> None:
 
 
 @dataclass
-class Large(HandmadeSource):
+class FixedViewSource(FakeSource):
     """An API source with a fixed status view."""
 
     wait_until_known: ClusterStatusView | None = None
@@ -152,7 +152,7 @@ class Large(HandmadeSource):
 
 async def serve(path: Path, view: ClusterStatusView) -> None:
     """Serve the view until killed; print a line when ready."""
-    server = ApiServer(Large(wait_until_known=view))
+    server = ApiServer(FixedViewSource(wait_until_known=view))
     server.serve(bind_socket(path))
     print("serving", flush=True)
     await asyncio.Event().wait()
@@ -182,11 +182,11 @@ def serving(path: Path, elections: int, nodes: int) -> Iterator[None]:
 # The agent's side.
 
 
-def hold(times: int) -> None:
+def measure_loop_blocking(times: int) -> None:
     """Measure how long the largest status response blocks the event loop of an agent that knows all nodes."""
     elections, nodes, _ = SIZES[-1]
     view = large(elections, nodes)
-    registry = heard_of(view)
+    registry = build_registry(view)
     no_history = LeadershipHistoryView((), ())
     for kind, write in (
         ("JSON", json_line),
@@ -195,16 +195,16 @@ def hold(times: int) -> None:
             lambda known: write_page(known, no_history, JobStatusReport("", 0), ProblemReport("", 0)),
         ),
     ):
-        took = measured(
+        took = time_runs(
             lambda write=write: write(replace(view, nodes=registry.views(now_ns()))),
             times,
             resource.RUSAGE_SELF,
         )
         what = f"{elections} x {nodes}: nodes and {kind} on the agent's loop"
-        print(f"{what}: {took}; {judge(what, took.wall, LOOP_GOAL_MS, 'ms')}")
+        print(f"{what}: {took}; {check_max(what, took.wall, LOOP_GOAL_MS, 'ms')}")
 
 
-def heard_of(view: ClusterStatusView) -> NodeRegistry:
+def build_registry(view: ClusterStatusView) -> NodeRegistry:
     """Build a node registry in which every instance has reported all nodes."""
     registry = NodeRegistry()
     shown = [

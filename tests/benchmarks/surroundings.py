@@ -37,7 +37,7 @@ def machine() -> str:
 def versions() -> str:
     """List the versions, such as `leader 0.1.0 (1a2b3c4), CPython 3.11.7, Valkey 9.1.2, redis 8.1.0, …`."""
     path = find_server()
-    server = _said([server_name(path), "--version"], executable=path)
+    server = _command_output([server_name(path), "--version"], executable=path)
     found = re.search(r"(\w+) server v=(\S+)", server)
     commit = _commit()
     return ", ".join(
@@ -46,7 +46,7 @@ def versions() -> str:
             f"{platform.python_implementation()} {platform.python_version()}",
             f"{found[1]} {found[2]}" if found else server,
             *(f"{name} {version(name)}" for name in DEPENDENCIES),
-            etcd.version() if etcd.is_here() else "no etcd",
+            etcd.version() if etcd.is_installed() else "no etcd",
         ]
     )
 
@@ -54,8 +54,8 @@ def versions() -> str:
 def _commit() -> str:
     """Return the last commit of the measured code, marked if modified since; empty if unknown."""
     git = ["git", "-C", str(PROJECT)]
-    commit = _said([*git, "log", "-1", "--format=%h", "--", *PROGRAM])
-    changed = _said([*git, "status", "--porcelain", "--", *PROGRAM])
+    commit = _command_output([*git, "log", "-1", "--format=%h", "--", *PROGRAM])
+    changed = _command_output([*git, "status", "--porcelain", "--", *PROGRAM])
     return f"{commit}, changed" if commit and changed else commit
 
 
@@ -71,7 +71,7 @@ def _text(path: str) -> str:
         return ""
 
 
-def _said(command: list[str], executable: Path | None = None) -> str:
+def _command_output(command: list[str], executable: Path | None = None) -> str:
     try:
         done = subprocess.run(command, executable=executable, capture_output=True, text=True, check=False)
     except OSError:

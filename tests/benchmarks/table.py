@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from itertools import groupby
 
-from tests.benchmarks.rows import OWN, Row, shown
+from tests.benchmarks.rows import OWN, Row, format_figures
 
 COLUMNS = ("case", "who", "measured", "ratio", "goal", "how")
 
@@ -23,7 +23,7 @@ def _ratio(row: Row, own: Row | None) -> str:
     return f"{first.value / base.value:.2f} x"
 
 
-def together(rows: Sequence[Row]) -> list[Row]:
+def group_by_case(rows: Sequence[Row]) -> list[Row]:
     """Group rows by case, in order of first appearance."""
     first = {(row.part, row.case): index for index, row in reversed(list(enumerate(rows)))}
     return sorted(rows, key=lambda row: first[row.part, row.case])
@@ -32,7 +32,7 @@ def together(rows: Sequence[Row]) -> list[Row]:
 def cells(rows: Sequence[Row]) -> list[tuple[str, ...]]:
     """Return each row's cell texts."""
     return [
-        (row.case, row.who, shown(row), ratio, goals(row), row.how)
+        (row.case, row.who, format_figures(row), ratio, goals(row), row.how)
         for row, ratio in zip(rows, ratios(rows), strict=True)
     ]
 
@@ -42,7 +42,7 @@ def goals(row: Row) -> str:
     return "; ".join(figure.goal for figure in row.figures if figure.goal)
 
 
-def plain(rows: Sequence[Row]) -> str:
+def render_table(rows: Sequence[Row]) -> str:
     """Render the table as text, one block per benchmark, without truncating the last column."""
     return "\n\n".join(f"{part}\n{_aligned([COLUMNS, *words])}" for part, words in _by_part(rows))
 
@@ -54,7 +54,7 @@ def _aligned(lines: Sequence[Sequence[str]]) -> str:
 
 
 def _by_part(rows: Sequence[Row]) -> list[tuple[str, list[tuple[str, ...]]]]:
-    rows = together(rows)
+    rows = group_by_case(rows)
     pairs = zip(rows, cells(rows), strict=True)
     return [
         (part, [words for _, words in group]) for part, group in groupby(pairs, key=lambda pair: pair[0].part)

@@ -22,7 +22,7 @@ from pathlib import Path
 from random import Random
 
 from tests.benchmarks import ticks_cron
-from tests.benchmarks.goals import exit_code, judge
+from tests.benchmarks.goals import check_max, exit_code
 from tests.e2e.installed import install
 from tests.support.agents import Cluster, Settings, quorum_of, short_directory
 from tests.support.rounds import Plan, Rounds, make_ticker
@@ -46,7 +46,7 @@ def lines(job: Path, url: str) -> dict[str, str]:
 
 
 @contextmanager
-def played(plan: Plan, misfortunes: int, seed: int) -> Iterator[tuple[Rounds, Ticker, dict[str, str]]]:
+def run_rounds(plan: Plan, misfortunes: int, seed: int) -> Iterator[tuple[Rounds, Ticker, dict[str, str]]]:
     """Run one round per fault, and yield the rounds, the ticker and the crontab lines."""
     with (
         short_directory() as directory,
@@ -94,7 +94,7 @@ def measure_with_cron(clusters: int, kinds: int) -> None:
         "`is-leader &&` at planned hand-overs": [s["is-leader"] for fault, s in outcomes if fault.is_planned],
     }.items():
         wrong, label = len(counts) - counts.count(1), f"{case}, missed or repeated of {len(counts)}"
-        print(f"{label}: {wrong}, {judge(label, wrong, 0, 'ticks')}")
+        print(f"{label}: {wrong}, {check_max(label, wrong, 0, 'ticks')}")
 
 
 def main() -> int:
@@ -111,12 +111,12 @@ def main() -> int:
         return exit_code()
     plan = Plan(skews={"a": 0.0, "b": -options.skew, "c": options.skew})
     count = -(-options.ticks // plan.jobs_per_round)
-    with played(plan, count, options.seed) as (rounds, ticker, started):
-        tell(rounds, ticker, started)
+    with run_rounds(plan, count, options.seed) as (rounds, ticker, started):
+        report_results(rounds, ticker, started)
     return exit_code()
 
 
-def tell(rounds: Rounds, ticker: Ticker, started: dict[str, str]) -> None:
+def report_results(rounds: Rounds, ticker: Ticker, started: dict[str, str]) -> None:
     """Print the table, the lines, and details of each `once` tick with a wrong start count or history."""
     starts, ticks = ticker.starts(), rounds.ticks("once")
     faults = [rounds.rounds[tick.number].misfortune for tick in ticks]
@@ -134,8 +134,8 @@ def tell(rounds: Rounds, ticker: Ticker, started: dict[str, str]) -> None:
         print(rounds.report(tick))
     doubled = sum(starts[tick] > 1 for tick in ticks)
     missed, of = len(wrong) - doubled, len(ticks)
-    print(f"once: missed {missed}, {judge(f'`once`, missed of {of}', missed, 0, 'ticks')}")
-    print(f"once: twice {doubled}, {judge(f'`once`, run twice of {of}', doubled, 0, 'ticks')}")
+    print(f"once: missed {missed}, {check_max(f'`once`, missed of {of}', missed, 0, 'ticks')}")
+    print(f"once: twice {doubled}, {check_max(f'`once`, run twice of {of}', doubled, 0, 'ticks')}")
 
 
 if __name__ == "__main__":

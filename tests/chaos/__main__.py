@@ -10,15 +10,15 @@ import sys
 import tempfile
 from pathlib import Path
 
-from tests.chaos.disk import go_inside
+from tests.chaos.disk import enter_mount_namespace
 from tests.chaos.history import CHANGED
 from tests.chaos.kinds import KINDS
 from tests.chaos.nemesis import possible_kinds
-from tests.chaos.proof import LONG_MINUTES, lacks
+from tests.chaos.proof import LONG_MINUTES, coverage_gaps
 from tests.chaos.run import Plan, for_minutes, report, run
 from tests.chaos.trial import LEADER, Trial
 
-TOO_LITTLE = 3
+EXIT_LOW_COVERAGE = 3
 VERDICTS = {
     (True, True): "no promise was broken",
     (True, False): "no promise was broken, but this run proves TOO LITTLE",
@@ -39,7 +39,7 @@ def main() -> int:
     parser.add_argument("--changes", action="store_true", help="change the quorum meanwhile, again and again")
     parser.add_argument("--keep", action="store_true", help="keep the files of a good run, too")
     options = parser.parse_args()
-    go_inside()
+    enter_mount_namespace()
     directory = Path(tempfile.mkdtemp(prefix="chaos-"))
     trial = Trial.bent(options.bent) if options.bent else LEADER
     plan = Plan(options.seed, for_minutes(options.minutes), options.only, options.changes)
@@ -47,7 +47,7 @@ def main() -> int:
     print(f"seed {options.seed}, {options.minutes:g} minutes")  # noqa: T201 - report output
     print(report(outcome))  # noqa: T201 - likewise
     wanted = possible_kinds().intersection(options.only or KINDS) | ({CHANGED} if options.changes else set())
-    lacking = list(lacks(outcome.history, wanted))
+    lacking = list(coverage_gaps(outcome.history, wanted))
     print("".join(f"lacks: {sentence}\n" for sentence in lacking), end="")  # noqa: T201 - likewise
     is_good = not (outcome.violations or outcome.troubles)
     is_proof = options.minutes < LONG_MINUTES or not lacking
@@ -56,7 +56,7 @@ def main() -> int:
     else:
         print(f"kept in {directory}: timeline, picture.svg, prober, listener, each node's log")  # noqa: T201
     print(VERDICTS[is_good, is_proof])  # noqa: T201
-    return 1 if not is_good else 0 if is_proof else TOO_LITTLE
+    return 1 if not is_good else 0 if is_proof else EXIT_LOW_COVERAGE
 
 
 if __name__ == "__main__":

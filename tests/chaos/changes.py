@@ -17,10 +17,10 @@ from tests.chaos.node import LabNode
 from tests.support.node import Settings
 from tests.support.polling import until
 
-LONGER = 1.2
+LONGER_LEASE_FACTOR = 1.2
 """Factor by which the lease is lengthened."""
-BROUGHT_WITHIN_S = 120.0
-FINISHED_WITHIN_S = 300.0
+STEP_TIMEOUT_S = 120.0
+CHANGE_TIMEOUT_S = 300.0
 """Both timeouts allow for overload. The second includes up to two 45 s periods of tick retention."""
 
 
@@ -46,7 +46,7 @@ class Operator:
         self.completed = 0
         """Number of completed changes."""
         self._lab = lab
-        self._steps = steps(self.step, urls[-1], f"{int(shape.lease_ms * LONGER)}ms")
+        self._steps = steps(self.step, urls[-1], f"{int(shape.lease_ms * LONGER_LEASE_FACTOR)}ms")
 
     @property
     def next_node(self) -> LabNode | None:
@@ -56,9 +56,9 @@ class Operator:
     def bring(self, node: LabNode) -> None:
         """Write the current step to the node's configuration, reload it and wait until it applies."""
         node.configure(self.step)
-        until(node.is_settled, f"{node} has started", BROUGHT_WITHIN_S)
+        until(node.is_settled, f"{node} has started", STEP_TIMEOUT_S)
         node.signal(signal.SIGHUP)
-        until(partial(self._runs_it, node), f"{node} runs the step", BROUGHT_WITHIN_S)
+        until(partial(self._runs_it, node), f"{node} runs the step", STEP_TIMEOUT_S)
         if self.next_node is None and self.step.previous is None:
             self.completed += 1
 
@@ -70,7 +70,7 @@ class Operator:
 
     def ask(self, node: LabNode) -> bool:
         """Run `leader quorum` on the node; advance to the next step and return True if it succeeds."""
-        ended = node.run("quorum", "--config", str(node.config), within_s=BROUGHT_WITHIN_S)
+        ended = node.run("quorum", "--config", str(node.config), within_s=STEP_TIMEOUT_S)
         self._lab.timeline.tell(
             f"leader quorum on {node}: {(ended.output or ended.complaint).splitlines()[-1]}"
         )
@@ -85,7 +85,7 @@ class Operator:
             AssertionError: the change timed out.
         """
         until(
-            self._is_finished, f"generation {self.step.generation} is run, and is the last", FINISHED_WITHIN_S
+            self._is_finished, f"generation {self.step.generation} is run, and is the last", CHANGE_TIMEOUT_S
         )
 
     def _is_finished(self) -> bool:

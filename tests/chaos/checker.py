@@ -10,9 +10,19 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import accumulate
 
-from tests.chaos.history import CHANGED, NS_PER_MS, NS_PER_S, SET_CLOCK, Answer, Calm, History, Spell, Tick
+from tests.chaos.history import (
+    CHANGED,
+    NS_PER_MS,
+    NS_PER_S,
+    SET_CLOCK,
+    FaultInterval,
+    History,
+    ProbeResponse,
+    RecoveryPeriod,
+    Tick,
+)
 
-SEEN_LATE_NS = 50 * NS_PER_MS
+MAX_NOTIFICATION_DELAY_NS = 50 * NS_PER_MS
 """Max delay between a release and the receipt of its notification."""
 ANSWER_WITHIN_S = 15.0
 """Max time from the last fault until every agent responds, including Python's startup after a restart."""
@@ -23,14 +33,14 @@ A dead connection is detected and replaced within a heartbeat and two timeouts (
 watched for a lease, a claim may fail once and back off (1/4 + 1/2), and all nodes learn of the leader a
 heartbeat and a timeout later (1/3 + 1/10): 2.7 leases.
 """
-MORE_RESIDENT = 5 * 1024 * 1024
-SURE_SHARE = 0.9
+MAX_RESIDENT_GROWTH_BYTES = 5 * 1024 * 1024
+MAX_REMAINING_FRACTION = 0.9
 """Max fraction of a lease that a node may report as remaining."""
 BEFORE_NS = NS_PER_S
 """A fault that ended this shortly before a tick still affects it: a lease and a heartbeat."""
 TO_CLAIM_NS = 2 * NS_PER_S
 """Time that a leader needs to claim a tick before the tick's wait ends."""
-HEARD_WITHIN_NS = 2 * NS_PER_S
+PROBE_GRACE_NS = 2 * NS_PER_S
 """Grace period for probes after a recovery period; the lab injects no faults for this long."""
 MILD = frozenset({"agent killed", "agent ended", "agent reloaded", "stepped down", CHANGED})
 """Faults under which a tick must still start, because the claiming agent returns within the wait."""
@@ -53,15 +63,15 @@ def check(history: History) -> list[Violation]:
     return sorted(violation for rule in RULES for violation in rule(history))
 
 
-def yeses(history: History) -> list[Answer]:
+def leader_responses(history: History) -> list[ProbeResponse]:
     """Return the responses that report leadership, in order of receipt."""
     return sorted((answer for answer in history.answers if answer.is_yes), key=lambda answer: answer.received)
 
 
 def terms_are_of_one_node(history: History) -> Iterator[Violation]:
     """Check that no two nodes lead with the same term."""
-    first: dict[int, Answer] = {}
-    for answer in yeses(history):
+    first: dict[int, ProbeResponse] = {}
+    for answer in leader_responses(history):
         before = first.setdefault(answer.term, answer)
         if answer.asked != before.asked:
             yield Violation(
@@ -71,7 +81,7 @@ def terms_are_of_one_node(history: History) -> Iterator[Violation]:
 
 def terms_grow(history: History) -> Iterator[Violation]:
     """Check that no request sent after a leader's response was received finds a leader with a lower term."""
-    heard = yeses(history)
+    heard = leader_responses(history)
     moments = [answer.received for answer in heard]
     highest = list(accumulate((answer.term for answer in heard), max))
     told = set()
@@ -91,24 +101,24 @@ def leases_are_apart(history: History) -> Iterator[Violation]:
         yield Violation(at, "expiry", f"{both} led for {shared_ms:.1f} ms")
 
 
-def unreleased_overlaps(history: History) -> Iterator[tuple[Answer, Answer, int]]:
+def unreleased_overlaps(history: History) -> Iterator[tuple[ProbeResponse, ProbeResponse, int]]:
     """Yield the overlaps that no release explains."""
     released: dict[int, int] = {}
     for release in history.releases:
         released[release.term] = min(release.at, released.get(release.term, release.at))
     heard: dict[int, int] = {}
-    for answer in yeses(history):
+    for answer in leader_responses(history):
         heard.setdefault(answer.term, answer.received)
     for low, high, at in overlaps(history):
-        if low.term not in released or released[low.term] > heard[high.term] + SEEN_LATE_NS:
+        if low.term not in released or released[low.term] > heard[high.term] + MAX_NOTIFICATION_DELAY_NS:
             yield low, high, at
 
 
-def overlaps(history: History) -> Iterator[tuple[Answer, Answer, int]]:
+def overlaps(history: History) -> Iterator[tuple[ProbeResponse, ProbeResponse, int]]:
     """Yield the first two responses and the time for each pair of terms that were valid at once."""
-    sure: dict[int, Answer] = {}
+    sure: dict[int, ProbeResponse] = {}
     told = set()
-    for answer in yeses(history):
+    for answer in leader_responses(history):
         if answer.end <= answer.received:
             continue
         for term, before in list(sure.items()):
@@ -129,19 +139,19 @@ def answers_make_sense(history: History) -> Iterator[Violation]:
             yield Violation(answer.received, "answer", f"{answer.asked} answered with {answer.status}")
         elif answer.node != answer.asked:
             yield Violation(answer.received, "answer", f"{answer.asked} answered as {answer.node!r}")
-        elif answer.remaining_ms > SURE_SHARE * history.lease_ms:
+        elif answer.remaining_ms > MAX_REMAINING_FRACTION * history.lease_ms:
             yield Violation(
                 answer.received, "answer", f"{answer.asked} was sure for {answer.remaining_ms} ms"
             )
 
 
-def clocks_that_are_set_unseat(history: History) -> Iterator[Violation]:
+def clock_steps_end_leadership(history: History) -> Iterator[Violation]:
     """Check that a leader whose wall clock was stepped has given up its term when the fault ends."""
     for spell in history.spells:
         if spell.kind != SET_CLOCK:
             continue
         (node,) = (name.removeprefix("agent:") for name in spell.touches)
-        own = [answer for answer in yeses(history) if answer.asked == node]
+        own = [answer for answer in leader_responses(history) if answer.asked == node]
         before = {answer.term for answer in own if answer.received < spell.begin}
         after = next((answer for answer in own if answer.sent > spell.end and answer.term in before), None)
         if after is not None:
@@ -149,7 +159,7 @@ def clocks_that_are_set_unseat(history: History) -> Iterator[Violation]:
             yield Violation(after.received, "clock", what)
 
 
-def clocks_that_are_nudged_do_not(history: History) -> Iterator[Violation]:
+def small_clock_steps_are_ignored(history: History) -> Iterator[Violation]:
     """Check that no agent reports a wall clock change below a tenth of the lease as a jump."""
     sets = Counter(name for spell in history.spells if spell.kind == SET_CLOCK for name in spell.touches)
     for node, told in history.jumps.items():
@@ -193,7 +203,7 @@ def a_leader_is_found(history: History) -> Iterator[Violation]:
             yield Violation(calm.begin, "recovery", what)
 
 
-def everybody_is_heard(history: History) -> Iterator[Violation]:
+def all_nodes_are_probed(history: History) -> Iterator[Violation]:
     """Check that every node, and a leader with a valid lease, was recorded in each recovery period.
 
     The lab polls the nodes itself, but the history comes from separate programs. If those failed, the other
@@ -203,7 +213,7 @@ def everybody_is_heard(history: History) -> Iterator[Violation]:
     for calm in history.calms:
         if calm.agreed is None:
             continue
-        until = calm.end + HEARD_WITHIN_NS
+        until = calm.end + PROBE_GRACE_NS
         heard = [answer for answer in history.answers if calm.begin <= answer.received <= until]
         for node in sorted(nodes - {answer.asked for answer in heard}):
             yield Violation(calm.begin, "evidence", f"{node} answered, but was not heard")
@@ -211,7 +221,7 @@ def everybody_is_heard(history: History) -> Iterator[Violation]:
             yield Violation(calm.begin, "evidence", "all agreed on a leader, but none was heard to lead")
 
 
-def recovery_ns(history: History, calm: Calm) -> int:
+def recovery_ns(history: History, calm: RecoveryPeriod) -> int:
     """Return the longest time without overload in which all agents responded but did not agree."""
     return 0 if calm.answered is None else quiet_ns(history, calm.answered, calm.agreed or calm.end)
 
@@ -236,7 +246,7 @@ def nothing_leaks(history: History) -> Iterator[Violation]:
         if before != after:
             yield Violation(0, "leak", f"{size.node} had {before} descriptors, and then {after}")
         grown = size.resident[1] - size.resident[0]
-        if grown > MORE_RESIDENT:
+        if grown > MAX_RESIDENT_GROWTH_BYTES:
             yield Violation(0, "leak", f"{size.node} grew by {grown / 2**20:.1f} MB")
 
 
@@ -250,12 +260,12 @@ RULES: tuple[Callable[[History], Iterator[Violation]], ...] = (
     terms_grow,
     leases_are_apart,
     answers_make_sense,
-    clocks_that_are_set_unseat,
-    clocks_that_are_nudged_do_not,
+    clock_steps_end_leadership,
+    small_clock_steps_are_ignored,
     ticks_start_once_at_most,
     ticks_start_where_promised,
     a_leader_is_found,
-    everybody_is_heard,
+    all_nodes_are_probed,
     nothing_leaks,
     nothing_crashes,
 )
@@ -269,7 +279,7 @@ def starts_of(history: History) -> dict[int, list[str]]:
     return starts
 
 
-def during(history: History, tick: Tick, long_ns: int) -> list[Spell]:
+def during(history: History, tick: Tick, long_ns: int) -> list[FaultInterval]:
     """Return the faults active shortly before the tick or within `long_ns` after it."""
     begin, end = tick.at - BEFORE_NS, tick.at + long_ns
     return [spell for spell in history.spells if spell.begin < end and begin < spell.end]
@@ -287,25 +297,25 @@ def promised(history: History) -> list[Tick]:
     A tick must start if there is a leader and no fault. It must also start if all faults during its wait are
     mild or affect only a minority of servers, and a leader is elected in time.
     """
-    asked = sorted(answer.sent for answer in yeses(history))
+    asked = sorted(answer.sent for answer in leader_responses(history))
     return [
         tick
         for tick in history.ticks
         if overloaded_ns(history, tick.at, tick.at + tick.wait) < TO_CLAIM_NS
         and (
-            (not during(history, tick, TO_CLAIM_NS) and is_led(asked, tick.at, BEFORE_NS))
-            or (bears(history, tick) and is_led(asked, tick.at, tick.wait - TO_CLAIM_NS))
+            (not during(history, tick, TO_CLAIM_NS) and has_leader(asked, tick.at, BEFORE_NS))
+            or (faults_are_tolerable(history, tick) and has_leader(asked, tick.at, tick.wait - TO_CLAIM_NS))
         )
     ]
 
 
-def is_led(asked: Sequence[int], begin: int, long_ns: int) -> bool:
+def has_leader(asked: Sequence[int], begin: int, long_ns: int) -> bool:
     """Return whether a probe found a leader in the interval; `asked` has the send times of such probes."""
     first = bisect_left(asked, begin)
     return first < len(asked) and asked[first] < begin + long_ns
 
 
-def bears(history: History, tick: Tick) -> bool:
+def faults_are_tolerable(history: History, tick: Tick) -> bool:
     """Return whether all faults during the tick's wait are mild or affect only a minority of servers."""
     spells = [spell for spell in during(history, tick, tick.wait) if spell.kind not in MILD]
     wounds = {name for spell in spells for name in spell.touches}

@@ -10,9 +10,9 @@ import tempfile
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-from tests.chaos.disk import go_inside
-from tests.chaos.kinds import KINDS, Harm
-from tests.chaos.overlaps import Account, overlaps_in, table
+from tests.chaos.disk import enter_mount_namespace
+from tests.chaos.kinds import KINDS, ServerEffect
+from tests.chaos.overlaps import OverlapStats, overlaps_in, table
 from tests.chaos.run import Outcome, Plan, for_minutes, run
 from tests.chaos.trial import LEADER, REDLOCK, Trial
 
@@ -30,21 +30,21 @@ def main() -> int:
     parser.add_argument("--kinds", action="store_true", help="a row for each kind of fault, too")
     parser.add_argument("--keep", type=Path, metavar="DIRECTORY", help="keep the files of all runs there")
     options = parser.parse_args()
-    go_inside()
-    accounts = {trial: Account(trial.name) for trial in (REDLOCK, LEADER)}
+    enter_mount_namespace()
+    accounts = {trial: OverlapStats(trial.name) for trial in (REDLOCK, LEADER)}
     with tempfile.TemporaryDirectory(prefix="chaos-") as directory:
         for seed in options.seeds.split(","):
-            for trial, outcome in both(seed, options.minutes, options.keep or Path(directory)):
+            for trial, outcome in run_both(seed, options.minutes, options.keep or Path(directory)):
                 accounts[trial].add(outcome.history)
-                tell(seed, trial, outcome)
+                print_summary(seed, trial, outcome)
     lines = table(list(accounts.values()), KINDS.values(), each_kind=options.kinds)
     print(*lines, CAPTION, *accounts.values(), sep="\n")  # noqa: T201 - report output
     return 1 if accounts[LEADER].overlaps else 0
 
 
-def both(seed: str, minutes: float, directory: Path) -> Iterator[tuple[Trial, Outcome]]:
+def run_both(seed: str, minutes: float, directory: Path) -> Iterator[tuple[Trial, Outcome]]:
     """Run `leader`, then run Redlock through the same fault rounds."""
-    acts: Iterable[Harm] = for_minutes(minutes)
+    acts: Iterable[ServerEffect] = for_minutes(minutes)
     for trial in (LEADER, REDLOCK):
         own = directory / f"{seed}-{trial.name}"
         own.mkdir(parents=True)
@@ -53,7 +53,7 @@ def both(seed: str, minutes: float, directory: Path) -> Iterator[tuple[Trial, Ou
         yield trial, outcome
 
 
-def tell(seed: str, trial: Trial, outcome: Outcome) -> None:
+def print_summary(seed: str, trial: Trial, outcome: Outcome) -> None:
     """Print the summary of one run immediately."""
     history = outcome.history
     found = [calm for calm in history.calms if calm.agreed is not None]

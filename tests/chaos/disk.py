@@ -9,7 +9,7 @@ BLOCK = 65536
 INSIDE = "CHAOS_INSIDE"
 
 
-def go_inside() -> None:
+def enter_mount_namespace() -> None:
     """Re-execute this program in a private mount namespace, unless it is already in one."""
     if INSIDE not in os.environ:
         os.execvpe(  # noqa: S606 - re-executes this program

@@ -11,13 +11,13 @@ from collections.abc import Iterator, Sequence
 from leader.api.transport import send_request
 from leader.clock import now_ns
 from tests.chaos.history import NS_PER_S, SET_CLOCK
-from tests.chaos.kinds import Aim, On, kind
+from tests.chaos.kinds import FaultTarget, TargetType, kind
 from tests.support.polling import until
 
 BUSY = "import sys, time\nend = time.monotonic() + float(sys.argv[1])\nwhile time.monotonic() < end: pass"
 LOOPS = 3
 """Number of busy loops; more than the spare CPUs expected on this machine."""
-LONGEST_LOOP_S = 4
+MAX_LOOP_S = 4
 IDLE_NICE = 19
 STEP_DOWN_WITHIN_S = 2.0
 CLOCK_STEPS_LEASES = (0.15, 0.5, 5.0)
@@ -26,16 +26,16 @@ CLOCK_NUDGES_LEASES = (0.01, 0.04)
 """Small enough that two between clock checks still do not count as a step."""
 
 
-@kind("agent killed", On.AGENT, spares_one=True)
-def killed(aim: Aim) -> Iterator[None]:
+@kind("agent killed", TargetType.AGENT, spares_one=True)
+def killed(aim: FaultTarget) -> Iterator[None]:
     """Send SIGKILL and restart the agent later, as a service manager does."""
     aim.node.kill()
     yield
     aim.node.start(wait=False)
 
 
-@kind("agent ended", On.AGENT, spares_one=True)
-def ended(aim: Aim) -> Iterator[None]:
+@kind("agent ended", TargetType.AGENT, spares_one=True)
+def ended(aim: FaultTarget) -> Iterator[None]:
     """Send SIGTERM, which causes a handover, and restart the agent later."""
     aim.node.signal(signal.SIGTERM)
     yield
@@ -43,24 +43,24 @@ def ended(aim: Aim) -> Iterator[None]:
     aim.node.start(wait=False)
 
 
-@kind("agent reloaded", On.AGENT, longest_leases=0.5, spares_one=True)
-def reloaded(aim: Aim) -> Iterator[None]:
+@kind("agent reloaded", TargetType.AGENT, longest_leases=0.5, spares_one=True)
+def reloaded(aim: FaultTarget) -> Iterator[None]:
     """Send SIGHUP if the agent has started, so that it re-executes and resumes its leases."""
     if aim.node.answers():
         aim.node.signal(signal.SIGHUP)
     yield
 
 
-@kind("agent stopped", On.AGENT)
-def stopped(aim: Aim) -> Iterator[None]:
+@kind("agent stopped", TargetType.AGENT)
+def stopped(aim: FaultTarget) -> Iterator[None]:
     """Suspend the agent with SIGSTOP, for less or more than a lease."""
     aim.node.signal(signal.SIGSTOP)
     yield
     aim.node.signal(signal.SIGCONT)
 
 
-@kind("stepped down", On.AGENT, longest_leases=0.5)
-def stepped_down(aim: Aim) -> Iterator[None]:
+@kind("stepped down", TargetType.AGENT, longest_leases=0.5)
+def stepped_down(aim: FaultTarget) -> Iterator[None]:
     """Request a step-down, which takes effect if the agent is the leader."""
     deadline_ns = now_ns() + int(STEP_DOWN_WITHIN_S * NS_PER_S)
     try:
@@ -70,8 +70,8 @@ def stepped_down(aim: Aim) -> Iterator[None]:
     yield
 
 
-@kind("agent out of descriptors", On.AGENT)
-def out_of_descriptors(aim: Aim) -> Iterator[None]:
+@kind("agent out of descriptors", TargetType.AGENT)
+def out_of_descriptors(aim: FaultTarget) -> Iterator[None]:
     """Limit the agent's file descriptors to the number already open."""
     pid = aim.node.pid
     soft, hard = resource.prlimit(pid, resource.RLIMIT_NOFILE)
@@ -80,20 +80,20 @@ def out_of_descriptors(aim: Aim) -> Iterator[None]:
     resource.prlimit(pid, resource.RLIMIT_NOFILE, (soft, hard))
 
 
-@kind("agent's disk full", On.AGENT)
-def disk_full(aim: Aim) -> Iterator[None]:
+@kind("agent's disk full", TargetType.AGENT)
+def disk_full(aim: FaultTarget) -> Iterator[None]:
     """Fill the agent's state disk."""
     aim.node.fill_disk()
     yield
     aim.node.free_disk()
 
 
-@kind("agent starved", On.AGENT, longest_leases=2.0)
-def starved(aim: Aim) -> Iterator[None]:
+@kind("agent starved", TargetType.AGENT, longest_leases=2.0)
+def starved(aim: FaultTarget) -> Iterator[None]:
     """Give the agent the lowest CPU priority and start competing busy loops."""
     pid, nice = aim.node.pid, os.getpriority(os.PRIO_PROCESS, aim.node.pid)
     os.setpriority(os.PRIO_PROCESS, pid, IDLE_NICE)
-    loops = [subprocess.Popen([sys.executable, "-c", BUSY, str(LONGEST_LOOP_S)]) for _ in range(LOOPS)]
+    loops = [subprocess.Popen([sys.executable, "-c", BUSY, str(MAX_LOOP_S)]) for _ in range(LOOPS)]
     yield
     for loop in loops:
         loop.kill()
@@ -101,29 +101,29 @@ def starved(aim: Aim) -> Iterator[None]:
     os.setpriority(os.PRIO_PROCESS, pid, nice)
 
 
-@kind("names hang", On.AGENT)
-def names_hang(aim: Aim) -> Iterator[None]:
+@kind("names hang", TargetType.AGENT)
+def names_hang(aim: FaultTarget) -> Iterator[None]:
     """Drop the agent's DNS queries and close its connections to force new lookups."""
     aim.node.order(names_hang=True, cut=True, at=[server.number for server in aim.lab.servers])
     yield
     aim.node.order(names_hang=False)
 
 
-@kind(SET_CLOCK, On.AGENT, least_leases=1.0, needs_clock=True)
-def clock_set(aim: Aim) -> Iterator[None]:
+@kind(SET_CLOCK, TargetType.AGENT, least_leases=1.0, needs_clock=True)
+def clock_set(aim: FaultTarget) -> Iterator[None]:
     """Step a running agent's wall clock by more than a tenth of the lease."""
     step_clock(aim, CLOCK_STEPS_LEASES)
     yield
 
 
-@kind("agent's clock nudged", On.AGENT, least_leases=1.0, needs_clock=True)
-def clock_nudged(aim: Aim) -> Iterator[None]:
+@kind("agent's clock nudged", TargetType.AGENT, least_leases=1.0, needs_clock=True)
+def clock_nudged(aim: FaultTarget) -> Iterator[None]:
     """Step the agent's wall clock by less than a tenth of the lease, which it must tolerate."""
     step_clock(aim, CLOCK_NUDGES_LEASES)
     yield
 
 
-def step_clock(aim: Aim, leases: Sequence[float]) -> None:
+def step_clock(aim: FaultTarget, leases: Sequence[float]) -> None:
     """Step the clock toward true time by one of `leases`, once the agent has started and can notice."""
     until(aim.node.is_settled, "the agent has started")
     ahead_s = aim.node.clock.ahead_s

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from tests.chaos.kinds import Aim, On, Play, Share, kind
+from tests.chaos.kinds import FaultInjector, FaultTarget, ServerScope, TargetType, kind
 from tests.faults.proxy import Fault
 
 DELAYS_S = (0.005, 0.03, 0.1, 0.3)
@@ -20,10 +20,10 @@ LASTING = {
 }
 
 
-def misbehaving(fault: Fault) -> Play:
+def misbehaving(fault: Fault) -> FaultInjector:
     """Return an injector for a proxy fault; held data is delivered when it ends, however late."""
 
-    def play(aim: Aim) -> Iterator[None]:
+    def play(aim: FaultTarget) -> Iterator[None]:
         for node in aim.nodes:
             node.misbehave(fault, aim.numbers)
         yield
@@ -34,16 +34,16 @@ def misbehaving(fault: Fault) -> Play:
 
 
 for name, fault in LASTING.items():
-    kind(name, On.LINK)(misbehaving(fault))
+    kind(name, TargetType.LINK)(misbehaving(fault))
 
 
-kind("cut off from a majority", On.LINK, least_leases=1.5, share=Share.MAJORITY)(
+kind("cut off from a majority", TargetType.LINK, least_leases=1.5, share=ServerScope.MAJORITY)(
     misbehaving(Fault.SWALLOW_ALL)
 )
 
 
-@kind("delayed", On.LINK)
-def delayed(aim: Aim) -> Iterator[None]:
+@kind("delayed", TargetType.LINK)
+def delayed(aim: FaultTarget) -> Iterator[None]:
     """Delay each chunk by a constant time."""
     delay_s = aim.random.choice(DELAYS_S)
     for node in aim.nodes:
@@ -53,8 +53,8 @@ def delayed(aim: Aim) -> Iterator[None]:
         node.order(at=aim.numbers, delay_s=0.0)
 
 
-@kind("jitter", On.LINK)
-def jitter(aim: Aim) -> Iterator[None]:
+@kind("jitter", TargetType.LINK)
+def jitter(aim: FaultTarget) -> Iterator[None]:
     """Delay each chunk by a random time."""
     most_s = aim.random.choice(DELAYS_S)
     for node in aim.nodes:
@@ -64,16 +64,16 @@ def jitter(aim: Aim) -> Iterator[None]:
         node.order(at=aim.numbers, jitter_s=0.0)
 
 
-@kind("connections cut", On.LINK, longest_leases=0.3)
-def connections_cut(aim: Aim) -> Iterator[None]:
+@kind("connections cut", TargetType.LINK, longest_leases=0.3)
+def connections_cut(aim: FaultTarget) -> Iterator[None]:
     """Close all open connections; new ones work."""
     for node in aim.nodes:
         node.order(at=aim.numbers, cut=True)
     yield
 
 
-@kind("half open", On.LINK, longest_leases=0.3)
-def half_open(aim: Aim) -> Iterator[None]:
+@kind("half open", TargetType.LINK, longest_leases=0.3)
+def half_open(aim: FaultTarget) -> Iterator[None]:
     """Silently drop all traffic on open connections; new ones work."""
     for node in aim.nodes:
         node.order(at=aim.numbers, lose=True)

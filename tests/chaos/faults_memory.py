@@ -3,17 +3,17 @@
 from collections.abc import Iterator
 from contextlib import ExitStack
 
-from tests.chaos.kinds import Aim, Harm, On, Share, kind
+from tests.chaos.kinds import FaultTarget, ServerEffect, ServerScope, TargetType, kind
 from tests.chaos.redis import Connection
 
-FILLING = 3000
+FILLER_KEYS = 3000
 """Number of values written to force eviction: a few megabytes in total."""
 VALUE = "x" * 2048
 ROOM_BYTES = 1_000_000
 
 
-@kind("server restarted with nothing", On.SERVER, Harm.FORGETS)
-def restarted_with_nothing(aim: Aim) -> Iterator[None]:
+@kind("server restarted with nothing", TargetType.SERVER, ServerEffect.FORGETS)
+def restarted_with_nothing(aim: FaultTarget) -> Iterator[None]:
     """Kill the servers and restart them later without data."""
     for server in aim.servers:
         server.kill()
@@ -22,8 +22,8 @@ def restarted_with_nothing(aim: Aim) -> Iterator[None]:
         server.restart(keep_data=False)
 
 
-@kind("server rolled back", On.SERVER, Harm.FORGETS)
-def rolled_back(aim: Aim) -> Iterator[None]:
+@kind("server rolled back", TargetType.SERVER, ServerEffect.FORGETS)
+def rolled_back(aim: FaultTarget) -> Iterator[None]:
     """Restart the servers from an earlier snapshot."""
     for server in aim.servers:
         server.save()
@@ -32,8 +32,8 @@ def rolled_back(aim: Aim) -> Iterator[None]:
         server.restart(keep_data=True)
 
 
-@kind("server restarted in order", On.SERVER)
-def restarted_in_order(aim: Aim) -> Iterator[None]:
+@kind("server restarted in order", TargetType.SERVER)
+def restarted_in_order(aim: FaultTarget) -> Iterator[None]:
     """Shut the servers down cleanly and restart them with all their data."""
     for server in aim.servers:
         server.ask("SHUTDOWN", "SAVE")
@@ -42,16 +42,16 @@ def restarted_in_order(aim: Aim) -> Iterator[None]:
         server.restart(keep_data=True)
 
 
-@kind("server flushed", On.SERVER, Harm.FORGETS, longest_leases=0.5)
-def flushed(aim: Aim) -> Iterator[None]:
+@kind("server flushed", TargetType.SERVER, ServerEffect.FORGETS, longest_leases=0.5)
+def flushed(aim: FaultTarget) -> Iterator[None]:
     """Run FLUSHALL."""
     for server in aim.servers:
         server.ask("FLUSHALL")
     yield
 
 
-@kind("server followed a lagging replica", On.SERVER, Harm.FORGETS, share=Share.ONE)
-def followed(aim: Aim) -> Iterator[None]:
+@kind("server followed a lagging replica", TargetType.SERVER, ServerEffect.FORGETS, share=ServerScope.ONE)
+def followed(aim: FaultTarget) -> Iterator[None]:
     """Sync the server from a lagging replica, then make it a master again with the stale data."""
     (server,) = aim.servers
     with server.copied() as copy:
@@ -59,8 +59,8 @@ def followed(aim: Aim) -> Iterator[None]:
         server.follow(copy)
 
 
-@kind("lagging replica promoted", On.SERVER, Harm.FORGETS, share=Share.ONE)
-def promoted(aim: Aim) -> Iterator[None]:
+@kind("lagging replica promoted", TargetType.SERVER, ServerEffect.FORGETS, share=ServerScope.ONE)
+def promoted(aim: FaultTarget) -> Iterator[None]:
     """Stop the server and promote a lagging replica in its place."""
     (server,) = aim.servers
     with server.copied() as copy:
@@ -68,8 +68,8 @@ def promoted(aim: Aim) -> Iterator[None]:
         server.give_way(copy)
 
 
-@kind("server evicting", On.SERVER, Harm.FORGETS)
-def evicting(aim: Aim) -> Iterator[None]:
+@kind("server evicting", TargetType.SERVER, ServerEffect.FORGETS)
+def evicting(aim: FaultTarget) -> Iterator[None]:
     """Fill the servers' memory under `allkeys-lru`, so that they evict keys."""
     with ExitStack() as stack:
         connections = [stack.enter_context(server.connect()) for server in aim.servers]
@@ -80,7 +80,7 @@ def evicting(aim: Aim) -> Iterator[None]:
             connection.ask("CONFIG", "SET", "maxmemory", "0")
             connection.ask("CONFIG", "SET", "maxmemory-policy", "noeviction")
             connection.ask(
-                "EVAL", "for i = 1, ARGV[1] do redis.call('DEL', 'filling' .. i) end", "0", str(FILLING)
+                "EVAL", "for i = 1, ARGV[1] do redis.call('DEL', 'filling' .. i) end", "0", str(FILLER_KEYS)
             )
 
 
@@ -94,7 +94,7 @@ def evict(connection: Connection) -> None:
     )
     connection.ask("CONFIG", "SET", "maxmemory-policy", "allkeys-lru")
     connection.ask("CONFIG", "SET", "maxmemory", str(used + ROOM_BYTES))
-    for number in range(FILLING):
+    for number in range(FILLER_KEYS):
         connection.send("SET", f"filling{number + 1}", VALUE)
-    for _ in range(FILLING):
+    for _ in range(FILLER_KEYS):
         connection.receive()

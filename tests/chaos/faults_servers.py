@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack
 from functools import partial
 
-from tests.chaos.kinds import Aim, Harm, On, Share, kind
+from tests.chaos.kinds import FaultTarget, ServerEffect, ServerScope, TargetType, kind
 from tests.chaos.servers import Server
 from tests.support.polling import until
 
@@ -21,8 +21,8 @@ SKEWS = (-0.09, -0.02, 0.02, 0.09)
 SKEW_STEP_S = 0.02
 
 
-@kind("server stopped", On.SERVER)
-def stopped(aim: Aim) -> Iterator[None]:
+@kind("server stopped", TargetType.SERVER)
+def stopped(aim: FaultTarget) -> Iterator[None]:
     """Suspend the servers for less or more than a lease; queued commands run after SIGCONT."""
     for server in aim.servers:
         os.kill(server.pid, signal.SIGSTOP)
@@ -31,8 +31,8 @@ def stopped(aim: Aim) -> Iterator[None]:
         os.kill(server.pid, signal.SIGCONT)
 
 
-@kind("server paused", On.SERVER)
-def paused(aim: Aim) -> Iterator[None]:
+@kind("server paused", TargetType.SERVER)
+def paused(aim: FaultTarget) -> Iterator[None]:
     """Defer all commands with CLIENT PAUSE and wait for it to expire, since no command can end it."""
     for server in aim.servers:
         server.ask("CLIENT", "PAUSE", aim.random.choice(PAUSES_MS))
@@ -41,8 +41,8 @@ def paused(aim: Aim) -> Iterator[None]:
         until(partial(server.ask, "PING"), f"{server} goes on")
 
 
-@kind("server's writes paused", On.SERVER)
-def writes_paused(aim: Aim) -> Iterator[None]:
+@kind("server's writes paused", TargetType.SERVER)
+def writes_paused(aim: FaultTarget) -> Iterator[None]:
     """Pause writes with CLIENT PAUSE, which blocks scripts but not reads."""
     for server in aim.servers:
         server.ask("CLIENT", "PAUSE", MINUTE_MS, "WRITE")
@@ -51,8 +51,8 @@ def writes_paused(aim: Aim) -> Iterator[None]:
         server.ask("CLIENT", "UNPAUSE")
 
 
-@kind("server busy", On.SERVER)
-def busy(aim: Aim) -> Iterator[None]:
+@kind("server busy", TargetType.SERVER)
+def busy(aim: FaultTarget) -> Iterator[None]:
     """Run an endless script from another client, then kill it."""
     with ExitStack() as stack:
         for server in aim.servers:
@@ -68,8 +68,8 @@ def has_killed(server: Server) -> bool:
     return b"NOTBUSY" in server.ask("SCRIPT", "KILL")
 
 
-@kind("server out of connections", On.SERVER)
-def out_of_connections(aim: Aim) -> Iterator[None]:
+@kind("server out of connections", TargetType.SERVER)
+def out_of_connections(aim: FaultTarget) -> Iterator[None]:
     """Refuse new connections and force all agents to reconnect."""
     with ExitStack() as stack:
         connections = [stack.enter_context(server.connect()) for server in aim.servers]
@@ -82,8 +82,8 @@ def out_of_connections(aim: Aim) -> Iterator[None]:
             connection.ask("CONFIG", "SET", "maxclients", "10000")
 
 
-@kind("server's disk full", On.SERVER)
-def disk_full(aim: Aim) -> Iterator[None]:
+@kind("server's disk full", TargetType.SERVER)
+def disk_full(aim: FaultTarget) -> Iterator[None]:
     """Fill the servers' disks, so that saving fails and they reject writes."""
     for server in aim.servers:
         server.fill_disk()
@@ -101,8 +101,8 @@ def cannot_save(server: Server) -> bool:
     return b"last_bgsave_status:err" in server.ask("INFO", "persistence")
 
 
-@kind("clock ahead", On.SERVER, Harm.AHEAD, share=Share.ONE, needs_clock=True)
-def ahead(aim: Aim) -> Iterator[None]:
+@kind("clock ahead", TargetType.SERVER, ServerEffect.AHEAD, share=ServerScope.ONE, needs_clock=True)
+def ahead(aim: FaultTarget) -> Iterator[None]:
     """Set one server's wall clock ahead by a random amount."""
     (server,) = aim.servers
     server.program.clock.set_ahead(aim.random.choice(CLOCK_STEPS_S))
@@ -110,8 +110,8 @@ def ahead(aim: Aim) -> Iterator[None]:
     server.program.clock.set_ahead(0)
 
 
-@kind("clocks stepped", On.SERVER, Harm.LIES, needs_clock=True)
-def clocks_stepped(aim: Aim) -> Iterator[None]:
+@kind("clocks stepped", TargetType.SERVER, ServerEffect.LIES, needs_clock=True)
+def clocks_stepped(aim: FaultTarget) -> Iterator[None]:
     """Step each server's wall clock by a different random amount, then restore it."""
     for server in aim.servers:
         server.program.clock.set_ahead(aim.random.choice(CLOCK_STEPS_S) * aim.random.choice((-1, 1)))
@@ -120,8 +120,8 @@ def clocks_stepped(aim: Aim) -> Iterator[None]:
         server.program.clock.set_ahead(0)
 
 
-@kind("clocks skewed", On.SERVER, Harm.LIES, needs_clock=True)
-def clocks_skewed(aim: Aim) -> Iterator[None]:
+@kind("clocks skewed", TargetType.SERVER, ServerEffect.LIES, needs_clock=True)
+def clocks_skewed(aim: FaultTarget) -> Iterator[None]:
     """Make each server's wall clock drift at a random rate, then restore it."""
     over = threading.Event()
     rates = [aim.random.choice(SKEWS) for _ in aim.servers]

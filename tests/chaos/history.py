@@ -19,7 +19,7 @@ SET_CLOCK = "agent's clock set"
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class ProbeResponse:
     """A node's response to a leadership probe, with send and receive times."""
 
     asked: str
@@ -72,7 +72,7 @@ class Start:
 
 
 @dataclass(frozen=True, slots=True)
-class Spell:
+class FaultInterval:
     """The interval and targets of an injected fault."""
 
     kind: str
@@ -85,7 +85,7 @@ class Spell:
 
 
 @dataclass(frozen=True, slots=True)
-class Calm:
+class RecoveryPeriod:
     """A fault-free period in which the lab waited for all nodes to agree on a leader."""
 
     begin: int
@@ -105,7 +105,7 @@ class Overload:
 
 
 @dataclass(frozen=True, slots=True)
-class Size:
+class ResourceUsage:
     """An agent's file descriptor count and resident bytes at two fault-free times."""
 
     node: str
@@ -119,15 +119,15 @@ class History:
 
     servers: int
     lease_ms: int
-    answers: list[Answer] = field(default_factory=list)
+    answers: list[ProbeResponse] = field(default_factory=list)
     releases: list[Release] = field(default_factory=list)
     ticks: list[Tick] = field(default_factory=list)
     starts: list[Start] = field(default_factory=list)
-    spells: list[Spell] = field(default_factory=list)
-    calms: list[Calm] = field(default_factory=list)
+    spells: list[FaultInterval] = field(default_factory=list)
+    calms: list[RecoveryPeriod] = field(default_factory=list)
     overloads: list[Overload] = field(default_factory=list)
     """In chronological order."""
-    sizes: list[Size] = field(default_factory=list)
+    sizes: list[ResourceUsage] = field(default_factory=list)
     jumps: dict[str, int] = field(default_factory=dict)
     """Number of wall clock jumps logged, by node."""
     changes: int = 0
@@ -141,7 +141,7 @@ class History:
         return self.servers // 2 + 1
 
 
-def lines_of(file: Path) -> Iterator[dict[str, Any]]:
+def read_json_lines(file: Path) -> Iterator[dict[str, Any]]:
     """Yield the objects of a JSON Lines file, ignoring an incomplete last line."""
     if file.exists():
         for line in file.read_text().splitlines(keepends=True):
@@ -149,11 +149,11 @@ def lines_of(file: Path) -> Iterator[dict[str, Any]]:
                 yield json.loads(line)
 
 
-def answers_of(lines: Iterable[dict[str, Any]]) -> list[Answer]:
+def parse_responses(lines: Iterable[dict[str, Any]]) -> list[ProbeResponse]:
     """Parse the responses recorded by the prober."""
-    return [Answer(**line) for line in lines]
+    return [ProbeResponse(**line) for line in lines]
 
 
-def releases_of(lines: Iterable[dict[str, Any]]) -> list[Release]:
+def parse_releases(lines: Iterable[dict[str, Any]]) -> list[Release]:
     """Parse the releases recorded by the listener."""
     return [Release(**line) for line in lines]

@@ -15,7 +15,7 @@ from tests.chaos.node import LabNode
 from tests.chaos.servers import Server
 
 
-class On(Enum):
+class TargetType(Enum):
     """The type of a fault's target. A target has at most one fault at a time."""
 
     AGENT = auto()
@@ -26,7 +26,7 @@ class On(Enum):
     """The network between some nodes and some servers."""
 
 
-class Harm(Enum):
+class ServerEffect(Enum):
     """A fault's effect on server state. FORGETS and LIES never occur in the same half of a run."""
 
     NONE = auto()
@@ -38,7 +38,7 @@ class Harm(Enum):
     """Only this server's wall clock may be ahead. Compatible with FORGETS and LIES."""
 
 
-class Share(Enum):
+class ServerScope(Enum):
     """The number of servers that a fault affects."""
 
     SOME = auto()
@@ -48,7 +48,7 @@ class Share(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class Aim:
+class FaultTarget:
     """A fault's targets, and a random generator for its other parameters."""
 
     lab: Lab
@@ -67,7 +67,7 @@ class Aim:
         return [server.number for server in self.servers]
 
 
-Play = Callable[[Aim], Iterator[None]]
+FaultInjector = Callable[[FaultTarget], Iterator[None]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,24 +75,24 @@ class Kind:
     """One kind of fault."""
 
     name: str
-    on: On
-    play: Callable[[Aim], AbstractContextManager[None]]
-    harm: Harm = Harm.NONE
+    on: TargetType
+    play: Callable[[FaultTarget], AbstractContextManager[None]]
+    harm: ServerEffect = ServerEffect.NONE
     least_leases: float = 0.0
     longest_leases: float = 3.0
-    share: Share = Share.SOME
+    share: ServerScope = ServerScope.SOME
     spares_one: bool = False
     """Never targets the last node, so that one agent process lasts the whole run."""
     needs_clock: bool = False
     """Changes a process's wall clock, which requires a compiler."""
 
 
-class More(TypedDict, total=False):
+class FaultOptions(TypedDict, total=False):
     """Optional attributes of a fault kind."""
 
     least_leases: float
     longest_leases: float
-    share: Share
+    share: ServerScope
     spares_one: bool
     needs_clock: bool
 
@@ -102,13 +102,13 @@ KINDS: dict[str, Kind] = {}
 
 def kind(
     name: str,
-    on: On,
-    harm: Harm = Harm.NONE,
-    **more: Unpack[More],
-) -> Callable[[Play], Play]:
+    on: TargetType,
+    harm: ServerEffect = ServerEffect.NONE,
+    **more: Unpack[FaultOptions],
+) -> Callable[[FaultInjector], FaultInjector]:
     """Register a fault under this name."""
 
-    def register(play: Play) -> Play:
+    def register(play: FaultInjector) -> FaultInjector:
         assert name not in KINDS, name
         KINDS[name] = Kind(name, on, contextmanager(play), harm, **more)
         return play

@@ -18,8 +18,8 @@ from typing import Self
 from leader.clock import now_ns
 from leader.instances.embedded import KillOnExitProcessGroup
 from tests.chaos.clocks import compiled_shim
-from tests.chaos.history import NS_PER_MS, NS_PER_S, Calm
-from tests.chaos.load import Load
+from tests.chaos.history import NS_PER_MS, NS_PER_S, RecoveryPeriod
+from tests.chaos.load import OverloadMonitor
 from tests.chaos.node import LabNode
 from tests.chaos.servers import Server
 from tests.chaos.timeline import Timeline
@@ -29,18 +29,18 @@ from tests.support.polling import until
 from tests.support.servers import installed_servers
 
 NODES = "abcde"
-QUICK_S = 0.3
+REQUEST_TIMEOUT_S = 0.3
 """Timeout of a request to one node, which may be suspended."""
-LOOKS, LOOK_S = 20, 0.03
-Sizes = dict[str, tuple[int, int, int]]
+SAMPLE_COUNT, SAMPLE_INTERVAL_S = 20, 0.03
+UsageByNode = dict[str, tuple[int, int, int]]
 """Process ID, file descriptor count and resident bytes, by node."""
-GIVEN_UP_AFTER_NS = 20 * NS_PER_S
+RECOVERY_TIMEOUT_NS = 20 * NS_PER_S
 """Longer than the checker allows, so that a slow recovery is still measured."""
-LONGEST_CALM_S = 600.0
+MAX_RECOVERY_S = 600.0
 
 
 @dataclass(frozen=True, slots=True)
-class Shape:
+class LabParameters:
     """The parameters of a lab."""
 
     servers: int
@@ -81,7 +81,9 @@ class Agreement:
 class Lab:
     """A context manager that runs the agents, servers and proxies."""
 
-    def __init__(self, directory: Path, shape: Shape, timeline: Timeline, trial: Trial = LEADER) -> None:
+    def __init__(
+        self, directory: Path, shape: LabParameters, timeline: Timeline, trial: Trial = LEADER
+    ) -> None:
         self.shape = shape
         self.timeline = timeline
         self.directory = directory
@@ -90,7 +92,7 @@ class Lab:
         self.servers: list[Server] = []
         self.nodes: dict[str, LabNode] = {}
         self.crashes: list[str] = []
-        self.load = Load(self._pids, shape.lease_ms)
+        self.load = OverloadMonitor(self._pids, shape.lease_ms)
         self.shim = compiled_shim(directory)
         self._stack = ExitStack()
 
@@ -131,12 +133,14 @@ class Lab:
 
     def leader(self) -> LabNode | None:
         """Return the node that reports being the leader, if any."""
-        answers = ((node, node.leadership(timeout_s=QUICK_S)) for node in self.nodes.values() if node.runs)
+        answers = (
+            (node, node.leadership(timeout_s=REQUEST_TIMEOUT_S)) for node in self.nodes.values() if node.runs
+        )
         return next((node for node, answer in answers if answer and answer.leader), None)
 
     def agreed(self) -> tuple[str, int] | None:
         """Return the leader and term if the leader itself and all nodes that track it agree."""
-        answers = [node.leadership(timeout_s=QUICK_S) for node in self.nodes.values() if node.runs]
+        answers = [node.leadership(timeout_s=REQUEST_TIMEOUT_S) for node in self.nodes.values() if node.runs]
         knowing = [answer for answer in answers if answer and (answer.leader or self._trial.knows_others)]
         named = {(answer.holder, answer.term) for answer in knowing}
         is_led = any(answer and answer.leader for answer in answers)
@@ -153,10 +157,10 @@ class Lab:
             answered = now_ns()
             self._wait_for(agreement.lasts, "all nodes agree on a leader")
         except AssertionError:
-            self.timeline.calms.append(Calm(begin, answered, None, now_ns()))
+            self.timeline.calms.append(RecoveryPeriod(begin, answered, None, now_ns()))
             self.timeline.tell("calm, but the nodes do not agree on a leader")
             return False
-        self.timeline.calms.append(Calm(begin, answered, agreement.since, now_ns()))
+        self.timeline.calms.append(RecoveryPeriod(begin, answered, agreement.since, now_ns()))
         took_s = (agreement.since - begin) / NS_PER_S
         self.timeline.tell(f"calm; {agreement.on} leads, {took_s:.2f} s after the last fault")
         return True
@@ -179,10 +183,10 @@ class Lab:
         def outcome() -> str:
             if condition():
                 return "it holds"
-            is_hopeless = now_ns() - self.load.quiet_since(begin) > GIVEN_UP_AFTER_NS
+            is_hopeless = now_ns() - self.load.quiet_since(begin) > RECOVERY_TIMEOUT_NS
             return "hopeless" if is_hopeless else ""
 
-        assert until(outcome, what, LONGEST_CALM_S) == "it holds", what
+        assert until(outcome, what, MAX_RECOVERY_S) == "it holds", what
 
     def _pids(self) -> Iterator[int]:
         for node in self.nodes.values():
@@ -191,7 +195,7 @@ class Lab:
                 yield node.pid
 
     def _all_answer(self) -> bool:
-        return all(node.runs and node.leadership(timeout_s=QUICK_S) for node in self.nodes.values())
+        return all(node.runs and node.leadership(timeout_s=REQUEST_TIMEOUT_S) for node in self.nodes.values())
 
     def look_for_crashes(self) -> None:
         """Record and restart each agent that exited unexpectedly."""
@@ -202,7 +206,7 @@ class Lab:
                 self.timeline.tell(self.crashes[-1])
                 node.start(wait=False)
 
-    def sizes(self) -> Sizes:
+    def sizes(self) -> UsageByNode:
         """Measure each agent, taking the lowest of several descriptor counts since requests add to them."""
         return {name: self._size(node) for name, node in self.nodes.items()}
 
@@ -220,7 +224,7 @@ class Lab:
     @staticmethod
     def _look_at(node: LabNode) -> tuple[int, int, int]:
         pause = threading.Event()
-        looks = [node.descriptors for _ in range(LOOKS) if not pause.wait(LOOK_S)]
+        looks = [node.descriptors for _ in range(SAMPLE_COUNT) if not pause.wait(SAMPLE_INTERVAL_S)]
         return node.pid, min(looks), node.resident
 
     def tracebacks(self) -> list[str]:

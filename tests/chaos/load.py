@@ -13,10 +13,10 @@ from typing import Self
 from leader.clock import now_ns
 from tests.chaos.history import NS_PER_MS, NS_PER_S, Overload
 
-LOOK_S = 0.1
+SAMPLE_INTERVAL_S = 0.1
 
 
-class Load:
+class OverloadMonitor:
     """A context manager that samples scheduling delays in a thread."""
 
     def __init__(self, pids: Callable[[], Iterable[int]], lease_ms: int) -> None:
@@ -41,9 +41,9 @@ class Load:
 
     def _turn(self) -> None:
         before, waited_before = now_ns(), dict(self._waited())
-        while not self._over.wait(LOOK_S):
+        while not self._over.wait(SAMPLE_INTERVAL_S):
             now, waited = now_ns(), dict(self._waited())
-            late_ns = now - before - int(LOOK_S * NS_PER_S)
+            late_ns = now - before - int(SAMPLE_INTERVAL_S * NS_PER_S)
             waits = (waited[pid] - waited_before[pid] for pid in waited.keys() & waited_before.keys())
             if max(late_ns, *waits, 0) > self._most_ns:
                 self._note(before, now)

@@ -18,9 +18,9 @@ from tests.chaos import faults_agents, faults_links, faults_memory, faults_serve
 from tests.chaos.changes import Operator
 from tests.chaos.clocks import COMPILER
 from tests.chaos.history import CHANGED
-from tests.chaos.kinds import KINDS, Aim, Harm, Kind, On, Share
+from tests.chaos.kinds import KINDS, FaultTarget, Kind, ServerEffect, ServerScope, TargetType
 from tests.chaos.lab import NODES, Lab
-from tests.chaos.redis import Refused
+from tests.chaos.redis import RedisErrorReply
 
 T = TypeVar("T")
 MODULES = (faults_agents, faults_links, faults_memory, faults_servers)
@@ -29,15 +29,15 @@ MODULES = (faults_agents, faults_links, faults_memory, faults_servers)
 LEADER = "the leader"
 LEADER_SHARE = 0.5
 """Probability that an agent or network fault targets the leader."""
-ACT_S = 4.0
+ROUND_S = 4.0
 """All faults of a round are scheduled to begin within this time."""
-MOST_FAULTS = 5
+MAX_FAULTS = 5
 LEASES = (0.02, 0.1, 0.25, 1 / 3, 0.5, 0.9, 1.0, 1.1, 2.0, 3.0)
 """Fault durations in leases, chosen around the protocol's intervals."""
 
 
 @dataclass(frozen=True, slots=True)
-class Planned:
+class PlannedFault:
     """A scheduled fault: start and duration in seconds, kind and targets."""
 
     at_s: float
@@ -53,16 +53,20 @@ class Planned:
         return f"{self.at_s:.2f} s: {self.kind.name} for {self.for_s:.2f} s, {' '.join(whom)}"
 
 
-def kinds_for(harm: Harm, *, clocks: bool) -> list[Kind]:
+def kinds_for(harm: ServerEffect, *, clocks: bool) -> list[Kind]:
     """Return the fault kinds compatible with `harm`, including clock faults only if `clocks` is set."""
-    wanted = {Harm.NONE, Harm.AHEAD, harm}
+    wanted = {ServerEffect.NONE, ServerEffect.AHEAD, harm}
     return [kind for kind in KINDS.values() if kind.harm in wanted and (clocks or not kind.needs_clock)]
 
 
 def possible_kinds() -> set[str]:
     """Return the names of all fault kinds available on this machine."""
     clocks = which(COMPILER) is not None
-    return {kind.name for harm in (Harm.FORGETS, Harm.LIES) for kind in kinds_for(harm, clocks=clocks)}
+    return {
+        kind.name
+        for harm in (ServerEffect.FORGETS, ServerEffect.LIES)
+        for kind in kinds_for(harm, clocks=clocks)
+    }
 
 
 class Deck:
@@ -80,58 +84,60 @@ class Deck:
         return self._left.pop()
 
 
-def planned(seed: str, deck: Deck, servers: int, lease_ms: int) -> list[Planned]:
+def plan_round(seed: str, deck: Deck, servers: int, lease_ms: int) -> list[PlannedFault]:
     """Plan one round of faults from the deck, sorted by start time."""
     random = Random(seed)
-    chosen = [draw(random, deck.draw(), servers, lease_ms) for _ in range(random.randint(1, MOST_FAULTS))]
+    chosen = [draw(random, deck.draw(), servers, lease_ms) for _ in range(random.randint(1, MAX_FAULTS))]
     return sorted(chosen, key=lambda fault: fault.at_s)
 
 
-def draw(random: Random, kind: Kind, servers: int, lease_ms: int) -> Planned:
+def draw(random: Random, kind: Kind, servers: int, lease_ms: int) -> PlannedFault:
     """Plan one fault of the given kind."""
     nodes = drawn_nodes(random, kind)
-    numbers = () if kind.on is On.AGENT else drawn_servers(random, kind.share, servers)
+    numbers = () if kind.on is TargetType.AGENT else drawn_servers(random, kind.share, servers)
     leases = max(kind.least_leases, min(random.choice(LEASES), kind.longest_leases)) * random.uniform(
         0.9, 1.1
     )
-    at_s, own_seed = random.uniform(0, ACT_S), str(random.random())
-    return Planned(at_s, leases * lease_ms / 1000, kind, nodes, numbers, own_seed)
+    at_s, own_seed = random.uniform(0, ROUND_S), str(random.random())
+    return PlannedFault(at_s, leases * lease_ms / 1000, kind, nodes, numbers, own_seed)
 
 
 def drawn_nodes(random: Random, kind: Kind) -> tuple[str, ...]:
     """Choose a fault's target nodes."""
-    if kind.on is On.SERVER:
+    if kind.on is TargetType.SERVER:
         return ()
     if random.random() < LEADER_SHARE:
         return (LEADER,)
-    return some(random, NODES[:-1] if kind.spares_one else NODES, 1 if kind.on is On.AGENT else len(NODES))
+    return random_subset(
+        random, NODES[:-1] if kind.spares_one else NODES, 1 if kind.on is TargetType.AGENT else len(NODES)
+    )
 
 
-def drawn_servers(random: Random, share: Share, servers: int) -> tuple[int, ...]:
+def drawn_servers(random: Random, share: ServerScope, servers: int) -> tuple[int, ...]:
     """Choose a fault's target servers."""
     match share:
-        case Share.ONE:
+        case ServerScope.ONE:
             return (random.randrange(servers),)
-        case Share.MAJORITY:
+        case ServerScope.MAJORITY:
             return tuple(random.sample(range(servers), servers // 2 + 1))
-        case Share.SOME:
-            return some(random, range(servers), servers)
+        case ServerScope.SOME:
+            return random_subset(random, range(servers), servers)
 
 
-def some(random: Random, of: Sequence[T], most: int) -> tuple[T, ...]:
+def random_subset(random: Random, of: Sequence[T], most: int) -> tuple[T, ...]:
     """Sample one to `most` items, favoring both extremes."""
     return tuple(random.sample(list(of), random.choice((1, random.randint(1, most), most))))
 
 
-def touches(kind: Kind, aim: Aim) -> list[str]:
+def touches(kind: Kind, aim: FaultTarget) -> list[str]:
     """Return the resources that the fault needs exclusively."""
     match kind.on:
-        case On.AGENT:
+        case TargetType.AGENT:
             return [f"agent:{aim.node}"]
-        case On.SERVER:
-            only_one = ["the one clock that is ahead"] if kind.harm is Harm.AHEAD else []
+        case TargetType.SERVER:
+            only_one = ["the one clock that is ahead"] if kind.harm is ServerEffect.AHEAD else []
             return [f"server:{number}" for number in aim.numbers] + only_one
-        case On.LINK:
+        case TargetType.LINK:
             return [f"link:{node}:{number}" for node in aim.nodes for number in aim.numbers]
 
 
@@ -155,7 +161,7 @@ class Nemesis:
                 ],
                 f"{seed}:{harm.name}",
             )
-            for harm in (Harm.FORGETS, Harm.LIES)
+            for harm in (ServerEffect.FORGETS, ServerEffect.LIES)
         }
         self._operator = operator
         self._asks = Random(seed)
@@ -163,10 +169,10 @@ class Nemesis:
         self._given_back = threading.Condition()
         self._never = threading.Event()
 
-    def play(self, number: int, harm: Harm) -> None:
+    def play(self, number: int, harm: ServerEffect) -> None:
         """Run one round of faults compatible with `harm`, and wait until all are healed."""
         shape, deck = self._lab.shape, self._decks[harm]
-        act = planned(f"{self._seed}:{number}", deck, len(self._lab.servers), shape.lease_ms)
+        act = plan_round(f"{self._seed}:{number}", deck, len(self._lab.servers), shape.lease_ms)
         self._lab.timeline.tell(f"act {number}: {'; '.join(map(str, act))}")
         threads = [threading.Thread(target=self._play, args=(fault,)) for fault in act]
         if self._operator is not None:
@@ -176,7 +182,7 @@ class Nemesis:
         for thread in threads:
             thread.join()
 
-    def _play(self, fault: Planned) -> None:
+    def _play(self, fault: PlannedFault) -> None:
         """Inject one fault once its targets are free."""
         self._never.wait(fault.at_s)
         aim = self._aim(fault)
@@ -210,19 +216,19 @@ class Nemesis:
         except (
             OSError,
             AssertionError,
-            Refused,
+            RedisErrorReply,
             RedisServerUnusableError,
             subprocess.TimeoutExpired,
         ) as error:
             self.troubles.append(f"{what}: {type(error).__name__}: {error}")
             self._lab.timeline.tell(f"trouble: {self.troubles[-1]}")
 
-    def _befall(self, fault: Planned, aim: Aim, wanted: Sequence[str]) -> None:
-        harmed = [] if fault.kind.harm is Harm.NONE else aim.numbers
+    def _befall(self, fault: PlannedFault, aim: FaultTarget, wanted: Sequence[str]) -> None:
+        harmed = [] if fault.kind.harm is ServerEffect.NONE else aim.numbers
         with self._lab.timeline.spell(fault.kind.name, wanted, harmed), fault.kind.play(aim):
             self._never.wait(fault.for_s)
 
-    def _aim(self, fault: Planned) -> Aim:
+    def _aim(self, fault: PlannedFault) -> FaultTarget:
         """Resolve the fault's targets, using a random node if the leader is absent or exempt."""
         random = Random(fault.seed)
         names = list(fault.nodes)
@@ -231,7 +237,7 @@ class Nemesis:
             is_there = leader is not None and not (fault.kind.spares_one and leader.name == NODES[-1])
             names = [leader.name if leader is not None and is_there else random.choice(NODES[:-1])]
         servers = [self._lab.servers[number] for number in fault.servers]
-        return Aim(self._lab, [self._lab.nodes[name] for name in names], servers, random)
+        return FaultTarget(self._lab, [self._lab.nodes[name] for name in names], servers, random)
 
     @contextmanager
     def _holding(self, wanted: Sequence[str]) -> Iterator[None]:

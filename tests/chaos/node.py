@@ -17,7 +17,7 @@ from leader.errors import AgentUnreachable
 from leader.instances.embedded import KillOnExitProcessGroup
 from tests.chaos.clocks import WallClock
 from tests.chaos.disk import fill
-from tests.chaos.history import NS_PER_S, Release, lines_of
+from tests.chaos.history import NS_PER_S, Release, read_json_lines
 from tests.chaos.trial import LEADER
 from tests.chaos.wire import urls
 from tests.faults.proxy import Fault
@@ -167,7 +167,7 @@ class LabNode(Node):
 
     def releases(self) -> list[Release]:
         """Return the releases that the agent recorded itself, in host time; `leader` records none."""
-        own = lines_of(self.directory / "releases")
+        own = read_json_lines(self.directory / "releases")
         return [Release(line["term"], line["at"] - self.boot_s * NS_PER_S) for line in own]
 
     def close(self) -> None:

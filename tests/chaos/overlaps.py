@@ -12,13 +12,13 @@ from dataclasses import dataclass, field
 
 from tests.chaos.checker import counts, unreleased_overlaps
 from tests.chaos.history import NS_PER_MS, History
-from tests.chaos.kinds import Harm, Kind, On
+from tests.chaos.kinds import Kind, ServerEffect, TargetType
 
 NONE = "none of these"
 GROUPS = {
-    On.AGENT: "agents killed, stopped, starved, without descriptors, disk or names, their clocks set",
-    On.SERVER: "servers stopped, paused, busy, full, restarted in order",
-    On.LINK: "the network cut, slow, lossy, half open, one-way, held up",
+    TargetType.AGENT: "agents killed, stopped, starved, without descriptors, disk or names, their clocks set",
+    TargetType.SERVER: "servers stopped, paused, busy, full, restarted in order",
+    TargetType.LINK: "the network cut, slow, lossy, half open, one-way, held up",
 }
 FORGETS = "servers restarted with no or old data, flushed, evicting, replaced by a replica"
 LIES = "wall clocks of servers stepped and skewed"
@@ -26,11 +26,17 @@ LIES = "wall clocks of servers stepped and skewed"
 
 def group_of(kind: Kind) -> str:
     """Return the table group of a fault kind."""
-    return GROUPS[kind.on] if kind.harm is Harm.NONE else FORGETS if kind.harm is Harm.FORGETS else LIES
+    return (
+        GROUPS[kind.on]
+        if kind.harm is ServerEffect.NONE
+        else FORGETS
+        if kind.harm is ServerEffect.FORGETS
+        else LIES
+    )
 
 
 @dataclass(slots=True)
-class Account:
+class OverlapStats:
     """The faults and overlaps of one system under test, over all its runs."""
 
     name: str
@@ -57,7 +63,7 @@ def overlaps_in(history: History) -> Iterator[frozenset[str]]:
             yield frozenset(near) or frozenset({NONE})
 
 
-def table(accounts: Sequence[Account], kinds: Collection[Kind], *, each_kind: bool) -> Iterator[str]:
+def table(accounts: Sequence[OverlapStats], kinds: Collection[Kind], *, each_kind: bool) -> Iterator[str]:
     """Yield a Markdown table with a row per group and, if `each_kind` is set, per fault kind."""
     heads = [f"{head}, {account.name}" for head in ("times", "overlaps", "alone") for account in accounts]
     yield f"| fault | {' | '.join(heads)} |"
@@ -69,7 +75,7 @@ def table(accounts: Sequence[Account], kinds: Collection[Kind], *, each_kind: bo
     yield row(NONE, accounts, [NONE])
 
 
-def row(title: str, accounts: Sequence[Account], names: Collection[str]) -> str:
+def row(title: str, accounts: Sequence[OverlapStats], names: Collection[str]) -> str:
     """Format one table row that combines the named fault kinds."""
     times = [sum(account.played[name] for name in names) for account in accounts]
     here = [[near for near in account.overlaps if near.intersection(names)] for account in accounts]

@@ -85,7 +85,7 @@ class Handler(BaseHTTPRequestHandler):
         return body
 
 
-def tell_start() -> None:
+def log_start() -> None:
     """Log the line that the lab expects from `leader agent` at startup and after SIGHUP."""
     print("agent starts", flush=True)  # noqa: T201 - log output
 
@@ -97,10 +97,10 @@ def main() -> None:
     quorum = settings["quorum"]
     lock = HeldLock(quorum["instances"], parse_duration_ms(quorum["lease"]), directory / "releases")
     signal.signal(signal.SIGTERM, lambda *_: lock.end())
-    signal.signal(signal.SIGHUP, lambda *_: tell_start())
+    signal.signal(signal.SIGHUP, lambda *_: log_start())
     server = Server(directory / "leader.sock", settings["node"]["name"], lock)
     threading.Thread(target=server.serve_forever, daemon=True).start()
-    tell_start()
+    log_start()
     lock.contend()
 
 

@@ -34,7 +34,7 @@ KEY = "leader"
 NS_PER_S, NS_PER_MS, MS_PER_S = 1_000_000_000, 1_000_000, 1000
 DRIFT_SHARE, DRIFT_NS = 0.01, 2 * NS_PER_MS
 """The drift margin that pottery subtracts from the lease on acquisition."""
-EXTENSIONS_PER_LEASE, LOOKS_PER_LEASE, TIMEOUTS_PER_LEASE = 3, 10, 10
+EXTENSIONS_PER_LEASE, CHECKS_PER_LEASE, TIMEOUTS_PER_LEASE = 3, 10, 10
 RETRY_S = 0.2
 """Max delay between acquisition attempts, as in pottery."""
 
@@ -101,13 +101,13 @@ class HeldLock:
     def _hold(self, lock: Redlock, asked: int) -> None:
         since = time.monotonic_ns()  # noqa: TID251 - the one clock that is the same on all nodes of the lab
         self._held = Held(since, self._sure_from(asked))
-        say(f"leads with {since}")
+        log(f"leads with {since}")
         try:
             why = self._keep(lock, since, asked)
         except ExtendUnlockedLock:
             why = "it could not be extended"
         self._held = None
-        say(f"leads no more: {why}")
+        log(f"leads no more: {why}")
         if self._lets_go.is_set():
             self._release(lock, since)
 
@@ -118,7 +118,7 @@ class HeldLock:
             ExtendUnlockedLock: pottery could not extend the lock.
         """
         until = self._sure_from(extended)
-        while not self._lets_go.wait(self._lease_s / LOOKS_PER_LEASE):
+        while not self._lets_go.wait(self._lease_s / CHECKS_PER_LEASE):
             asked = now_ns()
             if asked - extended >= self._lease_ns // EXTENSIONS_PER_LEASE:
                 lock.extend()
@@ -155,6 +155,6 @@ def client(url: str, timeout_s: float) -> Redis:
     )
 
 
-def say(what: str) -> None:
+def log(what: str) -> None:
     """Write a line to the log."""
     print(f"{time.strftime('%H:%M:%S')} {what}", flush=True)  # noqa: T201 - the log of this program

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from html import escape
 from pathlib import Path
 
-from tests.chaos.checker import Violation, yeses
+from tests.chaos.checker import Violation, leader_responses
 from tests.chaos.history import NS_PER_S, History
 
 LEFT, ROW, PER_S = 240, 16, 40
@@ -18,7 +18,7 @@ def draw(history: History, violations: Iterable[Violation], file: Path) -> None:
     canvas = Canvas(origin, end)
     for node in sorted({answer.asked for answer in history.answers}):
         canvas.row(f"{node} leads")
-        for answer in yeses(history):
+        for answer in leader_responses(history):
             if answer.asked == node:
                 colour = COLOURS[answer.term % len(COLOURS)]
                 canvas.bar(answer.received, answer.end, colour, f"term {answer.term}")

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import BinaryIO
 
 PAUSE_S = 0.015
-PATIENCE_S = 4.0
+TIMEOUT_S = 4.0
 """Longer than any lease in the lab, to also record responses that arrive after their lease expires."""
 REQUEST = b"HEAD /leader HTTP/1.1\r\nHost: chaos\r\nConnection: close\r\n\r\n"
 
@@ -25,10 +25,10 @@ def now_ns() -> int:
     return time.clock_gettime_ns(time.CLOCK_BOOTTIME)  # noqa: TID251 - independent of the code under test
 
 
-def ask(path: str) -> dict[str, object] | None:
+def send_probe(path: str) -> dict[str, object] | None:
     """Send one probe and return the response, or None on failure."""
     with socket.socket(socket.AF_UNIX) as connection:
-        connection.settimeout(PATIENCE_S)
+        connection.settimeout(TIMEOUT_S)
         try:
             connection.connect(path)
             sent = now_ns()
@@ -37,7 +37,7 @@ def ask(path: str) -> dict[str, object] | None:
         except OSError:
             return None
         received = now_ns()
-    return understand(head) | {"sent": sent, "received": received} if head else None
+    return parse_head(head) | {"sent": sent, "received": received} if head else None
 
 
 def receive(connection: socket.socket) -> str:
@@ -51,7 +51,7 @@ def receive(connection: socket.socket) -> str:
     return head.decode()
 
 
-def understand(head: str) -> dict[str, object]:
+def parse_head(head: str) -> dict[str, object]:
     """Parse the status and the lease headers."""
     first, *lines = head.split("\r\n")
     headers = {name.lower(): value.strip() for name, _, value in (line.partition(":") for line in lines)}
@@ -66,7 +66,7 @@ def understand(head: str) -> dict[str, object]:
 def probe(node: str, path: str, sink: BinaryIO, over: threading.Event) -> None:
     """Probe one node until `over` is set."""
     while not over.wait(PAUSE_S):
-        answer = ask(path)
+        answer = send_probe(path)
         if answer:
             sink.write(json.dumps({"asked": node, **answer}).encode() + b"\n")
 

@@ -13,7 +13,7 @@ LONG_MINUTES = 8.0
 """A run at least this long must have full coverage: it draws each fault kind about three times."""
 
 
-def lacks(history: History, kinds: Collection[str]) -> Iterator[str]:
+def coverage_gaps(history: History, kinds: Collection[str]) -> Iterator[str]:
     """Yield a message for each coverage gap, given the available fault `kinds`."""
     if never := sorted(set(kinds) - counts(history).keys()):
         yield f"never ran: {', '.join(never)}"

@@ -3,10 +3,10 @@
 import socket
 from typing import BinaryIO, Self
 
-PATIENCE_S = 5.0
+TIMEOUT_S = 5.0
 
 
-class Refused(Exception):
+class RedisErrorReply(Exception):
     """An error reply, with the server's message."""
 
 
@@ -15,7 +15,7 @@ class Connection:
 
     def __init__(self, path: str) -> None:
         self._socket = socket.socket(socket.AF_UNIX)
-        self._socket.settimeout(PATIENCE_S)
+        self._socket.settimeout(TIMEOUT_S)
         self._socket.connect(path)
         self._stream: BinaryIO = self._socket.makefile("rb")
 
@@ -44,7 +44,7 @@ class Connection:
             raise ConnectionResetError
         kind, rest = line[:1], line[1:-2].decode(errors="replace")
         if kind == b"-":
-            raise Refused(rest)
+            raise RedisErrorReply(rest)
         if kind == b"$" and rest != "-1":
             return self._stream.read(int(rest) + 2)[:-2].decode(errors="replace")
         return rest

@@ -13,11 +13,18 @@ from pathlib import Path
 from random import Random
 
 from leader.clock import now_ns
-from tests.chaos.changes import LONGER, Operator
+from tests.chaos.changes import LONGER_LEASE_FACTOR, Operator
 from tests.chaos.checker import Violation, check, counts, promised, recovery_ns
-from tests.chaos.history import NS_PER_S, History, Size, answers_of, lines_of, releases_of
-from tests.chaos.kinds import Harm
-from tests.chaos.lab import Lab, Shape, Sizes
+from tests.chaos.history import (
+    NS_PER_S,
+    History,
+    ResourceUsage,
+    parse_releases,
+    parse_responses,
+    read_json_lines,
+)
+from tests.chaos.kinds import ServerEffect
+from tests.chaos.lab import Lab, LabParameters, UsageByNode
 from tests.chaos.nemesis import Nemesis
 from tests.chaos.picture import draw
 from tests.chaos.ticks import Ticks
@@ -35,7 +42,7 @@ class Plan:
     """The parameters of a run."""
 
     seed: str
-    acts: Iterable[Harm]
+    acts: Iterable[ServerEffect]
     """The effect on server state allowed in each round."""
     only: Sequence[str] = ()
     """The fault kinds to inject; empty means all."""
@@ -47,11 +54,11 @@ class Plan:
 class Outcome:
     """The result of a run."""
 
-    shape: Shape
+    shape: LabParameters
     history: History
     violations: Sequence[Violation]
     troubles: Sequence[str]
-    acts: Sequence[Harm]
+    acts: Sequence[ServerEffect]
     """The effect allowed in each completed round, for replay against another system."""
 
 
@@ -72,15 +79,15 @@ def run(plan: Plan, directory: Path, trial: Trial = LEADER, *, compares: bool = 
     `compares` disables ticks, which not every system supports, and resource measurements. It also flushes the
     servers and continues if a round leaves no leader.
     """
-    shape = replace(Shape.drawn(Random(plan.seed), LEASE_MS), spares=int(plan.changes))
+    shape = replace(LabParameters.drawn(Random(plan.seed), LEASE_MS), spares=int(plan.changes))
     timeline = Timeline(directory / "timeline")
     timeline.tell(f"seed {plan.seed}: {shape}")
-    played: list[Harm] = []
+    played: list[ServerEffect] = []
     with Lab(directory, shape, timeline, trial) as lab:
         operator = Operator(lab) if plan.changes else None
         nemesis = Nemesis(lab, plan.seed, plan.only, operator)
         ticks = Ticks(lab, directory)
-        sizes: Callable[[], Sizes] = dict if compares or plan.changes else lab.sizes
+        sizes: Callable[[], UsageByNode] = dict if compares or plan.changes else lab.sizes
         before = sizes()
         with observed(lab, directory), nullcontext() if compares else ticks:
             if lab.calm_down():
@@ -90,10 +97,10 @@ def run(plan: Plan, directory: Path, trial: Trial = LEADER, *, compares: bool = 
         after = sizes()
         history = History(
             shape.servers,
-            int(shape.lease_ms * (LONGER if plan.changes else 1)),
-            answers_of(lines_of(directory / "prober")),
+            int(shape.lease_ms * (LONGER_LEASE_FACTOR if plan.changes else 1)),
+            parse_responses(read_json_lines(directory / "prober")),
             [
-                *releases_of(lines_of(directory / "listener")),
+                *parse_releases(read_json_lines(directory / "listener")),
                 *(release for node in lab.nodes.values() for release in node.releases()),
             ],
             ticks.ticks,
@@ -126,7 +133,7 @@ def observed(lab: Lab, directory: Path) -> Iterator[None]:
             yield
 
 
-def for_minutes(minutes: float) -> Iterator[Harm]:
+def for_minutes(minutes: float) -> Iterator[ServerEffect]:
     """Yield rounds for `minutes`: server data loss in the first half, wrong server clocks in the second.
 
     The two are never combined. Servers that lose the highest term while their clocks are behind it may repeat
@@ -135,16 +142,16 @@ def for_minutes(minutes: float) -> Iterator[Harm]:
     """
     begin, length = now_ns(), int(minutes * 60 * NS_PER_S)
     while (passed := now_ns() - begin) < length:
-        yield Harm.FORGETS if passed < length / 2 else Harm.LIES
+        yield ServerEffect.FORGETS if passed < length / 2 else ServerEffect.LIES
 
 
-def is_broken(directory: Path) -> bool:
+def has_violation(directory: Path) -> bool:
     """Return whether the responses recorded so far in `directory` violate a guarantee."""
-    answers = answers_of(lines_of(directory / "prober"))
-    return bool(check(History(0, LEASE_MS, answers, releases_of(lines_of(directory / "listener")))))
+    answers = parse_responses(read_json_lines(directory / "prober"))
+    return bool(check(History(0, LEASE_MS, answers, parse_releases(read_json_lines(directory / "listener")))))
 
 
-def play(nemesis: Nemesis, lab: Lab, plan: Plan, trial: Trial, *, mends: bool) -> Iterator[Harm]:
+def play(nemesis: Nemesis, lab: Lab, plan: Plan, trial: Trial, *, mends: bool) -> Iterator[ServerEffect]:
     """Run and yield each round, waiting for recovery after it; stop if the nodes do not recover.
 
     A mutant's run stops as soon as a violation is detected.
@@ -153,7 +160,7 @@ def play(nemesis: Nemesis, lab: Lab, plan: Plan, trial: Trial, *, mends: bool) -
     for number, harm in enumerate(plan.acts):
         nemesis.play(number, harm)
         yield harm
-        if trial.is_bent and is_broken(lab.directory):
+        if trial.is_bent and has_violation(lab.directory):
             return
         if not lab.calm_down() and not (mends and lab.mend()):
             return
@@ -163,9 +170,9 @@ def play(nemesis: Nemesis, lab: Lab, plan: Plan, trial: Trial, *, mends: bool) -
         )
 
 
-def size_of(node: str, before: tuple[int, int, int], after: tuple[int, int, int]) -> Size:
+def size_of(node: str, before: tuple[int, int, int], after: tuple[int, int, int]) -> ResourceUsage:
     """Combine the initial and final measurements of a process that lasted the whole run."""
-    return Size(node, (before[1], after[1]), (before[2], after[2]))
+    return ResourceUsage(node, (before[1], after[1]), (before[2], after[2]))
 
 
 def report(outcome: Outcome) -> str:
@@ -183,7 +190,7 @@ def report(outcome: Outcome) -> str:
         f"{len(took)} calms, a leader after {took[len(took) // 2]:.2f} s (median), {took[-1]:.2f} s (most)",
         f"at most {longest_s:.2f} s of that while all answer, on a machine that is not overloaded",
         f"(overloaded for {overloaded_s:.1f} s in all)",
-        *map(size_in_words, history.sizes),
+        *map(format_usage, history.sizes),
         *(f"{count:6} {kind}" for kind, count in sorted(counts(history).items())),
         *(f"trouble: {trouble}" for trouble in outcome.troubles),
         *(f"BROKEN {violation}" for violation in outcome.violations),
@@ -191,7 +198,7 @@ def report(outcome: Outcome) -> str:
     return "\n".join(lines)
 
 
-def size_in_words(size: Size) -> str:
+def format_usage(size: ResourceUsage) -> str:
     """Format one process's initial and final resource usage."""
     descriptors = "{}, then {} descriptors".format(*size.descriptors)
     resident = "{:.1f}, then {:.1f} MB".format(*(value / 2**20 for value in size.resident))

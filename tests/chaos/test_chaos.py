@@ -10,8 +10,8 @@ import pytest
 
 from leader.instances.embedded import LocalRedisServers
 from tests.chaos.faults_memory import evict
-from tests.chaos.kinds import KINDS, Harm
-from tests.chaos.nemesis import Deck, kinds_for, planned
+from tests.chaos.kinds import KINDS, ServerEffect
+from tests.chaos.nemesis import Deck, kinds_for, plan_round
 from tests.chaos.redis import Connection
 from tests.support.agents import PROJECT, short_directory
 from tests.support.polling import until
@@ -78,15 +78,15 @@ def replicas(server: Connection) -> int:
 
 def test_one_seed_makes_one_plan() -> None:
     """The same seed draws the same acts again, and another one draws others."""
-    kinds = kinds_for(Harm.FORGETS, clocks=True)
-    first, again, other = (planned(seed, Deck(kinds, seed), 5, 1000) for seed in ("1", "1", "2"))
+    kinds = kinds_for(ServerEffect.FORGETS, clocks=True)
+    first, again, other = (plan_round(seed, Deck(kinds, seed), 5, 1000) for seed in ("1", "1", "2"))
     assert first == again
     assert first != other
 
 
 def test_no_kind_of_fault_comes_again_before_all_have_come() -> None:
     """So a run of some minutes has them all."""
-    kinds = kinds_for(Harm.LIES, clocks=True)
+    kinds = kinds_for(ServerEffect.LIES, clocks=True)
     deck = Deck(kinds, "1")
     drawn = [deck.draw() for _ in kinds]
     assert {kind.name for kind in drawn} == {kind.name for kind in kinds}
@@ -102,10 +102,14 @@ def test_every_kind_of_fault_is_played_in_one_half_of_a_run_or_the_other() -> No
 
 def names_played(*, clocks: bool) -> set[str]:
     """The kinds of both halves."""
-    return {kind.name for harm in (Harm.FORGETS, Harm.LIES) for kind in kinds_for(harm, clocks=clocks)}
+    return {
+        kind.name
+        for harm in (ServerEffect.FORGETS, ServerEffect.LIES)
+        for kind in kinds_for(harm, clocks=clocks)
+    }
 
 
 def test_servers_never_forget_while_clocks_lie() -> None:
     """What could repeat a term for an agent that never saw it is not promised, so it is never played."""
-    for harm, other in ((Harm.FORGETS, Harm.LIES), (Harm.LIES, Harm.FORGETS)):
+    for harm, other in ((ServerEffect.FORGETS, ServerEffect.LIES), (ServerEffect.LIES, ServerEffect.FORGETS)):
         assert other not in {kind.harm for kind in kinds_for(harm, clocks=True)}

@@ -12,13 +12,13 @@ from tests.chaos.history import (
     NS_PER_MS,
     NS_PER_S,
     SET_CLOCK,
-    Answer,
-    Calm,
+    FaultInterval,
     History,
     Overload,
+    ProbeResponse,
+    RecoveryPeriod,
     Release,
-    Size,
-    Spell,
+    ResourceUsage,
     Start,
     Tick,
 )
@@ -30,13 +30,15 @@ SURE_MS = 900
 A_TICK = Tick(0, "job", 5_000 * NS_PER_MS, 8_000 * NS_PER_MS)
 
 
-def yes(node: str, term: int, sent_ms: float, remaining_ms: int = SURE_MS, took_ms: float = 1.0) -> Answer:
+def yes(
+    node: str, term: int, sent_ms: float, remaining_ms: int = SURE_MS, took_ms: float = 1.0
+) -> ProbeResponse:
     """A node's word that it leads."""
     sent, received = int(sent_ms * NS_PER_MS), int((sent_ms + took_ms) * NS_PER_MS)
-    return Answer(node, sent, received, 200, term, node, remaining_ms)
+    return ProbeResponse(node, sent, received, 200, term, node, remaining_ms)
 
 
-def no(node: str, sent_ms: float) -> Answer:
+def no(node: str, sent_ms: float) -> ProbeResponse:
     """A node's word that it does not lead."""
     return replace(yes(node, 7, sent_ms), status=503, remaining_ms=0)
 
@@ -46,18 +48,20 @@ def released(term: int, at_ms: float) -> Release:
     return Release(term, int(at_ms * NS_PER_MS))
 
 
-def spell(kind: str, begin_ms: int, end_ms: int, *touches: str, forgets: tuple[int, ...] = ()) -> Spell:
+def spell(
+    kind: str, begin_ms: int, end_ms: int, *touches: str, forgets: tuple[int, ...] = ()
+) -> FaultInterval:
     """A fault."""
-    return Spell(kind, begin_ms * NS_PER_MS, end_ms * NS_PER_MS, touches, forgets)
+    return FaultInterval(kind, begin_ms * NS_PER_MS, end_ms * NS_PER_MS, touches, forgets)
 
 
-def calm(begin_ms: int, answered_ms: int | None, agreed_ms: int | None) -> Calm:
+def calm(begin_ms: int, answered_ms: int | None, agreed_ms: int | None) -> RecoveryPeriod:
     """A calm, in which the lab waited for a minute at most."""
     answered, agreed = (None if ms is None else ms * NS_PER_MS for ms in (answered_ms, agreed_ms))
-    return Calm(begin_ms * NS_PER_MS, answered, agreed, begin_ms * NS_PER_MS + 60 * NS_PER_S)
+    return RecoveryPeriod(begin_ms * NS_PER_MS, answered, agreed, begin_ms * NS_PER_MS + 60 * NS_PER_S)
 
 
-def with_calm(one: Calm, overload: Overload) -> Callable[[History], None]:
+def with_calm(one: RecoveryPeriod, overload: Overload) -> Callable[[History], None]:
     """The lab waited for a leader, for a while on a machine that was overloaded."""
 
     def change(history: History) -> None:
@@ -67,7 +71,7 @@ def with_calm(one: Calm, overload: Overload) -> Callable[[History], None]:
     return change
 
 
-def with_calm_heard(*answers: Answer) -> Callable[[History], None]:
+def with_calm_heard(*answers: ProbeResponse) -> Callable[[History], None]:
     """The lab saw all agree on a leader once more, and this is all that was heard then."""
 
     def change(history: History) -> None:
@@ -98,11 +102,11 @@ def good() -> History:
         starts=[Start(0, "c")],
         spells=[spell("agent killed", 110, 900, "agent:a")],
         calms=[calm(900, 1000, 1200)],
-        sizes=[Size("e", (20, 20), (40_000_000, 41_000_000))],
+        sizes=[ResourceUsage("e", (20, 20), (40_000_000, 41_000_000))],
     )
 
 
-def with_yes(*answers: Answer) -> Callable[[History], None]:
+def with_yes(*answers: ProbeResponse) -> Callable[[History], None]:
     """These answers are heard as well."""
     return lambda history: history.answers.extend(answers)
 
@@ -145,7 +149,7 @@ def without_start_beside_a_server(history: History) -> None:
     history.spells.append(spell("server stopped", 5100, 9000, "server:1"))
 
 
-def with_clock_set(one: Spell) -> Callable[[History], None]:
+def with_clock_set(one: FaultInterval) -> Callable[[History], None]:
     """A node's clock was set, which it told."""
 
     def change(history: History) -> None:
@@ -191,8 +195,14 @@ BAD: dict[str, tuple[str, Callable[[History], None]]] = {
         "evidence",
         with_calm_heard(no("a", 70_000), no("b", 70_000), yes("c", 3, 70_000, 0)),
     ),
-    "descriptors leaked": ("leak", lambda history: history.sizes.append(Size("e", (20, 21), (0, 0)))),
-    "memory leaked": ("leak", lambda history: history.sizes.append(Size("e", (20, 20), (0, 6_000_000)))),
+    "descriptors leaked": (
+        "leak",
+        lambda history: history.sizes.append(ResourceUsage("e", (20, 21), (0, 0))),
+    ),
+    "memory leaked": (
+        "leak",
+        lambda history: history.sizes.append(ResourceUsage("e", (20, 20), (0, 6_000_000))),
+    ),
     "a crash": ("crash", lambda history: history.crashes.append("the agent of a ended by itself, with 1")),
 }
 
@@ -233,7 +243,9 @@ FINE: dict[str, Callable[[History], None]] = {
     "an agent that starts slowly": with_calm(calm(0, 14_000, 14_100), Overload(0, 0)),
     "a leader whose clock was set before": with_clock_set(spell(SET_CLOCK, 4050, 4090, "agent:c")),
     "a yes while the clock is set": with_clock_set(spell(SET_CLOCK, 4200, 5200, "agent:c")),
-    "memory grew a little": lambda history: history.sizes.append(Size("e", (20, 20), (0, 5_000_000))),
+    "memory grew a little": lambda history: history.sizes.append(
+        ResourceUsage("e", (20, 20), (0, 5_000_000))
+    ),
 }
 
 

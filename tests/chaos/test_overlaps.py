@@ -6,28 +6,28 @@ import sys
 
 import pytest
 
-from tests.chaos.history import NS_PER_MS, Answer, History, Release, Spell
-from tests.chaos.kinds import Harm
+from tests.chaos.history import NS_PER_MS, FaultInterval, History, ProbeResponse, Release
+from tests.chaos.kinds import ServerEffect
 from tests.chaos.nemesis import kinds_for
-from tests.chaos.overlaps import FORGETS, GROUPS, NONE, Account, group_of, overlaps_in, row, table
+from tests.chaos.overlaps import FORGETS, GROUPS, NONE, OverlapStats, group_of, overlaps_in, row, table
 from tests.support.agents import PROJECT
 
 LASTS_S = 120.0
-KINDS = {kind for harm in (Harm.FORGETS, Harm.LIES) for kind in kinds_for(harm, clocks=True)}
+KINDS = {kind for harm in (ServerEffect.FORGETS, ServerEffect.LIES) for kind in kinds_for(harm, clocks=True)}
 
 
-def yes(node: str, number: int, sent_ms: int, remaining_ms: int = 900) -> Answer:
+def yes(node: str, number: int, sent_ms: int, remaining_ms: int = 900) -> ProbeResponse:
     """A node's word that it leads."""
     sent = sent_ms * NS_PER_MS
-    return Answer(node, sent, sent + NS_PER_MS, 200, number, node, remaining_ms)
+    return ProbeResponse(node, sent, sent + NS_PER_MS, 200, number, node, remaining_ms)
 
 
-def spell(kind: str, begin_ms: int, end_ms: int) -> Spell:
+def spell(kind: str, begin_ms: int, end_ms: int) -> FaultInterval:
     """A fault."""
-    return Spell(kind, begin_ms * NS_PER_MS, end_ms * NS_PER_MS)
+    return FaultInterval(kind, begin_ms * NS_PER_MS, end_ms * NS_PER_MS)
 
 
-def twice_led(*spells: Spell) -> History:
+def twice_led(*spells: FaultInterval) -> History:
     """A leads, and from 500 ms on B does as well; both go on saying so."""
     answers = [yes("a", 1, 0), yes("b", 2, 500), yes("a", 1, 600), yes("b", 2, 700)]
     return History(3, 1000, answers, spells=list(spells))
@@ -59,11 +59,11 @@ def test_faults_that_ran_or_had_just_ended_are_to_blame() -> None:
 
 def test_each_overlap_counts_beside_each_fault_and_alone_beside_one() -> None:
     """The rows are of groups, then of kinds; within a group, two kinds are still one sort of fault."""
-    account = Account("Redlock")
+    account = OverlapStats("Redlock")
     account.add(twice_led(spell("server flushed", 490, 492)))
     account.add(twice_led(spell("server flushed", 490, 492), spell("server evicting", 480, 500)))
     account.add(twice_led(spell("server flushed", 490, 492), spell("delayed", 0, 500)))
-    rows = list(table([account, Account("leader")], KINDS, each_kind=True))
+    rows = list(table([account, OverlapStats("leader")], KINDS, each_kind=True))
     assert f"| {FORGETS} | 4 | 0 | 3 | 0 | 2 | 0 |" in rows
     assert "| - server flushed | 3 | 0 | 3 | 0 | 1 | 0 |" in rows
     assert "| - delayed | 1 | 0 | 1 | 0 | 0 | 0 |" in rows
@@ -72,7 +72,7 @@ def test_each_overlap_counts_beside_each_fault_and_alone_beside_one() -> None:
 
 def test_an_overlap_without_any_fault_is_shown() -> None:
     """None is left out because nothing is to blame for it."""
-    account = Account("Redlock")
+    account = OverlapStats("Redlock")
     account.add(twice_led())
     assert row(NONE, [account], [NONE]) == f"| {NONE} | 0 | 1 | 1 |"
 
@@ -81,7 +81,7 @@ def test_each_kind_of_fault_is_in_a_group() -> None:
     """All groups are played, and what makes servers forget is apart from what else befalls them."""
     groups = {group_of(kind) for kind in KINDS}
     assert groups > set(GROUPS.values())
-    assert {kind.harm for kind in KINDS if group_of(kind) == FORGETS} == {Harm.FORGETS}
+    assert {kind.harm for kind in KINDS if group_of(kind) == FORGETS} == {ServerEffect.FORGETS}
 
 
 @pytest.mark.xdist_group("chaos")

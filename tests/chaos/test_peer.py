@@ -10,7 +10,7 @@ import pytest
 
 from leader.clock import now_ns
 from leader.instances.embedded import LocalRedisServers
-from tests.chaos.history import lines_of
+from tests.chaos.history import read_json_lines
 from tests.chaos.peer_lock import KEY
 from tests.chaos.trial import REDLOCK
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
@@ -80,7 +80,7 @@ def ends_in_order(peers: Cluster) -> bool:
     node = peers.wait_for_leader()
     number = number_of(node)
     assert node.stop() == 0
-    released = [line["term"] for line in lines_of(node.directory / "releases")]
+    released = [line["term"] for line in read_json_lines(node.directory / "releases")]
     if number in released:
         return True
     node.start()

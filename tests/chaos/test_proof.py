@@ -5,13 +5,13 @@ from dataclasses import replace
 import pytest
 
 from tests.chaos.history import CHANGED, History
-from tests.chaos.proof import changes_of_leader, lacks
+from tests.chaos.proof import changes_of_leader, coverage_gaps
 from tests.chaos.test_checker import good, spell, yes
 
 
 def test_a_run_in_which_all_happened_lacks_nothing() -> None:
     """Each kind ran, the leadership moved, and a tick was promised."""
-    assert list(lacks(good(), {"agent killed"})) == []
+    assert list(coverage_gaps(good(), {"agent killed"})) == []
     assert changes_of_leader(good()) == 2
 
 
@@ -34,4 +34,4 @@ def test_a_run_in_which_all_happened_lacks_nothing() -> None:
 )
 def test_what_never_happened_is_told(history: History, kinds: set[str], sentence: str) -> None:
     """A run of some length fails by it, since it proves too little."""
-    assert list(lacks(history, kinds)) == [sentence]
+    assert list(coverage_gaps(history, kinds)) == [sentence]

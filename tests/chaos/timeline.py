@@ -6,7 +6,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from leader.clock import now_ns
-from tests.chaos.history import NS_PER_S, Calm, Spell
+from tests.chaos.history import NS_PER_S, FaultInterval, RecoveryPeriod
 
 
 class Timeline:
@@ -14,8 +14,8 @@ class Timeline:
 
     def __init__(self, file: Path) -> None:
         self.begin = now_ns()
-        self.spells: list[Spell] = []
-        self.calms: list[Calm] = []
+        self.spells: list[FaultInterval] = []
+        self.calms: list[RecoveryPeriod] = []
         self._file = file
         self._lock = threading.Lock()
 
@@ -33,5 +33,5 @@ class Timeline:
         try:
             yield
         finally:
-            self.spells.append(Spell(kind, begin, now_ns(), tuple(touches), tuple(forgets)))
+            self.spells.append(FaultInterval(kind, begin, now_ns(), tuple(touches), tuple(forgets)))
             self.tell(f"{kind}: {whom}, is over")

@@ -40,7 +40,7 @@ def urls(servers: int) -> list[str]:
     return [f"redis://{HOST.format(number)}:{PORT}/0" for number in range(1, servers + 1)]
 
 
-class Names:
+class DnsServer:
     """A DNS server that resolves the servers' names, or drops queries on demand."""
 
     def __init__(self) -> None:
@@ -68,7 +68,7 @@ def reply_to(question: bytes) -> bytes:
     return head + question[12:end] + b"".join(A_RECORD + socket.inet_aton(address) for address in addresses)
 
 
-def furnish(state: Path, megabytes: str) -> None:
+def set_up_namespaces(state: Path, megabytes: str) -> None:
     """Bring up the loopback interface, mount a small state disk and configure the DNS resolver."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as any_socket:
         fcntl.ioctl(any_socket, SIOCSIFFLAGS, struct.pack("16sh14x", b"lo", IFF_UP))
@@ -80,7 +80,7 @@ def furnish(state: Path, megabytes: str) -> None:
         mount("--bind", file.name, "/etc/resolv.conf")
 
 
-def obey(order: dict[str, Any], proxies: Sequence[Proxy], names: Names) -> None:
+def apply_command(order: dict[str, Any], proxies: Sequence[Proxy], names: DnsServer) -> None:
     """Apply one command."""
     if "names_hang" in order:
         names.hangs = order["names_hang"]
@@ -101,20 +101,20 @@ async def run(paths: Sequence[str]) -> None:
         Proxy(f"unix://{path}", host=ADDRESS.format(number), listening_port=PORT)
         for number, path in enumerate(paths, start=1)
     ]
-    names = Names()
+    names = DnsServer()
     asyncio.get_running_loop().add_reader(names.socket, names.answer)
     async with AsyncExitStack() as stack:
         for proxy in proxies:
             await stack.enter_async_context(proxy)
         print("ready", flush=True)  # noqa: T201 - the lab waits for this line
         while line := await asyncio.to_thread(sys.stdin.readline):
-            obey(json.loads(line), proxies, names)
+            apply_command(json.loads(line), proxies, names)
             print("done", flush=True)  # noqa: T201 - likewise
 
 
 def main(state: str, megabytes: str, *paths: str) -> None:
     """Set up the node's namespaces and run its proxies."""
-    furnish(Path(state), megabytes)
+    set_up_namespaces(Path(state), megabytes)
     asyncio.run(run(paths))
 
 

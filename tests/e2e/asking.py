@@ -11,7 +11,7 @@ from leader.clock import SECOND_NS, now_ns
 from tests.support.processes import running
 
 
-class Asker:
+class IsLeaderRunner:
     """Runs `leader is-leader` in cron's minimal environment."""
 
     def __init__(self, programs: Path, path: Path) -> None:
@@ -37,7 +37,7 @@ class Asker:
 
 
 @contextmanager
-def saying(path: Path, answer: bytes) -> Iterator[None]:
+def fixed_response_server(path: Path, answer: bytes) -> Iterator[None]:
     """Send a fixed response to one client, and keep the connection open until the block ends."""
     done = threading.Event()
 
@@ -58,12 +58,12 @@ def saying(path: Path, answer: bytes) -> Iterator[None]:
         thread.join()
 
 
-def one_sentence(text: str) -> bool:
+def is_one_line_error(text: str) -> bool:
     """Return whether the text is a one-line error message."""
     return text.startswith("leader is-leader: ") and text.count("\n") == 1 and text.endswith("\n")
 
 
-def wait_until_it_waits(pid: int) -> None:
+def wait_until_polling(pid: int) -> None:
     """Wait until the process has sent its request and blocks in poll(2)."""
     deadline_ns = now_ns() + 20 * SECOND_NS
     while now_ns() < deadline_ns:

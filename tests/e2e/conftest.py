@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.asking import Asker
+from tests.e2e.asking import IsLeaderRunner
 from tests.e2e.installed import installed
 
 
@@ -21,6 +21,6 @@ def path(tmp_path: Path) -> Path:
 
 
 @pytest.fixture
-def ask(programs: Path, path: Path) -> Asker:
+def ask(programs: Path, path: Path) -> IsLeaderRunner:
     """Return a runner of `leader is-leader` for this test's agent."""
-    return Asker(programs, path)
+    return IsLeaderRunner(programs, path)

@@ -19,7 +19,7 @@ from tests.support.agents import short_directory
 
 SEARCHABLE = 0o001
 MINUTE_MS = 60_000
-TO_START_MS = 8_000
+STARTUP_MARGIN_MS = 8_000
 """Time from starting the daemons to their first full minute."""
 
 MOUNTS = """
@@ -82,7 +82,7 @@ class Machine:
 
     def mount_script(self, *readable: Path) -> str:
         """Return the shell script that mounts the machine in `$1`, with these paths open to all users."""
-        return MOUNTS.format(opening=opening([*self._needed, *readable], self.directory))
+        return MOUNTS.format(opening=expose_paths_script([*self._needed, *readable], self.directory))
 
     def start(self, clock: Mapping[str, str]) -> None:
         """Run the daemon with the environment that sets its clock."""
@@ -113,9 +113,9 @@ class Machine:
         return [line for line in lines if line.startswith("Subject: ")]
 
 
-def opening(places: Iterable[Path], directory: Path) -> str:
+def expose_paths_script(places: Iterable[Path], directory: Path) -> str:
     """Return shell commands that make these paths accessible to unprivileged users."""
-    hidden = {place: closed for place in places if (closed := unreachable(place)) != "/"}
+    hidden = {place: closed for place in places if (closed := unsearchable_ancestor(place)) != "/"}
     kept = {quote(str(place)): quote(f"{directory}/kept{place}") for place in hidden}
     return "\n".join(
         [
@@ -126,19 +126,19 @@ def opening(places: Iterable[Path], directory: Path) -> str:
     )
 
 
-def unreachable(path: Path) -> str:
+def unsearchable_ancestor(path: Path) -> str:
     """Return the outermost ancestor that other users may not search, or `/` if there is none."""
     closed = [above for above in reversed(path.parents) if not above.stat().st_mode & SEARCHABLE]
     return os.fspath(closed[0]) if closed else "/"
 
 
-class Minute:
+class CronClock:
     """A shared clock for cron daemons, set to a few seconds before a full minute."""
 
     def __init__(self, directory: Path) -> None:
         self._clock = WallClock(directory / "clock", compiled_shim(directory))
-        self._clock.set_ahead((-wall_ms() - TO_START_MS) % MINUTE_MS / 1000)
-        begins_s = (wall_ms() + TO_START_MS) / 1000 + self._clock.ahead_s
+        self._clock.set_ahead((-wall_ms() - STARTUP_MARGIN_MS) % MINUTE_MS / 1000)
+        begins_s = (wall_ms() + STARTUP_MARGIN_MS) / 1000 + self._clock.ahead_s
         self.of_the_hour = time.localtime(begins_s).tm_min
 
     @contextmanager
@@ -152,8 +152,8 @@ class Minute:
 
 
 @contextmanager
-def next_minute() -> Iterator[Minute]:
+def next_minute() -> Iterator[CronClock]:
     """Yield a clock for daemons that are about to start."""
     with short_directory() as directory:
         directory.chmod(0o755)
-        yield Minute(directory)
+        yield CronClock(directory)

@@ -13,7 +13,7 @@ import pytest
 PROJECT = Path(__file__).resolve().parents[2]
 
 
-def made_once(factory: pytest.TempPathFactory, name: str, make: Callable[[Path], object]) -> Path:
+def build_once(factory: pytest.TempPathFactory, name: str, make: Callable[[Path], object]) -> Path:
     """Return a directory that is built once per test run and shared by all workers."""
     base = factory.getbasetemp()
     folder = (base.parent if "PYTEST_XDIST_WORKER" in os.environ else base) / name
@@ -27,7 +27,7 @@ def made_once(factory: pytest.TempPathFactory, name: str, make: Callable[[Path],
 
 def installed(factory: pytest.TempPathFactory) -> Path:
     """Return the bin directory of the shared environment, which tests must not modify."""
-    return made_once(factory, "installed", install) / "env/bin"
+    return build_once(factory, "installed", install) / "env/bin"
 
 
 def install(directory: Path, project: Path = PROJECT) -> Path:

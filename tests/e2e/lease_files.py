@@ -20,7 +20,7 @@ class Fault:
     make: Callable[[Path, list[str]], None]
 
 
-def good_words(election: str = "default", left_s: float = 60) -> list[str]:
+def valid_fields(election: str = "default", left_s: float = 60) -> list[str]:
     """Return the file name fields of a valid lease that this process holds for another `left_s` seconds."""
     now = now_ns() // NS_PER_TICK
     until = now + round(left_s * TICKS_PER_S)
@@ -34,7 +34,7 @@ def write(leases: Path, words: list[str], text: str = "\n") -> Path:
     return path
 
 
-def word(index: int, change: Callable[[str], str]) -> Callable[[Path, list[str]], None]:
+def change_field(index: int, change: Callable[[str], str]) -> Callable[[Path, list[str]], None]:
     """Return a function that writes a lease file with one field changed."""
 
     def make(leases: Path, words: list[str]) -> None:
@@ -59,28 +59,28 @@ def twice(leases: Path, words: list[str]) -> None:
     write(leases, [*words[:3], add(-1)(words[3]), *words[4:]])
 
 
-def a_word_more(leases: Path, words: list[str]) -> None:
+def write_extra_field(leases: Path, words: list[str]) -> None:
     """Write a file whose name has an extra field."""
     write(leases, [*words, "more"])
 
 
-def a_word_less(leases: Path, words: list[str]) -> None:
+def write_missing_field(leases: Path, words: list[str]) -> None:
     """Write a file whose name lacks a field."""
     write(leases, [*words[:2], *words[3:]])
 
 
-def a_fifo(leases: Path, words: list[str]) -> None:
+def make_fifo(leases: Path, words: list[str]) -> None:
     """Create a FIFO, which would block a reader."""
     os.mkfifo(leases / ":".join(words))
 
 
-def a_loop(leases: Path, words: list[str]) -> None:
+def make_symlink_loop(leases: Path, words: list[str]) -> None:
     """Create a symlink to itself."""
     name = ":".join(words)
     (leases / name).symlink_to(name)
 
 
-def of_a_zombie(leases: Path, words: list[str]) -> None:
+def write_zombie_lease(leases: Path, words: list[str]) -> None:
     """Write the lease file of a killed, unreaped agent, of which only the main thread is left."""
     there, here = os.pipe()
     pid = os.fork()
@@ -100,34 +100,34 @@ def add(ticks: int) -> Callable[[str], str]:
     return lambda number: str(int(number) + ticks)
 
 
-ELECTION, SINCE, UNTIL, THREAD, SIGN = 0, 3, 4, 5, 6
+ELECTION, SINCE, UNTIL, THREAD, MARKER = 0, 3, 4, 5, 6
 
 FAULTS = (
     Fault("no file", leave_nothing),
     Fault("an empty one", empty),
     Fault("two of them", twice),
-    Fault("a pipe", a_fifo),
-    Fault("a link to itself", a_loop),
-    Fault("a word too many", a_word_more),
-    Fault("a word too few", a_word_less),
-    Fault("noise", word(UNTIL, lambda _: "\\$(touch x) `id` * ? [a-z] \n")),
-    Fault("another election", word(ELECTION, lambda _: "other")),
-    Fault("a longer election", word(ELECTION, lambda text: text + "s")),
-    Fault("an election that is a pattern", word(ELECTION, lambda _: "*")),
-    Fault("from the future", word(SINCE, add(6000))),
-    Fault("its time is over", word(UNTIL, add(-6000))),
-    Fault("its time was over long ago", word(UNTIL, lambda _: "1")),
-    Fault("a time that is no number", word(UNTIL, lambda text: text + "x")),
-    Fault("a time that is a blank", word(UNTIL, lambda _: " ")),
-    Fault("a negative time", word(SINCE, lambda text: "-" + text)),
-    Fault("a time of thirty digits", word(UNTIL, lambda _: "9" * 30)),
-    Fault("a beginning of thirty digits", word(SINCE, lambda _: "9" * 30)),
-    Fault("another thread", word(THREAD, lambda _: "1")),
-    Fault("no such thread", word(THREAD, lambda _: "99999999")),
-    Fault("a thread that is no number", word(THREAD, lambda _: "self")),
-    Fault("no thread", word(THREAD, lambda _: "")),
-    Fault("another sign", word(SIGN, lambda text: text[:-1] + "-")),
-    Fault("the beginning of a sign", word(SIGN, lambda text: text[:-1])),
-    Fault("no sign", word(SIGN, lambda _: "")),
-    Fault("a process that ended", of_a_zombie),
+    Fault("a pipe", make_fifo),
+    Fault("a link to itself", make_symlink_loop),
+    Fault("a word too many", write_extra_field),
+    Fault("a word too few", write_missing_field),
+    Fault("noise", change_field(UNTIL, lambda _: "\\$(touch x) `id` * ? [a-z] \n")),
+    Fault("another election", change_field(ELECTION, lambda _: "other")),
+    Fault("a longer election", change_field(ELECTION, lambda text: text + "s")),
+    Fault("an election that is a pattern", change_field(ELECTION, lambda _: "*")),
+    Fault("from the future", change_field(SINCE, add(6000))),
+    Fault("its time is over", change_field(UNTIL, add(-6000))),
+    Fault("its time was over long ago", change_field(UNTIL, lambda _: "1")),
+    Fault("a time that is no number", change_field(UNTIL, lambda text: text + "x")),
+    Fault("a time that is a blank", change_field(UNTIL, lambda _: " ")),
+    Fault("a negative time", change_field(SINCE, lambda text: "-" + text)),
+    Fault("a time of thirty digits", change_field(UNTIL, lambda _: "9" * 30)),
+    Fault("a beginning of thirty digits", change_field(SINCE, lambda _: "9" * 30)),
+    Fault("another thread", change_field(THREAD, lambda _: "1")),
+    Fault("no such thread", change_field(THREAD, lambda _: "99999999")),
+    Fault("a thread that is no number", change_field(THREAD, lambda _: "self")),
+    Fault("no thread", change_field(THREAD, lambda _: "")),
+    Fault("another sign", change_field(MARKER, lambda text: text[:-1] + "-")),
+    Fault("the beginning of a sign", change_field(MARKER, lambda text: text[:-1])),
+    Fault("no sign", change_field(MARKER, lambda _: "")),
+    Fault("a process that ended", write_zombie_lease),
 )

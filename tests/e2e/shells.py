@@ -11,7 +11,7 @@ SCRIPT = PROJECT / "packaging/bin/leader"
 SHELLS = (("dash",), ("bash", "--posix"), ("busybox", "ash"))
 """The implementations of `/bin/sh` on Debian, RPM-based and minimal systems."""
 
-ASKED = 9
+FALLBACK_EXIT_CODE = 9
 """The stub's exit code: the script did not confirm leadership, and fell back to querying the agent."""
 
 
@@ -24,7 +24,7 @@ class Script:
         self.path.write_text(text or SCRIPT.read_text())
         self.path.chmod(0o755)
         python = directory / "leader-python"
-        python.write_text(f'#!/bin/sh\nprintf "%s\\n" "$@"\nexit {ASKED}\n')
+        python.write_text(f'#!/bin/sh\nprintf "%s\\n" "$@"\nexit {FALLBACK_EXIT_CODE}\n')
         python.chmod(0o755)
 
     def __call__(
@@ -33,7 +33,7 @@ class Script:
         by: Sequence[str] = SHELLS[0],
         entrance: Sequence[str] = (),
         **environment: str,
-    ) -> "Ended":
+    ) -> "ScriptResult":
         """Run the script in the shell `by`, with `entrance` as a command prefix."""
         done = subprocess.run(
             [*entrance, *by, str(self.path), *arguments],
@@ -44,10 +44,10 @@ class Script:
             timeout=30,
             check=False,
         )
-        return Ended(done.returncode, done.stdout, done.stderr)
+        return ScriptResult(done.returncode, done.stdout, done.stderr)
 
 
-class Ended:
+class ScriptResult:
     """The script's exit code, stdout and stderr."""
 
     def __init__(self, code: int, output: str, complaint: str) -> None:
@@ -59,5 +59,5 @@ class Ended:
         if self.code == 0:
             assert (self.output, self.complaint) == ("", "")
             return True
-        assert (self.code, self.complaint) == (ASKED, ""), self.complaint
+        assert (self.code, self.complaint) == (FALLBACK_EXIT_CODE, ""), self.complaint
         return False

@@ -15,7 +15,7 @@ import leader
 
 OPTION = re.compile(r"(?<![\w-])--?[a-z][a-z-]*")
 COMMAND = re.compile(r"^  ([a-z][a-z-]*) {2,}", re.MULTILINE)
-MADE_FOR_USERS = {"AsyncLeading", "ClaimedTick", "Leading"}
+NOT_USER_CONSTRUCTED = {"AsyncLeading", "ClaimedTick", "Leading"}
 """Classes that users receive but never instantiate."""
 
 
@@ -42,7 +42,7 @@ def library():
     found = {}
     for name in leader.__all__:
         thing = getattr(leader, name)
-        found[name] = [] if name in MADE_FOR_USERS else parameters(thing)
+        found[name] = [] if name in NOT_USER_CONSTRUCTED else parameters(thing)
         if inspect.isclass(thing):
             members = [member for member in dir(thing) if not member.startswith("_")]
             found |= {f"{name}.{member}": parameters(getattr(thing, member)) for member in members}

@@ -11,7 +11,7 @@ import termios
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 
-from tests.support.polling import PATIENCE_S, until
+from tests.support.polling import WAIT_TIMEOUT_S, until
 
 SIZE = struct.pack("HHHH", 30, 100, 0, 0)
 INTERRUPT = b"\x03"
@@ -60,7 +60,7 @@ class Terminal:
             self.read()
             return self.process.poll() is not None
 
-        until(ended, "the program ends", PATIENCE_S)
+        until(ended, "the program ends", WAIT_TIMEOUT_S)
         self.read()
         return self.process.returncode
 

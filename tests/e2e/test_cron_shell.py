@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from leader.clock import wall_ms
-from tests.e2e.crontabs import MINUTE_MS, TO_START_MS, Machine, next_minute
+from tests.e2e.crontabs import MINUTE_MS, STARTUP_MARGIN_MS, Machine, next_minute
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.polling import until
 
@@ -150,7 +150,7 @@ def test_every_line_below_the_shell_runs_whole_and_on_one_node(programs: Path) -
         machines = [debian(node, site, programs) for node in cluster.nodes.values()]
         cluster.settle()
         with next_minute() as minute, minute.comes_to(machines):
-            kill_and_restart(cluster, wall_ms() + TO_START_MS - 1000)
+            kill_and_restart(cluster, wall_ms() + STARTUP_MARGIN_MS - 1000)
             until(lambda: site.have_run([words[0]], 1), "a line has run")
             until(lambda: not calls(cluster), "all calls have ended")
             assert not site.have_run(["daemon"], 1), "it waits, and lives on behind its line"
@@ -167,7 +167,7 @@ def debians_cron(cluster: Cluster, site: Site, programs: Path) -> Iterator[int]:
     """Debian's on each node; the moment at which its first minute begins."""
     machines = [debian(node, site, programs) for node in cluster.nodes.values()]
     with next_minute() as minute, minute.comes_to(machines):
-        yield wall_ms() + TO_START_MS
+        yield wall_ms() + STARTUP_MARGIN_MS
 
 
 @contextmanager

@@ -18,11 +18,11 @@ from urllib.parse import urlsplit
 import pytest
 
 from leader.instances.embedded import LocalRedisServers
-from tests.support.agents import PROJECT, Ended, Node, Settings, quorum_of, short_directory, term_of
+from tests.support.agents import PROJECT, Node, ProcessResult, Settings, quorum_of, short_directory, term_of
 from tests.support.fences import environment
-from tests.support.lone import lone
+from tests.support.lone import standalone_node
 from tests.support.objects import Objects, objects
-from tests.support.polling import PATIENCE_S, until
+from tests.support.polling import WAIT_TIMEOUT_S, until
 from tests.support.postgres import postgres
 
 pytestmark = [
@@ -42,17 +42,17 @@ class Target:
     environment: dict[str, str]
     value: Callable[[], str]
 
-    def write(self, term: int | None, value: str) -> Ended:
+    def write(self, term: int | None, value: str) -> ProcessResult:
         """Run the example."""
         done = subprocess.run(
             [str(self.script), self.name, value],
             env=environment(term) | self.environment,
             capture_output=True,
             text=True,
-            timeout=PATIENCE_S,
+            timeout=WAIT_TIMEOUT_S,
             check=False,
         )
-        return Ended(done.returncode, done.stdout, done.stderr)
+        return ProcessResult(done.returncode, done.stdout, done.stderr)
 
 
 Make = Callable[[str], Target]
@@ -133,7 +133,7 @@ def test_a_term_writes_and_writes_again_until_a_higher_one_has_written(servers: 
     """Then it changes nothing and ends with 1 and a sentence that names both terms."""
     target = servers.target(kind, "sequence")
     for term, value in ((41, "first"), (41, 'it\'s "again" $1'), (9_007_199_254_740_000, "later")):
-        assert target.write(term, value) == Ended(0, "")
+        assert target.write(term, value) == ProcessResult(0, "")
         assert target.value() == value
     done = target.write(9_007_199_254_739_999, "stale")
     assert (done.code, done.output) == (1, "")
@@ -193,7 +193,7 @@ def test_an_object_that_appears_or_is_deleted_meanwhile_is_read_again() -> None:
         assert target.value() == "eight"
 
 
-def _assert_written(done: Ended) -> None:
+def _assert_written(done: ProcessResult) -> None:
     assert done.code == 0, done
 
 
@@ -246,7 +246,7 @@ def test_requests_are_signed_as_the_stores_expect(monkeypatch: pytest.MonkeyPatc
 @pytest.fixture(scope="module")
 def leader() -> Iterator[Node]:
     """A node that leads."""
-    with quorum_of(3) as quorum, lone(Settings(quorum.urls, lease="10s")) as node:
+    with quorum_of(3) as quorum, standalone_node(Settings(quorum.urls, lease="10s")) as node:
         node.start()
         until(node.leads, "it leads")
         yield node
@@ -271,6 +271,6 @@ def test_a_fence_under_run_gives_back_the_code_and_leaves_nothing(leader: Node, 
     script = f"import os; os.closerange(3, 1000); open({str(tmp_path / 'ran')!r}, 'w').close(); os._exit(7)"
     words = ["fence", str(tmp_path / "term"), "--", sys.executable, "-c", script]
     done = leader.run("run", "--", sys.executable, "-m", "leader", *words)
-    assert done == Ended(7, "")
+    assert done == ProcessResult(7, "")
     assert (tmp_path / "ran").exists()
     assert (tmp_path / "term").read_text() == f"{term_of(leader)}\n"

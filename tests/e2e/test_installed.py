@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.e2e.installed import install
-from tests.e2e.lease_files import good_words, write
+from tests.e2e.lease_files import valid_fields, write
 from tests.e2e.shells import SCRIPT
 from tests.support.processes import running
 
@@ -42,7 +42,7 @@ def test_it_works_in_a_path_with_blanks_and_behind_links(programs: Path, tmp_pat
     """By the shell and in Python: `ln -s` into a directory of the PATH, under any name, as pipx does."""
     leases = tmp_path / "leader.sock.leases"
     leases.mkdir()
-    write(leases, good_words())
+    write(leases, valid_fields())
     (tmp_path / "leader").symlink_to(programs / "leader")
     (tmp_path / "ldr").symlink_to("leader")
     place = {"LEADER_SOCKET": str(tmp_path / "leader.sock")}

@@ -10,11 +10,11 @@ from pathlib import Path
 import pytest
 
 from leader.clock import SECOND_NS, now_ns
-from tests.e2e.asking import Asker, one_sentence, saying, wait_until_it_waits
-from tests.unit.api.fakes import LateAtFirst, process, thread
+from tests.e2e.asking import IsLeaderRunner, fixed_response_server, is_one_line_error, wait_until_polling
+from tests.unit.api.fakes import InitiallyExpiredSource, process, thread
 
 
-def test_no_agent_is_3_with_the_remedy(tmp_path: Path, ask: Asker) -> None:
+def test_no_agent_is_3_with_the_remedy(tmp_path: Path, ask: IsLeaderRunner) -> None:
     """Missing, stale, below a file, too long: each its sentence."""
     (tmp_path / "file").write_text("")
     with socket.socket(socket.AF_UNIX) as stale:
@@ -28,7 +28,7 @@ def test_no_agent_is_3_with_the_remedy(tmp_path: Path, ask: Asker) -> None:
     }.items():
         code, said, complaint = ask("--socket", str(tmp_path / name))
         assert (code, said) == (3, "")
-        assert one_sentence(complaint)
+        assert is_one_line_error(complaint)
         assert complaint.startswith("leader is-leader: unknown: ")
         assert words in complaint
 
@@ -46,11 +46,11 @@ def test_a_socket_that_may_not_be_opened_is_3_with_the_remedy(path: Path) -> Non
         command = [sys.executable, "-c", forbidden, str(path)]
         done = subprocess.run(command, capture_output=True, text=True, timeout=30, check=False)
     assert (done.returncode, done.stdout) == (3, "")
-    assert one_sentence(done.stderr)
+    assert is_one_line_error(done.stderr)
     assert "[api] socket_mode" in done.stderr
 
 
-def test_a_stopped_agent_is_3_within_the_time_out(path: Path, ask: Asker) -> None:
+def test_a_stopped_agent_is_3_within_the_time_out(path: Path, ask: IsLeaderRunner) -> None:
     """SIGSTOP: the socket is open, nobody answers; the default patience is 1 s."""
     with process(path) as agent:
         agent.send_signal(signal.SIGSTOP)
@@ -58,7 +58,7 @@ def test_a_stopped_agent_is_3_within_the_time_out(path: Path, ask: Asker) -> Non
         code, said, complaint = ask("--timeout", "300ms")
         assert 0.3 <= (now_ns() - before_ns) / SECOND_NS < 1.0
         assert (code, said) == (3, "")
-        assert one_sentence(complaint)
+        assert is_one_line_error(complaint)
         assert "did not answer in time" in complaint
         assert ask()[0] == 3
         assert (now_ns() - before_ns) / SECOND_NS < 3.0
@@ -66,18 +66,18 @@ def test_a_stopped_agent_is_3_within_the_time_out(path: Path, ask: Asker) -> Non
         assert ask()[0] == 0
 
 
-def test_a_yes_that_waited_too_long_is_asked_for_again(path: Path, ask: Asker) -> None:
+def test_a_yes_that_waited_too_long_is_asked_for_again(path: Path, ask: IsLeaderRunner) -> None:
     """As while an agent restarts, which answers at once by then: 0, not 3."""
-    with thread(path, LateAtFirst()):
+    with thread(path, InitiallyExpiredSource()):
         assert ask("--timeout", "20s") == (0, "", "")
 
 
-def test_a_yes_that_is_older_than_its_lease_is_3(path: Path, ask: Asker) -> None:
+def test_a_yes_that_is_older_than_its_lease_is_3(path: Path, ask: IsLeaderRunner) -> None:
     """The asker is stopped between question and answer: no pause carries a yes past the deadline (R6)."""
     with process(path, remaining_ms=500) as agent:
         agent.send_signal(signal.SIGSTOP)
         with ask.start("--timeout", "2s") as asker:
-            wait_until_it_waits(asker.pid)
+            wait_until_polling(asker.pid)
             asker.send_signal(signal.SIGSTOP)
             agent.send_signal(signal.SIGCONT)
             ends_ns = now_ns() + 2 * SECOND_NS
@@ -105,32 +105,32 @@ def test_a_yes_that_is_older_than_its_lease_is_3(path: Path, ask: Asker) -> None
         b"",
     ],
 )
-def test_what_is_no_answer_of_an_agent_is_3(path: Path, ask: Asker, answer: bytes) -> None:
+def test_what_is_no_answer_of_an_agent_is_3(path: Path, ask: IsLeaderRunner, answer: bytes) -> None:
     """Cut off, another program, another status: never a yes, never a no, never a traceback."""
-    with saying(path, answer):
+    with fixed_response_server(path, answer):
         code, said, complaint = ask("--timeout", "300ms")
     assert (code, said) == (3, "")
-    assert one_sentence(complaint)
+    assert is_one_line_error(complaint)
 
 
-def test_an_agent_that_ends_under_the_question_is_3(path: Path, ask: Asker) -> None:
+def test_an_agent_that_ends_under_the_question_is_3(path: Path, ask: IsLeaderRunner) -> None:
     """`kill -9` between question and answer."""
     with process(path) as agent:
         agent.send_signal(signal.SIGSTOP)
         with ask.start("--timeout", "20s") as asker:
-            wait_until_it_waits(asker.pid)
+            wait_until_polling(asker.pid)
             agent.kill()
             _, complaint = asker.communicate(timeout=30)
     assert asker.returncode == 3
     assert "closed the connection without an answer" in complaint
 
 
-def test_ctrl_c_is_130_without_a_traceback(path: Path, ask: Asker) -> None:
+def test_ctrl_c_is_130_without_a_traceback(path: Path, ask: IsLeaderRunner) -> None:
     """While it waits for an agent that hangs."""
     with process(path) as agent:
         agent.send_signal(signal.SIGSTOP)
         with ask.start("--timeout", "20s") as asker:
-            wait_until_it_waits(asker.pid)
+            wait_until_polling(asker.pid)
             asker.send_signal(signal.SIGINT)
             assert asker.communicate(timeout=30) == ("", "")
     assert asker.returncode == 130
@@ -139,7 +139,9 @@ def test_ctrl_c_is_130_without_a_traceback(path: Path, ask: Asker) -> None:
 @pytest.mark.parametrize(
     "ending", [">&-", "2>&-", ">&- 2>&-", ">/dev/full", ">/dev/full 2>&1", "<&- >&- 2>&-"]
 )
-def test_closed_and_full_streams_do_not_change_the_answer(path: Path, ask: Asker, ending: str) -> None:
+def test_closed_and_full_streams_do_not_change_the_answer(
+    path: Path, ask: IsLeaderRunner, ending: str
+) -> None:
     """Nowhere to write to is no reason for another exit code."""
     with process(path):
         for arguments, code in {"-v": 0, "nope": 2, "--bogus": 2, "--socket /nowhere": 3}.items():

@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from leader.api.client import Client
-from tests.e2e.asking import Asker
+from tests.e2e.asking import IsLeaderRunner
 from tests.support.agents import Settings, quorum_of
-from tests.support.lone import lone
+from tests.support.lone import standalone_node
 from tests.support.polling import until
 from tests.unit.api.fakes import process
 
@@ -37,7 +37,7 @@ exec(compile(open({script!r}).read(), {script!r}, "exec"))
 """
 
 
-def test_nothing_outside_the_allow_list_is_loaded(path: Path, ask: Asker, programs: Path) -> None:
+def test_nothing_outside_the_allow_list_is_loaded(path: Path, ask: IsLeaderRunner, programs: Path) -> None:
     """The hot path stays hot: only `_socket` and files of its own, with any answer and any complaint."""
     python = str(programs / "python")
     plain = subprocess.run(
@@ -59,7 +59,9 @@ def test_nothing_outside_the_allow_list_is_loaded(path: Path, ask: Asker, progra
             assert {name for name in loaded if not name.startswith("leader is-leader: ")} == NEEDED
 
 
-def test_a_duration_loads_its_parser_and_nothing_else(path: Path, ask: Asker, programs: Path) -> None:
+def test_a_duration_loads_its_parser_and_nothing_else(
+    path: Path, ask: IsLeaderRunner, programs: Path
+) -> None:
     """`--for` and `--timeout` are as hot."""
     with process(path):
         code = LOADED.format(argv=[ask.program, "is-leader", "--for", "1s"], script=f"{ask.program}-python")
@@ -77,7 +79,7 @@ def test_a_duration_loads_its_parser_and_nothing_else(path: Path, ask: Asker, pr
 
 
 @pytest.mark.timeout(240)
-def test_a_thousand_at_once_are_all_answered_right(ask: Asker) -> None:
+def test_a_thousand_at_once_are_all_answered_right(ask: IsLeaderRunner) -> None:
     """Crontabs start many jobs in one second, and a real agent leads; some ask about what does not exist.
 
     They have a session of their own, like cron's jobs: the scheduler shares processors between sessions.
@@ -87,7 +89,7 @@ def test_a_thousand_at_once_are_all_answered_right(ask: Asker) -> None:
         f'for j in $(seq 9); do {ask.program} is-leader & a="$a $!"; done; done; '
         'for p in $a; do wait $p; echo "yes $?"; done; for p in $b; do wait $p; echo "nope $?"; done'
     )
-    with quorum_of(3) as quorum, lone(Settings(quorum.urls, lease="10s")) as node:
+    with quorum_of(3) as quorum, standalone_node(Settings(quorum.urls, lease="10s")) as node:
         node.start()
         until(node.leads, "it leads")
         done = subprocess.run(

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.lease_files import FAULTS, Fault, good_words, write
-from tests.e2e.shells import ASKED, SCRIPT, SHELLS, Script
+from tests.e2e.lease_files import FAULTS, Fault, valid_fields, write
+from tests.e2e.shells import FALLBACK_EXIT_CODE, SCRIPT, SHELLS, Script
 from tests.support.agents import short_directory
 
 needs_shells = pytest.mark.needs("dash", "bash", "busybox")
@@ -53,8 +53,8 @@ def test_a_good_lease_file_is_a_yes_in_silence(
     script: Script, path: Path, leases: Path, shell: Sequence[str]
 ) -> None:
     """For the default election and for one that is named, without any other process."""
-    write(leases, good_words())
-    write(leases, good_words("re_ports-2.x"))
+    write(leases, valid_fields())
+    write(leases, valid_fields("re_ports-2.x"))
     assert script("is-leader", by=shell, **environment(path)).said_yes
     assert script("is-leader", "re_ports-2.x", by=shell, **environment(path)).said_yes
     assert not script("is-leader", "reports", by=shell, **environment(path)).said_yes
@@ -67,7 +67,7 @@ def test_any_other_file_is_no_answer_and_the_agent_is_asked(
     script: Script, path: Path, leases: Path, shell: Sequence[str], fault: Fault
 ) -> None:
     """Never a yes, never a no, and not a word of the shell's."""
-    fault.make(leases, good_words())
+    fault.make(leases, valid_fields())
     assert not script("is-leader", by=shell, **environment(path)).said_yes
 
 
@@ -93,11 +93,11 @@ def test_each_check_of_the_script_is_needed(tmp_path: Path, path: Path, leases: 
     bent = Script(tmp_path / "bent", text.replace(old, new))
     caught = []
     for fault in FAULTS:
-        fault.make(leases, good_words())
+        fault.make(leases, valid_fields())
         ended = bent("is-leader", entrance=("timeout", "1"), **environment(path))
         for lease in leases.iterdir():
             lease.unlink()
-        caught += [fault.name] if ended.code != ASKED else []
+        caught += [fault.name] if ended.code != FALLBACK_EXIT_CODE else []
     assert caught
 
 
@@ -111,7 +111,7 @@ def test_the_file_must_still_stand_when_the_clock_was_read(
     clock = "IFS='. ' read -r seconds"
     assert text.count(clock) == 1
     for change in ('rm "$lease"', 'mv "$lease" "$lease~"', ': >"$lease"'):
-        write(leases, good_words())
+        write(leases, valid_fields())
         meanwhile = Script(tmp_path / "meanwhile", text.replace(clock, f"{change}\n    {clock}"))
         assert not meanwhile("is-leader", by=shell, **environment(path)).said_yes
         for lease in leases.iterdir():
@@ -122,7 +122,7 @@ def test_the_look_at_whether_it_still_stands_is_needed(tmp_path: Path, path: Pat
     """Without it, a file that was taken away is a yes."""
     text = SCRIPT.read_text().replace("IFS='. ' read", "rm \"$lease\"\n    IFS='. ' read")
     assert text.count('[ -s "$lease" ] && ') == 1
-    write(leases, good_words())
+    write(leases, valid_fields())
     bent = Script(tmp_path / "bent", text.replace('[ -s "$lease" ] && ', ""))
     assert bent("is-leader", **environment(path)).said_yes
 
@@ -153,7 +153,7 @@ def test_all_else_goes_to_python_word_for_word(
     script: Script, path: Path, leases: Path, shell: Sequence[str], arguments: tuple[str, ...]
 ) -> None:
     """Options, odd names, other commands; blanks, quotes and empty words among them."""
-    write(leases, good_words())
+    write(leases, valid_fields())
     ended = script(*arguments, by=shell, **environment(path))
     assert not ended.said_yes
     assert ended.output == "".join(f"{word}\n" for word in arguments or ("",))
@@ -165,7 +165,7 @@ def test_the_callers_settings_of_the_shell_change_nothing(
     script: Script, path: Path, leases: Path, shell: Sequence[str]
 ) -> None:
     """Variables that a shell reads, names that the script uses, and options of its own."""
-    write(leases, good_words())
+    write(leases, valid_fields())
     odd = {"IFS": "/1", "CDPATH": "/usr", "ENV": "/nowhere", "POSIXLY_CORRECT": "1", "rest": "x", "now": "0"}
     for more in (
         odd,
@@ -186,7 +186,7 @@ def test_names_that_differ_in_case_are_two_elections(
     script: Script, path: Path, leases: Path, shell: Sequence[str]
 ) -> None:
     """Also where the caller lets bash find files in any case."""
-    write(leases, good_words("Reports"))
+    write(leases, valid_fields("Reports"))
     asked = environment(path) | {"BASHOPTS": "nocaseglob:nocasematch"}
     assert script("is-leader", "Reports", by=shell, **asked).said_yes
     assert not script("is-leader", "reports", by=shell, **asked).said_yes
@@ -199,8 +199,8 @@ def test_closed_and_full_streams_change_nothing(
     script: Script, path: Path, leases: Path, shell: Sequence[str], ending: str
 ) -> None:
     """A yes is said by the exit code alone."""
-    write(leases, good_words())
-    for election, code in (("default", 0), ("other", ASKED)):
+    write(leases, valid_fields())
+    for election, code in (("default", 0), ("other", FALLBACK_EXIT_CODE)):
         line = f"exec {' '.join(shell)} {script.path} is-leader {election} {ending}"
         done = subprocess.run(["sh", "-c", line], env=os.environ | environment(path), timeout=30, check=False)
         assert done.returncode == code
@@ -240,7 +240,7 @@ def test_the_socket_is_looked_for_where_python_does(tmp_path: Path, script: Scri
 
     Where its directory is there and its socket is not, it may be closed to this user: Python sees to it.
     """
-    name = ":".join(good_words())
+    name = ":".join(valid_fields())
     (tmp_path / "three").mkdir()
     command = ["unshare", "-m", sys.executable, "-c", PLACES, str(script.path), name, str(tmp_path)]
     done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=True)
@@ -248,7 +248,7 @@ def test_the_socket_is_looked_for_where_python_does(tmp_path: Path, script: Scri
     assert len(told) == 81
     for there, socket, code in told:
         in_doubt = there == "a directory" and socket == f"{tmp_path}/three/leader/leader.sock"
-        assert int(code) == (ASKED if in_doubt else 0), (there, socket)
+        assert int(code) == (FALLBACK_EXIT_CODE if in_doubt else 0), (there, socket)
     assert {socket for _, socket, _ in told} == {
         "/run/leader/leader.sock",
         f"{tmp_path}/one/x.sock",
@@ -281,7 +281,7 @@ def test_another_clock_or_other_processes_make_it_ask(
     tmp_path: Path, script: Script, path: Path, leases: Path, unshare: str, change: str
 ) -> None:
     """A container sees the file through a directory it shares, and not what the agent sees."""
-    write(leases, good_words())
+    write(leases, valid_fields())
     assert script("is-leader", **environment(path)).said_yes
     entrance = in_a_world(tmp_path, unshare, f"cd {tmp_path}; {change}")
     assert not script("is-leader", entrance=entrance, **environment(path)).said_yes
@@ -290,7 +290,7 @@ def test_another_clock_or_other_processes_make_it_ask(
 @pytest.mark.needs("root", "setpriv")
 def test_a_directory_that_may_not_be_read_is_no_answer(script: Script, path: Path, leases: Path) -> None:
     """Another user is told nothing, and the shell complains of nothing."""
-    write(leases, good_words())
+    write(leases, valid_fields())
     assert script("is-leader", entrance=NOBODY, **environment(path)).said_yes
     for mode in (0o711, 0o744, 0o700):
         leases.chmod(mode)

@@ -11,9 +11,9 @@ from leader.cli.main import COMMANDS
 from leader.instances.error_replies import MINIMAL_ACL
 from tests.support.certificates import Authority
 from tests.support.node import PROJECT
-from tests.support.pages import blocks, whole
+from tests.support.pages import all_pages_text, blocks
 
-MANUAL = whole()
+MANUAL = all_pages_text()
 QUORUM = (
     '[quorum]\ninstances = ["redis://10.0.0.11:6379", "redis://10.0.1.11:6379", "redis://10.0.2.11:6379"]\n'
 )

@@ -20,8 +20,8 @@ import pytest
 from leader import __version__
 from tests.e2e.released import RELEASES, Release, install_release
 from tests.support.agents import PROJECT, Cluster, Node, Settings, quorum_of, short_directory, term_of
-from tests.support.polling import PATIENCE_S, until
-from tests.support.watch import Watch
+from tests.support.polling import WAIT_TIMEOUT_S, until
+from tests.support.watch import LeaderMonitor
 
 pytestmark = [pytest.mark.xdist_group("released"), pytest.mark.needs("git")]
 TODAY = (sys.executable, "-m", "leader")
@@ -158,7 +158,7 @@ def output_of(command: Sequence[str], **environment: str) -> str:
         cwd="/",
         capture_output=True,
         text=True,
-        timeout=PATIENCE_S,
+        timeout=WAIT_TIMEOUT_S,
         check=False,
     )
     assert done.returncode == 0, done.stderr
@@ -181,7 +181,7 @@ def begin(node: Node, program: Sequence[str], *words: str) -> "subprocess.Popen[
 
 def end(process: "subprocess.Popen[str]") -> tuple[int, str]:
     """Its exit code and all that it said."""
-    output, complaint = process.communicate(timeout=PATIENCE_S)
+    output, complaint = process.communicate(timeout=WAIT_TIMEOUT_S)
     return process.returncode, output + complaint
 
 
@@ -239,7 +239,7 @@ def test_agents_take_the_places_of_released_ones(release: Release, cluster: Clus
     first, second, last = cluster.nodes.values()
     fence = str(cluster.directory / "fence")
     term = let_released_commands_write(release, cluster, first, fence)
-    with Watch(cluster.nodes.values()) as watch:
+    with LeaderMonitor(cluster.nodes.values()) as watch:
         for node in (first, second):
             replace(node, watch)
             cluster.wait_for_leader()
@@ -282,7 +282,7 @@ def let_released_commands_write(release: Release, cluster: Cluster, paused: Node
     return term
 
 
-def replace(node: Node, watch: Watch) -> None:
+def replace(node: Node, watch: LeaderMonitor) -> None:
     """End a released agent, and start one of today on what it left."""
     if node.leads():
         watch.hands_over(node)
@@ -298,7 +298,7 @@ def start_jobs_by_both_versions(release: Release, cluster: Cluster, job: str) ->
     assert sorted(end(call) for call in calls) == [(0, "ran\n"), *[(SKIPPED, "")] * (len(calls) - 1)]
 
 
-def hand_over(cluster: Cluster, heir: Node, watch: Watch) -> None:
+def hand_over(cluster: Cluster, heir: Node, watch: LeaderMonitor) -> None:
     """Let that node lead, if it does not."""
     leader = cluster.settle()
     if leader is not heir:

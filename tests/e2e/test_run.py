@@ -12,7 +12,7 @@ import pytest
 
 from tests.e2e.terminal import INTERRUPT, on_terminal
 from tests.support.agents import PROJECT, Node, Settings, quorum_of, term_of
-from tests.support.lone import lone
+from tests.support.lone import standalone_node
 from tests.support.polling import until
 from tests.support.processes import running
 
@@ -25,7 +25,7 @@ def leader() -> Iterator[Node]:
     """A node that leads, with the default lease: nothing here is to end its leadership."""
     with (
         quorum_of(3) as quorum,
-        lone(Settings(quorum.urls, lease="10s", elections={"default": 1, "o": 0})) as node,
+        standalone_node(Settings(quorum.urls, lease="10s", elections={"default": 1, "o": 0})) as node,
     ):
         node.start()
         until(node.leads, "it leads")

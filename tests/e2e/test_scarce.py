@@ -7,9 +7,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.support.agents import Ended, Node, Settings, quorum_of
-from tests.support.lone import lone
-from tests.support.polling import PATIENCE_S, until
+from tests.support.agents import Node, ProcessResult, Settings, quorum_of
+from tests.support.lone import standalone_node
+from tests.support.polling import WAIT_TIMEOUT_S, until
 
 UNKNOWN, TRY_LATER = 3, 75
 COMMANDS = {
@@ -35,7 +35,7 @@ leader.__main__.main()
 def leader() -> Iterator[Node]:
     """A node that leads, and lets an ordinary user claim ticks."""
     more = '[api]\ngroup = "games"'
-    with quorum_of(3) as quorum, lone(Settings(quorum.urls, lease="10s", more=more)) as node:
+    with quorum_of(3) as quorum, standalone_node(Settings(quorum.urls, lease="10s", more=more)) as node:
         node.start()
         until(node.leads, "it leads")
         for directory in (node.directory, node.directory.parent):
@@ -45,7 +45,7 @@ def leader() -> Iterator[Node]:
         yield node
 
 
-def limited(node: Node, name: str, limit: str, value: int) -> Ended:
+def limited(node: Node, name: str, limit: str, value: int) -> ProcessResult:
     """What becomes of a command under a limit of the system."""
     names = {"JOB": f"job-{limit}-{value}", "FILE": f"{node.directory}/terms/{limit}-{value}"}
     group = grp.getgrnam("games").gr_gid
@@ -56,10 +56,10 @@ def limited(node: Node, name: str, limit: str, value: int) -> Ended:
         stdin=subprocess.DEVNULL,
         capture_output=True,
         text=True,
-        timeout=PATIENCE_S,
+        timeout=WAIT_TIMEOUT_S,
         check=False,
     )
-    return Ended(done.returncode, done.stdout, done.stderr)
+    return ProcessResult(done.returncode, done.stdout, done.stderr)
 
 
 @pytest.mark.needs("root")
@@ -70,9 +70,9 @@ def test_without_open_files_a_command_says_so_and_when_there_are_enough_it_works
     """However far it gets before they run out: never a traceback, nor a code that means something else."""
     said = [limited(leader, name, "RLIMIT_NOFILE", most) for most in (3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 40)]
     for ended in said[:-1]:
-        assert ended == Ended(0, "") or is_told(ended, name), ended
+        assert ended == ProcessResult(0, "") or is_told(ended, name), ended
     assert is_told(said[0], name), said[0]
-    assert said[-1] == Ended(0, "")
+    assert said[-1] == ProcessResult(0, "")
 
 
 @pytest.mark.needs("root")
@@ -82,7 +82,7 @@ def test_without_processes_a_command_is_not_started(leader: Node, name: str) -> 
     assert is_told(limited(leader, name, "RLIMIT_NPROC", 0), name)
 
 
-def is_told(ended: Ended, name: str) -> bool:
+def is_told(ended: ProcessResult, name: str) -> bool:
     """Whether that is one sentence with the remedy, and the code for it."""
     return (
         (ended.code, ended.output) == (COMMANDS[name][1], "")

@@ -14,7 +14,7 @@ import pytest
 
 from leader.api.client import Client
 from tests.e2e.terminal import SIZE, on_terminal
-from tests.support.agents import PROJECT, Cluster, Ended, Node, Settings, quorum_of, short_directory
+from tests.support.agents import PROJECT, Cluster, Node, ProcessResult, Settings, quorum_of, short_directory
 from tests.support.polling import until
 from tests.support.schemas import check
 
@@ -49,7 +49,7 @@ def candidate(cluster: Cluster, leader: Node) -> Node:
     return cluster.others(leader)[0]
 
 
-def one_sentence(ended: Ended) -> bool:
+def one_sentence(ended: ProcessResult) -> bool:
     """Whether nothing was said but one line on standard error."""
     return not ended.output and ended.complaint.startswith("leader: ") and ended.complaint.count("\n") == 1
 

@@ -7,11 +7,11 @@ import sys
 from collections.abc import Mapping
 
 from tests.support.examples import example, header_of
-from tests.support.node import PROJECT, Ended, Node
-from tests.support.polling import PATIENCE_S
+from tests.support.node import PROJECT, Node, ProcessResult
+from tests.support.polling import WAIT_TIMEOUT_S
 
 
-def line_of(path: str, words: Mapping[str, object]) -> str:
+def documented_command(path: str, words: Mapping[str, object]) -> str:
     """Return the command in the header's second line, with these placeholders replaced."""
     line = header_of(path)[1].removeprefix("Run: ")
     for word, meant in words.items():
@@ -20,20 +20,20 @@ def line_of(path: str, words: Mapping[str, object]) -> str:
     return line
 
 
-def as_told(node: Node, path: str, words: Mapping[str, object]) -> Ended:
+def run_as_documented(node: Node, path: str, words: Mapping[str, object]) -> ProcessResult:
     """Run an example's documented command in the node's environment."""
-    return shell(node, line_of(path, words))
+    return shell(node, documented_command(path, words))
 
 
-def shell(node: Node, line: str) -> Ended:
+def shell(node: Node, line: str) -> ProcessResult:
     """Run a shell command in the node's environment."""
-    return _ended(["sh", "-c", line], environment_of(node))
+    return _run_command(["sh", "-c", line], environment_of(node))
 
 
-def directly(node: Node, path: str, *words: object, term: int) -> Ended:
+def run_unguarded(node: Node, path: str, *words: object, term: int) -> ProcessResult:
     """Run an example without a guard, with `LEADER_TERM` set."""
     environment = environment_of(node) | {"LEADER_TERM": str(term)}
-    return _ended([str(example(path)), *map(str, words)], environment)
+    return _run_command([str(example(path)), *map(str, words)], environment)
 
 
 def environment_of(node: Node) -> dict[str, str]:
@@ -47,14 +47,14 @@ def environment_of(node: Node) -> dict[str, str]:
     return {**node.places(), **node.environment, "PATH": f"{folder}:{os.environ['PATH']}"}
 
 
-def _ended(command: list[str], environment: dict[str, str]) -> Ended:
+def _run_command(command: list[str], environment: dict[str, str]) -> ProcessResult:
     done = subprocess.run(
         command,
         env=environment,
         cwd=PROJECT,
         capture_output=True,
         text=True,
-        timeout=PATIENCE_S,
+        timeout=WAIT_TIMEOUT_S,
         check=False,
     )
-    return Ended(done.returncode, done.stdout, done.stderr)
+    return ProcessResult(done.returncode, done.stdout, done.stderr)

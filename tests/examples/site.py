@@ -23,7 +23,7 @@ USER = "www-data"
 """The user that runs the example jobs."""
 DAY = "2026-02-28"
 LINE = '10.0.0.1 - - [28/Feb/2026:12:00:00 +0000] "GET / HTTP/1.1" {status} 512\n'
-LETTER = "From: shop@example.org\nTo: {to}@example.org\nSubject: Your order\n\nIt is on its way.\n"
+EMAIL_TEMPLATE = "From: shop@example.org\nTo: {to}@example.org\nSubject: Your order\n\nIt is on its way.\n"
 VISITS = """
 INSERT INTO visit VALUES ('2026-02-01 00:00:00Z', '/', 10), ('2026-02-28 23:59:59Z', '/', 20),
     ('2026-02-14 12:00:00Z', '/order', 5), ('2026-01-31 23:59:59Z', '/', 9), ('2026-03-01 00:00:00Z', '/', 9);
@@ -98,7 +98,7 @@ class Site:
         """The published prices."""
         return (self.shared / "catalogue" / "prices").read_text().strip()
 
-    def put_letter(self, to: str, text: str = LETTER) -> Path:
+    def put_letter(self, to: str, text: str = EMAIL_TEMPLATE) -> Path:
         """Queue an email in the outbox."""
         file = self.shared / "outbox" / f"{to}.eml"
         file.write_text(text.format(to=to))

@@ -13,14 +13,14 @@ from pathlib import Path
 
 from tests.support.polling import until
 
-STAND = ["unshare", "--net", "--fork", "--kill-child", "sleep", "infinity"]
+NAMESPACE_COMMAND = ["unshare", "--net", "--fork", "--kill-child", "sleep", "infinity"]
 
 
-class House:
+class VirtualHost:
     """One virtual host. `pid` identifies a process in it, as seen from the real machine."""
 
     def __init__(self) -> None:
-        self._holder = subprocess.Popen(STAND, stdin=subprocess.DEVNULL)
+        self._holder = subprocess.Popen(NAMESPACE_COMMAND, stdin=subprocess.DEVNULL)
         self.pid = until(self._first_process, "the namespace is there")
         self.entrance = ("nsenter", "--target", str(self.pid), "--net", "--")
 
@@ -33,7 +33,9 @@ class House:
 
     def addresses(self) -> set[str]:
         """Return the IPv4 addresses of `eth0`."""
-        lines = within(self.pid, "ip", "-4", "-oneline", "address", "show", "dev", "eth0").splitlines()
+        lines = run_in_namespace(
+            self.pid, "ip", "-4", "-oneline", "address", "show", "dev", "eth0"
+        ).splitlines()
         return {line.split()[3].partition("/")[0] for line in lines}
 
     def lose_power(self) -> None:
@@ -50,7 +52,7 @@ class House:
         self._holder.wait()
 
 
-def within(pid: int, *words: str) -> str:
+def run_in_namespace(pid: int, *words: str) -> str:
     """Run a command in a process's network namespace, and return its output."""
     command = ["nsenter", "--target", str(pid), "--net", "--", *words]
     done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
@@ -59,12 +61,12 @@ def within(pid: int, *words: str) -> str:
 
 
 @contextmanager
-def street(count: int) -> Iterator[list[House]]:
+def virtual_network(count: int) -> Iterator[list[VirtualHost]]:
     """Yield `count` hosts on an isolated network, starting at 10.9.0.1."""
     with ExitStack() as stack:
         houses = []
         for _ in range(count):
-            houses.append(House())
+            houses.append(VirtualHost())
             stack.callback(houses[-1].lose_power)
         addresses = [f"10.9.0.{number}/24" for number in range(1, count + 1)]
         with connected([house.pid for house in houses], addresses):
@@ -74,17 +76,17 @@ def street(count: int) -> Iterator[list[House]]:
 @contextmanager
 def connected(pids: Sequence[int], addresses: Sequence[str]) -> Iterator[None]:
     """Connect the processes' network namespaces to a bridge, and assign each `eth0` its address."""
-    middle = House()
+    middle = VirtualHost()
     try:
-        within(middle.pid, "ip", "link", "add", "bridge", "type", "bridge")
-        within(middle.pid, "ip", "link", "set", "bridge", "up")
+        run_in_namespace(middle.pid, "ip", "link", "add", "bridge", "type", "bridge")
+        run_in_namespace(middle.pid, "ip", "link", "set", "bridge", "up")
         for number, (pid, address) in enumerate(zip(pids, addresses, strict=True)):
             peer = ("peer", "name", "eth0", "netns", str(pid))
-            within(middle.pid, "ip", "link", "add", f"port{number}", "type", "veth", *peer)
-            within(middle.pid, "ip", "link", "set", f"port{number}", "master", "bridge", "up")
-            within(pid, "ip", "link", "set", "lo", "up")
-            within(pid, "ip", "address", "add", address, "dev", "eth0")
-            within(pid, "ip", "link", "set", "eth0", "up")
+            run_in_namespace(middle.pid, "ip", "link", "add", f"port{number}", "type", "veth", *peer)
+            run_in_namespace(middle.pid, "ip", "link", "set", f"port{number}", "master", "bridge", "up")
+            run_in_namespace(pid, "ip", "link", "set", "lo", "up")
+            run_in_namespace(pid, "ip", "address", "add", address, "dev", "eth0")
+            run_in_namespace(pid, "ip", "link", "set", "eth0", "up")
         yield
     finally:
         middle.lose_power()

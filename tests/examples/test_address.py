@@ -11,7 +11,7 @@ import pytest
 
 from tests.examples.as_told import environment_of
 from tests.examples.running import started
-from tests.examples.street import House, street
+from tests.examples.street import VirtualHost, virtual_network
 from tests.support.agents import PROJECT, Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.examples import example
 from tests.support.polling import until
@@ -45,7 +45,7 @@ while True:
 class Town:
     """Three nodes in houses of their own, and a client in a fourth."""
 
-    def __init__(self, cluster: Cluster, houses: dict[str, House], heard: Path) -> None:
+    def __init__(self, cluster: Cluster, houses: dict[str, VirtualHost], heard: Path) -> None:
         self.cluster = cluster
         self.houses = houses
         self._heard = heard
@@ -76,7 +76,7 @@ def town() -> Iterator[Town]:
     """The nodes with the example's hooks and its service, and a client that calls."""
     with ExitStack() as stack:
         quorum, directory = stack.enter_context(quorum_of()), stack.enter_context(short_directory())
-        *houses, outside = stack.enter_context(street(4))
+        *houses, outside = stack.enter_context(virtual_network(4))
         hook = json.dumps([f"{HOOK} {VIRTUAL}/24 eth0"])
         more = f'on_gained = {hook}\non_lost = {hook}\n[api]\nlisten = "0.0.0.0:{PORT}"'
         settings = Settings(quorum.urls, elections={"default": 100}, more=more)

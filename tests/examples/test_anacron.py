@@ -6,11 +6,11 @@ from pathlib import Path
 import pytest
 
 from leader.clock import wall_ms
-from tests.examples.as_told import environment_of, line_of, shell
+from tests.examples.as_told import documented_command, environment_of, shell
 from tests.examples.site import Site
-from tests.support.agents import Cluster, Ended, Node
+from tests.support.agents import Cluster, Node, ProcessResult
 from tests.support.examples import example
-from tests.support.polling import PATIENCE_S, until
+from tests.support.polling import WAIT_TIMEOUT_S, until
 from tests.support.processes import running
 
 pytestmark = [
@@ -36,7 +36,7 @@ def line(tmp_path: Path, place: Site, spool: Path) -> str:
     table = tmp_path / "anacrontab"
     table.write_text(place.of_this_site(example(ANACRONTAB).read_text()))
     words = {f"examples/{ANACRONTAB}": table, "SPOOL": spool, "anacron -d": "anacron -n -d"}
-    return line_of(ANACRONTAB, words).replace("'anacron -n -d'", "anacron -n -d")
+    return documented_command(ANACRONTAB, words).replace("'anacron -n -d'", "anacron -n -d")
 
 
 def test_what_is_due_is_done_by_the_leader_and_not_again_by_the_next_one(
@@ -44,18 +44,18 @@ def test_what_is_due_is_done_by_the_leader_and_not_again_by_the_next_one(
 ) -> None:
     """The spool is shared: as long as it is the same day nobody does it again, whoever leads."""
     follower = agents.others(leader)[0]
-    assert shell(follower, line) == Ended(1, "")
+    assert shell(follower, line) == ProcessResult(1, "")
     assert not list(spool.iterdir())
-    assert shell(leader, line) == Ended(0, "")
+    assert shell(leader, line) == ProcessResult(0, "")
     assert dates(spool) == dict.fromkeys(("archive", "report", "roll-up"), today())
     report = yesterdays_report(place)
     report.unlink()
     leader.stop()
     second = agents.wait_for_leader(other_than=leader)
-    assert shell(second, line) == Ended(0, "")
+    assert shell(second, line) == ProcessResult(0, "")
     assert not report.exists()
     (spool / "report").write_text(LONG_AGO)
-    assert shell(second, line) == Ended(0, "")
+    assert shell(second, line) == ProcessResult(0, "")
     assert report.exists()
     assert dates(spool)["report"] == today()
 
@@ -72,10 +72,10 @@ def test_a_job_that_was_stopped_is_begun_again_by_the_next_leader(
         until(began.exists, "the job runs")
         script.write_text(text)
         leader.stop()
-        assert process.wait(PATIENCE_S) == 75
+        assert process.wait(WAIT_TIMEOUT_S) == 75
     assert dates(spool).get("report", "") == ""
     second = agents.wait_for_leader(other_than=leader)
-    assert shell(second, line) == Ended(0, "")
+    assert shell(second, line) == ProcessResult(0, "")
     assert dates(spool)["report"] == today()
 
 

@@ -18,7 +18,7 @@ from tests.support.certificates import Authority
 from tests.support.examples import example
 from tests.support.mail import Mailbox
 from tests.support.polling import until
-from tests.support.receivers import Receiver, hasty, receiver
+from tests.support.receivers import Receiver, receiver, short_alert_delays
 
 pytestmark = [pytest.mark.xdist_group("examples"), pytest.mark.needs("curl", "python3")]
 NTFY, SLACK, TEAMS, MAIL = (
@@ -51,7 +51,7 @@ def test_each_receiver_is_notified_of_a_failed_job(chat: Receiver, mailbox: Mail
     commands.append(f"{MAIL} ops@example.org smtp://{mailbox.address}")
     with quorum_of(3) as quorum, short_directory() as directory:
         settings = Settings(quorum.urls, more=f"[jobs]\non_trouble = {json.dumps(commands)}")
-        with hasty(Cluster(directory, settings, "a", quorum)) as leader:
+        with short_alert_delays(Cluster(directory, settings, "a", quorum)) as leader:
             assert leader.run("once", "report", "--", "false").code == 1
             until(lambda: len(chat.heard) == 3 and letters(), f"all are notified:\n{leader.log()}")
     summary, slack, teams = sorted(chat.heard)  # the commands run concurrently

@@ -9,7 +9,7 @@ import pytest
 from tests.examples.running import started
 from tests.support.agents import Node, Settings, quorum_of
 from tests.support.examples import example
-from tests.support.lone import lone
+from tests.support.lone import standalone_node
 from tests.support.polling import until
 
 pytestmark = pytest.mark.xdist_group("examples-queue")
@@ -22,7 +22,7 @@ def leader() -> Iterator[Node]:
     """A node that leads, with a lease that a loaded machine cannot outrun."""
     with ExitStack() as stack:
         quorum = stack.enter_context(quorum_of())
-        node = stack.enter_context(lone(Settings(quorum.urls, lease="5s")))
+        node = stack.enter_context(standalone_node(Settings(quorum.urls, lease="5s")))
         node.start()
         until(node.leads, "it leads")
         yield node

@@ -11,7 +11,7 @@ import pytest
 
 from tests.examples.as_told import shell
 from tests.examples.site import Site
-from tests.support.agents import Cluster, Ended, Node
+from tests.support.agents import Cluster, Node, ProcessResult
 from tests.support.examples import example
 
 pytestmark = [
@@ -72,12 +72,12 @@ def test_the_condition_lets_the_leader_alone_do_the_health_check(
     said = settings("systemd/health-check.service")
     condition = said["ExecCondition"].removeprefix("/usr/bin/")
     follower = agents.others(leader)[0]
-    assert shell(leader, condition) == Ended(0, "")
+    assert shell(leader, condition) == ProcessResult(0, "")
     assert shell(follower, condition).code in SKIPS
     follower.stop()
     assert shell(follower, condition).code in SKIPS
     start = place.of_this_site(said["ExecStart"]).replace("https://www.example.org/healthz", place.web.url)
-    assert shell(leader, start) == Ended(0, "")
+    assert shell(leader, start) == ProcessResult(0, "")
 
 
 def test_the_report_is_started_on_one_node(agents: Cluster, leader: Node, place: Site) -> None:
@@ -86,6 +86,6 @@ def test_the_report_is_started_on_one_node(agents: Cluster, leader: Node, place:
     start = place.of_this_site(settings("systemd/report.service")["ExecStart"]).removeprefix("/usr/bin/")
     start = start.replace("once report", "once report-of-systemd")
     nodes = [leader, *agents.others(leader)]
-    assert [shell(node, start) for node in nodes] == [Ended(0, "")] * 2
+    assert [shell(node, start) for node in nodes] == [ProcessResult(0, "")] * 2
     (entry,) = leader.client(5).jobs("report-of-systemd")
     assert [(run["node"], run["state"]) for run in entry["runs"]] == [(leader.name, "done")]

@@ -11,9 +11,18 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.agents import PROJECT, Cluster, Ended, Node, Settings, quorum_of, short_directory, term_of
+from tests.support.agents import (
+    PROJECT,
+    Cluster,
+    Node,
+    ProcessResult,
+    Settings,
+    quorum_of,
+    short_directory,
+    term_of,
+)
 from tests.support.examples import EXAMPLES, example
-from tests.support.polling import PATIENCE_S, until
+from tests.support.polling import WAIT_TIMEOUT_S, until
 from tests.support.processes import running
 
 pytestmark = pytest.mark.xdist_group("examples-web")
@@ -46,11 +55,11 @@ class Framework:
             pipesize=NARROW,
         )
 
-    def run(self, node: Node, *names: str, **environment: str) -> Ended:
+    def run(self, node: Node, *names: str, **environment: str) -> ProcessResult:
         """The same, to its end."""
         with self.start(node, *names, **environment) as process:
-            output, complaint = process.communicate(timeout=PATIENCE_S)
-        return Ended(process.returncode, output, complaint)
+            output, complaint = process.communicate(timeout=WAIT_TIMEOUT_S)
+        return ProcessResult(process.returncode, output, complaint)
 
 
 @pytest.fixture(scope="module")
@@ -98,7 +107,7 @@ def test_the_command_works_where_this_node_leads_and_is_silent_elsewhere(
     assert (ended.code, ended.complaint) == (0, "")
     assert [line.split()[0] for line in ended.output.splitlines()] == [leader.name, leader.name]
     assert all(line.endswith(f"with term {term_of(leader)}") for line in ended.output.splitlines())
-    assert framework.run(other, "daily") == Ended(0, "", "")
+    assert framework.run(other, "daily") == ProcessResult(0, "", "")
     ended = framework.run(leader, "daily", LEADER_SOCKET="/nowhere/leader.sock")
     assert (ended.code, ended.output) == (UNREACHABLE, "")
     assert "no agent has a socket at /nowhere/leader.sock" in ended.complaint
@@ -119,8 +128,8 @@ def test_a_command_that_loses_the_leadership_stops_between_two_reports(
         lines = process.stdout
         with running(leader.command("step-down"), env=leader.places(), cwd=PROJECT) as step_down:
             until(lambda: not lines.readline(), "it stops")
-            assert step_down.wait(PATIENCE_S) == 0
-        _, complaint = process.communicate(timeout=PATIENCE_S)
+            assert step_down.wait(WAIT_TIMEOUT_S) == 0
+        _, complaint = process.communicate(timeout=WAIT_TIMEOUT_S)
     assert process.returncode == STOPPED
     assert "stopped: " in complaint
     assert "hands its leadership over" in complaint

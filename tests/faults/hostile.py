@@ -20,7 +20,7 @@ from tests.fuzz.replies import packed
 
 CHUNK = 65_536
 FIRST_CALL, CALL_LENGTH, BEFORE_ARGUMENTS = 9, 8, 3
-KEYS_OF_A_BEAT = 3
+HEARTBEAT_KEYS = 3
 POLITENESS = 0.2
 EVIL = "\x1b[2J\x1b]0;owned\x07evil\n"
 
@@ -32,15 +32,15 @@ REGISTRY = {
 """Replies to the commands that read the node registry."""
 
 Command = list[str]
-Answer = Callable[[Command, Random], Iterator[bytes]]
+ReplyGenerator = Callable[[Command, Random], Iterator[bytes]]
 
 
-class Hostile:
+class MisbehavingServer:
     """A misbehaving server; `answer` generates its replies."""
 
     def __init__(self, path: Path) -> None:
         self.url = f"unix://{path}"
-        self.answer: Answer = lies
+        self.answer: ReplyGenerator = lies
         self.commands = 0
         self._agents: set[socket.socket] = set()
         self.sent_bytes = 0
@@ -61,7 +61,7 @@ class Hostile:
 
         self.server = Server(str(path), Handler)
 
-    def turn_to(self, answer: Answer) -> None:
+    def turn_to(self, answer: ReplyGenerator) -> None:
         """Switch the reply generator and close existing connections."""
         self.answer = answer
         for agent in tuple(self._agents):
@@ -91,9 +91,9 @@ class Hostile:
 
 
 @contextmanager
-def hostile_server(path: Path) -> Iterator[Hostile]:
+def hostile_server(path: Path) -> Iterator[MisbehavingServer]:
     """Run a misbehaving server during the block."""
-    hostile = Hostile(path)
+    hostile = MisbehavingServer(path)
     thread = threading.Thread(
         target=hostile.server.serve_forever, kwargs={"poll_interval": 0.05}, daemon=True
     )
@@ -114,10 +114,10 @@ def endless(part: bytes) -> Iterator[bytes]:
         yield piece
 
 
-def polite(command: Command) -> bytes | None:
+def default_reply(command: Command) -> bytes | None:
     """Return a well-formed reply, with unusual nodes in the registry, or None for a heartbeat."""
     match command:
-        case ["EVALSHA", _, keys, *_] if int(keys) >= KEYS_OF_A_BEAT:
+        case ["EVALSHA", _, keys, *_] if int(keys) >= HEARTBEAT_KEYS:
             return None
         case ["TIME" | "HGETALL" | "HMGET" as what, *_]:
             return packed(REGISTRY[what])
@@ -139,7 +139,7 @@ def silence(_command: Command, _random: Random) -> Iterator[bytes]:
 
 def lies(command: Command, _random: Random) -> Iterator[bytes]:
     """Grant every request, and fill other replies with unusual but parsable values."""
-    said = polite(command)
+    said = default_reply(command)
     yield packed(_granted(command)) if said is None else said
 
 
@@ -166,13 +166,13 @@ def _granted(command: Command) -> object:
     return ["1", "ok", "liar:liar", "1", [], answers]
 
 
-def speaks_as(process: object) -> Answer:
+def identifies_as(process: object) -> ReplyGenerator:
     """Return a reply generator that reports `process` as both its process identity and its INFO reply."""
 
     def answer(command: Command, _random: Random) -> Iterator[bytes]:
         if command[0] == "INFO":
             yield packed(process)
-        elif (said := polite(command)) is not None:
+        elif (said := default_reply(command)) is not None:
             yield said
         else:
             reply = _granted(command)
@@ -184,7 +184,7 @@ def speaks_as(process: object) -> Answer:
 
 def a_term_out_of_reach(command: Command, _random: Random) -> Iterator[bytes]:
     """Report the max term in every record."""
-    said = polite(command)
+    said = default_reply(command)
     if said is not None:
         yield said
         return
@@ -197,7 +197,7 @@ def a_term_out_of_reach(command: Command, _random: Random) -> Iterator[bytes]:
 
 def huge_text(command: Command, _random: Random) -> Iterator[bytes]:
     """Reply to each heartbeat with endless text."""
-    if (said := polite(command)) is not None:
+    if (said := default_reply(command)) is not None:
         yield said
         return
     yield from endless(b"x")
@@ -205,7 +205,7 @@ def huge_text(command: Command, _random: Random) -> Iterator[bytes]:
 
 def huge_bulk(command: Command, _random: Random) -> Iterator[bytes]:
     """Announce a 512 MiB bulk string and stream its data."""
-    if (said := polite(command)) is not None:
+    if (said := default_reply(command)) is not None:
         yield said
         return
     yield b"$536870912\r\n"
@@ -214,7 +214,7 @@ def huge_bulk(command: Command, _random: Random) -> Iterator[bytes]:
 
 def huge_array(command: Command, _random: Random) -> Iterator[bytes]:
     """Announce an array of a billion elements and stream them."""
-    if (said := polite(command)) is not None:
+    if (said := default_reply(command)) is not None:
         yield said
         return
     yield b"*1000000000\r\n"
@@ -223,7 +223,7 @@ def huge_array(command: Command, _random: Random) -> Iterator[bytes]:
 
 def pushes(command: Command, _random: Random) -> Iterator[bytes]:
     """Send endless push messages instead of a heartbeat reply."""
-    if (said := polite(command)) is not None:
+    if (said := default_reply(command)) is not None:
         yield said
         return
     yield from endless(b">2\r\n+message\r\n+x\r\n")
@@ -245,7 +245,7 @@ def publishes(command: Command, random: Random) -> Iterator[bytes]:
 
 def comes_and_goes(command: Command, random: Random) -> Iterator[bytes]:
     """Reply to about half of the heartbeats with a random error."""
-    if (said := polite(command)) is not None or random.random() < 0.5:
+    if (said := default_reply(command)) is not None or random.random() < 0.5:
         yield from lies(command, random) if said is None else (said,)
         return
     yield f"-{random.choice(['BUSY', 'LOADING', 'READONLY', 'OOM', 'MOVED x', 'ASK'])} \x1b[31m\r\n".encode()
@@ -253,15 +253,15 @@ def comes_and_goes(command: Command, random: Random) -> Iterator[bytes]:
 
 def noise(command: Command, random: Random) -> Iterator[bytes]:
     """Send seeded random replies."""
-    value = random.choice([replies.beat, replies.ticks, replies.message])(random)
+    value = random.choice([replies.heartbeat_reply, replies.ticks, replies.message])(random)
     yield (
         replies.on_the_wire(random, value)
         if random.random() < 0.8
-        else polite(command) or random.randbytes(50)
+        else default_reply(command) or random.randbytes(50)
     )
 
 
-DEEDS: tuple[Answer, ...] = (
+REPLY_GENERATORS: tuple[ReplyGenerator, ...] = (
     lies,
     a_term_out_of_reach,
     huge_text,

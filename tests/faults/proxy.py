@@ -49,19 +49,19 @@ PIECES = {Fault.DRIBBLE: (DRIBBLE_BYTES, 0.0), Fault.TRICKLE: (1, TRICKLE_S)}
 """Bytes per write and the pause after it in seconds, by fault."""
 
 
-class Way(Enum):
+class Direction(Enum):
     """A traffic direction, whose value is the set of faults that drop it."""
 
     TO_SERVER = frozenset({Fault.SWALLOW_REQUESTS, Fault.SWALLOW_ALL})
     TO_CLIENT = frozenset({Fault.SWALLOW_REPLIES, Fault.SWALLOW_ALL})
 
 
-HOLDS = {Way.TO_SERVER: Fault.HOLD_REQUESTS, Way.TO_CLIENT: Fault.HOLD_REPLIES}
+HOLDS = {Direction.TO_SERVER: Fault.HOLD_REQUESTS, Direction.TO_CLIENT: Fault.HOLD_REPLIES}
 """The fault that buffers each direction."""
 
 
 @dataclass(slots=True, eq=False)
-class Passage:
+class ProxiedConnection:
     """One proxied connection; `pid` is the client's process ID, or 0 if unknown."""
 
     pid: int
@@ -99,7 +99,7 @@ class Proxy:
     _fault: Fault = Fault.NONE
     _faults: dict[int, Fault] = field(default_factory=dict)
     _server: asyncio.Server | None = None
-    _passages: set[Passage] = field(default_factory=set)
+    _passages: set[ProxiedConnection] = field(default_factory=set)
     _changed: asyncio.Event = field(default_factory=asyncio.Event)
     """Set, and replaced, whenever a fault begins or ends."""
     _random: Random = field(default_factory=Random)
@@ -149,7 +149,7 @@ class Proxy:
         for passage in self._passages:
             passage.half_open = True
 
-    async def _fault_now(self, passage: Passage, way: Way) -> Fault:
+    async def _fault_now(self, passage: ProxiedConnection, way: Direction) -> Fault:
         """Wait until this direction is no longer buffered, then return the active fault."""
         while (fault := self._fault_for(passage.pid)) is HOLDS[way]:
             await self._changed.wait()
@@ -160,7 +160,7 @@ class Proxy:
 
     async def _accept(self, client: asyncio.StreamReader, to_client: asyncio.StreamWriter) -> None:
         self.connections += 1
-        passage = Passage(_pid_of(to_client), to_client)
+        passage = ProxiedConnection(_pid_of(to_client), to_client)
         self._passages.add(passage)
         try:
             if self._fault_for(passage.pid) is not Fault.REFUSE:
@@ -170,19 +170,23 @@ class Proxy:
             self._passages.discard(passage)
             passage.over.set()
 
-    async def _carry(self, passage: Passage, client: asyncio.StreamReader) -> None:
+    async def _carry(self, passage: ProxiedConnection, client: asyncio.StreamReader) -> None:
         try:
             server, to_server = await connect(self.url)
         except OSError:
             return
         passage.to_server = to_server
         await asyncio.gather(
-            self._forward(passage, client, to_server, Way.TO_SERVER),
-            self._forward(passage, server, passage.to_client, Way.TO_CLIENT),
+            self._forward(passage, client, to_server, Direction.TO_SERVER),
+            self._forward(passage, server, passage.to_client, Direction.TO_CLIENT),
         )
 
     async def _forward(
-        self, passage: Passage, source: asyncio.StreamReader, sink: asyncio.StreamWriter, way: Way
+        self,
+        passage: ProxiedConnection,
+        source: asyncio.StreamReader,
+        sink: asyncio.StreamWriter,
+        way: Direction,
     ) -> None:
         """Forward bytes in one direction until either end closes.
 
@@ -197,7 +201,7 @@ class Proxy:
                 swallows = swallows or passage.half_open or fault in way.value
                 if swallows:
                     continue
-                size, pause_s = PIECES.get(fault, WHOLE) if way is Way.TO_CLIENT else WHOLE
+                size, pause_s = PIECES.get(fault, WHOLE) if way is Direction.TO_CLIENT else WHOLE
                 await _write(sink, chunk, size, pause_s)
         passage.cut()
 

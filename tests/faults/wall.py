@@ -12,7 +12,7 @@ from pathlib import Path
 from tests.faults.proxy import Fault, Proxy
 
 
-class Wall:
+class ProxyGroup:
     """The proxies, in server order. Each method takes effect before it returns."""
 
     def __init__(self, urls: Sequence[str], directory: Path | None = None) -> None:
@@ -65,9 +65,9 @@ class Wall:
 
 
 @contextmanager
-def wall(urls: Sequence[str], directory: Path | None = None) -> Iterator[Wall]:
+def wall(urls: Sequence[str], directory: Path | None = None) -> Iterator[ProxyGroup]:
     """Run a proxy for each URL during the block."""
-    built = Wall(urls, directory)
+    built = ProxyGroup(urls, directory)
     built._thread.start()
     stack = AsyncExitStack()
 

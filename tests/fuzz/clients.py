@@ -18,9 +18,9 @@ from leader.server.limits import FairRequestScheduler, HttpServerLimits
 from leader.server.peers import PeerCredentials
 from leader.server.routes import respond
 from leader.server.source import EventListener, Unsubscribe
-from tests.unit.api.fakes import HandmadeSource
+from tests.unit.api.fakes import FakeSource
 
-MOST_BUFFERED = 200_000
+MAX_BUFFERED_BYTES = 200_000
 """Max bytes that one connection may buffer, for any input."""
 
 METHODS = ["GET", "HEAD", "OPTIONS", "POST", "PUT", "DELETE", "CONNECT", "TRACE", "FOO", "get", "", "G\x00T"]
@@ -90,7 +90,7 @@ def request(random: Random) -> bytes:
     return end.join(lines).encode("utf-8", "surrogatepass") + content
 
 
-def spoilt(random: Random, data: bytes) -> bytes:
+def mutate(random: Random, data: bytes) -> bytes:
     """Randomly replace, duplicate or delete parts of `data`."""
     for _ in range(random.randrange(3)):
         where = random.randrange(len(data) + 1)
@@ -108,7 +108,7 @@ def session(random: Random) -> list[bytes]:
         return [random.randbytes(random.randrange(400))]
     data = b"".join(request(random) for _ in range(random.choice([1, 1, 1, 2, 5])))
     if dice < 0.4:
-        data = spoilt(random, data)
+        data = mutate(random, data)
     if dice > 0.9:
         data = data[: random.randrange(len(data) + 1)]
     if random.random() < 0.7:
@@ -176,8 +176,8 @@ class NoSocket:
 class Host:
     """A fake owner of connections that responds like the agent's HTTP server."""
 
-    source: HandmadeSource
-    respond_to: Callable[[HandmadeSource, HttpRequest], HttpResponse] = respond
+    source: FakeSource
+    respond_to: Callable[[FakeSource, HttpRequest], HttpResponse] = respond
     limits: HttpServerLimits = field(default_factory=HttpServerLimits)
     turns: FairRequestScheduler = field(default_factory=lambda: FairRequestScheduler(1000))
     buffer: bytearray = field(default_factory=lambda: bytearray(16_384))
@@ -211,7 +211,7 @@ class Host:
 ROOT = PeerCredentials(1, 0, 0, frozenset({0}))
 
 
-async def converse(host: Host, pieces: list[bytes], peer: PeerCredentials | None) -> bytes:
+async def run_session(host: Host, pieces: list[bytes], peer: PeerCredentials | None) -> bytes:
     """Feed `pieces` to a new connection and return the server's complete output."""
     transport, connection = Transport(), HttpConnection(host)
     connection.connection_made(transport)
@@ -230,7 +230,7 @@ async def converse(host: Host, pieces: list[bytes], peer: PeerCredentials | None
     kept = len(connection._body)
     if "_http" in connection.__dict__:
         kept += len(connection._http.trailing_data[0])
-    assert kept <= MOST_BUFFERED, f"{kept} bytes are kept"
+    assert kept <= MAX_BUFFERED_BYTES, f"{kept} bytes are kept"
     transport.closed = True
     connection.connection_lost(None)
     return bytes(transport.said)

@@ -39,21 +39,21 @@ ODD: list[Any] = [
 ]  # fmt: skip
 
 
-def beat(random: Random) -> Any:
+def heartbeat_reply(random: Random) -> Any:
     """Generate a possibly malformed heartbeat reply."""
     configuration = random.choice([[], ["2", "f" * 16, "", "10000", "n2"]])
     reply = ["1", "ok", "run:repl", "1700000000000", configuration, [["observed", *RECORD]]]
-    return spoilt(random, reply)
+    return mutate(random, reply)
 
 
 def ticks(random: Random) -> Any:
     """Generate a possibly malformed reply to a job request."""
-    return spoilt(random, ["1", "run:repl", [["seen", *(list(RUN) for _ in range(random.randrange(3)))]]])
+    return mutate(random, ["1", "run:repl", [["seen", *(list(RUN) for _ in range(random.randrange(3)))]]])
 
 
 def index(random: Random) -> Any:
     """Generate a possibly malformed node registry index."""
-    return spoilt(random, [word for node in ("n1", "n2") for word in (node, "1700000000000:" + "5" * 12)])
+    return mutate(random, [word for node in ("n1", "n2") for word in (node, "1700000000000:" + "5" * 12)])
 
 
 def check_index(reply: object) -> bool:
@@ -81,17 +81,17 @@ def registration(random: Random) -> str:
 
 def message(random: Random) -> Any:
     """Generate a possibly malformed notification of a record or run."""
-    return spoilt(random, random.choice([["default", *RECORD], list(RUN)]))
+    return mutate(random, random.choice([["default", *RECORD], list(RUN)]))
 
 
-def spoilt(random: Random, value: Any) -> Any:
+def mutate(random: Random, value: Any) -> Any:
     """Randomly mutate `value` at any depth."""
     for _ in range(random.choice([0, 1, 1, 1, 2, 5])):
-        value = _spoilt_once(random, value)
+        value = _mutate_once(random, value)
     return value
 
 
-def _spoilt_once(random: Random, value: Any) -> Any:
+def _mutate_once(random: Random, value: Any) -> Any:
     if not isinstance(value, list) or not value or random.random() < 0.1:
         return random.choice(
             [random.choice(TEXTS), 5, None, [], [[]], {}, True, 1.5, [value] * 3, random.choice(TEXTS)]
@@ -104,7 +104,7 @@ def _spoilt_once(random: Random, value: Any) -> Any:
     elif dice < 0.2:
         changed.insert(index, changed[index])
     else:
-        changed[index] = _spoilt_once(random, changed[index])
+        changed[index] = _mutate_once(random, changed[index])
     return changed
 
 
@@ -136,7 +136,7 @@ def packed(value: Any) -> bytes:
     return b"$-1\r\n"
 
 
-def check_beat(reply: object) -> bool:
+def check_heartbeat(reply: object) -> bool:
     """Return whether the reply parses as a heartbeat reply.
 
     Raises:

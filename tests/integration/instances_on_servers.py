@@ -24,7 +24,7 @@ from leader.protocol.calls import (
     RawNodeRegistryEntry,
 )
 from tests.support.polling import until
-from tests.support.ports import keep_ports
+from tests.support.ports import reserve_ports
 from tests.support.servers import PROGRAMS, server_program
 
 __all__ = [
@@ -32,11 +32,11 @@ __all__ = [
     "NS_PER_MS",
     "PROGRAMS",
     "TIMEOUT_NS",
-    "Hand",
+    "LeaseTestClient",
     "admin",
     "back_up",
-    "hand_on",
     "holder",
+    "lease_client",
     "replication_id",
     "server_program",
     "servers",
@@ -72,13 +72,13 @@ def servers(
         quorum = LocalRedisServers(
             directory, count, transport, save=save, options=options, program=server_program(program)
         )
-        keep_ports(quorum.urls)
+        reserve_ports(quorum.urls)
         with quorum:
             yield quorum
 
 
 @dataclass
-class Hand:
+class LeaseTestClient:
     """A client that sends lease requests to one instance, one call at a time, and generates their nonces."""
 
     instance: RedisServerClient
@@ -108,20 +108,20 @@ class Hand:
 
 
 @contextlib.asynccontextmanager
-async def hand_on(
+async def lease_client(
     url: str,
     *,
     name: str = "a",
     node: str = "n1",
     configuration: QuorumConfiguration = CONFIGURATION,
     credentials: RedisCredentials | None = None,
-) -> AsyncIterator[Hand]:
+) -> AsyncIterator[LeaseTestClient]:
     """Yield a lease client, and close it afterwards."""
     instance = RedisServerClient(
         name, url, cluster="test", node=node, configuration=configuration, credentials=credentials
     )
     try:
-        yield Hand(instance)
+        yield LeaseTestClient(instance)
     finally:
         await instance.close()
 

@@ -36,7 +36,7 @@ WEIGHTS = (8, 8, 2, 1, 1)
 FIRST_TERMS = (1, 1_790_000_000_000, MAX_TERM - 100_000)
 
 
-class Mishap(Enum):
+class ServerFault(Enum):
     """A fault or administrative operation on a server."""
 
     SAVE = auto()
@@ -50,7 +50,7 @@ class Mishap(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class Beat:
+class HeartbeatCall:
     """One caller's script call."""
 
     caller: int
@@ -66,16 +66,16 @@ class Sequence:
         self._first_term = self._random.choice(FIRST_TERMS)
         self._nonces = 0
 
-    def next(self) -> Beat | Mishap:
+    def next(self) -> HeartbeatCall | ServerFault:
         """Return the next step: usually a batch of requests, occasionally a fault."""
         if self._random.random() < 0.03:
-            return self._random.choice(list(Mishap))
+            return self._random.choice(list(ServerFault))
         [caller] = self._random.choices(range(len(CALLERS)), WEIGHTS)
         node, configuration = CALLERS[caller]
         calls = tuple(self._call(node) for _ in range(self._random.choice((1, 1, 2, 3, 5))))
         registration = self._random.choice(("", "", f"text: {self._random.random()}", LEAVE))
         wants_registry = self._random.random() < 0.5
-        return Beat(caller, Request(configuration, node, calls, registration, wants_registry))
+        return HeartbeatCall(caller, Request(configuration, node, calls, registration, wants_registry))
 
     def _call(self, node: str) -> LeaseRequest:
         election = self._random.choice(ELECTIONS)

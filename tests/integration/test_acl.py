@@ -36,10 +36,10 @@ from tests.integration.instances_on_servers import (
     CONFIGURATION,
     PROGRAMS,
     TIMEOUT_NS,
-    Hand,
+    LeaseTestClient,
     admin,
-    hand_on,
     holder,
+    lease_client,
     servers,
 )
 from tests.support.agents import CLUSTER, Cluster, Node, Settings, short_directory
@@ -205,7 +205,7 @@ async def test_what_is_not_the_clusters_is_out_of_reach(program: str) -> None:
 async def do_everything(quorum: LocalRedisServers) -> None:
     """All that agents and commands do at an instance, each whether or not the one before was allowed."""
     prepare(quorum)
-    async with hand_on(second_database(quorum), credentials=AGENT) as hand:
+    async with lease_client(second_database(quorum), credentials=AGENT) as hand:
         listening = asyncio.create_task(hand.instance.listen(lambda _notice: None))
         await tried(hand.send(registration="me"))
         await tried(hand.registry())
@@ -238,7 +238,7 @@ def has_been_probed(quorum: LocalRedisServers) -> bool:
     return "cmdstat_ping" in admin(quorum, "INFO", "commandstats")
 
 
-async def take(hand: Hand) -> None:
+async def take(hand: LeaseTestClient) -> None:
     """Win an election there, which is published."""
     seen = await hand.ask(ObserveLease())
     await hand.ask(TakeLease(seen.record.version, holder(5), CONFIGURATION.lease_ms))

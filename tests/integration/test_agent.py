@@ -9,10 +9,10 @@ import pytest
 from leader.clock import now_ns
 from leader.instances.embedded import LocalRedisServers
 from leader.protocol import successors
-from tests.support.agents import BEAT_S, LEASE_S, SURE_S, Cluster, Node, term_of
-from tests.support.notices import Ear
+from tests.support.agents import HEARTBEAT_S, LEASE_S, LEASE_VALIDITY_S, Cluster, Node, term_of
+from tests.support.notices import LeaseSubscriber
 from tests.support.polling import NS_PER_S, always, until
-from tests.support.watch import Watch
+from tests.support.watch import LeaderMonitor
 
 pytestmark = pytest.mark.xdist_group("agents")
 SLACK_S = 2.0
@@ -29,7 +29,7 @@ def holder_for(node: Node) -> str:
 def test_exactly_one_of_three_leads_and_all_name_it(cluster: Cluster) -> None:
     """One node answers yes, the two others no, and each knows who leads with which term."""
     leader = cluster.settle()
-    with Watch(cluster.nodes.values()) as watch:
+    with LeaderMonitor(cluster.nodes.values()) as watch:
         until(lambda: len(watch.claims) > 10, "the leader says yes a few times")
     assert watch.leaders() == [leader.name]
     answers = [node.leadership() for node in cluster.nodes.values()]
@@ -56,12 +56,12 @@ def test_after_kill_9_another_leads_within_a_lease_and_a_beat(cluster: Cluster) 
     """A leader that dies blocks the others for no longer than its lease, a beat and a round trip."""
     leader = cluster.settle()
     term = term_of(leader)
-    with Watch(cluster.others(leader)) as watch:
+    with LeaderMonitor(cluster.others(leader)) as watch:
         killed_at = now_ns()
         leader.kill()
         successor = cluster.wait_for_leader(other_than=leader)
         until(lambda: watch.claims, "the successor was heard")
-    assert (watch.claims[0].since - killed_at) / NS_PER_S < LEASE_S + BEAT_S + SLACK_S
+    assert (watch.claims[0].since - killed_at) / NS_PER_S < LEASE_S + HEARTBEAT_S + SLACK_S
     assert term_of(successor) > term
 
 
@@ -77,7 +77,11 @@ def test_sigterm_hands_over_at_once_to_the_successor_that_is_named(
     expected, third = sorted(
         cluster.others(leader), key=lambda node: successors.rank_key("default", node.name, 100)
     )
-    with third.paused(), Ear(quorum.urls[0]) as ear, Watch(cluster.nodes.values()) as watch:
+    with (
+        third.paused(),
+        LeaseSubscriber(quorum.urls[0]) as ear,
+        LeaderMonitor(cluster.nodes.values()) as watch,
+    ):
         until(lambda: watch.claims, "the leader says yes")
         watch.hands_over(leader)
         assert leader.stop() == 0
@@ -127,7 +131,7 @@ def test_a_stopped_leader_never_says_yes_once_its_lease_is_over(cluster: Cluster
     keepalived#2066, solid_queue#763, Patroni#3453: stalls that make stale leaders.
     """
     leader = cluster.settle()
-    with Watch(cluster.nodes.values()) as watch:
+    with LeaderMonitor(cluster.nodes.values()) as watch:
         until(lambda: watch.claims, "the leader says yes")
         before = len(leader.log())
         with leader.paused():
@@ -135,7 +139,7 @@ def test_a_stopped_leader_never_says_yes_once_its_lease_is_over(cluster: Cluster
             until(lambda: watch.claims[-1].node == successor.name, "the successor was heard")
         continued_at = now_ns()
         until(lambda: "this node no longer leads" in leader.log()[before:], f"{leader} says that it lost")
-        always(lambda: not leader.leads(), f"{leader} does not lead", BEAT_S)
+        always(lambda: not leader.leads(), f"{leader} does not lead", HEARTBEAT_S)
     assert not [claim for claim in watch.claims if claim.node == leader.name and claim.since > continued_at]
     assert leader.leadership() is not None
 
@@ -195,13 +199,13 @@ def test_nobody_leads_without_a_majority_and_somebody_when_it_is_back(
     """
     leader = cluster.settle()
     term = term_of(leader)
-    with Watch(cluster.nodes.values()) as watch:
+    with LeaderMonitor(cluster.nodes.values()) as watch:
         quorum.kill(0)
         quorum.kill(1)
         gone_at = now_ns()  # a vote that counts may have been asked for until the second was gone
         until(leader.leads_no_more, f"{leader} gives up")
         until(lambda: not any(holder_for(node) for node in cluster.nodes.values()), "nobody is named")
-        assert (max(claim.until for claim in watch.claims) - gone_at) / NS_PER_S <= SURE_S
+        assert (max(claim.until for claim in watch.claims) - gone_at) / NS_PER_S <= LEASE_VALIDITY_S
         assert [node.run("is-leader").code for node in cluster.nodes.values()] == [1, 1, 1]
         assert "1 of 3 Redis servers respond, at least 1 more must" in leader.reason()
         assert leader.get("/readyz") == 503

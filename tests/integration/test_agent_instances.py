@@ -7,14 +7,14 @@ import pytest
 
 from leader.instances.embedded import LocalRedisServers
 from tests.integration.instances_on_servers import admin, back_up, replication_id
-from tests.support.agents import BEAT_S, LEASE_S, Cluster, Node, record_of, term_of
-from tests.support.notices import Ear
+from tests.support.agents import HEARTBEAT_S, LEASE_S, Cluster, Node, record_of, term_of
+from tests.support.notices import LeaseSubscriber
 from tests.support.polling import NS_PER_S, always, until
-from tests.support.watch import Watch
+from tests.support.watch import LeaderMonitor
 
 pytestmark = pytest.mark.xdist_group("agent-instances")
 BEATS = 4
-BEAT_NS = int(BEAT_S * NS_PER_S)
+BEAT_NS = int(HEARTBEAT_S * NS_PER_S)
 
 Harm = Callable[[LocalRedisServers, int], None]
 HARMS: dict[str, Harm] = {
@@ -37,7 +37,7 @@ def heal(quorum: LocalRedisServers, index: int) -> None:
     quorum.resume(index)
 
 
-def renewals(ear: Ear, since: int) -> list[int]:
+def renewals(ear: LeaseSubscriber, since: int) -> list[int]:
     """When renewals were published there, from that one on."""
     return [heard.at for heard in ear.all(lambda heard: heard.state == "held")][since:]
 
@@ -58,7 +58,7 @@ def test_one_instance_of_three_does_not_matter(
     """
     leader = cluster.settle()
     term = term_of(leader)
-    with Ear(quorum.urls[0]) as ear, Watch(cluster.nodes.values()) as watch:
+    with LeaseSubscriber(quorum.urls[0]) as ear, LeaderMonitor(cluster.nodes.values()) as watch:
         until(lambda: len(renewals(ear, 0)) > BEATS, "renewals before")
         before = renewals(ear, 1)
         harm(quorum, 2)
@@ -83,7 +83,7 @@ def test_a_backup_of_all_instances_at_once_ends_no_leadership(
     for index in range(3):
         admin(quorum, "CONFIG", "SET", "repl-backlog-ttl", "1", index=index)
         ids.add(replication_id(quorum, index))
-    with Watch(cluster.nodes.values()) as watch:
+    with LeaderMonitor(cluster.nodes.values()) as watch:
         for index in range(3):
             back_up(quorum, index)
             ids.add(replication_id(quorum, index))
@@ -134,7 +134,7 @@ def test_scripts_that_an_instance_forgot_are_loaded_again(
     leader = cluster.settle()
     term = term_of(leader)
     lines = len(leader.log().splitlines())
-    with cluster.alone(leader), Watch([leader]) as watch, Ear(quorum.urls[0]) as ear:
+    with cluster.alone(leader), LeaderMonitor([leader]) as watch, LeaseSubscriber(quorum.urls[0]) as ear:
         for index in range(3):
             assert quorum.execute(index, "SCRIPT", "FLUSH") == b"+OK\r\n"
         until(lambda: len(renewals(ear, 0)) > 3, "renewals go on")
@@ -152,7 +152,7 @@ def test_a_dead_instance_does_not_fill_the_log(cluster: Cluster, quorum: LocalRe
     def lines(node: Node) -> list[str]:
         return [line for line in node.log().splitlines()[before[node] :] if name in line]
 
-    with Ear(quorum.urls[0]) as ear:
+    with LeaseSubscriber(quorum.urls[0]) as ear:
         quorum.kill(2)
         try:
             until(lambda: len(renewals(ear, 0)) > 2 * BEATS, "many beats")

@@ -11,9 +11,9 @@ from pathlib import Path
 import pytest
 
 from leader.instances.embedded import LocalRedisServers
-from tests.support.agents import Cluster, Ended, Node, Settings, quorum_of, term_of
-from tests.support.crowd import Crowd
-from tests.support.lone import lone
+from tests.support.agents import Cluster, Node, ProcessResult, Settings, quorum_of, term_of
+from tests.support.crowd import PollingClients
+from tests.support.lone import standalone_node
 from tests.support.polling import until
 
 pytestmark = pytest.mark.xdist_group("agent-process")
@@ -22,7 +22,7 @@ pytestmark = pytest.mark.xdist_group("agent-process")
 # A second agent.
 
 
-def second_agent(node: Node, **places: Path) -> Ended:
+def second_agent(node: Node, **places: Path) -> ProcessResult:
     """What becomes of an agent that is to use what that node's has."""
     own = {f"LEADER_{name.upper()}": str(path) for name, path in places.items()}
     node.environment |= own
@@ -40,7 +40,7 @@ def test_a_second_agent_in_the_same_place_is_refused_and_the_first_unharmed(
     leader = cluster.settle()
     term = term_of(leader)
     paths = {"socket": leader.socket, "runtime_dir": leader.directory, "state_dir": leader.state}
-    with cluster.added("second") as second, Crowd(leader) as crowd:
+    with cluster.added("second") as second, PollingClients(leader) as crowd:
         ended = second_agent(second, **{shared: paths[shared]})
     assert ended.code == 75
     assert "another agent" in ended.complaint.splitlines()[-1]
@@ -84,7 +84,7 @@ def test_a_socket_that_a_killed_agent_left_is_no_obstacle(cluster: Cluster) -> N
 @pytest.mark.parametrize("what", ["socket", "directory"])
 def test_what_a_cleaner_removes_is_made_again_and_the_leadership_goes_on(what: str) -> None:
     """Whoever asks is answered again, and a reload finds what this node holds."""
-    with quorum_of(1) as quorum, lone(Settings(quorum.urls, "1s")) as node:
+    with quorum_of(1) as quorum, standalone_node(Settings(quorum.urls, "1s")) as node:
         runtime = node.directory / "run"
         node.environment["LEADER_RUNTIME_DIR"] = str(runtime)
         node.socket = runtime / "leader.sock"

@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 
 from tests.support.agents import Cluster, Settings, quorum_of, term_of
-from tests.support.crowd import Crowd
-from tests.support.lone import lone
-from tests.support.polling import PATIENCE_S, until
+from tests.support.crowd import PollingClients
+from tests.support.lone import standalone_node
+from tests.support.polling import WAIT_TIMEOUT_S, until
 
 pytestmark = pytest.mark.xdist_group("agent-reload")
 
@@ -21,7 +21,7 @@ def test_a_reload_keeps_the_term_and_never_refuses_a_client(cluster: Cluster) ->
     """The process takes its own place: the same pid and term, and all who ask meanwhile are told yes."""
     leader = cluster.settle()
     pid, term = leader.pid, term_of(leader)
-    with cluster.alone(leader), Crowd(leader) as crowd:
+    with cluster.alone(leader), PollingClients(leader) as crowd:
         for _ in range(3):
             leader.reload()
             until(leader.leads, f"{leader} leads again")
@@ -36,11 +36,11 @@ def test_is_leader_during_a_reload_is_0(cluster: Cluster) -> None:
     """The command that crontabs call waits until the new process knows that it goes on leading."""
     leader = cluster.settle()
     codes = []
-    with cluster.alone(leader), Crowd(leader):
+    with cluster.alone(leader), PollingClients(leader):
         leader.signal(signal.SIGHUP)
         while "agent starts" not in leader.log().rpartition("agent re-executes")[2]:
-            codes.append(leader.run("is-leader", "--timeout", f"{PATIENCE_S:g}s").code)
-        codes.append(leader.run("is-leader", "--timeout", f"{PATIENCE_S:g}s").code)
+            codes.append(leader.run("is-leader", "--timeout", f"{WAIT_TIMEOUT_S:g}s").code)
+        codes.append(leader.run("is-leader", "--timeout", f"{WAIT_TIMEOUT_S:g}s").code)
     assert set(codes) == {0}
 
 
@@ -61,7 +61,7 @@ def test_the_first_answer_after_a_crash_is_the_true_one(cluster: Cluster) -> Non
     with cluster.alone(leader):
         leader.kill()
         leader.start(wait=False)
-        answer = until(lambda: leader.leadership(timeout_s=PATIENCE_S), f"{leader} answers")
+        answer = until(lambda: leader.leadership(timeout_s=WAIT_TIMEOUT_S), f"{leader} answers")
     assert (answer.leader, answer.term) == (True, term)
 
 
@@ -101,7 +101,7 @@ def test_a_reload_of_a_broken_configuration_changes_nothing(cluster: Cluster) ->
 
 def test_two_reloads_at_once_do_not_end_the_agent() -> None:
     """A second SIGHUP that comes while the process takes its own place is no signal to end."""
-    with quorum_of(1) as quorum, lone(Settings(quorum.urls)) as node:
+    with quorum_of(1) as quorum, standalone_node(Settings(quorum.urls)) as node:
         node.start()
         until(node.leads, "it leads")
         term = term_of(node)

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from leader.instances.embedded import LocalRedisServers
-from tests.support.agents import LEASE_S, Ended, Node, Settings, term_of
-from tests.support.lone import lone, only_sentence
+from tests.support.agents import LEASE_S, Node, ProcessResult, Settings, term_of
+from tests.support.lone import only_error_line, standalone_node
 from tests.support.polling import always, until
 
 pytestmark = pytest.mark.xdist_group("bad-disk")
@@ -51,7 +51,7 @@ def test_a_full_disk_keeps_a_node_from_claiming_and_not_from_running(
 ) -> None:
     """A term that is not on disk is not claimed (R9): one line says so; with room again, the node leads."""
     settings = Settings(shared_tcp.urls, elections={"full": 100})
-    with lone(settings) as node:
+    with standalone_node(settings) as node:
         put_on_a_bad_disk(monkeypatch, node)
         obstacle = spoil(node, "full")
         node.start()
@@ -70,7 +70,7 @@ def test_a_disk_that_fills_up_does_not_end_a_leadership(
     shared_tcp: LocalRedisServers, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """What is held goes on being renewed; only new claims need the disk."""
-    with lone(Settings(shared_tcp.urls, elections={"filling": 100})) as node:
+    with standalone_node(Settings(shared_tcp.urls, elections={"filling": 100})) as node:
         put_on_a_bad_disk(monkeypatch, node)
         node.start()
         until(lambda: node.leads("filling"), "it leads")
@@ -84,7 +84,7 @@ def test_a_hung_disk_keeps_a_node_from_claiming_and_from_nothing_else(
     shared_tcp: LocalRedisServers, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A write that never ends holds up neither the answers, nor a reload, nor the end of the agent."""
-    with lone(Settings(shared_tcp.urls, elections={"hung": 100})) as node:
+    with standalone_node(Settings(shared_tcp.urls, elections={"hung": 100})) as node:
         put_on_a_bad_disk(monkeypatch, node)
         spoil(node, "hung")
         node.start()
@@ -98,20 +98,20 @@ def test_a_hung_disk_keeps_a_node_from_claiming_and_from_nothing_else(
 
 def test_a_damaged_file_of_terms_is_78_and_stays_as_it_is(shared_tcp: LocalRedisServers) -> None:
     """The highest terms are not guessed: the sentence says what to do, and nothing is overwritten."""
-    with lone(Settings(shared_tcp.urls)) as node:
+    with standalone_node(Settings(shared_tcp.urls)) as node:
         for text in ("{", "[]", '{"test": {"default": "many"}}', '{"test": 3}', '{"test": {"default": -1}}'):
             node.state.mkdir(exist_ok=True)
             (node.state / "terms.json").write_text(text)
             ended = node.run_agent()
             assert ended.code == BAD_CONFIGURATION, text
-            assert "restore it from a backup" in only_sentence(ended)
+            assert "restore it from a backup" in only_error_line(ended)
             assert (node.state / "terms.json").read_text() == text
 
 
 @pytest.mark.needs("root", "unshare", "mount")
 def test_a_read_only_state_directory_is_one_sentence(shared_tcp: LocalRedisServers) -> None:
     """The agent cannot lock it, so it does not start, and says so."""
-    with lone(Settings(shared_tcp.urls)) as node:
+    with standalone_node(Settings(shared_tcp.urls)) as node:
         node.state.mkdir()
         script = 'mount --bind "$1" "$1" && mount -o remount,ro,bind "$1" && shift && exec "$@"'
         command = node.command("agent", "--config", str(node.config))
@@ -124,7 +124,7 @@ def test_a_read_only_state_directory_is_one_sentence(shared_tcp: LocalRedisServe
             check=False,
         )
     assert done.returncode not in {0, UNKNOWN}
-    sentence = only_sentence(Ended(done.returncode, done.stdout, done.stderr))
+    sentence = only_error_line(ProcessResult(done.returncode, done.stdout, done.stderr))
     assert "Read-only file system" in sentence
     assert str(node.state) in sentence
 
@@ -132,7 +132,7 @@ def test_a_read_only_state_directory_is_one_sentence(shared_tcp: LocalRedisServe
 @pytest.mark.needs("root", "unshare", "mount")
 def test_a_full_file_system_of_the_state_directory_is_told(shared_tcp: LocalRedisServers) -> None:
     """As above, with a real file system that is full: the agent runs, answers, and does not claim."""
-    with lone(Settings(shared_tcp.urls, elections={"tiny": 100})) as node:
+    with standalone_node(Settings(shared_tcp.urls, elections={"tiny": 100})) as node:
         node.state.mkdir()
         script = (
             'mount -t tmpfs -o size=16k,mode=755 tmpfs "$1" && touch "$1/lock" && '
@@ -154,7 +154,7 @@ def test_a_full_file_system_of_the_state_directory_is_told(shared_tcp: LocalRedi
 
 def test_a_runtime_directory_that_fills_up_ends_nothing(shared_tcp: LocalRedisServers) -> None:
     """The file of holders cannot be written: no resume after a restart, and the leadership goes on."""
-    with lone(Settings(shared_tcp.urls, elections={"runtime": 100})) as node:
+    with standalone_node(Settings(shared_tcp.urls, elections={"runtime": 100})) as node:
         (node.directory / "holders.new").mkdir()
         node.start()
         until(lambda: node.leads("runtime"), "it leads")

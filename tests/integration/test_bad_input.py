@@ -13,7 +13,7 @@ import pytest
 from leader.instances.embedded import LocalRedisServers
 from tests.faults.wall import wall
 from tests.support.agents import CLUSTER, LEASE_S, Cluster, Node, Settings, record_of, term_of
-from tests.support.lone import lone, only_sentence
+from tests.support.lone import only_error_line, standalone_node
 from tests.support.polling import always, until
 
 pytestmark = pytest.mark.xdist_group("bad-input")
@@ -58,26 +58,26 @@ URLS = ("redis://10.0.0.1:6379", "redis://10.0.0.2:6379", "redis://10.0.0.3:6379
 )
 def test_a_configuration_that_breaks_a_rule_is_78_with_one_sentence(settings: Settings, words: str) -> None:
     """The sentence names file, key, value and rule; the agent does not start, and leaves nothing."""
-    with lone(settings) as node:
+    with standalone_node(settings) as node:
         ended = node.run_agent()
         assert ended.code == BAD_CONFIGURATION
-        assert words in only_sentence(ended)
-        assert str(node.config) in only_sentence(ended)
+        assert words in only_error_line(ended)
+        assert str(node.config) in only_error_line(ended)
         assert not node.socket.exists()
         checked = node.run("config", "check", "--config", str(node.config))
-        assert (checked.code, only_sentence(checked)) == (BAD_CONFIGURATION, only_sentence(ended))
+        assert (checked.code, only_error_line(checked)) == (BAD_CONFIGURATION, only_error_line(ended))
 
 
 def test_a_server_behind_two_names_is_78_at_the_start(shared_tcp: LocalRedisServers) -> None:
     """It has one vote, whatever it is called: the agent knows it by its process, and says both names."""
     with wall(shared_tcp.urls[:1]) as built:
         urls = [shared_tcp.urls[0], shared_tcp.urls[1], built.urls[0]]
-        with lone(Settings(urls)) as node:
+        with standalone_node(Settings(urls)) as node:
             ended = node.run_agent()
     assert ended.code == BAD_CONFIGURATION
-    assert "lists one server twice" in only_sentence(ended)
+    assert "lists one server twice" in only_error_line(ended)
     for url in (urls[0], urls[2]):
-        assert url.removeprefix("redis://") in only_sentence(ended)
+        assert url.removeprefix("redis://") in only_error_line(ended)
     assert record_of(shared_tcp, 0).get("state") != "held"
 
 
@@ -133,7 +133,7 @@ def test_an_unknown_election_is_2_and_names_those_that_exist(pair: Cluster) -> N
     for command in ("is-leader", "status", "wait"):
         ended = node.run(command, "reprots")
         assert ended.code == WRONG_USAGE
-        assert "there is: default" in only_sentence(ended)
+        assert "there is: default" in only_error_line(ended)
 
 
 def test_a_socket_without_an_agent_is_3(pair: Cluster) -> None:
@@ -146,35 +146,35 @@ def test_a_socket_without_an_agent_is_3(pair: Cluster) -> None:
     ):
         ended = node.run("is-leader", "--socket", str(path))
         assert ended.code == UNKNOWN
-        assert "start `leader agent`" in only_sentence(ended)
+        assert "start `leader agent`" in only_error_line(ended)
 
 
 @pytest.mark.parametrize("command", [("is-leader",), ("status",), ("wait", "--timeout", "1s")])
 def test_a_socket_path_that_is_too_long_is_told(command: Sequence[str]) -> None:
     """The kernel takes 107 bytes; the sentence says so, and the code is not 0 or 1."""
-    with lone(Settings(URLS)) as node:
+    with standalone_node(Settings(URLS)) as node:
         path = node.directory / ("x" * 120)
         ended = node.run(*command, "--socket", str(path))
         assert ended.code in {UNKNOWN, BAD_CONFIGURATION}
-        assert "107" in only_sentence(ended)
+        assert "107" in only_error_line(ended)
 
 
 def test_an_agent_with_a_socket_path_that_is_too_long_is_78() -> None:
     """It says how long it may be, and how to name another."""
-    with lone(Settings(URLS)) as node:
+    with standalone_node(Settings(URLS)) as node:
         node.environment["LEADER_SOCKET"] = str(node.directory / ("x" * 120))
         ended = node.run_agent()
     assert ended.code == BAD_CONFIGURATION
-    assert "107" in only_sentence(ended)
+    assert "107" in only_error_line(ended)
 
 
 def test_an_agent_does_not_replace_a_file_that_is_no_socket() -> None:
     """Whatever stands at its place may be of value."""
-    with lone(Settings(URLS)) as node:
+    with standalone_node(Settings(URLS)) as node:
         node.socket.write_text("precious")
         ended = node.run_agent()
         assert ended.code not in {0, UNKNOWN}
-        assert "exists and is not a socket" in only_sentence(ended)
+        assert "exists and is not a socket" in only_error_line(ended)
         assert node.socket.read_text() == "precious"
 
 

@@ -7,7 +7,7 @@ import pytest
 
 from leader.instances.embedded import LocalRedisServers
 from tests.support.agents import Node, Settings, quorum_of
-from tests.support.lone import lone
+from tests.support.lone import standalone_node
 from tests.support.polling import until
 from tests.support.ports import free_port
 
@@ -32,7 +32,7 @@ def problem_of(node: Node, index: int) -> str:
 @contextmanager
 def with_third(quorum: LocalRedisServers, url: str, more: str = "") -> Iterator[Node]:
     """A node whose third instance is another one."""
-    with lone(Settings([*quorum.urls[:2], url], more=more)) as node:
+    with standalone_node(Settings([*quorum.urls[:2], url], more=more)) as node:
         node.start()
         yield node
 

@@ -11,7 +11,7 @@ import pytest
 from leader.instances.embedded import LocalRedisServers
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.polling import until
-from tests.support.watch import Watch
+from tests.support.watch import LeaderMonitor
 
 pytestmark = pytest.mark.xdist_group("change")
 LEASE = "1s"
@@ -51,7 +51,7 @@ def cluster(first: Settings) -> Iterator[Cluster]:
         yield cluster
 
 
-def take(cluster: Cluster, step: Settings, watch: Watch) -> None:
+def take(cluster: Cluster, step: Settings, watch: LeaderMonitor) -> None:
     """Bring every node to this step, one after the other."""
     for node in cluster.nodes.values():
         node.configure(step)
@@ -78,7 +78,7 @@ def test_three_instances_become_five_and_a_dead_one_is_replaced(
 ) -> None:
     """Never two leaders, and somebody leads again within a lease after each node."""
     five = begin(first, servers.urls[:5])
-    with Watch(cluster.nodes.values()) as watch:
+    with LeaderMonitor(cluster.nodes.values()) as watch:
         take(cluster, five, watch)
         assert "generation 3 may not begin yet: node c has run generation 2 for" in told(cluster)
         take(cluster, end(five), watch)
@@ -112,7 +112,7 @@ def test_the_leader_leads_on_until_another_node_can(
     five = begin(first, servers.urls[:5])
     leader = cluster.settle()
     others = cluster.others(leader)
-    with Watch(cluster.nodes.values()) as watch:
+    with LeaderMonitor(cluster.nodes.values()) as watch:
         for node in (*others, leader):
             node.configure(five)
             watch.hands_over(node)
@@ -131,7 +131,7 @@ def test_all_move_to_new_hosts_with_another_lease(
 ) -> None:
     """Both lists vote meanwhile; the shorter lease is counted on; then the old hosts may go."""
     moved = begin(first, servers.urls[3:6], "2s")
-    with Watch(cluster.nodes.values()) as watch:
+    with LeaderMonitor(cluster.nodes.values()) as watch:
         take(cluster, moved, watch)
         status = cluster.wait_for_leader().status()
         assert (len(status["instances"]), status["lease_ms"], status["generation"]) == (6, 1000, 2)
@@ -150,7 +150,7 @@ def test_a_node_that_missed_both_steps_is_refused_by_name(cluster: Cluster, firs
     late.stop()
     cluster.remove(late)
     lease = begin(first, first.urls, "2s")
-    with Watch(cluster.nodes.values()) as watch:
+    with LeaderMonitor(cluster.nodes.values()) as watch:
         take(cluster, lease, watch)
         told(cluster)
         take(cluster, end(lease), watch)

@@ -7,7 +7,7 @@ import pytest
 from leader import __version__
 from leader.instances.embedded import LocalRedisServers
 from tests.support.agents import Cluster
-from tests.support.lone import only_sentence
+from tests.support.lone import only_error_line
 
 pytestmark = pytest.mark.xdist_group("commands")
 REACHED, TIMED_OUT, REFUSED, NO_ANSWER = 0, 1, 1, 3
@@ -39,7 +39,7 @@ def test_wait_keeps_trying_while_there_is_no_agent_and_says_that_there_was_none(
     try:
         asked = follower.run("wait", "--any", "--timeout", "300ms")
         assert asked.code == NO_ANSWER
-        assert "no agent has a socket at" in only_sentence(asked)
+        assert "no agent has a socket at" in only_error_line(asked)
     finally:
         follower.start()
 
@@ -87,7 +87,7 @@ def test_a_purge_is_refused_while_agents_run(pair: Cluster) -> None:
     leader = pair.settle()
     asked = leader.run("quorum", "--purge", "--config", str(leader.config))
     assert asked.code == REFUSED
-    assert "agents of cluster test run (a, b): stop them, or use --force" in only_sentence(asked)
+    assert "agents of cluster test run (a, b): stop them, or use --force" in only_error_line(asked)
     assert leader.leads()
 
 

@@ -25,15 +25,15 @@ from leader.protocol.calls import (
 from tests.integration.instances_on_servers import (
     PROGRAMS,
     TIMEOUT_NS,
-    Hand,
+    LeaseTestClient,
     admin,
     back_up,
-    hand_on,
+    lease_client,
     replication_id,
     servers,
 )
-from tests.integration.sequences import CALLERS, Beat, Mishap, Sequence
-from tests.simulation.instance import NOTHING, Data, ModelInstance, Request
+from tests.integration.sequences import CALLERS, HeartbeatCall, Sequence, ServerFault
+from tests.simulation.instance import EMPTY_SNAPSHOT, InstanceSnapshot, ModelInstance, Request
 from tests.support.polling import eventually
 
 SEEDS = range(6)
@@ -59,36 +59,36 @@ class Twins:
     """A model and a real instance to which the same happens."""
 
     server: LocalRedisServers
-    hands: list[Hand]
+    hands: list[LeaseTestClient]
     model: ModelInstance = field(default_factory=lambda: ModelInstance("model"))
     verdicts: Counter[LeaseVerdict] = field(default_factory=Counter)
-    mishaps: Counter[Mishap] = field(default_factory=Counter)
+    mishaps: Counter[ServerFault] = field(default_factory=Counter)
     _processes: dict[str, str] = field(default_factory=dict)
-    _saved: Data = NOTHING
+    _saved: InstanceSnapshot = EMPTY_SNAPSHOT
 
-    async def suffer(self, mishap: Mishap) -> None:
+    async def suffer(self, mishap: ServerFault) -> None:
         """Let it happen to both."""
         self.mishaps[mishap] += 1
-        if mishap in (Mishap.SAVE, Mishap.RESTART_AT_ONCE):
+        if mishap in (ServerFault.SAVE, ServerFault.RESTART_AT_ONCE):
             self.server.save_now(0)
             self._saved = self.model.snapshot()
         match mishap:
-            case Mishap.FLUSH:
+            case ServerFault.FLUSH:
                 self.server.flush(0)
-                self.model.restore(NOTHING)
-            case Mishap.RESTART_AS_SAVED | Mishap.RESTART_AT_ONCE:
+                self.model.restore(EMPTY_SNAPSHOT)
+            case ServerFault.RESTART_AS_SAVED | ServerFault.RESTART_AT_ONCE:
                 self.server.restart(0, keep_data=True)
                 self.model.restart(self._saved)
-            case Mishap.RESTART_EMPTY:
+            case ServerFault.RESTART_EMPTY:
                 self.server.restart(0, keep_data=False)
-                self._saved = NOTHING
-                self.model.restart(NOTHING)
-            case Mishap.BACK_UP:
+                self._saved = EMPTY_SNAPSHOT
+                self.model.restart(EMPTY_SNAPSHOT)
+            case ServerFault.BACK_UP:
                 before = replication_id(self.server)
                 back_up(self.server)
                 if replication_id(self.server) != before:
                     self.model.change_id()
-            case Mishap.SAVE:
+            case ServerFault.SAVE:
                 pass
         await self._reconnect()
 
@@ -98,7 +98,7 @@ class Twins:
             with contextlib.suppress(RedisNoReplyError):
                 await hand.send()
 
-    async def beat(self, beat: Beat) -> tuple[Told, Told]:
+    async def beat(self, beat: HeartbeatCall) -> tuple[Told, Told]:
         """What both answer to the same call: the real one, in the model's words, and the model."""
         request, instance = beat.request, self.hands[beat.caller].instance
         real = await instance.call(request.calls, registration=request.registration, timeout_ns=TIMEOUT_NS)
@@ -136,7 +136,9 @@ async def twins(server: LocalRedisServers) -> AsyncIterator[Twins]:
     """Both, empty, with a hand for each caller."""
     async with contextlib.AsyncExitStack() as stack:
         hands = [
-            await stack.enter_async_context(hand_on(server.urls[0], node=node, configuration=configuration))
+            await stack.enter_async_context(
+                lease_client(server.urls[0], node=node, configuration=configuration)
+            )
             for node, configuration in CALLERS
         ]
         yield Twins(server, hands)
@@ -145,20 +147,20 @@ async def twins(server: LocalRedisServers) -> AsyncIterator[Twins]:
 async def test_model_and_server_give_the_same_answers(twins: Twins, figures: Callable[[str], None]) -> None:
     """Over thousands of calls of every kind, granted and refused, with restarts and flushes between them."""
     for seed in SEEDS:
-        await twins.suffer(Mishap.RESTART_EMPTY)
+        await twins.suffer(ServerFault.RESTART_EMPTY)
         sequence = Sequence(seed, twins.model)
         for step in range(STEPS):
             action = sequence.next()
-            if isinstance(action, Mishap):
+            if isinstance(action, ServerFault):
                 await twins.suffer(action)
                 continue
             real, model = await twins.beat(action)
             assert real == model, f"seed {seed}, step {step}: {action}"
     counts = {verdict.value: twins.verdicts[verdict] for verdict in LeaseVerdict}
-    mishaps = {mishap.name.lower(): twins.mishaps[mishap] for mishap in Mishap}
+    mishaps = {mishap.name.lower(): twins.mishaps[mishap] for mishap in ServerFault}
     figures(f"{twins.hands[0].instance.server}: {counts}, {mishaps}")
     assert all(twins.verdicts[verdict] for verdict in LeaseVerdict), twins.verdicts
-    assert all(twins.mishaps[mishap] for mishap in Mishap), twins.mishaps
+    assert all(twins.mishaps[mishap] for mishap in ServerFault), twins.mishaps
 
 
 async def test_model_and_server_publish_the_same_notices(twins: Twins) -> None:
@@ -166,13 +168,13 @@ async def test_model_and_server_publish_the_same_notices(twins: Twins) -> None:
     heard: list[PublishedLeaseRecord] = []
     listening = asyncio.create_task(twins.hands[0].instance.listen(heard.append))
     try:
-        await twins.suffer(Mishap.RESTART_EMPTY)
+        await twins.suffer(ServerFault.RESTART_EMPTY)
         sequence = Sequence(99, twins.model)
         expected: list[PublishedLeaseRecord] = []
         await eventually(lambda: admin(twins.server, "PUBSUB", "CHANNELS") != [])
         for _ in range(STEPS):
             action = sequence.next()
-            if isinstance(action, Mishap):
+            if isinstance(action, ServerFault):
                 continue
             published = [
                 PublishedLeaseRecord(call.election, answer.record)

@@ -18,7 +18,7 @@ from leader.instances.error_replies import MINIMAL_ACL
 from leader.instances.node_entry import NodeRegistryEntry, encode
 from leader.instances.wire import registration_digest
 from tests.e2e.terminal import on_terminal
-from tests.support.agents import BEAT_S, CLUSTER, Cluster, Node, Settings, quorum_of, short_directory
+from tests.support.agents import CLUSTER, HEARTBEAT_S, Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.polling import until
 
 AHEAD_MS = 3_600_000
@@ -275,7 +275,7 @@ def put_out_of_step(quorum: LocalRedisServers, clone: Node) -> None:
     def between() -> bool:
         reply = quorum.execute(0, "HGETALL", f"leader:{CLUSTER}:nodes").decode()
         written_ms = max(int(stamp) for stamp in re.findall(r"(\d+):\w", reply))
-        return wall_ms() - began_ms > BEAT_S * 1500 and 200 < wall_ms() - written_ms < 400
+        return wall_ms() - began_ms > HEARTBEAT_S * 1500 and 200 < wall_ms() - written_ms < 400
 
     with clone.paused():
         until(between, "the twin registered a moment ago")

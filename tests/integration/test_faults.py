@@ -11,11 +11,11 @@ import pytest
 from leader.clock import now_ns
 from leader.instances.embedded import LocalRedisServers
 from tests.faults.proxy import Fault
-from tests.faults.wall import Wall, wall
+from tests.faults.wall import ProxyGroup, wall
 from tests.support.agents import (
-    BEAT_S,
+    HEARTBEAT_S,
     LEASE_S,
-    SURE_S,
+    LEASE_VALIDITY_S,
     Cluster,
     Settings,
     quorum_of,
@@ -23,11 +23,11 @@ from tests.support.agents import (
     term_of,
 )
 from tests.support.polling import NS_PER_S, always, until
-from tests.support.watch import Watch
+from tests.support.watch import LeaderMonitor
 
 pytestmark = [pytest.mark.xdist_group("faults"), pytest.mark.needs("unshare")]  # SO_PEERCRED: on Linux
 
-Harm = Callable[[Wall, tuple[int, ...]], None]
+Harm = Callable[[ProxyGroup, tuple[int, ...]], None]
 
 
 def fault(kind: Fault) -> Harm:
@@ -55,21 +55,21 @@ PASSING: dict[str, Harm] = {
 
 
 @pytest.fixture(scope="module")
-def built(quorum: LocalRedisServers) -> Iterator[Wall]:
+def built(quorum: LocalRedisServers) -> Iterator[ProxyGroup]:
     """A proxy before each server; on Unix sockets, so that it knows which agent it serves."""
     with short_directory() as directory, wall(quorum.urls, directory) as proxies:
         yield proxies
 
 
 @pytest.fixture(scope="module")
-def behind(built: Wall) -> Iterator[Cluster]:
+def behind(built: ProxyGroup) -> Iterator[Cluster]:
     """Three agents on the servers behind the proxies."""
     with short_directory() as directory, Cluster(directory, Settings(built.urls)) as cluster:
         yield cluster
 
 
 @pytest.fixture
-def cluster(behind: Cluster, built: Wall) -> Cluster:
+def cluster(behind: Cluster, built: ProxyGroup) -> Cluster:
     """The agents, with a network that is sound when the test begins."""
     built.mend()
     behind.settle()
@@ -77,11 +77,13 @@ def cluster(behind: Cluster, built: Wall) -> Cluster:
 
 
 @pytest.mark.parametrize("harm", LASTING.values(), ids=LASTING.keys())
-def test_a_minority_behind_a_bad_network_costs_nothing(cluster: Cluster, built: Wall, harm: Harm) -> None:
+def test_a_minority_behind_a_bad_network_costs_nothing(
+    cluster: Cluster, built: ProxyGroup, harm: Harm
+) -> None:
     """One instance that gives no vote for a lease: the same leader, the same term, no moment without."""
     leader = cluster.settle()
     term = term_of(leader)
-    with Watch(cluster.nodes.values()) as watch:
+    with LeaderMonitor(cluster.nodes.values()) as watch:
         harm(built, (0,))
         until(lambda: next(iter(leader.problems().values())), "the instance is missed")
         always(leader.leads, f"{leader} leads", LEASE_S)
@@ -91,18 +93,20 @@ def test_a_minority_behind_a_bad_network_costs_nothing(cluster: Cluster, built: 
 
 @pytest.mark.parametrize("harm", LASTING.values(), ids=LASTING.keys())
 def test_a_majority_behind_a_bad_network_ends_the_leadership_in_time(
-    cluster: Cluster, built: Wall, harm: Harm
+    cluster: Cluster, built: ProxyGroup, harm: Harm
 ) -> None:
     """Two instances of three give no vote: no yes counts beyond the lease; then somebody leads again."""
     leader = cluster.settle()
     term = term_of(leader)
-    with Watch(cluster.nodes.values()) as watch:
+    with LeaderMonitor(cluster.nodes.values()) as watch:
         until(lambda: watch.claims, "the leader says yes")
         begun_at = now_ns()
         harm(built, (0, 1))
         until(leader.leads_no_more, f"{leader} gives up")
-        assert (max(claim.until for claim in watch.claims) - begun_at) / NS_PER_S <= SURE_S + LEASE_S / 2
-        always(lambda: cluster.leader() is None, "nobody leads", BEAT_S)
+        assert (
+            max(claim.until for claim in watch.claims) - begun_at
+        ) / NS_PER_S <= LEASE_VALIDITY_S + LEASE_S / 2
+        always(lambda: cluster.leader() is None, "nobody leads", HEARTBEAT_S)
         built.mend()
         successor = cluster.wait_for_leader()
         until(lambda: watch.claims[-1].since > begun_at, f"{successor} was heard")
@@ -110,11 +114,13 @@ def test_a_majority_behind_a_bad_network_ends_the_leadership_in_time(
 
 
 @pytest.mark.parametrize("harm", PASSING.values(), ids=PASSING.keys())
-def test_what_passes_costs_nothing_even_at_all_instances(cluster: Cluster, built: Wall, harm: Harm) -> None:
+def test_what_passes_costs_nothing_even_at_all_instances(
+    cluster: Cluster, built: ProxyGroup, harm: Harm
+) -> None:
     """Connections that end, or hang, are made anew in time; slow answers are waited for."""
     leader = cluster.settle()
     term = term_of(leader)
-    with Watch(cluster.nodes.values()) as watch:
+    with LeaderMonitor(cluster.nodes.values()) as watch:
         harm(built, (0, 1, 2))
         always(leader.leads, f"{leader} leads", LEASE_S)
     assert watch.leaders() == [leader.name]
@@ -125,14 +131,14 @@ def test_what_passes_costs_nothing_even_at_all_instances(cluster: Cluster, built
     "kind", [Fault.SWALLOW_REQUESTS, Fault.SWALLOW_REPLIES, Fault.SWALLOW_ALL], ids=lambda kind: kind.name
 )
 def test_a_leader_that_is_cut_off_stops_before_another_begins(
-    cluster: Cluster, built: Wall, kind: Fault
+    cluster: Cluster, built: ProxyGroup, kind: Fault
 ) -> None:
     """Only the leader loses the instances, in one direction or both: it ends, then another leads.
 
     The old one's late requests and replies change nothing when the network is back.
     """
     leader = cluster.settle()
-    with Watch(cluster.nodes.values()) as watch:
+    with LeaderMonitor(cluster.nodes.values()) as watch:
         until(lambda: watch.claims, "the leader says yes")
         built.misbehave(kind, 0, 1, 2, pid=leader.pid)
         if kind is Fault.SWALLOW_REPLIES:
@@ -146,12 +152,12 @@ def test_a_leader_that_is_cut_off_stops_before_another_begins(
     assert watch.leaders() == [leader.name, successor.name]
 
 
-def test_a_follower_that_is_cut_off_disturbs_nobody(cluster: Cluster, built: Wall) -> None:
+def test_a_follower_that_is_cut_off_disturbs_nobody(cluster: Cluster, built: ProxyGroup) -> None:
     """It sees no majority, so it claims nothing, and back again it takes nothing away."""
     leader = cluster.settle()
     term = term_of(leader)
     follower = cluster.others(leader)[0]
-    with Watch(cluster.nodes.values()) as watch:
+    with LeaderMonitor(cluster.nodes.values()) as watch:
         built.misbehave(Fault.SWALLOW_ALL, 0, 1, 2, pid=follower.pid)
         until(lambda: follower.status()["tolerates"] == -1, f"{follower} sees no majority")
         assert follower.run("is-leader").code == 1

@@ -10,7 +10,7 @@ import pytest
 from leader.clock import now_ns
 from leader.instances.embedded import LocalRedisServers
 from tests.support.agents import LEASE_S, Cluster, Node, Settings, quorum_of, short_directory, term_of
-from tests.support.polling import NS_PER_S, PATIENCE_S, always, until
+from tests.support.polling import NS_PER_S, WAIT_TIMEOUT_S, always, until
 from tests.support.unix import UnixConnection
 
 pytestmark = pytest.mark.xdist_group("history")
@@ -149,7 +149,7 @@ def stopped(node: Node, share: float) -> int:
 
 def scrape(node: Node) -> str:
     """What its agent says to Prometheus."""
-    connection = UnixConnection(str(node.socket), now_ns() + int(PATIENCE_S * NS_PER_S))
+    connection = UnixConnection(str(node.socket), now_ns() + int(WAIT_TIMEOUT_S * NS_PER_S))
     try:
         connection.request("GET", "/metrics")
         return connection.getresponse().read().decode()

@@ -3,8 +3,8 @@
 import pytest
 
 from leader.clock import SECOND_NS, now_ns
-from tests.support.agents import Cluster, Ended, Settings
-from tests.support.lone import lone
+from tests.support.agents import Cluster, ProcessResult, Settings
+from tests.support.lone import standalone_node
 from tests.support.polling import until
 from tests.support.ports import free_port
 
@@ -13,7 +13,7 @@ OK, WARNING, CRITICAL, UNKNOWN = range(4)
 LOST = 75
 
 
-def only_line(ended: Ended) -> str:
+def only_line(ended: ProcessResult) -> str:
     """The one line that it said, all on standard output."""
     assert ended.complaint == ""
     lines = ended.output.splitlines()
@@ -38,7 +38,7 @@ def test_a_leader_and_a_standby_are_well(cluster: Cluster) -> None:
 def test_no_majority_is_critical() -> None:
     """A node that reaches no instance cannot tell who leads, and does not say that nobody does."""
     nowhere = [f"redis://127.0.0.1:{free_port()}" for _ in range(3)]
-    with lone(Settings(nowhere)) as node:
+    with standalone_node(Settings(nowhere)) as node:
         node.start()
         until(lambda: all(node.problems().values()), "it is noticed")
         ended = node.run("health")

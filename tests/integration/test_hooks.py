@@ -16,7 +16,7 @@ from leader.clock import now_ns
 from leader.instances.embedded import LocalRedisServers
 from tests.support.agents import (
     LEASE_S,
-    SURE_S,
+    LEASE_VALIDITY_S,
     Cluster,
     Node,
     Settings,
@@ -24,7 +24,7 @@ from tests.support.agents import (
     short_directory,
     term_of,
 )
-from tests.support.lone import lone
+from tests.support.lone import standalone_node
 from tests.support.polling import NS_PER_S, always, until
 
 pytestmark = pytest.mark.xdist_group("hooks")
@@ -129,7 +129,7 @@ def test_a_hanging_on_lost_delays_a_hand_over_by_its_time_at_most(quorum: LocalR
         other_leads(cluster, first)
         took_s = (now_ns() - asked_at) / NS_PER_S
         assert first.wait() == 0
-    assert 0.4 < took_s < SURE_S
+    assert 0.4 < took_s < LEASE_VALIDITY_S
 
 
 def test_a_leadership_that_goes_on_after_a_restart_runs_no_hook(
@@ -174,7 +174,7 @@ def test_a_hook_that_fails_is_logged_and_harms_nothing(quorum: LocalRedisServers
 def test_a_hook_gets_letters_that_the_agents_locale_lacks(quorum: LocalRedisServers, diary: Diary) -> None:
     """In its own text and in the reason: as UTF-8, and the agent goes on."""
     more = f"on_lost = [{json.dumps(diary.hook('echo Tschüß; '))}]"
-    with lone(Settings(quorum.urls, elections={"letters": 100}, more=more)) as node:
+    with standalone_node(Settings(quorum.urls, elections={"letters": 100}, more=more)) as node:
         node.environment = {"LC_ALL": "C", "PYTHONUTF8": "0"}
         node.start()
         until(lambda: node.leads("letters"), "it leads")

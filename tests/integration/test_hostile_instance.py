@@ -7,7 +7,15 @@ import pytest
 
 from leader import clock
 from leader.instances.embedded import LocalRedisServers
-from tests.faults.hostile import DEEDS, Answer, Hostile, hostile_server, lies, silence, speaks_as
+from tests.faults.hostile import (
+    REPLY_GENERATORS,
+    MisbehavingServer,
+    ReplyGenerator,
+    hostile_server,
+    identifies_as,
+    lies,
+    silence,
+)
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory, term_of
 from tests.support.polling import always, until
 
@@ -28,14 +36,14 @@ def honest() -> Iterator[LocalRedisServers]:
 
 
 @pytest.fixture(scope="module")
-def hostile() -> Iterator[Hostile]:
+def hostile() -> Iterator[MisbehavingServer]:
     """The third."""
     with short_directory() as directory, hostile_server(directory / "evil.sock") as server:
         yield server
 
 
 @pytest.fixture(scope="module")
-def pair(honest: LocalRedisServers, hostile: Hostile) -> Iterator[Cluster]:
+def pair(honest: LocalRedisServers, hostile: MisbehavingServer) -> Iterator[Cluster]:
     """Two nodes on the three."""
     with short_directory() as directory:
         settings = Settings([*honest.urls, hostile.url], lease=LEASE)
@@ -50,9 +58,9 @@ def resident_mb(node: Node) -> float:
     return int(words[0]) / 1000
 
 
-@pytest.mark.parametrize("deed", DEEDS, ids=lambda deed: deed.__name__)
+@pytest.mark.parametrize("deed", REPLY_GENERATORS, ids=lambda deed: deed.__name__)
 def test_whatever_one_instance_does_one_node_leads_with_the_others(
-    pair: Cluster, hostile: Hostile, deed: Answer, figures: Callable[[str], None]
+    pair: Cluster, hostile: MisbehavingServer, deed: ReplyGenerator, figures: Callable[[str], None]
 ) -> None:
     """No second leader, no lost lease, no crash; memory and log stay small."""
     leader = pair.wait_for_leader()
@@ -72,7 +80,9 @@ def test_whatever_one_instance_does_one_node_leads_with_the_others(
 
 
 @pytest.mark.parametrize("command", ["status", "history", "jobs", "doctor"])
-def test_nothing_that_it_says_steers_a_terminal(pair: Cluster, hostile: Hostile, command: str) -> None:
+def test_nothing_that_it_says_steers_a_terminal(
+    pair: Cluster, hostile: MisbehavingServer, command: str
+) -> None:
     """Whatever it calls nodes, jobs and versions: of what is printed, each line can be printed."""
     commands = hostile.commands
     hostile.turn_to(lies)
@@ -86,10 +96,10 @@ def test_nothing_that_it_says_steers_a_terminal(pair: Cluster, hostile: Hostile,
 
 
 def test_its_lies_neither_hold_up_the_next_leader_nor_raise_the_term_out_of_reach(
-    pair: Cluster, hostile: Hostile
+    pair: Cluster, hostile: MisbehavingServer
 ) -> None:
     """After it has claimed every term there is: the other node leads, with a term near the clocks."""
-    for deed in DEEDS[:2]:
+    for deed in REPLY_GENERATORS[:2]:
         leader = pair.wait_for_leader()
         hostile.turn_to(deed)
         term = term_of(leader)
@@ -99,7 +109,7 @@ def test_its_lies_neither_hold_up_the_next_leader_nor_raise_the_term_out_of_reac
         leader.start()
 
 
-def reload_beside(pair: Cluster, hostile: Hostile, deed: Answer) -> Node:
+def reload_beside(pair: Cluster, hostile: MisbehavingServer, deed: ReplyGenerator) -> Node:
     """The leader, after it has taken its own place while the third instance answers like that."""
     leader = pair.wait_for_leader()
     with pair.alone(leader):
@@ -115,7 +125,7 @@ def since_reload(node: Node) -> str:
 
 
 def test_an_instance_that_speaks_as_another_ends_no_agent_that_reloads(
-    pair: Cluster, hostile: Hostile
+    pair: Cluster, hostile: MisbehavingServer
 ) -> None:
     """Both have one vote together, and one sentence says so."""
     hostile.turn_to(silence)
@@ -123,16 +133,16 @@ def test_an_instance_that_speaks_as_another_ends_no_agent_that_reloads(
         node.reload()  # one that has just been started refuses a server behind two names
     instances = pair.wait_for_leader().status()["instances"]
     process = next(one["process"] for one in instances if one["process"])
-    leader = reload_beside(pair, hostile, speaks_as(process))
+    leader = reload_beside(pair, hostile, identifies_as(process))
     until(lambda: since_reload(leader).count("lists one server twice") == 1, "the log says so")
     hostile.turn_to(lies)
 
 
 @pytest.mark.parametrize("process", ["", "x" * 100_000, 7, None, ["1"]], ids=lambda said: str(said)[:5])
 def test_an_instance_that_is_no_process_has_no_vote_after_a_reload(
-    pair: Cluster, hostile: Hostile, process: object
+    pair: Cluster, hostile: MisbehavingServer, process: object
 ) -> None:
     """A sentence says why, and the agent goes on."""
-    leader = reload_beside(pair, hostile, speaks_as(process))
+    leader = reload_beside(pair, hostile, identifies_as(process))
     until(lambda: sum(map(bool, leader.problems().values())) == 1, "it has no vote, and status says why")
     assert "lists one server twice" not in since_reload(leader)

@@ -26,11 +26,11 @@ from tests.integration.instances_on_servers import (
     CONFIGURATION,
     PROGRAMS,
     TIMEOUT_NS,
-    Hand,
+    LeaseTestClient,
     admin,
     back_up,
-    hand_on,
     holder,
+    lease_client,
     replication_id,
     servers,
 )
@@ -48,15 +48,15 @@ def server(request: pytest.FixtureRequest) -> Iterator[LocalRedisServers]:
 
 
 @pytest.fixture
-async def hand(server: LocalRedisServers) -> AsyncIterator[Hand]:
+async def hand(server: LocalRedisServers) -> AsyncIterator[LeaseTestClient]:
     """An agent's hand on an emptied server, whose record names `HOLDER`."""
     server.flush(0)
-    async with hand_on(server.urls[0]) as found:
+    async with lease_client(server.urls[0]) as found:
         await hold(found, HOLDER)
         yield found
 
 
-async def hold(hand: Hand, who: LeaseHolder) -> None:
+async def hold(hand: LeaseTestClient, who: LeaseHolder) -> None:
     """Let the record name that holder."""
     seen = await hand.ask(ObserveLease())
     await hand.ask(TakeLease(seen.record.version, who, 10_000))
@@ -81,7 +81,7 @@ async def ask(
 
 
 async def test_the_holder_claims_a_tick_and_nobody_claims_beside_a_start_that_it_does_not_name(
-    hand: Hand,
+    hand: LeaseTestClient,
 ) -> None:
     """The same nonce is answered as before; another one is shown the start, however old that is."""
     # Runs are dated by an estimate of the server's clock, which is ahead by the time that the last beat took
@@ -99,7 +99,7 @@ async def test_the_holder_claims_a_tick_and_nobody_claims_beside_a_start_that_it
     assert (await ask(hand.instance, claim("c", "a"))).verdict is RunOperationVerdict.STARTED
 
 
-async def test_a_job_of_that_name_in_another_election_is_another_job(hand: Hand) -> None:
+async def test_a_job_of_that_name_in_another_election_is_another_job(hand: LeaseTestClient) -> None:
     """Its starts need no judgement, and push out no others."""
     for number in range(MAX_STORED_RUNS + 2):
         theirs = replace(run(f"r{number}", RunState.DONE), election="reports")
@@ -109,7 +109,7 @@ async def test_a_job_of_that_name_in_another_election_is_another_job(hand: Hand)
     assert sorted(found.election for found in seen) == ["default", *["reports"] * MAX_STORED_RUNS]
 
 
-async def test_only_whom_the_record_names_may_claim(hand: Hand) -> None:
+async def test_only_whom_the_record_names_may_claim(hand: LeaseTestClient) -> None:
     """Another holder, another term, and nobody at all once it is released."""
     for who in (holder(4610, "n2"), holder(4609), holder(4610, "n1", "i2")):
         assert (await ask(hand.instance, claim("a", who=who))).verdict is RunOperationVerdict.NOT_HOLDER
@@ -119,7 +119,7 @@ async def test_only_whom_the_record_names_may_claim(hand: Hand) -> None:
 
 
 async def test_the_holder_may_claim_at_a_server_that_was_just_backed_up(
-    hand: Hand, server: LocalRedisServers
+    hand: LeaseTestClient, server: LocalRedisServers
 ) -> None:
     """Its record is of the process that had another replication id, and stands."""
     before = replication_id(server)
@@ -129,7 +129,7 @@ async def test_the_holder_may_claim_at_a_server_that_was_just_backed_up(
 
 
 async def test_a_record_of_a_process_before_does_not_let_anybody_claim(
-    hand: Hand, server: LocalRedisServers
+    hand: LeaseTestClient, server: LocalRedisServers
 ) -> None:
     """After a restart with its data the record is as good as none."""
     admin(server, "HSET", "leader:test:election:default", "process", "before:1")
@@ -139,7 +139,7 @@ async def test_a_record_of_a_process_before_does_not_let_anybody_claim(
 async def test_a_clock_that_was_not_seen_for_a_lease_is_not_known(server: LocalRedisServers) -> None:
     """Ages of runs would be wrong by as much as the two hosts' clocks have drifted apart meanwhile."""
     server.flush(0)
-    async with hand_on(server.urls[0], configuration=replace(CONFIGURATION, lease_ms=2000)) as hand:
+    async with lease_client(server.urls[0], configuration=replace(CONFIGURATION, lease_ms=2000)) as hand:
         assert hand.instance.wall_ms() == 0
         await hand.ask(ObserveLease())
         assert hand.instance.wall_ms() > 0
@@ -148,7 +148,9 @@ async def test_a_clock_that_was_not_seen_for_a_lease_is_not_known(server: LocalR
         assert hand.instance.wall_ms() > 0
 
 
-async def test_later_news_of_a_run_replace_earlier_ones_and_not_the_other_way_round(hand: Hand) -> None:
+async def test_later_news_of_a_run_replace_earlier_ones_and_not_the_other_way_round(
+    hand: LeaseTestClient,
+) -> None:
     """An end that was told stays, whatever is supposed afterwards."""
     await ask(hand.instance, claim("a"))
     await ask(hand.instance, ReportRunOutcome(run("a", RunState.INTERRUPTED)))
@@ -159,7 +161,7 @@ async def test_later_news_of_a_run_replace_earlier_ones_and_not_the_other_way_ro
     assert (seen.state, seen.duration_ms, seen.code) == (RunState.FAILED, 1200, 3)
 
 
-async def test_a_missed_tick_is_written_only_where_nothing_was_started(hand: Hand) -> None:
+async def test_a_missed_tick_is_written_only_where_nothing_was_started(hand: LeaseTestClient) -> None:
     """A claim that comes after all removes it."""
     await ask(hand.instance, ReportRunOutcome(run("m", RunState.MISSED), GAP_MS))
     await ask(hand.instance, ReportRunOutcome(run("m2", RunState.MISSED), GAP_MS))
@@ -169,7 +171,7 @@ async def test_a_missed_tick_is_written_only_where_nothing_was_started(hand: Han
     assert [seen.nonce for seen in (await ask(hand.instance, ReadRuns())).runs] == ["a"]
 
 
-async def test_the_ledger_is_bounded_by_runs_and_by_jobs(hand: Hand) -> None:
+async def test_the_ledger_is_bounded_by_runs_and_by_jobs(hand: LeaseTestClient) -> None:
     """The run, and the job, that is farthest from now makes room, be it in the future of a clock set back."""
     runs: tuple[RunRecord, ...] = ()
     for number in range(MAX_STORED_RUNS + 3):
@@ -189,7 +191,7 @@ async def test_the_ledger_is_bounded_by_runs_and_by_jobs(hand: Hand) -> None:
     assert "report" not in kept
 
 
-async def test_a_look_at_all_jobs_shows_what_looks_at_each_do(hand: Hand) -> None:
+async def test_a_look_at_all_jobs_shows_what_looks_at_each_do(hand: LeaseTestClient) -> None:
     """Every field comes back as it was written."""
     one = run("a", RunState.FAILED, duration_ms=7, code=255)
     other = replace(run("b", RunState.MISSED, job="mail"), election="reports", node="n2")
@@ -199,10 +201,10 @@ async def test_a_look_at_all_jobs_shows_what_looks_at_each_do(hand: Hand) -> Non
     assert seen == {"report": one, "mail": other}
 
 
-async def test_whoever_listens_hears_of_a_claim(hand: Hand, server: LocalRedisServers) -> None:
+async def test_whoever_listens_hears_of_a_claim(hand: LeaseTestClient, server: LocalRedisServers) -> None:
     """So a node that waits leaves at once."""
     heard: list[RunRecord] = []
-    async with hand_on(server.urls[0], name="listening") as other:
+    async with lease_client(server.urls[0], name="listening") as other:
         task = asyncio.create_task(other.instance.listen(lambda _notice: None, heard.append))
         await eventually(lambda: b":1\r\n" in server.execute(0, "PUBSUB", "NUMSUB", "leader:test:0:jobs"))
         await ask(hand.instance, claim("a"))

@@ -12,10 +12,10 @@ from tests.integration.instances_on_servers import (
     CONFIGURATION,
     PROGRAMS,
     TIMEOUT_NS,
-    Hand,
+    LeaseTestClient,
     admin,
-    hand_on,
     holder,
+    lease_client,
     servers,
 )
 
@@ -31,13 +31,15 @@ def server(request: pytest.FixtureRequest) -> Iterator[LocalRedisServers]:
 
 
 @pytest.fixture
-async def hand(server: LocalRedisServers) -> AsyncIterator[Hand]:
+async def hand(server: LocalRedisServers) -> AsyncIterator[LeaseTestClient]:
     """An agent's hand on it."""
-    async with hand_on(server.urls[0]) as one:
+    async with lease_client(server.urls[0]) as one:
         yield one
 
 
-async def take(hand: Hand, term: int, *, sitting: bool = False, released: bool = False) -> LeaseVerdict:
+async def take(
+    hand: LeaseTestClient, term: int, *, sitting: bool = False, released: bool = False
+) -> LeaseVerdict:
     """Observe, then take what stands there."""
     seen = await hand.ask(ObserveLease())
     operation = TakeLease(seen.record.version, holder(term), LEASE_MS, incumbent=sitting, released=released)
@@ -45,10 +47,10 @@ async def take(hand: Hand, term: int, *, sitting: bool = False, released: bool =
 
 
 async def test_the_registry_shows_who_registered_and_how_long_ago(
-    hand: Hand, server: LocalRedisServers
+    hand: LeaseTestClient, server: LocalRedisServers
 ) -> None:
     """Empty leaves the entry, another text takes its place, and `-` leaves nothing but that it has left."""
-    async with hand_on(server.urls[0], node="n2") as other:
+    async with lease_client(server.urls[0], node="n2") as other:
         await other.send(registration="second: {}")
         await hand.send(registration="first")
         assert await said(hand) == {"n1": "first", "n2": "second: {}"}
@@ -61,32 +63,34 @@ async def test_the_registry_shows_who_registered_and_how_long_ago(
     assert admin(server, "HGETALL", "leader:test:about") == {"n1": "news"}
 
 
-async def said(hand: Hand) -> dict[str, str]:
+async def said(hand: LeaseTestClient) -> dict[str, str]:
     """What each node has registered."""
     return {entry.node: entry.text for entry in await hand.registry()}
 
 
-async def test_a_text_that_is_known_is_not_read_again(hand: Hand, server: LocalRedisServers) -> None:
+async def test_a_text_that_is_known_is_not_read_again(
+    hand: LeaseTestClient, server: LocalRedisServers
+) -> None:
     """Not by another instance of the same agent either: a beat costs no more if nodes say much."""
     await hand.send(registration="a" * 9000)
     assert await said(hand) == {"n1": "a" * 9000}
-    async with hand_on(server.urls[0]) as another:
+    async with lease_client(server.urls[0]) as another:
         another.instance.registration_cache = hand.instance.registration_cache
         admin(server, "CONFIG", "RESETSTAT")
         assert await said(hand) == await said(another) == {"n1": "a" * 9000}
     assert "cmdstat_hmget" not in str(admin(server, "INFO", "commandstats"))
 
 
-async def test_many_texts_are_read_in_parts(hand: Hand, server: LocalRedisServers) -> None:
+async def test_many_texts_are_read_in_parts(hand: LeaseTestClient, server: LocalRedisServers) -> None:
     """None of them is too long for one reply, and none is left out."""
     for number in range(250):
-        async with hand_on(server.urls[0], node=f"x{number}") as other:
+        async with lease_client(server.urls[0], node=f"x{number}") as other:
             await other.send(registration=f"number {number}")
     assert await said(hand) == {f"x{number}": f"number {number}" for number in range(250)}
 
 
 async def test_a_node_that_is_forgotten_is_dropped_at_the_instance(
-    hand: Hand, server: LocalRedisServers
+    hand: LeaseTestClient, server: LocalRedisServers
 ) -> None:
     """Only a mark remains that it has left, which overrides the entries on other servers."""
     await hand.send(registration="here")
@@ -98,7 +102,9 @@ async def test_a_node_that_is_forgotten_is_dropped_at_the_instance(
     assert admin(server, "KEYS", "*:about") == []
 
 
-async def test_a_vanished_node_ages_out_of_the_registry(hand: Hand, server: LocalRedisServers) -> None:
+async def test_a_vanished_node_ages_out_of_the_registry(
+    hand: LeaseTestClient, server: LocalRedisServers
+) -> None:
     """After a day; one that seems to come from the future, for a clock was set back, ages from now on."""
     now = (await hand.send()).wall_ms
     assert abs(now - clock.wall_ms()) < 60_000
@@ -116,7 +122,7 @@ async def test_a_vanished_node_ages_out_of_the_registry(hand: Hand, server: Loca
 
 @pytest.mark.parametrize("key", ["election:default", "configuration", "nodes"])
 async def test_a_foreign_key_is_named_and_nothing_is_written(
-    hand: Hand, server: LocalRedisServers, key: str
+    hand: LeaseTestClient, server: LocalRedisServers, key: str
 ) -> None:
     """Something that is no hash where a record belongs."""
     admin(server, "SET", f"leader:test:{key}", "mine")
@@ -136,7 +142,7 @@ async def test_a_foreign_key_is_named_and_nothing_is_written(
     ],
 )
 async def test_an_unreadable_record_is_named(
-    hand: Hand, server: LocalRedisServers, field: str, value: str, words: str
+    hand: LeaseTestClient, server: LocalRedisServers, field: str, value: str, words: str
 ) -> None:
     """Also one that a later version wrote."""
     await hand.ask(ObserveLease())
@@ -146,7 +152,7 @@ async def test_an_unreadable_record_is_named(
     assert "leader:test:election:default" in str(refused.value)
 
 
-async def test_no_key_ever_expires(hand: Hand, server: LocalRedisServers) -> None:
+async def test_no_key_ever_expires(hand: LeaseTestClient, server: LocalRedisServers) -> None:
     """So no clock of a server decides about a lease."""
     await take(hand, 7)
     await hand.send(registration="me")
@@ -157,7 +163,7 @@ async def test_no_key_ever_expires(hand: Hand, server: LocalRedisServers) -> Non
         assert admin(server, "PTTL", str(key)) == -1
 
 
-async def test_an_instance_shows_its_server_and_its_round_trip(hand: Hand) -> None:
+async def test_an_instance_shows_its_server_and_its_round_trip(hand: LeaseTestClient) -> None:
     """For `status`; nothing is wrong."""
     assert (hand.instance.server, hand.instance.round_trip_ns) == ("", None)
     await hand.send()
@@ -167,7 +173,7 @@ async def test_an_instance_shows_its_server_and_its_round_trip(hand: Hand) -> No
 
 
 async def test_a_purge_leaves_nothing_of_the_cluster_and_touches_nothing_else(
-    hand: Hand, server: LocalRedisServers
+    hand: LeaseTestClient, server: LocalRedisServers
 ) -> None:
     """It is then an instance that lost its data."""
     admin(server, "SET", "leader:other:election:default", "theirs")

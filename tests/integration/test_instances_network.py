@@ -30,10 +30,10 @@ from tests.integration.instances_on_servers import (
     CONFIGURATION,
     NS_PER_MS,
     PROGRAMS,
-    Hand,
+    LeaseTestClient,
     admin,
-    hand_on,
     holder,
+    lease_client,
     servers,
 )
 from tests.support.polling import eventually
@@ -50,13 +50,13 @@ def server(request: pytest.FixtureRequest) -> Iterator[LocalRedisServers]:
 
 
 @pytest.fixture
-async def hand(server: LocalRedisServers) -> AsyncIterator[Hand]:
+async def hand(server: LocalRedisServers) -> AsyncIterator[LeaseTestClient]:
     """An agent's hand on it."""
-    async with hand_on(server.urls[0]) as one:
+    async with lease_client(server.urls[0]) as one:
         yield one
 
 
-async def no_answer(hand: Hand) -> RedisProblem:
+async def no_answer(hand: LeaseTestClient) -> RedisProblem:
     """The problem of a call that gets no answer, and that ends in time."""
     began = clock.now_ns()
     with pytest.raises(RedisNoReplyError) as unanswered:
@@ -67,7 +67,7 @@ async def no_answer(hand: Hand) -> RedisProblem:
 
 
 async def test_a_script_that_a_restart_forgot_is_loaded_within_the_call(
-    hand: Hand, server: LocalRedisServers
+    hand: LeaseTestClient, server: LocalRedisServers
 ) -> None:
     """NOSCRIPT is recovered from within the same deadline (resque-scheduler#298)."""
     await hand.send()
@@ -80,7 +80,7 @@ async def test_a_script_that_a_restart_forgot_is_loaded_within_the_call(
 
 
 async def test_a_connection_that_the_server_closes_while_it_is_idle_is_made_anew_within_the_call(
-    hand: Hand, server: LocalRedisServers
+    hand: LeaseTestClient, server: LocalRedisServers
 ) -> None:
     """As by its setting `timeout`, or by CLIENT KILL: nothing was under way, so nothing is unknown."""
     await hand.send()
@@ -91,7 +91,7 @@ async def test_a_connection_that_the_server_closes_while_it_is_idle_is_made_anew
 
 
 async def test_a_hung_server_costs_one_timeout_before_and_after_connecting(
-    hand: Hand, server: LocalRedisServers
+    hand: LeaseTestClient, server: LocalRedisServers
 ) -> None:
     """SIGSTOP: it accepts, and answers nothing."""
     server.hang(0)
@@ -106,7 +106,7 @@ async def test_a_hung_server_costs_one_timeout_before_and_after_connecting(
 
 
 async def test_a_request_that_timed_out_may_be_carried_out_later_and_its_answer_is_not_read(
-    hand: Hand, server: LocalRedisServers
+    hand: LeaseTestClient, server: LocalRedisServers
 ) -> None:
     """So silence is unknown (rule R8), and the next answer belongs to the next question."""
     seen = (await hand.ask(ObserveLease())).record
@@ -121,7 +121,9 @@ async def test_a_request_that_timed_out_may_be_carried_out_later_and_its_answer_
     assert (await hand.ask(ObserveLease())).record.state is LeaseState.HELD
 
 
-async def test_a_cancelled_call_leaves_nothing_behind(hand: Hand, server: LocalRedisServers) -> None:
+async def test_a_cancelled_call_leaves_nothing_behind(
+    hand: LeaseTestClient, server: LocalRedisServers
+) -> None:
     """Its answer is not read as the next one's."""
     await hand.send()
     server.hang(0)
@@ -135,7 +137,7 @@ async def test_a_cancelled_call_leaves_nothing_behind(hand: Hand, server: LocalR
     assert len(reply.results) == 2
 
 
-async def test_calls_at_once_are_answered_one_after_the_other(hand: Hand) -> None:
+async def test_calls_at_once_are_answered_one_after_the_other(hand: LeaseTestClient) -> None:
     """Each gets its own answer, on one connection."""
     calls = [hand.call(ObserveLease(), f"e{number}") for number in range(50)]
     replies = await asyncio.gather(*(hand.send(call) for call in calls))
@@ -146,13 +148,13 @@ async def test_a_refused_connection_ends_at_once() -> None:
     """Nobody listens on that port."""
     with contextlib.closing(socket.socket()) as taken:
         taken.bind(("127.0.0.1", 0))
-        async with hand_on(f"redis://127.0.0.1:{taken.getsockname()[1]}") as hand:
+        async with lease_client(f"redis://127.0.0.1:{taken.getsockname()[1]}") as hand:
             assert (await no_answer(hand)).kind is RedisProblemKind.REFUSED
 
 
 async def test_a_missing_socket_is_named() -> None:
     """The path stands in the sentence."""
-    async with hand_on("unix:///nonexistent/redis.sock") as hand:
+    async with lease_client("unix:///nonexistent/redis.sock") as hand:
         problem = await no_answer(hand)
         assert problem.kind is RedisProblemKind.NO_SOCKET
         assert "/nonexistent/redis.sock" in problem.message
@@ -160,7 +162,7 @@ async def test_a_missing_socket_is_named() -> None:
 
 async def test_a_name_that_does_not_exist_is_named() -> None:
     """The names below .invalid never exist."""
-    async with hand_on("redis://redis.invalid") as hand:
+    async with lease_client("redis://redis.invalid") as hand:
         problem = await no_answer(hand)
         assert problem.kind in {RedisProblemKind.NAME_NOT_FOUND, RedisProblemKind.RESOLVER_HUNG}
         assert "redis.invalid:6379" in problem.message
@@ -190,7 +192,7 @@ async def test_what_is_no_redis_server_is_told(greeting: bytes | None, kind: Red
         is_over.set()
 
     listener = await asyncio.start_server(greet, "127.0.0.1", 0)
-    async with listener, hand_on(f"redis://127.0.0.1:{listener.sockets[0].getsockname()[1]}") as hand:
+    async with listener, lease_client(f"redis://127.0.0.1:{listener.sockets[0].getsockname()[1]}") as hand:
         assert (await no_answer(hand)).kind is kind
         await is_over.wait()
 
@@ -211,7 +213,7 @@ async def test_a_server_in_protected_mode_is_told_by_what_it_says_before_it_hang
     url = f"redis://127.0.0.1:{listener.sockets[0].getsockname()[1]}"
     async with listener:
         for _ in range(20):
-            async with hand_on(url, credentials=RedisCredentials(password=password)) as hand:
+            async with lease_client(url, credentials=RedisCredentials(password=password)) as hand:
                 with pytest.raises(RedisRefusalError) as refused:
                     await hand.send()
                 assert refused.value.problem.kind is RedisProblemKind.PROTECTED
@@ -231,11 +233,11 @@ async def test_a_name_with_a_dead_address_reaches_the_live_one(monkeypatch: pyte
             return resolve(host, *rest, **options)
 
         monkeypatch.setattr(socket, "getaddrinfo", getaddrinfo)
-        async with hand_on(f"redis://two.example:{port}") as hand:
+        async with lease_client(f"redis://two.example:{port}") as hand:
             assert (await hand.ask(ObserveLease())).verdict is LeaseVerdict.OBSERVED
 
 
-async def test_a_notice_brings_the_whole_record(hand: Hand, server: LocalRedisServers) -> None:
+async def test_a_notice_brings_the_whole_record(hand: LeaseTestClient, server: LocalRedisServers) -> None:
     """As it is after the write, its term exact; observations and refusals publish nothing."""
     heard: list[PublishedLeaseRecord] = []
     async with listening(hand, server, heard):
@@ -251,7 +253,7 @@ async def test_a_notice_brings_the_whole_record(hand: Hand, server: LocalRedisSe
 
 
 async def test_what_is_published_during_a_rest_is_heard_after_it(
-    hand: Hand, server: LocalRedisServers
+    hand: LeaseTestClient, server: LocalRedisServers
 ) -> None:
     """Nothing is lost, and nothing is heard before; a rest within a rest makes it no longer."""
     heard: list[PublishedLeaseRecord] = []
@@ -266,13 +268,15 @@ async def test_what_is_published_during_a_rest_is_heard_after_it(
         assert heard == [PublishedLeaseRecord("default", granted.record)]
 
 
-async def test_an_instance_that_is_not_heard_yet_rests_all_the_same(hand: Hand) -> None:
+async def test_an_instance_that_is_not_heard_yet_rests_all_the_same(hand: LeaseTestClient) -> None:
     """There is nothing to do."""
     hand.instance.pause_notices(0.1)
     assert (await hand.ask(ObserveLease())).verdict is LeaseVerdict.OBSERVED
 
 
-async def test_an_announcement_reaches_whoever_listens(hand: Hand, server: LocalRedisServers) -> None:
+async def test_an_announcement_reaches_whoever_listens(
+    hand: LeaseTestClient, server: LocalRedisServers
+) -> None:
     """As it was made."""
     heard: list[HandoverAnnouncement] = []
     announcement = HandoverAnnouncement("n1", {"default": "n2"})
@@ -288,7 +292,9 @@ async def test_an_announcement_reaches_whoever_listens(hand: Hand, server: Local
     assert heard == [announcement]
 
 
-async def test_what_is_no_notice_is_counted_and_ignored(hand: Hand, server: LocalRedisServers) -> None:
+async def test_what_is_no_notice_is_counted_and_ignored(
+    hand: LeaseTestClient, server: LocalRedisServers
+) -> None:
     """Anybody may publish on a channel."""
     heard: list[PublishedLeaseRecord] = []
     async with listening(hand, server, heard):
@@ -298,7 +304,7 @@ async def test_what_is_no_notice_is_counted_and_ignored(hand: Hand, server: Loca
         assert heard == []
 
 
-async def test_listening_survives_a_restart(hand: Hand, server: LocalRedisServers) -> None:
+async def test_listening_survives_a_restart(hand: LeaseTestClient, server: LocalRedisServers) -> None:
     """It subscribes again, and hears again."""
     heard: list[PublishedLeaseRecord] = []
     async with listening(hand, server, heard):
@@ -312,7 +318,7 @@ async def test_listening_survives_a_restart(hand: Hand, server: LocalRedisServer
 
 
 async def test_a_quiet_connection_is_probed_and_kept(
-    hand: Hand, server: LocalRedisServers, monkeypatch: pytest.MonkeyPatch
+    hand: LeaseTestClient, server: LocalRedisServers, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Where nobody publishes for hours, the same connection goes on listening."""
     monkeypatch.setattr(pubsub, "_KEEPALIVE_S", 0.05)
@@ -329,7 +335,7 @@ async def test_a_connection_whose_other_end_is_silent_is_given_up(
     monkeypatch.setattr(pubsub, "_KEEPALIVE_S", 0.05)
     async with (
         Proxy(server.urls[0]) as proxy,
-        hand_on(proxy.own_url) as hand,
+        lease_client(proxy.own_url) as hand,
         listening(hand, server, []),
     ):
         before = subscribers(server)
@@ -355,7 +361,7 @@ def is_heard(server: LocalRedisServers) -> bool:
 
 @contextlib.asynccontextmanager
 async def listening(
-    hand: Hand, server: LocalRedisServers, heard: list[PublishedLeaseRecord]
+    hand: LeaseTestClient, server: LocalRedisServers, heard: list[PublishedLeaseRecord]
 ) -> AsyncIterator[None]:
     """Notices arrive in the list meanwhile."""
     task = asyncio.create_task(hand.instance.listen(heard.append))

@@ -25,10 +25,10 @@ from tests.integration.instances_on_servers import (
     CONFIGURATION,
     PROGRAMS,
     TIMEOUT_NS,
-    Hand,
+    LeaseTestClient,
     admin,
-    hand_on,
     holder,
+    lease_client,
     servers,
 )
 from tests.support.polling import eventually
@@ -41,7 +41,7 @@ PASSWORD = "s3cret"
 AGENT = RedisCredentials("agent", PASSWORD)
 
 
-async def refusal(hand: Hand) -> RedisProblem:
+async def refusal(hand: LeaseTestClient) -> RedisProblem:
     """The problem of an instance that answers that it cannot vote."""
     with pytest.raises(RedisRefusalError) as refused:
         await hand.send(hand.call(ObserveLease()), registration="me")
@@ -56,7 +56,7 @@ async def test_a_replica_does_not_vote_although_a_writable_one_would(program: st
     with servers(program) as quorum:
         admin(quorum, "REPLICAOF", "127.0.0.1", "1")
         admin(quorum, "CONFIG", "SET", "replica-read-only", "no")
-        async with hand_on(quorum.urls[0]) as hand:
+        async with lease_client(quorum.urls[0]) as hand:
             assert (await refusal(hand)).kind is RedisProblemKind.REPLICA
         assert admin(quorum, "DBSIZE") == 0
 
@@ -66,7 +66,7 @@ async def test_a_replica_that_serves_nothing_stale_is_told_as_one(program: str) 
     with servers(program) as quorum:
         admin(quorum, "CONFIG", "SET", "replica-serve-stale-data", "no")
         admin(quorum, "REPLICAOF", "127.0.0.1", "1")
-        async with hand_on(quorum.urls[0]) as hand:
+        async with lease_client(quorum.urls[0]) as hand:
             assert (await refusal(hand)).kind is RedisProblemKind.REPLICA
 
 
@@ -74,7 +74,7 @@ async def test_a_cluster_node_does_not_vote(program: str) -> None:
     """It would refuse the keys, or lose them at a fail-over."""
     port = free_port_below(50_000)
     with servers(program, options=("--port", str(port), "--cluster-enabled", "yes")) as quorum:
-        async with hand_on(quorum.urls[0]) as hand:
+        async with lease_client(quorum.urls[0]) as hand:
             assert (await refusal(hand)).kind is RedisProblemKind.CLUSTER
 
 
@@ -87,7 +87,7 @@ async def test_an_instance_that_may_evict_leases_does_not_vote(
 ) -> None:
     """Keys without a TTL survive every policy but allkeys-*, which needs a limit to act."""
     with servers(program, options=("--maxmemory", maxmemory, "--maxmemory-policy", policy)) as quorum:
-        async with hand_on(quorum.urls[0]) as hand:
+        async with lease_client(quorum.urls[0]) as hand:
             if votes:
                 assert (await hand.ask(ObserveLease())).verdict is LeaseVerdict.OBSERVED
             else:
@@ -98,7 +98,7 @@ async def test_an_instance_that_may_evict_leases_does_not_vote(
 async def test_a_full_instance_is_told(program: str) -> None:
     """At maxmemory without eviction writes fail, and the first of the script does before any other."""
     with servers(program, options=("--maxmemory", "1")) as quorum:
-        async with hand_on(quorum.urls[0]) as hand:
+        async with lease_client(quorum.urls[0]) as hand:
             assert (await refusal(hand)).kind is RedisProblemKind.OUT_OF_MEMORY
         assert admin(quorum, "DBSIZE") == 0
 
@@ -112,14 +112,14 @@ async def test_an_instance_that_cannot_save_is_told(program: str) -> None:
         with contextlib.suppress(redis.ResponseError):
             admin(quorum, "BGSAVE")
         await eventually(lambda: "bgsave_status:err" in str(quorum.execute(0, "INFO", "persistence")))
-        async with hand_on(quorum.urls[0]) as hand:
+        async with lease_client(quorum.urls[0]) as hand:
             assert (await refusal(hand)).kind is RedisProblemKind.CANNOT_SAVE
 
 
 async def test_an_instance_that_waits_for_replicas_is_told(program: str) -> None:
     """It refuses writes until they are there."""
     with servers(program, options=("--min-replicas-to-write", "1")) as quorum:
-        async with hand_on(quorum.urls[0]) as hand:
+        async with lease_client(quorum.urls[0]) as hand:
             if "redis_version:6.2.6" in str(admin(quorum, "EVAL", "return redis.call('INFO')", "0")).split():
                 # This version does not apply the setting to scripts, so it still votes.
                 await hand.send(hand.call(ObserveLease()), registration="me")
@@ -132,7 +132,7 @@ async def test_an_instance_that_runs_somebodys_endless_script_is_told(program: s
     """It answers BUSY at once, and votes again when the script is killed."""
     with servers(program, options=("--lua-time-limit", "10")) as quorum:
         endless = asyncio.create_task(asyncio.to_thread(run_endless_script, quorum.urls[0]))
-        async with hand_on(quorum.urls[0]) as hand:
+        async with lease_client(quorum.urls[0]) as hand:
             await eventually(lambda: quorum.execute(0, "PING").startswith(b"-BUSY"))
             problem = await refusal(hand)
             assert problem.kind is RedisProblemKind.BUSY
@@ -146,7 +146,7 @@ async def test_an_instance_that_runs_somebodys_endless_script_is_told(program: s
 async def test_an_instance_without_room_for_a_connection_is_told(program: str) -> None:
     """At maxclients the server says so before it hangs up, and is heard."""
     with servers(program) as quorum:
-        async with hand_on(quorum.urls[0], name="first") as first, hand_on(quorum.urls[0]) as hand:
+        async with lease_client(quorum.urls[0], name="first") as first, lease_client(quorum.urls[0]) as hand:
             await first.send()
             admin(quorum, "CONFIG", "SET", "maxclients", "1")
             assert (await refusal(hand)).kind is RedisProblemKind.TOO_MANY_CLIENTS
@@ -155,7 +155,7 @@ async def test_an_instance_without_room_for_a_connection_is_told(program: str) -
 async def test_a_database_that_is_not_there_is_told(program: str) -> None:
     """The number stands in the URL."""
     with servers(program) as quorum:
-        async with hand_on(f"{quorum.urls[0]}?db=99") as hand:
+        async with lease_client(f"{quorum.urls[0]}?db=99") as hand:
             assert (await refusal(hand)).kind is RedisProblemKind.DATABASE
 
 
@@ -163,16 +163,16 @@ async def test_passwords_are_checked(program: str) -> None:
     """None, a wrong one, one too many, the right one: in the URL or for the whole quorum."""
     with servers(program) as quorum:
         url = quorum.urls[0]
-        async with hand_on(url, credentials=RedisCredentials(password=PASSWORD)) as hand:
+        async with lease_client(url, credentials=RedisCredentials(password=PASSWORD)) as hand:
             assert (await refusal(hand)).kind is RedisProblemKind.NO_PASSWORD_SET
         admin(quorum, "CONFIG", "SET", "requirepass", PASSWORD)
-        async with hand_on(url) as hand:
+        async with lease_client(url) as hand:
             assert (await refusal(hand)).kind is RedisProblemKind.NOT_AUTHENTICATED
-        async with hand_on(url, credentials=RedisCredentials(password="wrong")) as hand:
+        async with lease_client(url, credentials=RedisCredentials(password="wrong")) as hand:
             problem = await refusal(hand)
             assert problem.kind is RedisProblemKind.WRONG_PASSWORD
             assert "wrong" not in problem.message
-        async with hand_on(url.replace("unix://", f"unix://:{PASSWORD}@")) as hand:
+        async with lease_client(url.replace("unix://", f"unix://:{PASSWORD}@")) as hand:
             assert (await hand.ask(ObserveLease())).verdict is LeaseVerdict.OBSERVED
 
 
@@ -181,7 +181,7 @@ async def test_the_minimal_acl_is_enough_for_all_that_an_agent_does(program: str
     with servers(program) as quorum:
         admin(quorum, "ACL", "SETUSER", "agent", "on", f">{PASSWORD}", *ACL.split())
         heard: list[object] = []
-        async with hand_on(f"{quorum.urls[0]}?db=1", credentials=AGENT) as hand:
+        async with lease_client(f"{quorum.urls[0]}?db=1", credentials=AGENT) as hand:
             listening = asyncio.create_task(hand.instance.listen(heard.append))
             await eventually(lambda: b"leader:test:1" in quorum.execute(0, "PUBSUB", "CHANNELS"))
             await hand.send(registration="me")
@@ -207,7 +207,7 @@ async def test_each_missing_right_is_named_with_the_rule_that_grants_it(program:
     rights = [rule for rule in ACL.split() if rule != right]
     with servers(program) as quorum:
         admin(quorum, "ACL", "SETUSER", "agent", "on", f">{PASSWORD}", *rights)
-        async with hand_on(quorum.urls[0], credentials=AGENT) as hand:
+        async with lease_client(quorum.urls[0], credentials=AGENT) as hand:
             sentence = (await refusal(hand)).message
             assert sentence.endswith(f"ACL SETUSER agent {right}")
             admin(quorum, *sentence.partition("there: ")[2].split())
@@ -219,7 +219,7 @@ async def test_whoever_may_not_read_the_registry_votes_all_the_same(program: str
     rights = [rule for rule in ACL.split() if rule != "+hgetall"]
     with servers(program) as quorum:
         admin(quorum, "ACL", "SETUSER", "agent", "on", f">{PASSWORD}", *rights)
-        async with hand_on(quorum.urls[0], credentials=AGENT) as hand:
+        async with lease_client(quorum.urls[0], credentials=AGENT) as hand:
             with pytest.raises(RedisRefusalError, match="does not let user agent run HGETALL") as refused:
                 await hand.registry()
             await hand.send(registration="me")
@@ -232,7 +232,7 @@ async def test_a_missing_right_to_the_keys_is_named(program: str) -> None:
     """The pattern of all of them."""
     with servers(program) as quorum:
         admin(quorum, "ACL", "SETUSER", "agent", "on", f">{PASSWORD}", *ACL.split(), "resetkeys")
-        async with hand_on(quorum.urls[0], credentials=AGENT) as hand:
+        async with lease_client(quorum.urls[0], credentials=AGENT) as hand:
             assert (await refusal(hand)).message.endswith("ACL SETUSER agent ~leader:test:*")
 
 
@@ -241,7 +241,7 @@ async def test_whoever_may_not_publish_votes_all_the_same(program: str, without:
     """A lost notice only costs time: the problem is told, and says that the instance votes."""
     with servers(program) as quorum:
         admin(quorum, "ACL", "SETUSER", "agent", "on", f">{PASSWORD}", *ACL.split(), without)
-        async with hand_on(quorum.urls[0], credentials=AGENT) as hand:
+        async with lease_client(quorum.urls[0], credentials=AGENT) as hand:
             seen = await hand.ask(ObserveLease())
             answer = await hand.ask(TakeLease(seen.record.version, holder(5), CONFIGURATION.lease_ms))
             assert answer.verdict is LeaseVerdict.GRANTED
@@ -258,7 +258,7 @@ async def test_whoever_may_not_listen_votes_all_the_same(program: str, without: 
     """And listening goes on trying, until the right is there."""
     with servers(program) as quorum:
         admin(quorum, "ACL", "SETUSER", "agent", "on", f">{PASSWORD}", *ACL.split(), without)
-        async with hand_on(quorum.urls[0], credentials=AGENT) as hand:
+        async with lease_client(quorum.urls[0], credentials=AGENT) as hand:
             listening = asyncio.create_task(hand.instance.listen(lambda _notice: None))
             await eventually(lambda: hand.instance.problem is not None)
             problem = hand.instance.problem
@@ -274,7 +274,7 @@ async def test_whoever_may_not_listen_votes_all_the_same(program: str, without: 
 async def test_a_server_that_starts_is_no_stranger_afterwards(program: str) -> None:
     """A killed server is a lost connection or a refused one; started again, it votes."""
     with servers(program) as quorum:
-        async with hand_on(quorum.urls[0]) as hand:
+        async with lease_client(quorum.urls[0]) as hand:
             await hand.send()
             quorum.kill(0)
             with pytest.raises(RedisNoReplyError):

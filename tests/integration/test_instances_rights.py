@@ -15,7 +15,7 @@ from tests.integration.instances_on_servers import (
     PROGRAMS,
     TIMEOUT_NS,
     admin,
-    hand_on,
+    lease_client,
     servers,
 )
 
@@ -57,7 +57,7 @@ async def test_the_rules_that_are_told_are_just_what_is_missing(program: str) ->
 async def test_scripts_that_may_not_write_after_the_clock_are_told(program: str) -> None:
     """A setting that only Redis up to 6.2 has; by the agent's first beat that writes, and by the doctor."""
     with servers(program, options=("--lua-replicate-commands", "no")) as quorum:
-        async with hand_on(quorum.urls[0]) as hand:
+        async with lease_client(quorum.urls[0]) as hand:
             with pytest.raises(RedisRefusalError) as refused:
                 await hand.send(hand.call(ObserveLease()), registration="me")
             assert refused.value.problem.kind is RedisProblemKind.SCRIPT_WRITES

@@ -11,9 +11,9 @@ from leader.instances.endpoint import RedisCredentials
 from leader.instances.error_replies import RedisProblemKind
 from leader.instances.problems import RedisNoReplyError, RedisProblem
 from leader.protocol.calls import LeaseVerdict, ObserveLease
-from tests.integration.instances_on_servers import NS_PER_MS, hand_on, servers, short_directory
+from tests.integration.instances_on_servers import NS_PER_MS, lease_client, servers, short_directory
 from tests.integration.tls_servers import tls_server
-from tests.support.certificates import VALID_NAMES, Authority, encrypted, own_certificate
+from tests.support.certificates import VALID_NAMES, Authority, encrypted, self_signed_certificate
 
 pytestmark = pytest.mark.needs("redis-server", "openssl")  # the embedded server has no TLS
 
@@ -36,13 +36,13 @@ def server_of(
 
 async def votes(url: str, credentials: RedisCredentials) -> bool:
     """Whether a call there is answered."""
-    async with hand_on(url, credentials=credentials) as hand:
+    async with lease_client(url, credentials=credentials) as hand:
         return (await hand.ask(ObserveLease())).verdict is LeaseVerdict.OBSERVED
 
 
 async def problem_of(url: str, credentials: RedisCredentials) -> RedisProblem:
     """Why a call there is not."""
-    async with hand_on(url, credentials=credentials) as hand:
+    async with lease_client(url, credentials=credentials) as hand:
         with pytest.raises(RedisNoReplyError) as unanswered:
             await hand.send(timeout_ns=2_000 * NS_PER_MS)
         return unanswered.value.problem
@@ -66,7 +66,7 @@ async def test_a_certificate_is_renewed_without_a_restart(authority: Authority, 
 
     write(other)
     with server_of(authority, clients="yes") as port:
-        async with hand_on(
+        async with lease_client(
             f"rediss://localhost:{port}", credentials=RedisCredentials("", "", "", *files)
         ) as hand:
             with pytest.raises(RedisNoReplyError):
@@ -124,7 +124,10 @@ async def test_a_pinned_certificate_is_trusted_alone_whatever_its_name_and_date(
     tmp_path: Path, days: int
 ) -> None:
     """As of a server on a machine whose clock is wrong; one of the same name that is another is not."""
-    pinned, other = own_certificate(tmp_path, "pinned", days), own_certificate(tmp_path, "pinned-too", days)
+    pinned, other = (
+        self_signed_certificate(tmp_path, "pinned", days),
+        self_signed_certificate(tmp_path, "pinned-too", days),
+    )
     with tls_server((pinned, pinned), pinned) as port:
         assert await votes(f"rediss://localhost:{port}", RedisCredentials(pinned_file=pinned))
         problem = await problem_of(f"rediss://localhost:{port}", RedisCredentials(pinned_file=other))

@@ -22,11 +22,11 @@ from leader.protocol.calls import (
 from tests.integration.instances_on_servers import (
     CONFIGURATION,
     PROGRAMS,
-    Hand,
+    LeaseTestClient,
     admin,
     back_up,
-    hand_on,
     holder,
+    lease_client,
     replication_id,
     servers,
 )
@@ -44,20 +44,22 @@ def server(request: pytest.FixtureRequest) -> Iterator[LocalRedisServers]:
 
 
 @pytest.fixture
-async def hand(server: LocalRedisServers) -> AsyncIterator[Hand]:
+async def hand(server: LocalRedisServers) -> AsyncIterator[LeaseTestClient]:
     """An agent's hand on it."""
-    async with hand_on(server.urls[0]) as one:
+    async with lease_client(server.urls[0]) as one:
         yield one
 
 
-async def take(hand: Hand, term: int, *, sitting: bool = False, released: bool = False) -> LeaseVerdict:
+async def take(
+    hand: LeaseTestClient, term: int, *, sitting: bool = False, released: bool = False
+) -> LeaseVerdict:
     """Observe, then take what stands there."""
     seen = await hand.ask(ObserveLease())
     operation = TakeLease(seen.record.version, holder(term), LEASE_MS, incumbent=sitting, released=released)
     return (await hand.ask(operation)).verdict
 
 
-async def test_a_missing_record_becomes_fresh(hand: Hand) -> None:
+async def test_a_missing_record_becomes_fresh(hand: LeaseTestClient) -> None:
     """With the call's nonce, this process, no holder; the next observation finds it unchanged."""
     reply = await hand.send(hand.call(ObserveLease()))
     record = reply.results[0].record
@@ -68,7 +70,7 @@ async def test_a_missing_record_becomes_fresh(hand: Hand) -> None:
     assert (await hand.ask(ObserveLease())).record == record
 
 
-async def test_a_record_is_taken_at_the_version_that_was_seen(hand: Hand) -> None:
+async def test_a_record_is_taken_at_the_version_that_was_seen(hand: LeaseTestClient) -> None:
     """It is held then, with a new version, this term and this lease."""
     assert await take(hand, 5) is LeaseVerdict.GRANTED
     record = (await hand.ask(ObserveLease())).record
@@ -80,7 +82,7 @@ async def test_a_record_is_taken_at_the_version_that_was_seen(hand: Hand) -> Non
     )
 
 
-async def test_a_record_that_changed_is_not_taken(hand: Hand) -> None:
+async def test_a_record_that_changed_is_not_taken(hand: LeaseTestClient) -> None:
     """Another sequence number or another nonce: both count."""
     await take(hand, 5)
     record = (await hand.ask(ObserveLease())).record
@@ -89,7 +91,7 @@ async def test_a_record_that_changed_is_not_taken(hand: Hand) -> None:
         assert (answer.verdict, answer.record) == (LeaseVerdict.CHANGED, record)
 
 
-async def test_a_record_is_taken_as_released_only_while_it_is(hand: Hand) -> None:
+async def test_a_record_is_taken_as_released_only_while_it_is(hand: LeaseTestClient) -> None:
     """Released, renewed by nobody, taken at once."""
     assert await take(hand, 5, released=True) is LeaseVerdict.NOT_RELEASED
     assert await take(hand, 5) is LeaseVerdict.GRANTED
@@ -102,7 +104,9 @@ async def test_a_record_is_taken_as_released_only_while_it_is(hand: Hand) -> Non
     assert (await hand.ask(ObserveLease())).record.successor is None
 
 
-async def test_a_candidates_term_must_be_greater_and_a_sitting_leaders_need_not(hand: Hand) -> None:
+async def test_a_candidates_term_must_be_greater_and_a_sitting_leaders_need_not(
+    hand: LeaseTestClient,
+) -> None:
     """The stored term stays when a sitting leader brings a lower one."""
     assert await take(hand, 7) is LeaseVerdict.GRANTED
     assert await take(hand, 7) is LeaseVerdict.TERM_TOO_LOW
@@ -111,7 +115,7 @@ async def test_a_candidates_term_must_be_greater_and_a_sitting_leaders_need_not(
     assert (record.term, record.holder) == (7, holder(6))
 
 
-async def test_only_this_very_holder_renews_resumes_or_releases(hand: Hand) -> None:
+async def test_only_this_very_holder_renews_resumes_or_releases(hand: LeaseTestClient) -> None:
     """Node, incarnation and term: one that differs is refused, and nothing changes."""
     await take(hand, 7)
     record = (await hand.ask(ObserveLease())).record
@@ -125,7 +129,7 @@ async def test_only_this_very_holder_renews_resumes_or_releases(hand: Hand) -> N
             assert (answer.verdict, answer.record) == (LeaseVerdict.NOT_HOLDER, record)
 
 
-async def test_the_holder_renews_resumes_and_releases(hand: Hand) -> None:
+async def test_the_holder_renews_resumes_and_releases(hand: LeaseTestClient) -> None:
     """Each time with a new version; a resume changes the incarnation and keeps the term."""
     await take(hand, 7)
     renewed = await hand.ask(RenewLease(holder(7), 4_000))
@@ -141,11 +145,11 @@ async def test_the_holder_renews_resumes_and_releases(hand: Hand) -> None:
 
 
 async def test_another_configuration_is_refused_but_may_release(
-    hand: Hand, server: LocalRedisServers
+    hand: LeaseTestClient, server: LocalRedisServers
 ) -> None:
     """Rule R10: what the last leader wrote there counts; it is told with the node that wrote it."""
     await take(hand, 7)
-    async with hand_on(server.urls[0], name="b", node="n2", configuration=OTHER) as other:
+    async with lease_client(server.urls[0], name="b", node="n2", configuration=OTHER) as other:
         seen = await other.send(other.call(ObserveLease()))
         assert (seen.configuration, seen.configured_by) == (CONFIGURATION, "n1")
         assert await take(other, 9) is LeaseVerdict.OTHER_CONFIGURATION
@@ -157,11 +161,11 @@ async def test_another_configuration_is_refused_but_may_release(
 
 
 async def test_a_sitting_leader_overwrites_another_configuration_where_the_record_is_fresh(
-    hand: Hand, server: LocalRedisServers
+    hand: LeaseTestClient, server: LocalRedisServers
 ) -> None:
     """So an instance that forgot blocks nobody for ever."""
     await take(hand, 7)
-    async with hand_on(server.urls[0], name="b", node="n2", configuration=OTHER) as other:
+    async with lease_client(server.urls[0], name="b", node="n2", configuration=OTHER) as other:
         fresh = (await other.ask(ObserveLease(), "another")).record
         operation = TakeLease(fresh.version, holder(3, "n2"), LEASE_MS, incumbent=True)
         assert (await other.ask(operation, "another")).verdict is LeaseVerdict.GRANTED
@@ -174,7 +178,7 @@ async def test_a_sitting_leader_overwrites_another_configuration_where_the_recor
     "operation", [ObserveLease(), RenewLease(holder(1), LEASE_MS), ReleaseLease(holder(1))]
 )
 async def test_every_call_raises_the_stored_term_and_leaves_the_version(
-    hand: Hand, operation: ObserveLease | RenewLease | ReleaseLease
+    hand: LeaseTestClient, operation: ObserveLease | RenewLease | ReleaseLease
 ) -> None:
     """The record that comes back shows it."""
     before = (await hand.ask(ObserveLease())).record
@@ -185,7 +189,7 @@ async def test_every_call_raises_the_stored_term_and_leaves_the_version(
     assert (await hand.ask(ObserveLease())).record.term == 41
 
 
-async def test_a_take_is_measured_by_the_term_before_its_own_raises_it(hand: Hand) -> None:
+async def test_a_take_is_measured_by_the_term_before_its_own_raises_it(hand: LeaseTestClient) -> None:
     """A claim knows the term that it claims: that alone does not refuse it."""
     hand.known_term = 9
     seen = hand.call(ObserveLease())
@@ -196,7 +200,7 @@ async def test_a_take_is_measured_by_the_term_before_its_own_raises_it(hand: Han
     assert (answer.verdict, answer.record.term) == (LeaseVerdict.GRANTED, 10)
 
 
-async def test_terms_near_the_largest_are_exact(hand: Hand) -> None:
+async def test_terms_near_the_largest_are_exact(hand: LeaseTestClient) -> None:
     """Lua's numbers are doubles, and none is ever printed as one."""
     assert await take(hand, MAX_TERM - 1) is LeaseVerdict.GRANTED
     assert (await hand.ask(ObserveLease())).record.holder == holder(MAX_TERM - 1)
@@ -206,7 +210,7 @@ async def test_terms_near_the_largest_are_exact(hand: Hand) -> None:
     assert (await hand.ask(ObserveLease())).record.term == MAX_TERM
 
 
-async def test_one_beat_carries_all_elections_in_order(hand: Hand) -> None:
+async def test_one_beat_carries_all_elections_in_order(hand: LeaseTestClient) -> None:
     """Also two calls on one record: the second sees what the first did."""
     fresh = (await hand.ask(ObserveLease(), "x")).record
     reply = await hand.send(
@@ -222,7 +226,7 @@ async def test_one_beat_carries_all_elections_in_order(hand: Hand) -> None:
     assert [answer.record.version.sequence for answer in reply.results] == [2, 3, 1]
 
 
-async def test_emptied_it_forgets_and_says_fresh(hand: Hand, server: LocalRedisServers) -> None:
+async def test_emptied_it_forgets_and_says_fresh(hand: LeaseTestClient, server: LocalRedisServers) -> None:
     """FLUSHALL takes the record with its holder, in the same process."""
     await take(hand, 7)
     before = (await hand.send()).process
@@ -232,7 +236,9 @@ async def test_emptied_it_forgets_and_says_fresh(hand: Hand, server: LocalRedisS
     assert (await hand.send()).process == before
 
 
-async def test_restarted_with_older_data_it_says_fresh(hand: Hand, server: LocalRedisServers) -> None:
+async def test_restarted_with_older_data_it_says_fresh(
+    hand: LeaseTestClient, server: LocalRedisServers
+) -> None:
     """What the snapshot held is not believed; its term is kept, its sequence goes on, its holder does not."""
     await take(hand, 7)
     server.save_now(0)
@@ -248,7 +254,7 @@ async def test_restarted_with_older_data_it_says_fresh(hand: Hand, server: Local
 
 
 async def test_a_server_that_changes_its_replication_id_still_knows_its_holder(
-    hand: Hand, server: LocalRedisServers
+    hand: LeaseTestClient, server: LocalRedisServers
 ) -> None:
     """As for a backup by replication, and later when its backlog is freed: all its data are there."""
     await take(hand, 7)
@@ -270,7 +276,7 @@ async def test_older_data_in_a_running_server_are_noticed_when_its_backlog_is_go
     Redis 6.2 does not count what it reads as a replica: there the backlog must outlast the lease.
     """
     with servers(program, 2, "tcp") as pair:
-        async with hand_on(pair.urls[0]) as hand:
+        async with lease_client(pair.urls[0]) as hand:
             await take(hand, 7)
             follow(pair, 1, 0)
             admin(pair, "REPLICAOF", "NO", "ONE", index=1)
@@ -296,7 +302,7 @@ def follow(servers: LocalRedisServers, replica: int, master: int) -> None:
 
 
 async def test_a_replica_that_becomes_master_again_is_another_process(
-    hand: Hand, server: LocalRedisServers
+    hand: LeaseTestClient, server: LocalRedisServers
 ) -> None:
     """REPLICAOF an older server, then NO ONE: the same run_id, another history."""
     await take(hand, 7)

@@ -20,8 +20,8 @@ from leader.instances.embedded import LocalRedisServers
 from tests.integration.workers import KINDS, Worker, seconds, working
 from tests.support.agents import (
     LEASE_S,
+    LEASE_VALIDITY_S,
     PROJECT,
-    SURE_S,
     Cluster,
     Node,
     Settings,
@@ -82,7 +82,7 @@ def test_work_is_told_to_end_before_the_deadline(
         finally:
             for index in range(3):
                 quorum.resume(index)
-    assert worker.told_s - struck_s < SURE_S - LEASE_S / 6
+    assert worker.told_s - struck_s < LEASE_VALIDITY_S - LEASE_S / 6
     assert isinstance(worker.error, LeadershipLost)
     assert all(reason in str(worker.error) for reason in worker.reasons)
     if harm is kill:
@@ -105,7 +105,7 @@ def test_a_planned_hand_over_waits_for_the_block(cluster: Cluster, kind: type[Wo
         assert leader.wait() == 0
     assert isinstance(worker.error, LeadershipLost)
     assert "hands its leadership over" in str(worker.error)
-    assert 0.3 < took_s < SURE_S
+    assert 0.3 < took_s < LEASE_VALIDITY_S
 
 
 def cluster_end(node: Node) -> None:
@@ -164,7 +164,7 @@ def test_work_that_ends_by_itself_leaves_without_a_word(cluster: Cluster, kind: 
     asked = now_ns()
     leader.stop()
     cluster.wait_for_leader(other_than=leader)
-    assert (now_ns() - asked) / NS_PER_S < SURE_S
+    assert (now_ns() - asked) / NS_PER_S < LEASE_VALIDITY_S
 
 
 def test_who_may_not_work_is_told_why(cluster: Cluster) -> None:

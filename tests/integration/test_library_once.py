@@ -17,7 +17,7 @@ import pytest
 from leader.api.once import ClaimedTick
 from tests.support.agents import PROJECT, Cluster, Node, term_of
 from tests.support.blocks import BLOCKS, Block
-from tests.support.polling import PATIENCE_S, always, until
+from tests.support.polling import WAIT_TIMEOUT_S, always, until
 
 pytestmark = pytest.mark.xdist_group("library-once")
 RETURN_S = 6
@@ -51,7 +51,7 @@ def called_on(nodes: list[Node], block: Block, job: str) -> list[ClaimedTick | N
     given: list[ClaimedTick | None] = []
     with ThreadPoolExecutor(len(nodes)) as pool:
         for ended in [pool.submit(block, node.socket, given.append, job) for node in nodes]:
-            ended.result(PATIENCE_S)
+            ended.result(WAIT_TIMEOUT_S)
     return given
 
 
@@ -116,16 +116,16 @@ def held(node: Node, block: Block, job: str) -> Iterator[None]:
     def work(tick: ClaimedTick | None) -> None:
         assert tick is not None
         begun.set()
-        may_end.wait(PATIENCE_S)
+        may_end.wait(WAIT_TIMEOUT_S)
 
     with ThreadPoolExecutor(1) as pool:
         ended = pool.submit(block, node.socket, work, job)
         try:
-            assert begun.wait(PATIENCE_S)
+            assert begun.wait(WAIT_TIMEOUT_S)
             yield
         finally:
             may_end.set()
-        ended.result(PATIENCE_S)
+        ended.result(WAIT_TIMEOUT_S)
 
 
 def test_a_tick_in_a_leaderless_moment_is_run_by_the_next_leader(
@@ -190,7 +190,7 @@ def test_a_user_who_may_not_claim_is_told_what_to_do(cluster: Cluster, job: str)
     leader = cluster.wait_for_leader()
     leader.directory.parent.chmod(0o755)
     with started(leader, "-c", AS_NOBODY, job) as program:
-        told, _ = program.communicate(timeout=PATIENCE_S)
+        told, _ = program.communicate(timeout=WAIT_TIMEOUT_S)
     assert "group" in told, told
     assert len(told.splitlines()) == 1
     assert not ledger(leader, job)

@@ -17,7 +17,7 @@ import pytest
 from leader.clock import now_ns
 from leader.instances.embedded import LocalRedisServers
 from tests.support.agents import Node, Settings, quorum_of, term_of
-from tests.support.lone import lone
+from tests.support.lone import standalone_node
 from tests.support.polling import NS_PER_S, until
 from tests.support.ports import fetch, free_port
 from tests.support.processes import running
@@ -79,7 +79,7 @@ def leader(quorum: LocalRedisServers) -> Iterator[Node]:
 @contextmanager
 def leading(quorum: LocalRedisServers, lease: str = "6s", more: str = "") -> Iterator[Node]:
     """A node of its own cluster that leads, and that every user may ask."""
-    with lone(Settings(quorum.urls, lease=lease, more=more)) as node:
+    with standalone_node(Settings(quorum.urls, lease=lease, more=more)) as node:
         node.environment["LEADER_CLUSTER"] = f"limits-{lease}"
         for directory in (node.directory.parent, node.directory):
             directory.chmod(0o755)
@@ -172,7 +172,7 @@ def test_the_agent_takes_as_many_files_as_it_may_and_what_it_starts_does_not(
     quorum: LocalRedisServers, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The limit is raised as far as the system allows; a hook has the one that the agent was started with."""
-    with lone(Settings(quorum.urls, lease="1s")) as node:
+    with standalone_node(Settings(quorum.urls, lease="1s")) as node:
         node.environment["LEADER_CLUSTER"] = "hooks"
         told = node.directory / "told"
         hook = f'[elections.default]\non_gained = ["ulimit -Sn > {told}; ulimit -Hn >> {told}"]'

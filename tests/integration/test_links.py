@@ -15,7 +15,7 @@ from leader.files import FileLock, check_directory_owner, open_regular_file, rep
 from leader.instances.dev import locked
 from leader.jobs.fence import HighestFencingTokenFile
 from leader.server.binding import bind_socket
-from tests.support.lone import lone
+from tests.support.lone import standalone_node
 from tests.support.node import Settings
 
 NOBODY = 65_534
@@ -124,7 +124,7 @@ def test_a_directory_where_others_decide_what_stands_in_it_is_78_with_one_senten
     spoil: Callable[[Path], None], words: str
 ) -> None:
     """They could put a file of holders there that makes this agent lead."""
-    with lone(Settings(["redis://10.0.0.1:6379"])) as node:
+    with standalone_node(Settings(["redis://10.0.0.1:6379"])) as node:
         node.state.mkdir()
         spoil(node.state)
         ended = node.run_agent()

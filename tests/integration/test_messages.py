@@ -13,8 +13,8 @@ from leader.clock import now_ns
 from leader.instances.embedded import LocalRedisServers
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.mail import mail_server
-from tests.support.polling import NS_PER_S, PATIENCE_S, always, until
-from tests.support.receivers import Receiver, hasty, receiver
+from tests.support.polling import NS_PER_S, WAIT_TIMEOUT_S, always, until
+from tests.support.receivers import Receiver, receiver, short_alert_delays
 from tests.support.unix import UnixConnection
 
 pytestmark = [pytest.mark.xdist_group("messages"), pytest.mark.needs("curl")]
@@ -43,7 +43,7 @@ def alerting_cluster(
     settings = Settings(quorum.urls, more=f"[jobs]\non_trouble = {json.dumps(list(commands))}")
     with short_directory() as directory:
         cluster = Cluster(directory, settings, names, quorum)
-        with hasty(cluster, minute_s) as leader:
+        with short_alert_delays(cluster, minute_s) as leader:
             yield cluster, leader
 
 
@@ -112,7 +112,7 @@ def test_a_node_that_dies_while_it_runs_a_job_is_told_by_the_next_leader(
 def fail(node: Node, job: str) -> None:
     """Claim a tick of a job, and say that it failed, as `leader once` does."""
     for what, body in (("claim", {"nonce": job}), ("end", {"nonce": job, "state": "failed", "code": 1})):
-        connection = UnixConnection(str(node.socket), now_ns() + int(PATIENCE_S * NS_PER_S))
+        connection = UnixConnection(str(node.socket), now_ns() + int(WAIT_TIMEOUT_S * NS_PER_S))
         connection.request("POST", f"/v1/jobs/{job}/{what}", json.dumps(body))
         assert connection.getresponse().status in {200, 202}
         connection.close()

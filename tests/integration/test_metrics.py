@@ -12,7 +12,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from leader.clock import now_ns
 from tests.support.agents import PROJECT, Cluster, Node
-from tests.support.polling import NS_PER_S, PATIENCE_S, until
+from tests.support.polling import NS_PER_S, WAIT_TIMEOUT_S, until
 from tests.support.unix import UnixConnection
 
 pytestmark = pytest.mark.xdist_group("metrics")
@@ -24,7 +24,7 @@ OF_PROMETHEUS = {"up"}
 
 def scrape(node: Node, method: str = "GET") -> str:
     """What the agent says to Prometheus."""
-    connection = UnixConnection(str(node.socket), now_ns() + int(PATIENCE_S * NS_PER_S))
+    connection = UnixConnection(str(node.socket), now_ns() + int(WAIT_TIMEOUT_S * NS_PER_S))
     try:
         connection.request(method, "/metrics")
         response = connection.getresponse()

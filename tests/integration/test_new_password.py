@@ -4,7 +4,7 @@ from pathlib import Path
 
 from leader.instances.embedded import LocalRedisServers
 from tests.support.agents import Settings, quorum_of
-from tests.support.lone import lone
+from tests.support.lone import standalone_node
 from tests.support.polling import until
 
 
@@ -25,7 +25,7 @@ def is_in(quorum: LocalRedisServers, index: int) -> bool:
 
 def test_an_agent_logs_in_with_what_its_file_says_now() -> None:
     """Nobody reloads it, and it leads as before."""
-    with quorum_of(3) as quorum, lone(Settings(quorum.urls, "1s")) as node:
+    with quorum_of(3) as quorum, standalone_node(Settings(quorum.urls, "1s")) as node:
         file = node.directory / "password"
         file.touch(0o600)
         change(quorum, file, "first")

@@ -20,8 +20,8 @@ from leader.server.probes import LeadershipProbeRequest, encode_probe_response
 from leader.server.routes import respond
 from leader.server.source import AgentMetricCounters
 from tests.support.agents import Node, Settings
-from tests.support.lone import lone
-from tests.unit.api.fakes import HandmadeSource
+from tests.support.lone import standalone_node
+from tests.unit.api.fakes import FakeSource
 
 ODD = [
     "\x1b[2J\x1b]0;owned\x07",
@@ -95,7 +95,7 @@ async def test_a_path_or_a_body_that_says_one_is_refused(
     method: str, path: str, body: dict[str, object], odd: str
 ) -> None:
     """The answer is JSON, its headers are lines, and nobody was asked for anything."""
-    source = HandmadeSource()
+    source = FakeSource()
     said = {key: odd if value == "ODD" else value for key, value in body.items()}
     response = respond(
         source, HttpRequest(method, path.format(quote(odd, safe="")), json.dumps(said).encode(), ROOT)
@@ -114,7 +114,7 @@ async def test_a_path_or_a_body_that_says_one_is_refused(
 def test_no_header_is_added_by_what_another_node_is_called(odd: str) -> None:
     """Should one ever come so far."""
 
-    class Odd(HandmadeSource):
+    class Odd(FakeSource):
         def leadership(self, election: str) -> LeadershipStatus:
             return LeadershipStatus(election, odd, leader=False, term=4, holder=odd, remaining_ms=0)
 
@@ -130,7 +130,7 @@ def test_no_header_is_added_by_what_another_node_is_called(odd: str) -> None:
 @pytest.mark.parametrize("odd", ODD)
 def test_no_label_is_added_by_what_a_job_is_called(odd: str) -> None:
     """Prometheus reads the name as it is, and no sample beside it."""
-    source = HandmadeSource(counted=AgentMetricCounters(runs={(odd, "done"): 3}))
+    source = FakeSource(counted=AgentMetricCounters(runs={(odd, "done"): 3}))
     families = text_string_to_metric_families(render(source).body.decode())
     (runs,) = [family for family in families if family.name == "leader_job_runs"]
     assert [sample.labels["leader_job"] for sample in runs.samples] == [odd]
@@ -139,7 +139,7 @@ def test_no_label_is_added_by_what_a_job_is_called(odd: str) -> None:
 @pytest.fixture(scope="module")
 def node() -> Iterator[Node]:
     """A node whose quorum is away, but whose agent answers."""
-    with lone(Settings(["redis://127.0.0.1:1"])) as one:
+    with standalone_node(Settings(["redis://127.0.0.1:1"])) as one:
         one.start()
         yield one
 

@@ -11,7 +11,7 @@ import pytest
 
 from leader.instances.embedded import LocalRedisServers
 from tests.support.agents import Cluster, Node, Settings, short_directory, term_of
-from tests.support.lone import lone, only_sentence
+from tests.support.lone import only_error_line, standalone_node
 from tests.support.polling import always, until
 from tests.support.ports import fetch, free_port
 
@@ -97,7 +97,7 @@ def test_it_is_off_unless_it_is_asked_for_and_a_reload_moves_it(shared_tcp: Loca
         node.configure(listening(settings, address) if address else settings)
         node.signal(signal.SIGHUP)
 
-    with lone(settings) as node:
+    with standalone_node(settings) as node:
         node.start()
         assert refuses(first)
         until(lambda: node.leads("moved"), "it leads")
@@ -136,10 +136,10 @@ def test_an_address_that_cannot_be_had_is_a_configuration_error(
         if what == "taken":
             other = stack.enter_context(socket.create_server(("127.0.0.1", 0)))
             address = f"127.0.0.1:{other.getsockname()[1]}"
-        node = stack.enter_context(lone(listening(Settings(shared_tcp.urls, LEASE), address)))
+        node = stack.enter_context(standalone_node(listening(Settings(shared_tcp.urls, LEASE), address)))
         ended = node.run_agent()
         assert ended.code == BAD_CONFIGURATION
-        assert f"cannot listen at {address}" in only_sentence(ended)
+        assert f"cannot listen at {address}" in only_error_line(ended)
         assert not node.socket.exists()
 
 
@@ -147,7 +147,9 @@ def test_an_address_that_cannot_be_had_is_a_configuration_error(
 def test_it_listens_on_ipv6(shared_tcp: LocalRedisServers) -> None:
     """An address in brackets is one of IPv6."""
     port = free_port("::1")
-    with lone(listening(Settings(shared_tcp.urls, LEASE, elections={"six": 100}), f"[::1]:{port}")) as node:
+    with standalone_node(
+        listening(Settings(shared_tcp.urls, LEASE, elections={"six": 100}), f"[::1]:{port}")
+    ) as node:
         node.start()
         assert fetch(port, "/livez", host="::1").status == 200
 
@@ -157,7 +159,7 @@ def test_alive_and_ready_are_told_apart(shared_tcp: LocalRedisServers) -> None:
     port = free_port()
     nowhere = [f"redis://127.0.0.1:{free_port()}" for _ in range(2)]
     settings = Settings([shared_tcp.urls[0], *nowhere], LEASE, elections={"alone": 100})
-    with lone(listening(settings, f"127.0.0.1:{port}")) as node:
+    with standalone_node(listening(settings, f"127.0.0.1:{port}")) as node:
         node.start()
         until(lambda: len([p for p in node.problems().values() if p]) == len(nowhere), "two do not answer")
         for method in ("GET", "HEAD", "OPTIONS"):

@@ -18,7 +18,7 @@ from leader.protocol.runs import JobRunsRedisRequest, ReportRunOutcome, RunRecor
 from leader.reconfigure.job_copy import copy_jobs
 from tests.support import schemas
 from tests.support.agents import Cluster, quorum_of, short_directory
-from tests.support.node import CLUSTER, Ended, Node, Settings
+from tests.support.node import CLUSTER, Node, ProcessResult, Settings
 from tests.support.polling import until
 
 pytestmark = pytest.mark.xdist_group("quorum-command")
@@ -44,7 +44,7 @@ def cluster(servers: LocalRedisServers) -> Iterator[Cluster]:
         yield cluster
 
 
-def run(node: Node, *arguments: str) -> Ended:
+def run(node: Node, *arguments: str) -> ProcessResult:
     """Run a command with the node's configuration file."""
     return node.run(*arguments, "--config", str(node.config), within_s=120)
 

@@ -15,9 +15,9 @@ import pytest
 from leader.clock import now_ns
 from leader.instances.embedded import LocalRedisServers
 from tests.support.agents import (
-    BEAT_S,
+    HEARTBEAT_S,
     LEASE_S,
-    SURE_S,
+    LEASE_VALIDITY_S,
     Cluster,
     Node,
     Settings,
@@ -25,7 +25,7 @@ from tests.support.agents import (
     short_directory,
     term_of,
 )
-from tests.support.lone import lone
+from tests.support.lone import standalone_node
 from tests.support.node import Process
 from tests.support.polling import NS_PER_S, always, until
 from tests.support.stubborn_job import StubbornJob
@@ -102,7 +102,7 @@ def test_nothing_of_the_job_lives_past_the_deadline(
             if leader.runs:
                 leader.signal(signal.SIGCONT)
         assert process.wait(30) == STOPPED
-    assert took_s < SURE_S, "a renewal that was sent before the harm lasts so long at most"
+    assert took_s < LEASE_VALIDITY_S, "a renewal that was sent before the harm lasts so long at most"
     assert (tmp_path / "said").read_text().startswith("leader run: the command was stopped: ")
 
 
@@ -142,7 +142,7 @@ def test_a_planned_hand_over_waits_until_all_of_the_job_is_gone(cluster: Cluster
             other.wait()
         assert leader.wait() == 0
     assert survivors.read_text() == ""
-    assert 0.25 < took_s < SURE_S, "SIGTERM came first, and then SIGKILL after the grace"
+    assert 0.25 < took_s < LEASE_VALIDITY_S, "SIGTERM came first, and then SIGKILL after the grace"
 
 
 def test_a_job_that_ends_at_sigterm_lets_the_hand_over_go_on_at_once(
@@ -170,7 +170,7 @@ def test_a_lost_beat_of_the_whole_quorum_does_not_stop_a_job(
     job = StubbornJob(tmp_path, "job")
     with running(leader, job, "--grace", "200ms") as process:
         hang_all(quorum)
-        always(leader.leads, "it leads", BEAT_S)
+        always(leader.leads, "it leads", HEARTBEAT_S)
         heal_all(quorum)
         always(lambda: process.poll() is None and len(job.alive()) == 4, "the job runs", LEASE_S)
 
@@ -218,7 +218,7 @@ def test_once_stops_its_job_at_a_loss_and_not_at_a_restart(steady: Cluster, tmp_
             leader.start()
             until(leader.leads, "it leads again")
             assert term_of(leader) == term
-            always(lambda: job.poll() is None, "the job runs", 2 * BEAT_S)
+            always(lambda: job.poll() is None, "the job runs", 2 * HEARTBEAT_S)
         assert leader.stop() == 0
         assert job.wait(30) == STOPPED
     finally:
@@ -240,7 +240,7 @@ def test_leader_run_that_stood_still_does_not_stop_a_job(cluster: Cluster, tmp_p
     run.send_signal(signal.SIGSTOP)
     always(leader.leads, "it leads", 1.5 * LEASE_S)
     run.send_signal(signal.SIGCONT)
-    always(lambda: run.poll() is None, "the job runs", BEAT_S)
+    always(lambda: run.poll() is None, "the job runs", HEARTBEAT_S)
     done.touch()
     assert run.wait(30) == 7
 
@@ -299,7 +299,7 @@ def test_forever_outlives_a_reload_without_its_election(tmp_path: Path) -> None:
     """It waits as long as the configuration lacks it, and starts the command again when it is back."""
     terms, complaints = tmp_path / "terms", tmp_path / "complaints"
     terms.touch()
-    with quorum_of(3) as quorum, lone(Settings(quorum.urls)) as node:
+    with quorum_of(3) as quorum, standalone_node(Settings(quorum.urls)) as node:
         node.start()
         script = f"echo $LEADER_TERM >>{terms}; exec sleep 1000"
         words = ("run", "--forever", "--", "sh", "-c", script)

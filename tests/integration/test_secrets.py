@@ -24,7 +24,7 @@ from leader.clock import now_ns
 from leader.instances.embedded import LocalRedisServers
 from leader.instances.endpoint import RedisCredentials
 from leader.instances.problems import RedisRefusalError
-from tests.integration.instances_on_servers import hand_on
+from tests.integration.instances_on_servers import lease_client
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.polling import NS_PER_S, until
 from tests.support.unix import UnixConnection
@@ -233,7 +233,10 @@ async def test_nothing_that_python_prints_of_a_connection_has_the_password() -> 
         guard(quorum, 0)
         url = f"{quorum.urls[0]}?db=1"
         good = url.replace("unix://", f"unix://:{disguised(IN_URL)}@")
-        async with hand_on(good) as hand, hand_on(url, credentials=RedisCredentials("u", IN_FILE)) as refused:
+        async with (
+            lease_client(good) as hand,
+            lease_client(url, credentials=RedisCredentials("u", IN_FILE)) as refused,
+        ):
             await hand.send()
             listening = asyncio.create_task(hand.instance.listen(lambda _notice: None))
             with pytest.raises(RedisRefusalError) as error:

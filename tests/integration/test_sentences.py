@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.fake_server import answering
+from tests.support.fake_server import fake_unix_server
 from tests.support.processes import run
 from tests.unit.api import fakes
 
@@ -185,7 +185,7 @@ def test_whatever_else_answers_at_the_socket_is_no_agent(
 ) -> None:
     """3, and who it is that answers."""
     path = tmp_path / "leader.sock"
-    with answering(path, answer):
+    with fake_unix_server(path, answer):
         assert leader(tmp_path, *words.split()) == (UNREACHABLE, said.format(path=path) + "\n")
 
 
@@ -197,7 +197,7 @@ def test_what_an_agent_does_not_know_is_told(tmp_path: Path) -> None:
             "leader: there is no job 'nope': see leader jobs\n",
         )
     body = b"{}"
-    with answering(
+    with fake_unix_server(
         tmp_path / "old.sock", b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s" % (len(body), body)
     ):
         code, said = leader(tmp_path, "status", "--socket", str(tmp_path / "old.sock"))

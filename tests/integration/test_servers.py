@@ -5,7 +5,7 @@ from collections.abc import Callable
 import pytest
 
 from leader.protocol.calls import LeaseVerdict, ObserveLease
-from tests.integration.instances_on_servers import PROGRAMS, hand_on, servers
+from tests.integration.instances_on_servers import PROGRAMS, lease_client, servers
 from tests.support import servers as table
 
 
@@ -15,7 +15,7 @@ async def test_each_server_is_of_the_version_that_its_name_says(
 ) -> None:
     """So no version is left out because another one was found in its place."""
     with servers(program) as quorum:
-        async with hand_on(quorum.urls[0]) as hand:
+        async with lease_client(quorum.urls[0]) as hand:
             assert (await hand.ask(ObserveLease())).verdict is LeaseVerdict.OBSERVED
             figures(f"{program}: {hand.instance.server}")
             if program in table.TABLE:

@@ -17,7 +17,7 @@ from leader.instances.instance import RedisServerClient
 from leader.protocol.calls import QuorumConfiguration
 from leader.protocol.quorum import JointQuorum
 from leader.protocol.records import ReplicatedTableSchema
-from tests.support.polling import PATIENCE_S, eventually
+from tests.support.polling import WAIT_TIMEOUT_S, eventually
 
 pytestmark = pytest.mark.xdist_group("shared-records")
 NAMES = ("0", "1", "2")
@@ -65,7 +65,7 @@ async def open_store(quorum: LocalRedisServers, tmp_path: Path) -> AsyncIterator
 async def test_a_write_reaches_other_agents(open_store: OpenStore, value: str) -> None:
     """No sync is needed for that."""
     (_, writer), (store, reader) = open_store("a"), open_store("b")
-    assert await store.wait_replicated(PATIENCE_S)
+    assert await store.wait_replicated(WAIT_TIMEOUT_S)
     writer.put("key", value)
     await eventually(lambda: reader.get("key") == value.strip())
 
@@ -76,16 +76,16 @@ async def test_a_stale_file_loses_even_on_empty_servers(
     """A torn last line is not reported as damage."""
     store, table = open_store("a")
     table.put("key", "old")
-    await store.wait_saved(PATIENCE_S)
+    await store.wait_saved(WAIT_TIMEOUT_S)
     assert (tmp_path / "a").stat().st_mode & 0o777 == 0o600
     (tmp_path / "b").write_bytes((tmp_path / "a").read_bytes() + b"notes/torn 0001")
     table.put("key", "new")
-    assert await store.wait_replicated(PATIENCE_S)
+    assert await store.wait_replicated(WAIT_TIMEOUT_S)
     for index in range(3):
         quorum.flush(index)
     stale_store, stale = open_store("b")
     assert (stale["key"], stale_store.problem) == ("old", "")
-    assert await stale_store.wait_replicated(PATIENCE_S)
+    assert await stale_store.wait_replicated(WAIT_TIMEOUT_S)
     store.request_sync()
     await eventually(lambda: stale["key"] == table["key"] == "new")
 
@@ -97,7 +97,7 @@ async def test_the_oldest_unpinned_record_is_evicted_everywhere(
     store, table = open_store("a")
     for key in ("pinned", "1", "2", "3", "4"):
         table.put(key, key)
-        await store.wait_replicated(PATIENCE_S)
+        await store.wait_replicated(WAIT_TIMEOUT_S)
         await asyncio.sleep(0.002)  # versions count milliseconds
     assert set(table) == {"pinned", "3", "4"}
     store.request_sync()

@@ -11,8 +11,8 @@ from dataclasses import replace
 import pytest
 
 from leader.instances.embedded import LocalRedisServers
-from tests.support.agents import PROJECT, Cluster, Ended, Node, Settings, short_directory
-from tests.support.polling import PATIENCE_S, until
+from tests.support.agents import PROJECT, Cluster, Node, ProcessResult, Settings, short_directory
+from tests.support.polling import WAIT_TIMEOUT_S, until
 from tests.support.ports import fetch, free_port
 
 pytestmark = [pytest.mark.needs("root", "setpriv"), pytest.mark.xdist_group("socket-rights")]
@@ -25,7 +25,7 @@ READS = "-all,+dac_read_search"
 """What lets another user run a Python that is root's own; a socket has to be opened for writing, too."""
 
 
-def asked(node: Node, *words: str, groups: str = "") -> Ended:
+def asked(node: Node, *words: str, groups: str = "") -> ProcessResult:
     """A command that nobody runs, who is in no group beside these."""
     who = [f"--reuid={NOBODY}", f"--regid={NOBODY}", f"--groups={groups}" if groups else "--clear-groups"]
     done = subprocess.run(
@@ -34,10 +34,10 @@ def asked(node: Node, *words: str, groups: str = "") -> Ended:
         cwd=PROJECT,
         capture_output=True,
         text=True,
-        timeout=PATIENCE_S,
+        timeout=WAIT_TIMEOUT_S,
         check=False,
     )
-    return Ended(done.returncode, done.stdout, done.stderr)
+    return ProcessResult(done.returncode, done.stdout, done.stderr)
 
 
 @pytest.fixture(scope="module")
@@ -61,7 +61,7 @@ def reload(node: Node, settings: Settings) -> None:
 def test_any_user_may_ask_and_only_the_group_may_change_something(node: Node) -> None:
     """By the default mode; a refusal is one sentence, with what to do."""
     assert rights(node) == (0o666, 0, GROUP.gr_gid)
-    assert asked(node, "is-leader") == Ended(0, "")
+    assert asked(node, "is-leader") == ProcessResult(0, "")
     for words in ("status", "history"):
         ended = asked(node, *words.split())
         assert (ended.code, ended.complaint) == (0, ""), words

@@ -9,7 +9,7 @@ import pytest
 
 from leader.instances.embedded import LocalRedisServers
 from tests.support.agents import Node, Settings, record_of
-from tests.support.lone import lone
+from tests.support.lone import standalone_node
 from tests.support.polling import until
 
 pytestmark = pytest.mark.xdist_group("unread-log")
@@ -40,7 +40,7 @@ def test_an_agent_whose_log_nobody_reads_leads_answers_and_hands_over(
     shared_tcp: LocalRedisServers, full: Path
 ) -> None:
     """Its standard error takes not one line, as on a terminal after Ctrl-S."""
-    with lone(Settings(shared_tcp.urls, elections={"unread": 100})) as node:
+    with standalone_node(Settings(shared_tcp.urls, elections={"unread": 100})) as node:
         start_logging_to(full, node)
         until(lambda: node.run("is-leader", "unread").code == 0, "it leads")
         before = record_of(shared_tcp, 0, "unread")

@@ -16,8 +16,8 @@ import pytest
 from leader.clock import now_ns
 from leader.instances.embedded import LocalRedisServers
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory, term_of
-from tests.support.polling import NS_PER_S, PATIENCE_S, always, until
-from tests.support.watchdogs import StandIn, stand_in
+from tests.support.polling import NS_PER_S, WAIT_TIMEOUT_S, always, until
+from tests.support.watchdogs import FakeWatchdog, fake_watchdog
 
 pytestmark = [pytest.mark.xdist_group("watchdog"), pytest.mark.skipif(os.name != "posix", reason="FIFOs")]
 LEASE_S = 4
@@ -37,7 +37,7 @@ class Machine:
 
     def __init__(self, node: Node, directory: Path, stack: ExitStack) -> None:
         self.node = node
-        self.device: StandIn = stack.enter_context(stand_in(directory, node.kill))
+        self.device: FakeWatchdog = stack.enter_context(fake_watchdog(directory, node.kill))
         command = node.command
         beside = [sys.executable, str(self.device.program), str(self.device.path)]
         node.command = lambda *words: [*beside, *words] if words[0] == "agent" else command(*words)
@@ -130,7 +130,7 @@ def test_a_machine_that_loses_the_quorum_is_not_reset(servers: LocalRedisServers
         with without_majority(servers):
             until(machine.node.leads_no_more, "it leads no more")
             until(lambda: machine.device.is_stopped, "it is stopped")
-            assert job.wait(PATIENCE_S) == 75
+            assert job.wait(WAIT_TIMEOUT_S) == 75
         leading(machine)
         assert machine.node.stop() == 0
         until(lambda: machine.device.is_stopped, "it is stopped")

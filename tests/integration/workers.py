@@ -10,7 +10,7 @@ from pathlib import Path
 from leader.api.async_client import AsyncClient
 from leader.api.client import Client
 from leader.clock import now_ns
-from tests.support.polling import NS_PER_S, PATIENCE_S, until
+from tests.support.polling import NS_PER_S, WAIT_TIMEOUT_S, until
 
 POLL_S = 0.005
 
@@ -48,7 +48,7 @@ class Worker(ABC):
         """Stop the worker in any state."""
         self.may_end.set()
         self.may_leave.set()
-        self._thread.join(PATIENCE_S)
+        self._thread.join(WAIT_TIMEOUT_S)
         assert not self._thread.is_alive()
 
     def lost_in_time(self) -> bool:
@@ -82,7 +82,7 @@ class ThreadWorker(Worker):
                 pass
             if lead.lost.is_set():
                 self._is_told(lead.deadline)
-                self.may_leave.wait(PATIENCE_S if self._stubborn else 0)
+                self.may_leave.wait(WAIT_TIMEOUT_S if self._stubborn else 0)
             self.left_s = seconds()
 
 

@@ -32,7 +32,7 @@ def bare_machines(package: Path, addresses: Sequence[str] = ADDRESSES[:3]) -> It
         yield machines
 
 
-def typed(block: str) -> str:
+def readme_script(block: str) -> str:
     """Return a script that runs a README block in the package's directory and stops at the first error."""
     return f"set -e; cd {SHARED}\n{block}"
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.installed import made_once, run
+from tests.e2e.installed import build_once, run
 from tests.support.node import PROJECT
 
 VARIABLE = "LEADER_TEST_PACKAGES"
@@ -17,7 +17,7 @@ VARIABLE = "LEADER_TEST_PACKAGES"
 
 def package_to_test(kind: str, factory: pytest.TempPathFactory) -> Path:
     """Return the package to test, building it at most once per test run."""
-    folder = os.environ.get(VARIABLE) or made_once(factory, kind, partial(build, kind))
+    folder = os.environ.get(VARIABLE) or build_once(factory, kind, partial(build, kind))
     (found,) = Path(folder).glob(f"*.{kind}")
     return found
 

@@ -43,7 +43,7 @@ class Image:
     health: list[str] = field(default_factory=list)
 
 
-def composed() -> dict[str, Any]:
+def compose_services() -> dict[str, Any]:
     """Return the services of the compose file."""
     return yaml.safe_load((FOLDER / "compose.yaml").read_text())["services"]
 
@@ -98,7 +98,7 @@ def run_step(booted: Machine, image: Image, step: str, rest: str) -> None:
 
 def start(booted: Machine, image: Image) -> None:
     """Start all services of the compose file, and add the Redis servers to /etc/hosts."""
-    services = composed()
+    services = compose_services()
     for number, (name, service) in enumerate(services.items(), start=1):
         if "build" in service:
             booted.write(unit(name), node_unit(booted, image, service))

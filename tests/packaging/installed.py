@@ -55,11 +55,11 @@ def lead(booted: Machine, more: str = "") -> None:
     until(lambda: booted.says("leader is-leader"), f"it leads; its log says:\n{booted.log('leader')}")
 
 
-def answer(booted: Machine) -> dict[str, Any]:
+def election_status(booted: Machine) -> dict[str, Any]:
     """Return the agent's status for the default election."""
     return dict(json.loads(booted.do("leader status --json"))["elections"][0])
 
 
 def term(booted: Machine) -> int:
     """Return the current term."""
-    return int(answer(booted)["term"])
+    return int(election_status(booted)["term"])

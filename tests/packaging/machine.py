@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Self
 
 from tests.support.agents import short_directory
-from tests.support.node import Ended
+from tests.support.node import ProcessResult
 from tests.support.polling import until
 
 SHARED = "/srv/shared"
@@ -135,7 +135,7 @@ class Machine:
 
     # Operations for tests.
 
-    def run(self, line: str, user: str = "root", within_s: float = 60) -> Ended:
+    def run(self, line: str, user: str = "root", within_s: float = 60) -> ProcessResult:
         """Run a shell command as `user`, and return its result."""
         entering = ["nsenter", "--target", str(self._first), "--all", "--root", "--wd"]
         shell = ["runuser", "-u", user, "--", "sh", "-c", line] if user != "root" else ["sh", "-c", line]
@@ -152,7 +152,7 @@ class Machine:
             timeout=within_s,
             check=False,
         )
-        return Ended(done.returncode, done.stdout, done.stderr)
+        return ProcessResult(done.returncode, done.stdout, done.stderr)
 
     def do(self, line: str, user: str = "root", within_s: float = 60) -> str:
         """Run a shell command that must succeed, and return its output."""

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.packaging.image import Image, build, composed, start
+from tests.packaging.image import Image, build, compose_services, start
 from tests.packaging.machine import Machine, machine
 from tests.support.polling import until
 
@@ -17,7 +17,7 @@ NODES = ("a", "b", "c")
 
 def test_compose_file_restricts_the_nodes() -> None:
     """Five instances, and three nodes that may write to their volumes alone."""
-    services = composed()
+    services = compose_services()
     assert sorted(services) == ["a", "b", "c", *(f"redis-{number}" for number in range(1, 6))]
     for name in NODES:
         assert services[name]["read_only"] is True

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.packaging.bare import bare_machines, typed
+from tests.packaging.bare import bare_machines, readme_script
 from tests.packaging.machine import Machine
 from tests.support.pages import blocks
 from tests.support.polling import until
@@ -47,7 +47,7 @@ server.serve_forever()
 
 def pasted(node: Machine, block: str, token: str) -> str:
     """Type the block on a terminal, paste the token at the prompt, and return the output."""
-    node.write("/root/typed", typed(block))
+    node.write("/root/typed", readme_script(block))
     node.write("/root/pasted", f"{token}\n", 0o600)
     paste = "until grep -qs 'Join token' /root/screen; do sleep 0.1; done; cat /root/pasted"
     return node.do(f"({paste}) | script -qefc 'sh /root/typed' /root/screen")
@@ -66,8 +66,8 @@ def test_quick_start_ends_with_a_recorded_run_and_a_test_alert(deb: Path) -> Non
     with bare_machines(deb) as nodes:
         for node in nodes:
             node.do("rm -f /etc/crontab /var/spool/cron/crontabs/*; systemctl start cron")
-            node.do(typed(install))
-        output = nodes[0].do(typed(set_up))
+            node.do(readme_script(install))
+        output = nodes[0].do(readme_script(set_up))
         assert "1 of 3 Redis servers" in output
         token = output.splitlines()[-1]
         for count, node in enumerate(nodes[1:], start=2):
@@ -75,9 +75,9 @@ def test_quick_start_ends_with_a_recorded_run_and_a_test_alert(deb: Path) -> Non
             assert f"{count} of 3 Redis servers" in output
             assert token not in output
         for node in nodes:
-            node.do(typed(guard))
+            node.do(readme_script(guard))
         for node in nodes:
-            node.do(typed(configure_alerts.replace(EXAMPLE_SERVER, LOCAL_SERVER)))
+            node.do(readme_script(configure_alerts.replace(EXAMPLE_SERVER, LOCAL_SERVER)))
 
         last = nodes[-1]
         last.write("/run/receiver.py", RECEIVER)
@@ -85,7 +85,7 @@ def test_quick_start_ends_with_a_recorded_run_and_a_test_alert(deb: Path) -> Non
         until(lambda: "listening" in last.log("receiver"), "the receiver listens")
         until(lambda: run_minutes(nodes), "cron starts the job", RUN_TIMEOUT_S)
         until(lambda: re.search(r"report .*done", last.run("leader jobs").output), "the run is recorded")
-        assert "report" in last.do(typed(check))
+        assert "report" in last.do(readme_script(check))
         assert "test" in last.log("receiver").lower()
         minutes = run_minutes(nodes)
         assert len(minutes) == len(set(minutes))

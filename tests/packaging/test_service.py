@@ -5,9 +5,9 @@ import signal
 
 import pytest
 
-from tests.packaging.installed import FILE, PORTS, answer, configure, lead, term
+from tests.packaging.installed import FILE, PORTS, configure, election_status, lead, term
 from tests.packaging.machine import Machine
-from tests.support.pages import whole
+from tests.support.pages import all_pages_text
 from tests.support.polling import until
 
 pytestmark = [
@@ -45,7 +45,7 @@ def test_service_is_little_exposed(node: Machine) -> None:
     """By systemd's own measure, from 0 to 10, as the guide has it."""
     measured = node.do("systemd-analyze security --offline=yes /lib/systemd/system/leader.service")
     (exposure,) = re.findall(r"Overall exposure level for leader.service: (\S+)", measured)
-    assert f"rates the service {exposure} of 10" in " ".join(whole().split())
+    assert f"rates the service {exposure} of 10" in " ".join(all_pages_text().split())
 
 
 def test_without_a_configuration_the_service_is_enabled_and_does_not_start(node: Machine) -> None:
@@ -220,4 +220,4 @@ def test_answer_is_for_everyone_who_has_a_crontab(node: Machine) -> None:
     """The socket is open to all users, by `leader` in the PATH that cron gives."""
     lead(node)
     node.do("PATH=/usr/bin:/bin leader is-leader", user="nobody")
-    assert answer(node)["leader"] == "machine"
+    assert election_status(node)["leader"] == "machine"

@@ -99,7 +99,7 @@ class Disk(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class Asked:
+class SentRequest:
     """A request that the elector sent, with its send time."""
 
     instance: str
@@ -127,7 +127,7 @@ class Driver:
         self.prompt: set[str] = set()
         """The instances that grant every renewal immediately."""
         self.effects: list[ElectorEffect] = []
-        self.asked: list[Asked] = []
+        self.asked: list[SentRequest] = []
         self._now_ns = 0
         self._carry_out(self.elector.start(0))
 
@@ -168,7 +168,7 @@ class Driver:
             self.effects.append(effect)
             match effect:
                 case SendLeaseRequest():
-                    self.asked.append(Asked(effect.instance, effect.call, self.now_ms))
+                    self.asked.append(SentRequest(effect.instance, effect.call, self.now_ms))
                     if effect.instance in self.prompt and isinstance(effect.call.operation, RenewLease):
                         self.grant(self.asked[-1])
                 case SaveTerm():
@@ -186,7 +186,7 @@ class Driver:
 
     def answer(
         self,
-        asked: Asked | str,
+        asked: SentRequest | str,
         record: LeaseRecord,
         verdict: LeaseVerdict = LeaseVerdict.OBSERVED,
         *,
@@ -214,7 +214,7 @@ class Driver:
         for name in names or self.elector.settings.quorum.instances:
             self.answer(name, record)
 
-    def grant(self, asked: Asked | str, *, process: str = "") -> None:
+    def grant(self, asked: SentRequest | str, *, process: str = "") -> None:
         """Grant the given request, or the named instance's latest take, renew or resume."""
         if isinstance(asked, str):
             asked = next(
@@ -226,7 +226,7 @@ class Driver:
         sequence = known.version.sequence + 1 if known else 1
         self.answer(asked, held(sequence, holder, process=process), LeaseVerdict.GRANTED)
 
-    def miss(self, asked: Asked | str) -> None:
+    def miss(self, asked: SentRequest | str) -> None:
         """Report a request as unanswered."""
         asked = self.newest(asked) if isinstance(asked, str) else asked
         self.handle(LeaseRequestUnanswered(asked.instance, asked.call.nonce))
@@ -239,11 +239,11 @@ class Driver:
 
     # Outputs and state.
 
-    def newest(self, instance: str) -> Asked:
+    def newest(self, instance: str) -> SentRequest:
         """Return the latest request to the instance."""
         return next(asked for asked in reversed(self.asked) if asked.instance == instance)
 
-    def calls(self, kind: type[Op], instance: str | None = None) -> list[Asked]:
+    def calls(self, kind: type[Op], instance: str | None = None) -> list[SentRequest]:
         """Return the requests of one kind to one or all instances, oldest first."""
         return [
             asked

@@ -5,7 +5,7 @@ from dataclasses import replace
 from leader.protocol.events import NS_PER_MS, CandidateNode, NodeRegistryRead, StepDownRequested
 from tests.rules.driver import IDENTITY, LEASE_MS, Driver
 from tests.rules.quorum import STEP_MS, Quorum
-from tests.simulation.instance import NOTHING
+from tests.simulation.instance import EMPTY_SNAPSHOT
 
 BEAT_MS = LEASE_MS / 3
 
@@ -30,7 +30,7 @@ def test_promise_1_instances_that_lose_their_data_one_after_another_make_no_seco
     """A restarted, emptied instance gives no vote for one lease, so the leader stays."""
     quorum, leader, _ = two_nodes()
     for instance in quorum.instances.values():
-        instance.restart(NOTHING)
+        instance.restart(EMPTY_SNAPSHOT)
         quorum.run(1.5 * LEASE_MS)
     assert quorum.leaders == [leader]
 
@@ -39,7 +39,7 @@ def test_promise_1_a_whole_quorum_that_loses_its_data_makes_no_second_leader() -
     """The old leader's lease has run out before anyone may take the new records."""
     quorum, _, _ = two_nodes()
     for instance in quorum.instances.values():
-        instance.restart(NOTHING)
+        instance.restart(EMPTY_SNAPSHOT)
     quorum.run(3 * LEASE_MS)
     assert len(quorum.leaders) == 2
 
@@ -59,7 +59,7 @@ def test_promise_2_terms_grow_over_hand_overs_and_lost_data() -> None:
     for name in (*quorum.instances, *quorum.instances):
         quorum.leaders[-1].handle(StepDownRequested("asked"))
         quorum.run(1.5 * LEASE_MS)
-        quorum.instances[name].restart(NOTHING)
+        quorum.instances[name].restart(EMPTY_SNAPSHOT)
         quorum.run(1.5 * LEASE_MS)
     assert len(quorum.terms) >= 7
     assert quorum.terms == sorted(set(quorum.terms))

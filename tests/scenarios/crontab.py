@@ -4,7 +4,7 @@ from dataclasses import dataclass, field
 
 from leader.protocol.events import NS_PER_MS
 from tests.simulation.jobs_once import JOB, Once, Schedule
-from tests.simulation.jobs_promises import SAMPLE_NS, TickPromises
+from tests.simulation.jobs_promises import SAMPLE_NS, TickChecker
 from tests.simulation.world import World
 
 
@@ -22,7 +22,7 @@ class Crontab:
     traps: dict[tuple[str, str], str] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
-        self.promises = TickPromises(self.world.time, self.world.servers, self.world.nodes)
+        self.promises = TickChecker(self.world.time, self.world.servers, self.world.nodes)
 
     def strike_tick(self, place: str, before: str) -> None:
         """Trigger a scripted crash before a claim or a decision."""

@@ -13,21 +13,21 @@ from tests.scenarios.crontab import Crontab, Diverged
 from tests.simulation import changes
 from tests.simulation.agent import Agent
 from tests.simulation.clock import BootClock
-from tests.simulation.instance import NOTHING, Data
+from tests.simulation.instance import EMPTY_SNAPSHOT, InstanceSnapshot
 from tests.simulation.jobs_agent import JobAgent
-from tests.simulation.machine import Habits
-from tests.simulation.network import Hold, Weather
-from tests.simulation.promises import BrokenPromise
+from tests.simulation.machine import HostBehavior
+from tests.simulation.network import Hold, NetworkConditions
+from tests.simulation.promises import InvariantViolation
 from tests.simulation.timeline import LEASE_MS, LEASE_NS
 from tests.simulation.world import World, configuration
 
 INDENT = "    "
-PATIENCE_LEASES = 12
-STEADY = Weather(shortest_ns=NS_PER_MS, longest_ns=NS_PER_MS)
+TIMEOUT_LEASES = 12
+STEADY = NetworkConditions(shortest_ns=NS_PER_MS, longest_ns=NS_PER_MS)
 
 
 @dataclass(slots=True)
-class Ending:
+class ScenarioResult:
     """A scenario's transcript, and any violated guarantee or deviation from the script."""
 
     text: str
@@ -40,8 +40,8 @@ class Story(Crontab):
     """A running scenario."""
 
     _holds: dict[str, Hold] = field(default_factory=dict)
-    _saved: dict[str, Data] = field(default_factory=dict)
-    _steps: list[changes.Step] = field(default_factory=list)
+    _saved: dict[str, InstanceSnapshot] = field(default_factory=dict)
+    _steps: list[changes.QuorumStep] = field(default_factory=list)
 
     def do(self, line: str) -> None:
         """Execute one command."""
@@ -92,7 +92,7 @@ class Story(Crontab):
         given = dict(option.split("=") for option in options)
         names = tuple(given["instances"].split(",")) if "instances" in given else None
         clock = BootClock(int(given.get("rate", "1000")))
-        habits = Habits(
+        habits = HostBehavior(
             term_ns=lambda: _duration(given.get("disk", "0.0001"), "leases"),
             jobs_ns=lambda: _duration(given.get("jobs", "0.0001"), "leases"),
             hooks_ns=lambda: _duration(given.get("hooks", "0.0001"), "leases"),
@@ -123,11 +123,11 @@ class Story(Crontab):
         names = tuple(given["instances"].split(",")) if "instances" in given else None
         lease_ms = int(float(given.get("lease", "1")) * LEASE_MS)
         if not self._steps:
-            step = changes.settled(names or self.world.instances, lease_ms)
+            step = changes.stable_step(names or self.world.instances, lease_ms)
         elif self._steps[-1].configuration.previous:
-            step = changes.ended(self._steps[-1])
+            step = changes.final_step(self._steps[-1])
         else:
-            step = changes.begun(self._steps[-1], names or self._steps[-1].voters.lists[0], lease_ms)
+            step = changes.joint_step(self._steps[-1], names or self._steps[-1].voters.lists[0], lease_ms)
         self._steps.append(step)
 
     def do_bring(self, name: str, _: str, generation: str) -> None:
@@ -154,7 +154,7 @@ class Story(Crontab):
             leader = self.world.leader(election)
             return leader is not None and leader.place == name
 
-        if not self.world.time.run_until(self.world.time.now + PATIENCE_LEASES * LEASE_NS, leads):
+        if not self.world.time.run_until(self.world.time.now + TIMEOUT_LEASES * LEASE_NS, leads):
             message = f"{name} never leads"
             raise Diverged(message)
 
@@ -176,7 +176,7 @@ class Story(Crontab):
 
         if not self.world.time.run_until(self.world.time.now + limit, leads):
             promise = "found"
-            raise BrokenPromise(promise, f"{name} does not lead within {limit / LEASE_NS} leases")
+            raise InvariantViolation(promise, f"{name} does not lead within {limit / LEASE_NS} leases")
 
     # Node events.
 
@@ -270,7 +270,7 @@ class Story(Crontab):
 
     def do_restart(self, name: str, _: str, what: str, *__: str) -> None:
         """Restart an instance: `restart 1 with all data`, `with no data`, `with older data` (last `save`)."""
-        data = {"all": None, "no": NOTHING, "older": self._saved.get(name, NOTHING)}[what]
+        data = {"all": None, "no": EMPTY_SNAPSHOT, "older": self._saved.get(name, EMPTY_SNAPSHOT)}[what]
         self.world.servers[name].restart(data)
 
     def do_save(self, *names: str) -> None:
@@ -368,12 +368,12 @@ def _duration(amount: str, unit: str) -> int:
     return int(float(amount) * units.get(unit, LEASE_NS))
 
 
-def play(text: str, *, checks_deadline: bool = True) -> Ending:
+def play(text: str, *, checks_deadline: bool = True) -> ScenarioResult:
     """Run a scenario and return its result, with the recorded events under each command."""
     world = World(0, (), keeps_log=True, checks_deadline=checks_deadline, agent_type=JobAgent)
     story = Story(world)
     told: list[str] = []
-    ending = Ending("")
+    ending = ScenarioResult("")
     log = story.world.time.log
     assert log is not None
     for line in text.splitlines():
@@ -386,7 +386,7 @@ def play(text: str, *, checks_deadline: bool = True) -> Ending:
         try:
             story.do(line)
             story.world.sample()
-        except BrokenPromise as broken:
+        except InvariantViolation as broken:
             ending.broken = str(broken)
         except Diverged as diverged:
             ending.diverged = str(diverged)

@@ -53,20 +53,20 @@ from leader.protocol.member import (
 )
 from leader.protocol.runs import RunRecord
 from tests.simulation import registry
-from tests.simulation.instance import Executed, Request
-from tests.simulation.machine import Disk, Setup, outcome, words
-from tests.simulation.network import Network, Sent
-from tests.simulation.promises import Promises
+from tests.simulation.instance import Request, ScriptResult
+from tests.simulation.machine import Disk, Setup, describe_effect, outcome
+from tests.simulation.network import InFlightRequest, Network
+from tests.simulation.promises import InvariantChecker
 from tests.simulation.timeline import LEASE_NS
-from tests.simulation.work import Work
+from tests.simulation.work import Workload
 
-BEAT_NS = LEASE_NS // 3
-PATIENCE_NS = LEASE_NS // 10
+HEARTBEAT_NS = LEASE_NS // 3
+REQUEST_TIMEOUT_NS = LEASE_NS // 10
 SEEN_TERMS_WAIT_NS = LEASE_NS // 20
 
 
 @dataclass(slots=True)
-class Heard:
+class QueuedEvent:
     """An event for one elector. For a reply, `asked` holds the request and its creation time."""
 
     election: str
@@ -83,7 +83,9 @@ def _pause() -> Any:
 class Agent:
     """One incarnation of one node's agent."""
 
-    def __init__(self, setup: Setup, place: str, network: Network, promises: Promises, disk: Disk) -> None:
+    def __init__(
+        self, setup: Setup, place: str, network: Network, promises: InvariantChecker, disk: Disk
+    ) -> None:
         self.setup = setup
         self.place = place
         self.voters, self.names = setup.voters, setup.voters.instances
@@ -104,7 +106,7 @@ class Agent:
         self._promises = promises
         self._holders: dict[str, tuple[LeaseHolder, ...]] = {}
         self._set_up: dict[str, int] = {}
-        self._events: deque[Heard] = deque()
+        self._events: deque[QueuedEvent] = deque()
         self._outbox: dict[str, list[tuple[LeaseRequest, Instant]]] = {}
         self._missed: list[Callable[[], None]] = []
         self._draining = False
@@ -115,7 +117,7 @@ class Agent:
         """The number of requests that have neither a reply nor a timeout yet."""
         self._running: list[tuple[str, RunLeadershipHooks]] = []
         """The running hooks, each with its election."""
-        self.work = Work(self, network.time, promises.drains, self._whenever_awake)
+        self.work = Workload(self, network.time, promises.drains, self._whenever_awake)
         self._tick_at: int | None = None
         self._disk_free_at = 0
         self._unsaved: deque[tuple[str, int]] = deque()
@@ -225,7 +227,7 @@ class Agent:
 
     def feed_each(self, events: Iterable[tuple[str, MemberEvent]]) -> None:
         """Handle locally generated (election, event) pairs."""
-        self._feed([Heard(election, event) for election, event in events])
+        self._feed([QueuedEvent(election, event) for election, event in events])
 
     async def wait_until(self, condition: Callable[[], bool]) -> None:
         """Wait until the condition holds, checking it after each event."""
@@ -250,7 +252,7 @@ class Agent:
 
     def tell(self, event: ElectorEvent) -> None:
         """Pass an external event, such as an operator's request, to every elector."""
-        self._whenever_awake(lambda: self._feed([Heard(election, event) for election in self.electors]))
+        self._whenever_awake(lambda: self._feed([QueuedEvent(election, event) for election in self.electors]))
 
     def ask_to_step_down(self, to: str | None) -> None:
         """Hand over each election that this agent leads and has a successor for."""
@@ -266,10 +268,10 @@ class Agent:
         heir = self.electors[election].choose_successor(to, self.now)
         self._time.count(f"step-down: {'accepted' if heir.node else 'refused'}")
         if heir.node:
-            self._feed([Heard(election, StepDownRequested("asked", heir.node))])
+            self._feed([QueuedEvent(election, StepDownRequested("asked", heir.node))])
         return bool(heir.node)
 
-    def receive(self, sent: Sent, executed: Executed) -> None:
+    def receive(self, sent: InFlightRequest, executed: ScriptResult) -> None:
         """Handle a reply, even a late one."""
         if sent.awaited and self._time.now > sent.expires_at:
             self._time.count("reply after patience ended")
@@ -277,12 +279,12 @@ class Agent:
         sent.answered = True
         self._whenever_awake(lambda: self._take_reply(sent, executed))
 
-    def _take_reply(self, sent: Sent, executed: Executed) -> None:
+    def _take_reply(self, sent: InFlightRequest, executed: ScriptResult) -> None:
         reply = executed.reply
         if executed.eligibility != "ok":
             self._feed(
                 [
-                    Heard(call.election, LeaseRequestUnanswered(sent.name, call.nonce))
+                    QueuedEvent(call.election, LeaseRequestUnanswered(sent.name, call.nonce))
                     for call, _ in sent.calls
                 ]
             )
@@ -303,36 +305,39 @@ class Agent:
                 reply.configured_by,
                 answer,
             )
-            heard.append(Heard(call.election, event, asked))
-        if executed.registry and self._time.now - self._registry_seen > BEAT_NS // 2:
+            heard.append(QueuedEvent(call.election, event, asked))
+        if executed.registry and self._time.now - self._registry_seen > HEARTBEAT_NS // 2:
             self._registry_seen = self._time.now
             seen = NodeRegistryRead(registry.candidates(executed.registry, self.setup.node, self.now))
-            heard += [Heard(election, seen) for election in self.electors]
+            heard += [QueuedEvent(election, seen) for election in self.electors]
         self._feed(heard)
 
-    def give_up(self, sent: Sent) -> None:
+    def give_up(self, sent: InFlightRequest) -> None:
         """Stop waiting for a reply."""
         if not sent.answered:
             self._unanswered -= bool(sent.calls)
             sent.answered = True
             self._whenever_awake(lambda: self._take_silence(sent))
 
-    def _take_silence(self, sent: Sent) -> None:
+    def _take_silence(self, sent: InFlightRequest) -> None:
         self._time.count("call unanswered")
         self._feed(
-            [Heard(call.election, LeaseRequestUnanswered(sent.name, call.nonce)) for call, _ in sent.calls]
+            [
+                QueuedEvent(call.election, LeaseRequestUnanswered(sent.name, call.nonce))
+                for call, _ in sent.calls
+            ]
         )
 
     def notice(self, name: str, notices: tuple[PublishedLeaseRecord, ...] | tuple[RunRecord, ...]) -> None:
         """Handle the lease records that an instance published, ignoring job runs."""
         heard = [
-            Heard(n.election, LeaseRecordPublished(name, n.record))
+            QueuedEvent(n.election, LeaseRecordPublished(name, n.record))
             for n in notices
             if isinstance(n, PublishedLeaseRecord) and n.election in self.electors
         ]
         self._whenever_awake(lambda: self._feed(heard))
 
-    def _feed(self, heard: Iterable[Heard]) -> None:
+    def _feed(self, heard: Iterable[QueuedEvent]) -> None:
         if not self.dead:
             self._events.extend(heard)
             self._drain()
@@ -379,7 +384,7 @@ class Agent:
 
     def _tick(self) -> None:
         if not self.dead:
-            self._feed([Heard(election, TimerFired()) for election in self.member.due(self.now)])
+            self._feed([QueuedEvent(election, TimerFired()) for election in self.member.due(self.now)])
 
     # Effects.
 
@@ -402,7 +407,7 @@ class Agent:
                 else:
                     self._time.after(SEEN_TERMS_WAIT_NS, self._save_seen_term, election, effect.term)
             case SaveLeaseHolder():
-                self._events.append(Heard(election, self._save_holder(election, effect.holders)))
+                self._events.append(QueuedEvent(election, self._save_holder(election, effect.holders)))
             case StopLeaderJobs():
                 self._count(effect)
                 self._time.count("role: hands over")
@@ -419,7 +424,7 @@ class Agent:
                 self._time.after(self.setup.habits.hooks_ns(), self._hooks_ended, election, effect)
             case LeadershipGained() | LeadershipEnded() | LeaseClaimFailed():
                 self._count(effect)
-                self._time.tell(f"{self.place} {election}: {words(effect)}")
+                self._time.tell(f"{self.place} {election}: {describe_effect(effect)}")
                 self._count_role(effect)
                 self._promises.effect(self, election, effect)
             case LeaseClaimsBlocked() | LeaseClaimsUnblocked():
@@ -439,13 +444,13 @@ class Agent:
     def _jobs_ended(self, election: str, term: int) -> None:
         self._promises.jobs(self, election, term, end=True)
         self._whenever_awake(lambda: self.work.end_all(election))
-        self._whenever_awake(lambda: self._feed([Heard(election, LeaderJobsEnded(term))]))
+        self._whenever_awake(lambda: self._feed([QueuedEvent(election, LeaderJobsEnded(term))]))
 
     def _hooks_ended(self, election: str, hooks: RunLeadershipHooks) -> None:
         if (election, hooks) in self._running:
             self._running.remove((election, hooks))
             self._promises.hooks.end(self, election)
-            self._whenever_awake(lambda: self._feed([Heard(election, HooksEnded())]))
+            self._whenever_awake(lambda: self._feed([QueuedEvent(election, HooksEnded())]))
 
     def finish_all(self) -> None:
         """Complete all pending disk writes, hooks and client work now."""
@@ -496,7 +501,7 @@ class Agent:
             self.disk.terms[election] = max(term, self.disk.terms.get(election, 0))
         self._time.count(f"effect: term {'' if writes else 'not '}saved")
         event = TermSaved(term) if writes else TermNotSaved(term)
-        self._whenever_awake(lambda: self._feed([Heard(election, event)]))
+        self._whenever_awake(lambda: self._feed([QueuedEvent(election, event)]))
 
     # Sending.
 
@@ -504,22 +509,24 @@ class Agent:
         if not self._outbox:
             return
         outbox, self._outbox = self._outbox, {}
-        patience = PATIENCE_NS * 1000 // self.clock.rate
+        patience = REQUEST_TIMEOUT_NS * 1000 // self.clock.rate
         for name, calls in outbox.items():
             for call, _ in calls:
                 self._promises.sent(self, call)
             request = self._request(name, tuple(call for call, _ in calls))
             self._unanswered += 1
             expires_at = self._time.now + patience
-            self._network.request(Sent(self, name, request, tuple(calls), expires_at, self._network.epoch))
+            self._network.request(
+                InFlightRequest(self, name, request, tuple(calls), expires_at, self._network.epoch)
+            )
 
     def _request(self, name: str, calls: tuple[LeaseRequest, ...]) -> Request:
         """Build the script call, including this node's registration about once per heartbeat."""
         now, setup = self._time.now, self.setup
-        if now - self._registered.get(name, -LEASE_NS) < BEAT_NS * 3 // 4:
+        if now - self._registered.get(name, -LEASE_NS) < HEARTBEAT_NS * 3 // 4:
             return Request(setup.configuration, setup.node, calls)
         self._registered[name] = now
-        wants = now - self._registry_seen > BEAT_NS * 3 // 4
+        wants = now - self._registry_seen > HEARTBEAT_NS * 3 // 4
         return Request(setup.configuration, setup.node, calls, self._registration(now), wants)
 
     def cron_report(self) -> CronReadinessReport | None:

@@ -19,39 +19,39 @@ LEASES_MS = (LEASE_MS, LEASE_MS, LEASE_MS * 7 // 10, LEASE_MS // 2)
 
 
 @dataclass(frozen=True, slots=True)
-class Step:
+class QuorumStep:
     """One generation of the quorum: its voters and its configuration."""
 
     voters: JointQuorum
     configuration: QuorumConfiguration
 
 
-def settled(instances: tuple[str, ...], lease_ms: int, generation: int = 1) -> Step:
+def stable_step(instances: tuple[str, ...], lease_ms: int, generation: int = 1) -> QuorumStep:
     """Return a step with no change in progress."""
-    return Step(JointQuorum((instances,)), configuration(instances, lease_ms, generation))
+    return QuorumStep(JointQuorum((instances,)), configuration(instances, lease_ms, generation))
 
 
-def begun(step: Step, instances: tuple[str, ...], lease_ms: int) -> Step:
+def joint_step(step: QuorumStep, instances: tuple[str, ...], lease_ms: int) -> QuorumStep:
     """Return the joint step that begins a change of the instance list or lease duration."""
     kept = step.configuration
     following = configuration(instances, lease_ms, kept.generation + 1)
     joint = replace(following, previous=kept.fingerprint, previous_lease_ms=kept.lease_ms)
-    return Step(JointQuorum((instances, *step.voters.lists)), joint)
+    return QuorumStep(JointQuorum((instances, *step.voters.lists)), joint)
 
 
-def ended(step: Step) -> Step:
+def final_step(step: QuorumStep) -> QuorumStep:
     """Return the step that completes the change begun by `step`."""
     instances = step.voters.lists[0]
-    return settled(instances, step.configuration.lease_ms, step.configuration.generation + 1)
+    return stable_step(instances, step.configuration.lease_ms, step.configuration.generation + 1)
 
 
-class Changes:
+class QuorumChangeDriver:
     """The driver of one simulation's quorum changes."""
 
     def __init__(self, world: World, instances: tuple[str, ...]) -> None:
         self.world = world
-        self.before = self.newest = settled(instances, LEASE_MS)
-        self.outdated: Step | None = None
+        self.before = self.newest = stable_step(instances, LEASE_MS)
+        self.outdated: QuorumStep | None = None
         """The step preceding `before`, which no node runs any more."""
         self.waits = False
         """Whether changes are paused."""
@@ -63,7 +63,7 @@ class Changes:
         """When a node last switched steps."""
 
     @property
-    def steps(self) -> tuple[Step, Step]:
+    def steps(self) -> tuple[QuorumStep, QuorumStep]:
         """The steps that nodes may run: the previous one and the newest."""
         return self.before, self.newest
 
@@ -100,17 +100,17 @@ class Changes:
     def _begin_next(self) -> None:
         self.outdated, self.before, step = self.before, self.newest, self.newest
         if step.configuration.previous:
-            self.newest = ended(step)
+            self.newest = final_step(step)
         else:
             instances, lease_ms = self._draw(self.world.random, step)
             for name in sorted(set(instances) - set(step.voters.instances)):
                 self.world.servers[name].evict(None)
-            self.newest = begun(step, instances, lease_ms)
+            self.newest = joint_step(step, instances, lease_ms)
         self.world.time.count("change: ends" if step.configuration.previous else "change: begins")
         self.world.time.tell(f"step {self.newest.configuration}")
 
     @staticmethod
-    def _draw(random: Random, step: Step) -> tuple[tuple[str, ...], int]:
+    def _draw(random: Random, step: QuorumStep) -> tuple[tuple[str, ...], int]:
         """Pick a different instance list, lease duration or both."""
         [old] = step.voters.lists
         new = tuple(name for name in SERVERS if name not in old)
@@ -126,7 +126,7 @@ class Changes:
         is_kept = set(instances) != set(old) and random.random() < 0.5
         return instances, step.configuration.lease_ms if is_kept else random.choice(other_leases)
 
-    def _bring(self, node: Node, step: Step) -> None:
+    def _bring(self, node: Node, step: QuorumStep) -> None:
         """Restart a node's agent under another step, by a reload or a crash.
 
         The old agent's requests may still arrive.

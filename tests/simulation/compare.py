@@ -12,7 +12,7 @@ from dataclasses import dataclass
 
 from tests.simulation.clock import BootClock
 from tests.simulation.network import Network
-from tests.simulation.promises import Agent, Promises
+from tests.simulation.promises import Agent, InvariantChecker
 from tests.simulation.redlock import RedlockClient
 from tests.simulation.redlock_faults import (
     INSTANCES,
@@ -20,15 +20,15 @@ from tests.simulation.redlock_faults import (
     NODES,
     ROWS,
     WARM_UP_NS,
-    Contest,
+    ComparedSystem,
     Node,
     Plan,
     Row,
     draw,
-    unleash,
+    schedule_faults,
 )
 from tests.simulation.redlock_instance import LockServer
-from tests.simulation.redlock_summary import Account
+from tests.simulation.redlock_summary import LeadershipTotals
 from tests.simulation.server import Server
 from tests.simulation.timeline import Timeline
 from tests.simulation.world import World
@@ -55,7 +55,7 @@ class Result:
 class RedlockNode:
     """A machine with one Redlock client at a time."""
 
-    def __init__(self, name: str, clock: BootClock, network: Network, account: Account) -> None:
+    def __init__(self, name: str, clock: BootClock, network: Network, account: LeadershipTotals) -> None:
         self.name, self.clock, self.network, self.account = name, clock, network, account
         self.agent: RedlockClient | None = None
 
@@ -76,13 +76,13 @@ class RedlockNode:
         self.crash()
 
 
-class RedlockContest:
+class RedlockSimulation:
     """A simulated Redlock cluster."""
 
     def __init__(self, plan: Plan) -> None:
         self.time = Timeline(plan.seed)
         self.network = Network(self.time)
-        self.account = Account(self.time, WARM_UP_NS)
+        self.account = LeadershipTotals(self.time, WARM_UP_NS)
         self.servers: dict[str, Server] = {name: LockServer(self.network, name) for name in INSTANCES}
         self.network.destinations.update(self.servers)
         self.machines: Mapping[str, Node] = {
@@ -91,10 +91,10 @@ class RedlockContest:
         }
 
 
-class Watched(Promises):
+class RecordingChecker(InvariantChecker):
     """An invariant checker that also records leadership time."""
 
-    def __init__(self, world: World, account: Account) -> None:
+    def __init__(self, world: World, account: LeadershipTotals) -> None:
         super().__init__(world.time, {**world.servers})
         self._account = account
 
@@ -111,7 +111,7 @@ class Watched(Promises):
         super().agent_died(agent)
 
 
-class LeaderContest:
+class LeaderSimulation:
     """A simulated cluster of this project, with all its checkers."""
 
     def __init__(self, plan: Plan) -> None:
@@ -119,28 +119,30 @@ class LeaderContest:
         self.time, self.network, self.servers = self.world.time, self.world.network, self.world.servers
         for name in INSTANCES:
             self.world.add_server(name)
-        self.account = Account(self.time, WARM_UP_NS)
-        self.world.promises = Watched(self.world, self.account)
+        self.account = LeadershipTotals(self.time, WARM_UP_NS)
+        self.world.promises = RecordingChecker(self.world, self.account)
         for name, clock in zip(NODES, plan.clocks, strict=True):
             self.world.add_node(name, clock=clock)
         self.machines: Mapping[str, Node] = self.world.nodes
 
 
-SYSTEMS: tuple[type[RedlockContest | LeaderContest], ...] = (RedlockContest, LeaderContest)
+SYSTEMS: tuple[type[RedlockSimulation | LeaderSimulation], ...] = (RedlockSimulation, LeaderSimulation)
 
 
-def begin(contest: Contest, plan: Plan) -> None:
+def begin(contest: ComparedSystem, plan: Plan) -> None:
     """Schedule each candidate's start."""
     for name, moment in zip(NODES, plan.starts, strict=True):
         contest.time.at(moment, contest.machines[name].start)
 
 
-def run(system: type[RedlockContest | LeaderContest], row: Row, seed: int, leases: int = LEASES) -> Result:
+def run(
+    system: type[RedlockSimulation | LeaderSimulation], row: Row, seed: int, leases: int = LEASES
+) -> Result:
     """Simulate one system with one seed. An invariant violation by this project raises an exception."""
     plan = draw(row, seed, leases)
     contest = system(plan)
     begin(contest, plan)
-    unleash(contest, plan)
+    schedule_faults(contest, plan)
     contest.time.run_until(plan.ends_at)
     contest.account.count()
     counted_ns = plan.ends_at - WARM_UP_NS

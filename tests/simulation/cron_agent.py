@@ -16,9 +16,9 @@ from leader.protocol.inventory import (
     NodeCronStatus,
 )
 from leader.protocol.tick_claim import JobClaimRequest
-from tests.simulation.agent import BEAT_NS, Heard
+from tests.simulation.agent import HEARTBEAT_NS, QueuedEvent
 from tests.simulation.jobs_agent import JobAgent
-from tests.simulation.jobs_calls import Answered
+from tests.simulation.jobs_calls import ClaimResponse
 from tests.simulation.jobs_once import JOB
 
 ELECTION = "default"
@@ -83,7 +83,7 @@ class CronAgent(JobAgent):
         """Record a call of `once` by cron or a timer."""
         self.detector.on_call(job, self.now, leads=self.electors[ELECTION].leads(self.now))
 
-    def _open(self, request: JobClaimRequest, answer: Callable[[Answered], None]) -> None:
+    def _open(self, request: JobClaimRequest, answer: Callable[[ClaimResponse], None]) -> None:
         self.record_call(request.job)
         super()._open(request, answer)
 
@@ -94,10 +94,10 @@ class CronAgent(JobAgent):
     def _poll(self) -> None:
         self._inventory = self._host.scan(self.place)
         self._observe()
-        self._time.after(BEAT_NS, self._whenever_awake, self._poll)
+        self._time.after(HEARTBEAT_NS, self._whenever_awake, self._poll)
         handover_at = self.electors[ELECTION].cron_handover_at(self.now)
         for deadline in (handover_at or self.now, next_call_timeout(self.now, self._wall_ms)):
-            if 0 < deadline - self.now < BEAT_NS:
+            if 0 < deadline - self.now < HEARTBEAT_NS:
                 self._time.at(self.clock.when(deadline), self._whenever_awake, self._observe)
 
     def _observe(self) -> None:
@@ -111,13 +111,13 @@ class CronAgent(JobAgent):
 class OlderAgent(JobAgent):
     """A released agent, which neither publishes nor reads cron reports."""
 
-    def _feed(self, heard: Iterable[Heard]) -> None:
+    def _feed(self, heard: Iterable[QueuedEvent]) -> None:
         super()._feed(map(_without_cron_reports, heard))
 
 
-def _without_cron_reports(heard: Heard) -> Heard:
+def _without_cron_reports(heard: QueuedEvent) -> QueuedEvent:
     if not isinstance(heard.event, NodeRegistryRead):
         return heard
-    return Heard(
+    return QueuedEvent(
         heard.election, NodeRegistryRead(tuple(replace(c, cron=None) for c in heard.event.candidates))
     )

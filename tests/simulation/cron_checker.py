@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from leader.clock import SECOND_NS
 from tests.simulation.cron_agent import ELECTION, CronHost
 from tests.simulation.jobs_once import Once, Watch
-from tests.simulation.promises import Agent, BrokenPromise
+from tests.simulation.promises import Agent, InvariantViolation
 from tests.simulation.world import World
 
 HARMLESS_OUTAGE_NS = 5 * SECOND_NS
@@ -37,7 +37,7 @@ class CronChecker(Watch):
         """Count a job's start, which must be the first of its minute."""
         self._starts[once.tick] += 1
         if self._starts[once.tick] > 1:
-            raise BrokenPromise("once", f"the run of minute {once.tick} started twice")
+            raise InvariantViolation("once", f"the run of minute {once.tick} started twice")
 
     def on_due(self, minute: int) -> None:
         """Check the `is-leader` run of this minute now, and the `leader-once` run when its wait is over."""
@@ -47,7 +47,7 @@ class CronChecker(Watch):
                 self._time.count("cron: a run is lost by design")
                 return
             if self._is_overdue(leader.place):
-                raise BrokenPromise("runs", f"{leader.place} still leads at minute {minute}")
+                raise InvariantViolation("runs", f"{leader.place} still leads at minute {minute}")
             self._time.count("cron: a run depends on a hand-over")
         elif leader is None and not self.must_elect_ready_node():
             return
@@ -55,20 +55,20 @@ class CronChecker(Watch):
 
     def _check_started(self, minute: int) -> None:
         if not self._starts[minute]:
-            raise BrokenPromise("runs", f"the run of minute {minute} did not start")
+            raise InvariantViolation("runs", f"the run of minute {minute} did not start")
 
     def check_alert(self) -> None:
         """Check that a settled leader publishes a blocker exactly if it is known to lose the runs."""
         leader = self._world.leader()
         if leader is None:
-            raise BrokenPromise("leader", "no node leads")
+            raise InvariantViolation("leader", "no node leads")
         host, blocker = self._hosts[leader.place], leader.electors[ELECTION].cron_report(leader.now).blocker
         has_jobs = any(other.has_crontab and other.is_known for other in self._live_hosts())
         loses_runs = has_jobs and host.is_known and not host.starts_jobs
         if blocker and not loses_runs:
-            raise BrokenPromise("alert", f"{leader.place} reports {blocker} without evidence")
+            raise InvariantViolation("alert", f"{leader.place} reports {blocker} without evidence")
         if loses_runs and not blocker and self._is_overdue(leader.place) and not self._limit_is_ending():
-            raise BrokenPromise("alert", f"{leader.place} loses the runs and reports nothing")
+            raise InvariantViolation("alert", f"{leader.place} loses the runs and reports nothing")
         self._time.count(f"cron blocker: {blocker}")
 
     def must_elect_ready_node(self) -> bool:
@@ -89,7 +89,7 @@ class CronChecker(Watch):
         }
         for error, applies in errors.items():
             if applies:
-                raise BrokenPromise("hand-over", f"{agent.place} handed over although {error}")
+                raise InvariantViolation("hand-over", f"{agent.place} handed over although {error}")
         if is_silent:
             self._silent_handover_at = now
         self._time.count(f"cron: a {'silent' if is_silent else 'broken'} leader hands over")

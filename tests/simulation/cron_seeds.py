@@ -11,7 +11,7 @@ from tests.simulation.clock import BootClock
 from tests.simulation.cron_agent import ELECTION, CronAgent, CronHost, OlderAgent
 from tests.simulation.cron_checker import HARMLESS_OUTAGE_NS, CronChecker
 from tests.simulation.jobs_once import Once, Schedule
-from tests.simulation.promises import BrokenPromise
+from tests.simulation.promises import InvariantViolation
 from tests.simulation.seeds import Outcome
 from tests.simulation.timeline import LEASE_NS, WALL_MS
 from tests.simulation.world import World
@@ -86,7 +86,7 @@ class CronWorld:
             self._apply(fault, node or leader)
             self._time.run_until(self._time.now + 150 * SECOND_NS)
             if (moves := self._terms() - before) > (0 if is_harmless else MAX_MOVES):
-                raise BrokenPromise("no flapping", f"leadership moved {moves} times after {fault!r}")
+                raise InvariantViolation("no flapping", f"leadership moved {moves} times after {fault!r}")
             self._checker.check_alert()
             self._check_priority()
 
@@ -100,7 +100,7 @@ class CronWorld:
 
     def _leader(self) -> str:
         if not self._time.run_until(self._time.now + 2 * LEASE_NS, self._world.is_led):
-            raise BrokenPromise("leader", "no node leads")
+            raise InvariantViolation("leader", "no node leads")
         return self._world.leader().place
 
     def _run_cron(self, minute: int) -> None:
@@ -118,7 +118,7 @@ class CronWorld:
         ):
             is_best = self._world.nodes[self._leader()].priority == max(scenario.priorities)
             if len(scenario.without_crontab) == len(self._hosts) and not is_best:
-                raise BrokenPromise("priority", f"{self._leader()} leads in a cluster without cron jobs")
+                raise InvariantViolation("priority", f"{self._leader()} leads in a cluster without cron jobs")
 
     # Faults.
 
@@ -165,7 +165,7 @@ class CronWorld:
         if was_leader:
             self._checker.chosen = ""
             if self._checker.must_elect_ready_node() and not self._hosts[self._leader()].starts_jobs:
-                raise BrokenPromise("ranking", f"{self._leader()} won although it is not ready")
+                raise InvariantViolation("ranking", f"{self._leader()} won although it is not ready")
             self._leader()
         node.start()
         self._hosts[name].changed_at = self._time.now
@@ -186,7 +186,7 @@ def run_scenario(scenario: CronScenario, seed: int = 0, **options: bool) -> Outc
     world, outcome = World(seed, ("1", "2", "3"), **options), Outcome(seed)
     try:
         CronWorld(scenario, world).run()
-    except BrokenPromise as broken:
+    except InvariantViolation as broken:
         outcome.broken, outcome.what = broken.promise, str(broken)
     outcome.counts, outcome.leases = world.time.counts, world.time.now / LEASE_NS
     outcome.log = tuple(world.time.log or ())

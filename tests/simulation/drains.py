@@ -20,7 +20,7 @@ class Agent(Protocol):
     leaving: ShutdownPlan | None
 
 
-class Drains:
+class DrainChecker:
     """The checker of all agents' drains; it calls `broken` with each violation."""
 
     def __init__(self, broken: Callable[[str, str], None]) -> None:

@@ -6,18 +6,18 @@ Each is enabled in many seeds, so that they occur in every pair and all together
 from random import Random
 
 from leader.protocol.events import NS_PER_MS
-from tests.simulation.fault_schedule import Storm
+from tests.simulation.fault_schedule import FaultSimulation
 from tests.simulation.jobs_agent import JobAgent
 from tests.simulation.jobs_crontab import Crontab
-from tests.simulation.jobs_fault_schedule import CALM_BEFORE_NS
+from tests.simulation.jobs_fault_schedule import FAULT_FREE_LEAD_NS
 from tests.simulation.jobs_parameters import ahead_ms, pick_schedule
-from tests.simulation.parameters import ADDRESS_FAULTS, STORIES
+from tests.simulation.parameters import ADDRESS_FAULTS, SCRIPTED_FAULTS
 
-NOT_BESIDE_TICKS = frozenset((*STORIES, *ADDRESS_FAULTS))
+FAULTS_INCOMPATIBLE_WITH_TICKS = frozenset((*SCRIPTED_FAULTS, *ADDRESS_FAULTS))
 """Faults outside the tick guarantees: one server under two names, or a list change without a joint step."""
 
 
-class EverythingStorm(Storm):
+class CombinedSimulation(FaultSimulation):
     """A simulation that combines all features and faults."""
 
     def __init__(self, seed: int, *, keeps_log: bool = False, checks_deadline: bool = True) -> None:
@@ -35,7 +35,7 @@ class EverythingStorm(Storm):
         )
 
     def _put_up(self) -> None:
-        if NOT_BESIDE_TICKS.isdisjoint(self.climate.rates):
+        if FAULTS_INCOMPATIBLE_WITH_TICKS.isdisjoint(self.climate.rates):
             self.crontab = self._draw_crontab()
             self.world.agent_type = JobAgent
             self._habits.strike_tick = self.faults.strike_before
@@ -62,7 +62,7 @@ class EverythingStorm(Storm):
 
     def _latest_calm(self, tick: int) -> int:
         assert self.crontab is not None
-        return self.crontab.begins(tick) - CALM_BEFORE_NS
+        return self.crontab.begins(tick) - FAULT_FREE_LEAD_NS
 
     # Start and end of fault-free periods.
 

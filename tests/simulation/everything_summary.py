@@ -4,7 +4,7 @@ from tests.simulation.jobs_parameters import ALL_FAULTS
 from tests.simulation.jobs_summary import TICKS_MUST_HAPPEN
 from tests.simulation.summary import CHANGES_MUST_HAPPEN, OPERATORS_MUST_HAPPEN
 
-OF_TICKS_ALONE = (*(f"fault: {fault}" for fault in ALL_FAULTS), "strike: flush", "a second start")
+JOB_ONLY_EVENT_PREFIXES = (*(f"fault: {fault}" for fault in ALL_FAULTS), "strike: flush", "a second start")
 """Prefixes of events that are optional or specific to the job simulation."""
 
 EVERYTHING_MUST_HAPPEN = tuple(
@@ -12,11 +12,11 @@ EVERYTHING_MUST_HAPPEN = tuple(
         (
             *OPERATORS_MUST_HAPPEN,
             *CHANGES_MUST_HAPPEN,
-            *(what for what in TICKS_MUST_HAPPEN if not what.startswith(OF_TICKS_ALONE)),
+            *(what for what in TICKS_MUST_HAPPEN if not what.startswith(JOB_ONLY_EVENT_PREFIXES)),
             *("crontab: the quorum changes", "crontab: the quorum stays", "a tick in the calm"),
         )
     )
 )
 
-ENOUGH_OF_EVERYTHING = 1500
+MIN_COMBINED_SEEDS = 1500
 """The number of seeds that covers all required events."""

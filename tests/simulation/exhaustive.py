@@ -13,7 +13,7 @@ from math import inf
 
 from leader.clock import now_ns
 from tests.simulation.small_key import key_of
-from tests.simulation.small_state import BEAT_NS, BrokenPromiseError, Budget, World
+from tests.simulation.small_state import HEARTBEAT_NS, BrokenPromiseError, Budget, World
 from tests.simulation.small_world import begin_led, check, steps
 
 NS_PER_S = 1_000_000_000
@@ -38,7 +38,7 @@ class Trace:
 
 
 @dataclass(frozen=True, slots=True)
-class Found:
+class SearchResult:
     """The result of a search. `broken` holds the violated invariant, if any, and the steps that led to it.
 
     `complete` is the fault count up to which all states were visited; -1 if even fault-free states remain.
@@ -73,7 +73,7 @@ class Search:
         self._queues = [deque[tuple[World, Trace]]() for _ in range(self._most + 1)]
         self._queues[0].append((first, Trace("the beginning", None, 0)))
 
-    def run(self, *, seconds: float = inf, states: float = inf) -> Found:
+    def run(self, *, seconds: float = inf, states: float = inf) -> SearchResult:
         """Search until no state is left, an invariant is violated, or the time or state limit is reached."""
         began = now_ns()
         broken = None
@@ -83,14 +83,16 @@ class Search:
             broken = self._expand(*self._queues[self._trouble()].popleft())
         complete = self._trouble() - 1
         passed = (now_ns() - began) / NS_PER_S
-        return Found(len(self.seen), self.transitions, self.depth, self.beats, complete, passed, broken)
+        return SearchResult(
+            len(self.seen), self.transitions, self.depth, self.beats, complete, passed, broken
+        )
 
     def _trouble(self) -> int:
         """Return the lowest fault count among the unexplored states."""
         return next((trouble for trouble, queue in enumerate(self._queues) if queue), self._most + 1)
 
     def _expand(self, world: World, trace: Trace) -> tuple[str, list[str]] | None:
-        self.depth, self.beats = max(self.depth, trace.length), max(self.beats, world.now // BEAT_NS)
+        self.depth, self.beats = max(self.depth, trace.length), max(self.beats, world.now // HEARTBEAT_NS)
         name = "what comes next"
         try:
             for name, after in steps(world):
@@ -106,7 +108,7 @@ class Search:
         return None
 
 
-FAMILIES = (
+FAULT_BUDGETS = (
     Budget(faults=1, restarts=0, crashes=0, hand_overs=0),
     Budget(faults=0, restarts=1, crashes=0, hand_overs=0),
     Budget(faults=0, restarts=0, crashes=0, hand_overs=1),
@@ -124,19 +126,19 @@ def main(arguments: list[str] | None = None) -> int:
     parser.add_argument("--minutes", type=float, default=2.0)
     ends_at = now_ns() + round(parser.parse_args(arguments).minutes * 60 * NS_PER_S)
     states = 0
-    for index, budget in enumerate(FAMILIES):
-        share = (ends_at - now_ns()) / NS_PER_S / (len(FAMILIES) - index)
+    for index, budget in enumerate(FAULT_BUDGETS):
+        share = (ends_at - now_ns()) / NS_PER_S / (len(FAULT_BUDGETS) - index)
         found = Search(begin_led(budget)).run(seconds=share)
         states += found.states
-        say(f"{budget}: {found}")
+        print_lines(f"{budget}: {found}")
         if found.broken is not None:
-            say(f"BROKEN: {found.broken[0]}", *found.broken[1])
+            print_lines(f"BROKEN: {found.broken[0]}", *found.broken[1])
             return 1
-    say(f"{states} states, no broken promise")
+    print_lines(f"{states} states, no broken promise")
     return 0
 
 
-def say(*lines: str) -> None:
+def print_lines(*lines: str) -> None:
     """Print and flush the lines, because the next search takes a while."""
     sys.stdout.write("\n  ".join(lines) + "\n")
     sys.stdout.flush()

@@ -3,17 +3,17 @@
 from random import Random
 
 from leader.protocol.events import NS_PER_MS
-from tests.simulation.faults import HOUR_MS, Faults
-from tests.simulation.machine import Habits
-from tests.simulation.network import Weather
+from tests.simulation.faults import HOUR_MS, FaultInjector
+from tests.simulation.machine import HostBehavior
+from tests.simulation.network import NetworkConditions
 from tests.simulation.node import Node
 from tests.simulation.parameters import (
     ADDRESS_FAULTS,
     LONG_AGO_MS,
+    MISCONFIGURED_NODE,
     SPARE,
-    STRAY,
     TERM_AHEAD,
-    Climate,
+    SimulationParameters,
     draw,
     with_drains,
     with_reloads,
@@ -24,15 +24,15 @@ from tests.simulation.world import World, configuration
 
 HAND_OVER_LEASES = 0.15
 """The max number of leases from a clean release to a new leader, if another node is eligible."""
-REST_LEASES = 1.3
+REELECTION_LEASES = 1.3
 """The same limit if no other node is eligible: the old leader returns after a lease on the slowest clock."""
-WAYS = ("by itself", "to one", "to a dead one", "by a pause", "by unfitness")
+HANDOVER_KINDS = ("by itself", "to one", "to a dead one", "by a pause", "by unfitness")
 """The kinds of planned hand-over."""
 RENEWED = "renew: granted"
 """The name of the counter of granted renewals."""
 
 
-class Storm:
+class FaultSimulation:
     """A simulated cluster with random fault injection."""
 
     def __init__(
@@ -46,16 +46,16 @@ class Storm:
         reloads: bool = False,
     ) -> None:
         world = World(seed, (), keeps_log=keeps_log, checks_deadline=checks_deadline)
-        self.climate: Climate = draw(world.random, operators=operators, changes=changes)
+        self.climate: SimulationParameters = draw(world.random, operators=operators, changes=changes)
         if reloads:
             self.climate = with_reloads(self.climate, world.random)
             self.climate = with_drains(self.climate, Random(f"the drains of {seed}"))
         world.instances, world.elections = self.climate.instances, self.climate.elections
         self.world, self.time, self.random = world, world.time, world.random
-        self.faults = Faults(world, self.climate)
+        self.faults = FaultInjector(world, self.climate)
         self.faults.changes.reloads = reloads
         slow_end = self.climate.slow_jobs if reloads else 0.0
-        self._habits = Habits(
+        self._habits = HostBehavior(
             term_ns=lambda: self._pause_ns(self.climate.slow_disk),
             jobs_ns=lambda: self._pause_ns(self.climate.slow_jobs),
             hooks_ns=lambda: self._pause_ns(self.climate.slow_jobs),
@@ -128,7 +128,7 @@ class Storm:
         """End the faults, so that at least a majority of instances and one candidate are up and connected."""
         self.time.tell("calm")
         network = self.world.network
-        network.weather = Weather()
+        network.weather = NetworkConditions()
         network.cuts.clear()
         network.misdirected.clear()
         network.forget_late_messages()
@@ -216,16 +216,18 @@ class Storm:
 
         Return 0 if no hand-over is possible.
         """
-        self.world.network.weather = Weather(doubled=0.3, requests_doubled=0.3, notices_held_up=0.9)
+        self.world.network.weather = NetworkConditions(doubled=0.3, requests_doubled=0.3, notices_held_up=0.9)
         if self.random.random() < 0.7:
             self._await_renewals()
         leader = self.world.leader()
-        able = [n for n in self.world.nodes.values() if n.allowed and n.priority and n.name != STRAY]
+        able = [
+            n for n in self.world.nodes.values() if n.allowed and n.priority and n.name != MISCONFIGURED_NODE
+        ]
         node = next((node for node in able if node.agent is leader), None)
         others = [other for other in able if other is not node]
         if leader is None or node is None or not others:
             return 0.0
-        way = self.random.choice(WAYS)
+        way = self.random.choice(HANDOVER_KINDS)
         self.time.count(f"planned hand-over {way}")
         return self._hand_over(way, node, self.random.choice(others), len(others))
 
@@ -244,7 +246,7 @@ class Storm:
                 heir.crash()
                 heir.allowed = False  # the recovery phase restarts it
                 node.step_down(heir.name)
-                soon = HAND_OVER_LEASES if others > 1 else REST_LEASES
+                soon = HAND_OVER_LEASES if others > 1 else REELECTION_LEASES
             case "by a pause":
                 node.allow(allowed=False)
             case _:
@@ -280,25 +282,27 @@ class Storm:
 
     def _add_stray(self) -> None:
         """Start a node with another list or lease, if the parameters call for one. A leader exists by now."""
-        if not self.climate.stray or STRAY in self.world.nodes:
+        if not self.climate.stray or MISCONFIGURED_NODE in self.world.nodes:
             return
         if self.climate.stray == "list":
-            node = self.world.add_node(STRAY, (*self.climate.instances[1:], SPARE), habits=self._habits)
+            node = self.world.add_node(
+                MISCONFIGURED_NODE, (*self.climate.instances[1:], SPARE), habits=self._habits
+            )
         else:
-            node = self.world.add_node(STRAY, habits=self._habits)
+            node = self.world.add_node(MISCONFIGURED_NODE, habits=self._habits)
             node.configuration = configuration(node.voters.instances, LEASE_MS * 8 // 10)
         node.start()
 
     def forget_guard(self) -> bool:
         """Erase an instance's stored configuration and disconnect all but the misconfigured node from it."""
-        if self.climate.stray != "list" or STRAY not in self.world.nodes:
+        if self.climate.stray != "list" or MISCONFIGURED_NODE not in self.world.nodes:
             return False
         name = self.random.choice(self.climate.instances[1:])
         for place in self.world.nodes:
-            if place != STRAY:
+            if place != MISCONFIGURED_NODE:
                 self.world.network.cut(place, name)
         self.world.servers[name].evict(None)
-        self.world.nodes[STRAY].allow(allowed=True)
+        self.world.nodes[MISCONFIGURED_NODE].allow(allowed=True)
         self.time.count("a guard forgotten")
         return True
 
@@ -331,8 +335,8 @@ class Storm:
 
     def _remove_other_lease(self) -> None:
         """Remove the node with another lease duration and its stored configuration, as an operator would."""
-        if self.climate.stray == "lease" and STRAY in self.world.nodes:
-            other = self.world.nodes.pop(STRAY)
+        if self.climate.stray == "lease" and MISCONFIGURED_NODE in self.world.nodes:
+            other = self.world.nodes.pop(MISCONFIGURED_NODE)
             other.crash()
             for server in self.world.servers.values():
                 if server.model.configuration == other.configuration:

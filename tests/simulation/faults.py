@@ -12,14 +12,23 @@ from leader.protocol.events import (
     SaveTerm,
     SendLeaseRequest,
 )
-from tests.simulation.changes import Changes
-from tests.simulation.instance import NOTHING
-from tests.simulation.instance_faults import Mischief
+from tests.simulation.changes import QuorumChangeDriver
+from tests.simulation.instance import EMPTY_SNAPSHOT
+from tests.simulation.instance_faults import InstanceFaultInjector
 from tests.simulation.late_node import LateNode
-from tests.simulation.network import DIRECTIONS, Destination, Sent
+from tests.simulation.network import DIRECTIONS, Destination, InFlightRequest
 from tests.simulation.node import Node
-from tests.simulation.parameters import CHANGE, DRAIN, JOB, LATE, POWER_CUT, RELOAD, STRAY, Climate
-from tests.simulation.plays import Plays
+from tests.simulation.parameters import (
+    CHANGE,
+    DRAIN,
+    JOB,
+    LATE,
+    MISCONFIGURED_NODE,
+    POWER_CUT,
+    RELOAD,
+    SimulationParameters,
+)
+from tests.simulation.plays import ScriptedFaults
 from tests.simulation.server import Server
 from tests.simulation.timeline import LEASE_NS
 from tests.simulation.world import World
@@ -27,18 +36,18 @@ from tests.simulation.world import World
 HOUR_MS = 3_600_000
 
 
-OFTEN = {"LeadershipGained": 5, "LeadershipEnded": 5}
+FAULT_MULTIPLIERS = {"LeadershipGained": 5, "LeadershipEnded": 5}
 """Multipliers of the fault probability before rare effects."""
 
 
-class Faults(Mischief):
+class FaultInjector(InstanceFaultInjector):
     """The fault injector of one simulation. The recovery phase reverts any faults that remain."""
 
-    def __init__(self, world: World, climate: Climate) -> None:
+    def __init__(self, world: World, climate: SimulationParameters) -> None:
         super().__init__(world)
         self.climate = climate
-        self.plays = Plays(world, self.if_raging)
-        self.changes = Changes(world, climate.instances)
+        self.plays = ScriptedFaults(world, self.if_raging)
+        self.changes = QuorumChangeDriver(world, climate.instances)
         self.late = LateNode(world, self.changes, self.if_raging)
         self._swapped = ""
         self._kinds = self._by_name()
@@ -66,7 +75,7 @@ class Faults(Mischief):
             "copy": self._copy,
             "restart with all data": lambda: self._server().restart(),
             "restart with older data": self._restart_older,
-            "restart with no data": lambda: self._server().restart(NOTHING),
+            "restart with no data": lambda: self._server().restart(EMPTY_SNAPSHOT),
             "flush": lambda: self._server().flush(),
             "evict": self._evict,
             "roll back": self._roll_back,
@@ -202,7 +211,11 @@ class Faults(Mischief):
         """Run a temporary clone of a node, including its runtime directory."""
         original = self._victim()
         place = f"{original.name}'"
-        if place in self.world.nodes or original.place != original.name or original.name == STRAY:
+        if (
+            place in self.world.nodes
+            or original.place != original.name
+            or original.name == MISCONFIGURED_NODE
+        ):
             return False
         copy = self.world.nodes[place] = original.copied(place)
         copy.start()
@@ -230,7 +243,7 @@ class Faults(Mischief):
         """Restart a majority of instances and some nodes together; the instances often lose all data."""
         servers, all_is_lost = list(self.world.servers.values()), self.random.random() < 0.5
         for server in self.random.sample(servers, self.random.randint(len(servers) // 2 + 1, len(servers))):
-            server.restart(NOTHING if all_is_lost else server.older())
+            server.restart(EMPTY_SNAPSHOT if all_is_lost else server.older())
         for node in self.world.nodes.values():
             if self.random.random() < 0.5:
                 node.reboot()
@@ -279,7 +292,7 @@ class Faults(Mischief):
         """Put a new, empty server at the rerouted address."""
         name, self._swapped = self._swapped, ""
         if name:
-            self.world.servers[name].restart(NOTHING)
+            self.world.servers[name].restart(EMPTY_SNAPSHOT)
             self.network.destinations[name] = self.world.servers[name]
             self.time.tell(f"{name} has its own address again")
 
@@ -310,12 +323,14 @@ class Faults(Mischief):
             return
         if isinstance(effect, LeadershipEnded) and effect.cause is LeadershipEndCause.PREEMPTED:
             self._spoil(effect)
-        if _is_delicate(effect):
+        if _is_injection_point(effect):
             self.strike_before(place, type(effect).__name__)
 
     def strike_before(self, place: str, what: str) -> None:
         """Randomly inject a fault just before the named action of a node."""
-        if not self.raging or not self.time.chance(self.climate.strike_share * OFTEN.get(what, 1)):
+        if not self.raging or not self.time.chance(
+            self.climate.strike_share * FAULT_MULTIPLIERS.get(what, 1)
+        ):
             return
         node = self.world.nodes.get(place)
         if node is None or node.agent is None or node.agent.frozen:
@@ -339,7 +354,7 @@ class Faults(Mischief):
             self.time.count("strike: the successor is cut off")
             self._cut(node.place, node.voters.instances)
 
-    def ambush(self, _: Sent, destination: Destination) -> None:
+    def ambush(self, _: InFlightRequest, destination: Destination) -> None:
         """Randomly restart an instance with older data just before a late request arrives."""
         server = next(server for server in self.world.servers.values() if server is destination)
         if self.raging and server.up and not server.hung and self.time.chance(self.climate.ambushes):
@@ -347,7 +362,7 @@ class Faults(Mischief):
             server.restart(server.older())
 
 
-def _is_delicate(effect: ElectorEffect) -> bool:
+def _is_injection_point(effect: ElectorEffect) -> bool:
     """Return whether to consider a fault before this effect; routine requests are excluded."""
     if isinstance(effect, SendLeaseRequest):
         return not isinstance(effect.call.operation, ObserveLease | RenewLease)

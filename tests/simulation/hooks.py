@@ -31,7 +31,7 @@ class Agent(Protocol):
 
 
 @dataclass(slots=True)
-class Site:
+class HookState:
     """The hook state of one node in one election. A term of 0 means none."""
 
     up: int = 0
@@ -44,15 +44,15 @@ class Site:
     """Whether saving the state failed when hooks last started, so that a restart would lose it."""
 
 
-class Hooks:
+class HookChecker:
     """The checker of all nodes' hooks; it calls `broken` with each violation."""
 
     def __init__(self, broken: Callable[[str, str], None]) -> None:
         self._broken = broken
-        self._sites: dict[tuple[Disk, str], Site] = {}
+        self._sites: dict[tuple[Disk, str], HookState] = {}
 
-    def _site(self, agent: Agent, election: str) -> Site:
-        return self._sites.setdefault((agent.disk, election), Site())
+    def _site(self, agent: Agent, election: str) -> HookState:
+        return self._sites.setdefault((agent.disk, election), HookState())
 
     def begin(self, agent: Agent, election: str, hooks: RunLeadershipHooks) -> None:
         """Check and record the start of hooks."""
@@ -71,7 +71,7 @@ class Hooks:
             site.up, site.down = 0, hooks.term
 
     @staticmethod
-    def _wrong(agent: Agent, election: str, hooks: RunLeadershipHooks, site: Site) -> str:
+    def _wrong(agent: Agent, election: str, hooks: RunLeadershipHooks, site: HookState) -> str:
         if hooks.event == "gained" and site.down == hooks.term:
             return "it was taken down before"
         if hooks.event == "gained":

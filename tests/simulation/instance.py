@@ -26,7 +26,7 @@ from leader.protocol.calls import (
     TakeLease,
 )
 from leader.protocol.runs import JobRunsRedisRequest, JobsLuaScriptReply, RunRecord
-from tests.simulation.jobs_instance import Kept, Ledger
+from tests.simulation.jobs_instance import Kept, ModelRunStore
 
 DAY_MS = 24 * 3600 * 1000
 LEAVE = "-"
@@ -49,7 +49,7 @@ class Request:
 
 
 @dataclass(frozen=True, slots=True)
-class Executed:
+class ScriptResult:
     """The result of a script call. An instance that is not `ok` reads and writes nothing."""
 
     eligibility: str
@@ -63,7 +63,7 @@ class Executed:
 
 
 @dataclass(frozen=True, slots=True)
-class Data:
+class InstanceSnapshot:
     """A snapshot of an instance's persistent data."""
 
     records: dict[str, LeaseRecord]
@@ -73,7 +73,7 @@ class Data:
     runs: dict[str, tuple[Kept, ...]] = field(default_factory=dict)
 
 
-NOTHING = Data({}, None, "", {})
+EMPTY_SNAPSHOT = InstanceSnapshot({}, None, "", {})
 
 
 class ModelInstance:
@@ -86,8 +86,8 @@ class ModelInstance:
         self._histories = 1
         self._has_followed = False
         """Whether this process was another server's replica."""
-        self.ledger = Ledger()
-        self.restore(NOTHING)
+        self.ledger = ModelRunStore()
+        self.restore(EMPTY_SNAPSHOT)
 
     # Server lifecycle.
 
@@ -96,9 +96,9 @@ class ModelInstance:
         """The `run_id`, which changes at each start, and `master_replid`, which changes with the history."""
         return f"{self.name}{self._starts}:{self._histories}"
 
-    def snapshot(self) -> Data:
+    def snapshot(self) -> InstanceSnapshot:
         """Return a copy of the current data."""
-        return Data(
+        return InstanceSnapshot(
             dict(self.records),
             self.configuration,
             self.configured_by,
@@ -106,7 +106,7 @@ class ModelInstance:
             dict(self.ledger.jobs),
         )
 
-    def restore(self, data: Data) -> None:
+    def restore(self, data: InstanceSnapshot) -> None:
         """Replace the data; `EMPTY_SNAPSHOT` has the effect of FLUSHALL."""
         self.records = dict(data.records)
         self.configuration = data.configuration
@@ -114,7 +114,7 @@ class ModelInstance:
         self.registry = dict(data.registry)
         self.ledger.jobs = dict(data.runs)
 
-    def restart(self, data: Data) -> None:
+    def restart(self, data: InstanceSnapshot) -> None:
         """Restart as a new process with the given data."""
         self._starts += 1
         self._histories += 1
@@ -125,7 +125,7 @@ class ModelInstance:
         """Change `master_replid` but no data, as a master does for its first replica, such as a backup."""
         self._histories += 1
 
-    def roll_back(self, data: Data) -> None:
+    def roll_back(self, data: InstanceSnapshot) -> None:
         """Replicate an outdated server and become master again, with the same `run_id` and a new history."""
         self._histories += 1
         self._has_followed = True
@@ -144,10 +144,10 @@ class ModelInstance:
 
     # Script execution.
 
-    def execute(self, request: Request, wall_ms: int) -> Executed:
+    def execute(self, request: Request, wall_ms: int) -> ScriptResult:
         """Execute all operations of one request atomically."""
         if self.eligibility != "ok":
-            return Executed(self.eligibility, self._reply(wall_ms, ()), ())
+            return ScriptResult(self.eligibility, self._reply(wall_ms, ()), ())
         if request.ticks:
             return self._execute_ticks(request, wall_ms)
         self._register(request, wall_ms)
@@ -158,15 +158,15 @@ class ModelInstance:
             if answer.verdict is LeaseVerdict.GRANTED:
                 notices.append(PublishedLeaseRecord(call.election, answer.record))
         registry = self._read_registry(wall_ms) if request.wants_registry else None
-        return Executed("ok", self._reply(wall_ms, tuple(answers)), tuple(notices), registry)
+        return ScriptResult("ok", self._reply(wall_ms, tuple(answers)), tuple(notices), registry)
 
-    def _execute_ticks(self, request: Request, wall_ms: int) -> Executed:
+    def _execute_ticks(self, request: Request, wall_ms: int) -> ScriptResult:
         records = {election: record for election in self.records if (record := self.standing(election))}
         answers, runs = self.ledger.carry_out(
             request.ticks, self.process, wall_ms, records, as_of_ms=request.as_of_ms
         )
         ticks = JobsLuaScriptReply(self.process, answers)
-        return Executed("ok", self._reply(wall_ms, ()), (), None, ticks, runs)
+        return ScriptResult("ok", self._reply(wall_ms, ()), (), None, ticks, runs)
 
     def _reply(self, wall_ms: int, answers: tuple[LeaseOperationResult, ...]) -> HeartbeatReply:
         return HeartbeatReply(self.process, wall_ms, self.configuration, self.configured_by, answers)

@@ -7,7 +7,7 @@ from tests.simulation.server import Server
 from tests.simulation.world import World
 
 
-class Mischief(ABC):
+class InstanceFaultInjector(ABC):
     """The faults common to the lease and job simulations. Reversals run only during a fault phase."""
 
     def __init__(self, world: World) -> None:

@@ -26,35 +26,37 @@ from leader.protocol.tick_claim import (
     PerServerRunOperation,
     ScheduledRunClaimer,
 )
-from tests.simulation.agent import BEAT_NS, PATIENCE_NS, Agent
-from tests.simulation.instance import Executed, Request
-from tests.simulation.jobs_calls import WRITTEN_BEFORE, Answered, Opened, Telling, TickSent
+from tests.simulation.agent import HEARTBEAT_NS, REQUEST_TIMEOUT_NS, Agent
+from tests.simulation.instance import Request, ScriptResult
+from tests.simulation.jobs_calls import WRITTEN_BEFORE, ClaimResponse, PendingClaim, PendingReport, TickSent
 from tests.simulation.machine import Setup
-from tests.simulation.network import Network, Sent
-from tests.simulation.promises import Disk, Promises
+from tests.simulation.network import InFlightRequest, Network
+from tests.simulation.promises import Disk, InvariantChecker
 from tests.simulation.timeline import LEASE_NS
 
 ALIVE_NS, SEEN_LATELY_NS = 2 * LEASE_NS, 4 * LEASE_NS
 """How long after its last registration a node and its jobs, respectively, count as alive."""
-LONGEST_TELLING_NS = 6 * LEASE_NS
+MAX_REPORT_RETRY_NS = 6 * LEASE_NS
 """How long a report that a majority has stored is retried at an unresponsive instance."""
-CARE_NS = LEASE_NS // 3
+DATA_LOSS_CHECK_INTERVAL_NS = LEASE_NS // 3
 """The interval between checks for an instance's data loss."""
-RETURN_NS = LEASE_NS // 2
+RECONNECT_GRACE_NS = LEASE_NS // 2
 """The time that a run's `once` process has to reconnect."""
-LOOK_NS = 6 * LEASE_NS
+FULL_READ_INTERVAL_NS = 6 * LEASE_NS
 """The interval between reads of all runs from all instances."""
-LONGEST_STAKE_NS = PATIENCE_NS
+MAX_CLAIM_WAIT_NS = REQUEST_TIMEOUT_NS
 """How long a hand-over waits for claims in flight."""
 
 
 class JobAgent(Agent):
     """One incarnation of one node's agent, which serves jobs, too."""
 
-    def __init__(self, setup: Setup, place: str, network: Network, promises: Promises, disk: Disk) -> None:
+    def __init__(
+        self, setup: Setup, place: str, network: Network, promises: InvariantChecker, disk: Disk
+    ) -> None:
         super().__init__(setup, place, network, promises, disk)
-        self.opened: dict[str, Opened] = {}
-        self.tellings: dict[str, Telling] = {}
+        self.opened: dict[str, PendingClaim] = {}
+        self.tellings: dict[str, PendingReport] = {}
         self.began = self._time.now
         self.memory = RunCache()
         self.stood_for: set[str] = set()
@@ -74,7 +76,7 @@ class JobAgent(Agent):
         self._shown: dict[str, tuple[RunRecord, ...]] = {}
         """Each instance's reply to the last read; one may have runs that another lacks."""
         self._cared_for: set[tuple[str, LeaseRecordVersion]] = set()
-        self._time.after(CARE_NS, self._care)
+        self._time.after(DATA_LOSS_CHECK_INTERVAL_NS, self._care)
 
     @property
     def network_cuts(self) -> set[tuple[str, str, str]]:
@@ -83,11 +85,11 @@ class JobAgent(Agent):
 
     # Requests from local processes.
 
-    def ask(self, wish: JobClaimRequest, answer: Callable[[Answered], None]) -> None:
+    def ask(self, wish: JobClaimRequest, answer: Callable[[ClaimResponse], None]) -> None:
         """Decide a claim request and pass the result to `answer`. The request may be retried."""
         self._whenever_awake(partial(self._open, wish, answer))
 
-    def _open(self, wish: JobClaimRequest, answer: Callable[[Answered], None]) -> None:
+    def _open(self, wish: JobClaimRequest, answer: Callable[[ClaimResponse], None]) -> None:
         known = self.opened.get(wish.nonce)
         if known is not None:
             known.answer = answer
@@ -95,7 +97,7 @@ class JobAgent(Agent):
         tick = ScheduledRunClaimer(
             wish, self.setup.voters, self.setup.configuration.held_lease_ms, self.now, self.memory
         )
-        self.opened[wish.nonce] = Opened(tick, answer)
+        self.opened[wish.nonce] = PendingClaim(tick, answer)
         self._serve()
 
     def tell_run(self, report: ReportRunOutcome, done: Callable[[], None] = lambda: None) -> None:
@@ -106,7 +108,7 @@ class JobAgent(Agent):
             self.memory.add_own(report.run, since)
             known = self.tellings.get(report.run.nonce)
             if known is None or known.report.run.state.rank <= report.run.state.rank:
-                telling = self.tellings[report.run.nonce] = Telling(report, since, done, self.now)
+                telling = self.tellings[report.run.nonce] = PendingReport(report, since, done, self.now)
                 self._tell_all(telling)
 
         self._whenever_awake(begin)
@@ -134,7 +136,7 @@ class JobAgent(Agent):
             strike(self.place, before)
         return not self.dead
 
-    def _step(self, nonce: str, opened: Opened, *, may_claim: bool) -> None:
+    def _step(self, nonce: str, opened: PendingClaim, *, may_claim: bool) -> None:
         """Advance one claim. `may_claim` serializes the claims of one job."""
         tick = opened.tick
         if self.dead:
@@ -144,7 +146,7 @@ class JobAgent(Agent):
         if tick.decision is not None and self._lives():
             self._decide(nonce, opened, tick.decision)
 
-    def _decide(self, nonce: str, opened: Opened, decision: JobClaimDecision) -> None:
+    def _decide(self, nonce: str, opened: PendingClaim, decision: JobClaimDecision) -> None:
         self._time.count(f"decision: {decision}")
         if not self._lives("a decision"):
             return
@@ -159,7 +161,9 @@ class JobAgent(Agent):
         if report is not None:
             self.tell_run(report)
         heard_of = frozenset(self.heard_of)
-        opened.answer(Answered(decision, opened.tick.conflicting_run, opened.voters, opened.seen, heard_of))
+        opened.answer(
+            ClaimResponse(decision, opened.tick.conflicting_run, opened.voters, opened.seen, heard_of)
+        )
         self._lives("an answer is heard")
 
     def _surroundings(self, election: str, *, may_claim: bool) -> JobClaimClusterState:
@@ -227,7 +231,7 @@ class JobAgent(Agent):
         setup = self.setup
         as_of_ms = self._as_of(name)
         request = Request(setup.configuration, setup.node, (), ticks=(call,), as_of_ms=as_of_ms)
-        expires_at = self._time.now + PATIENCE_NS * 1000 // self.clock.rate
+        expires_at = self._time.now + REQUEST_TIMEOUT_NS * 1000 // self.clock.rate
         losses = self._promises.servers[name].runs_lost
         sent = TickSent(self, name, request, (), expires_at, self._network.epoch)
         sent.hear, sent.miss, sent.losses = hear, miss, losses
@@ -245,7 +249,7 @@ class JobAgent(Agent):
         since_ms = (self.now - at) // NS_PER_MS
         return wall_ms + since_ms if since_ms <= self.setup.configuration.lease_ms else 0
 
-    def receive(self, sent: Sent, executed: Executed) -> None:
+    def receive(self, sent: InFlightRequest, executed: ScriptResult) -> None:
         """Handle a reply, dropping late replies from the jobs script."""
         if not isinstance(sent, TickSent):
             super().receive(sent, executed)
@@ -255,7 +259,7 @@ class JobAgent(Agent):
         else:
             self._time.count("answer about runs after patience ended")
 
-    def _take_ticks(self, sent: TickSent, executed: Executed) -> None:
+    def _take_ticks(self, sent: TickSent, executed: ScriptResult) -> None:
         if executed.ticks is None:
             self._take_silence(sent)
             return
@@ -266,7 +270,7 @@ class JobAgent(Agent):
         sent.hear(sent, executed.ticks.process, executed.ticks.results[0])
         self._serve()
 
-    def _take_silence(self, sent: Sent) -> None:
+    def _take_silence(self, sent: InFlightRequest) -> None:
         self._silent.add(sent.name)
         if isinstance(sent, TickSent):
             self._time.count("call about runs unanswered")
@@ -275,11 +279,11 @@ class JobAgent(Agent):
         else:
             super()._take_silence(sent)
 
-    def _take_reply(self, sent: Sent, executed: Executed) -> None:
+    def _take_reply(self, sent: InFlightRequest, executed: ScriptResult) -> None:
         if executed.eligibility == "ok":
             self._silent.discard(sent.name)
             asked_at = sent.calls[0][1]
-            if self.now - asked_at < PATIENCE_NS:  # else the clock may have been read long ago
+            if self.now - asked_at < REQUEST_TIMEOUT_NS:  # else the clock may have been read long ago
                 self._walls[sent.name] = (executed.reply.wall_ms, asked_at)
         for entry in executed.registry or ():
             self._alive[entry.node] = self._time.now - entry.age_ms * NS_PER_MS
@@ -332,7 +336,7 @@ class JobAgent(Agent):
         """Read all runs periodically, and from any instance whose lease record has just become `fresh`."""
         if self.dead:
             return
-        self._time.after(CARE_NS, self._care)
+        self._time.after(DATA_LOSS_CHECK_INTERVAL_NS, self._care)
         if self.frozen:
             return
         self._interrupt_forgotten()
@@ -344,7 +348,7 @@ class JobAgent(Agent):
         self._cared_for &= renewed
         wanted = {name for name, _ in renewed - self._cared_for}
         if self.now > self._look_at and any(s.model.ledger.jobs for s in self._promises.servers.values()):
-            self._unlooked, self._look_at = {*self.names}, self.now + LOOK_NS
+            self._unlooked, self._look_at = {*self.names}, self.now + FULL_READ_INTERVAL_NS
             self._shown.clear()
         for name in sorted(wanted | self._unlooked):
             hear = partial(self._write_again, {one for one in renewed if one[0] == name})
@@ -352,10 +356,10 @@ class JobAgent(Agent):
 
     def _interrupt_forgotten(self) -> None:
         """Report as interrupted this node's runs from a previous agent that no client holds."""
-        if self._time.now - self.began < RETURN_NS:
+        if self._time.now - self.began < RECONNECT_GRACE_NS:
             return
         known = self.opened.keys() | self.stood_for
-        for lost in self.memory.orphaned_runs(self.setup.node, known, self.now - RETURN_NS):
+        for lost in self.memory.orphaned_runs(self.setup.node, known, self.now - RECONNECT_GRACE_NS):
             age_ms = (self.now - lost.since) // NS_PER_MS
             self.tell_run(ReportRunOutcome(replace(lost.run, state=RunState.INTERRUPTED, age_ms=age_ms)))
 
@@ -382,7 +386,7 @@ class JobAgent(Agent):
 
     # Reports.
 
-    def _tell_all(self, telling: Telling) -> None:
+    def _tell_all(self, telling: PendingReport) -> None:
         """Send a report to every instance that lacks it, unless a newer report has replaced it."""
         if self.dead or self.tellings.get(telling.report.run.nonce) is not telling:
             return
@@ -394,7 +398,7 @@ class JobAgent(Agent):
                 call = JobRunsRedisRequest(run.job, report)
                 self._send_tick(name, call, partial(self._told, telling), partial(self._untold, telling))
 
-    def _told(self, telling: Telling, sent: TickSent, _: str, __: RunOperationResult) -> None:
+    def _told(self, telling: PendingReport, sent: TickSent, _: str, __: RunOperationResult) -> None:
         telling.asked.discard(sent.name)
         telling.taken.add(sent.name)
         if self.voters.spare_votes(telling.taken) >= 0 and not telling.is_written:
@@ -404,14 +408,14 @@ class JobAgent(Agent):
         if telling.taken >= {*self.names}:
             self._drop(telling)
 
-    def _untold(self, telling: Telling, sent: TickSent) -> None:
-        if telling.is_written and self.now - telling.told_at > LONGEST_TELLING_NS:
+    def _untold(self, telling: PendingReport, sent: TickSent) -> None:
+        if telling.is_written and self.now - telling.told_at > MAX_REPORT_RETRY_NS:
             self._drop(telling)
         else:
             telling.asked.discard(sent.name)
-            self._time.after(BEAT_NS, self._whenever_awake, partial(self._tell_all, telling))
+            self._time.after(HEARTBEAT_NS, self._whenever_awake, partial(self._tell_all, telling))
 
-    def _drop(self, telling: Telling) -> None:
+    def _drop(self, telling: PendingReport) -> None:
         nonce = telling.report.run.nonce
         if self.tellings.get(nonce) is telling:
             del self.tellings[nonce]
@@ -422,7 +426,7 @@ class JobAgent(Agent):
         """Delay a hand-over briefly while claims are in flight."""
         began = self._yielding_since.setdefault((election, term), self._time.now)
         at_stake = any(opened.tick.is_in_flight for opened in self.opened.values())
-        if at_stake and not self.dead and self._time.now - began < LONGEST_STAKE_NS:
+        if at_stake and not self.dead and self._time.now - began < MAX_CLAIM_WAIT_NS:
             self._time.count("a hand-over waits for a claim")
             self._time.after(LEASE_NS // 500, self._jobs_ended, election, term)
         else:

@@ -5,14 +5,14 @@ from dataclasses import dataclass, field
 
 from leader.protocol.runs import ReportRunOutcome, RunOperationResult, RunRecord
 from leader.protocol.tick_claim import JobClaimDecision, ScheduledRunClaimer
-from tests.simulation.network import Sent
+from tests.simulation.network import InFlightRequest
 
 WRITTEN_BEFORE = -1
 """A placeholder for an instance's data loss count: the instance already had the claim."""
 
 
 @dataclass(slots=True)
-class TickSent(Sent):
+class TickSent(InFlightRequest):
     """A call of the jobs script; `hear` handles its reply and `miss` its timeout."""
 
     hear: Callable[["TickSent", str, RunOperationResult], None] = lambda *_: None
@@ -22,7 +22,7 @@ class TickSent(Sent):
 
 
 @dataclass(slots=True)
-class Answered:
+class ClaimResponse:
     """The agent's response to one call of `once`, with the evidence that it had."""
 
     decision: JobClaimDecision
@@ -37,17 +37,17 @@ class Answered:
 
 
 @dataclass(slots=True)
-class Opened:
+class PendingClaim:
     """A call of `once` that awaits its response."""
 
     tick: ScheduledRunClaimer
-    answer: Callable[[Answered], None]
+    answer: Callable[[ClaimResponse], None]
     voters: dict[str, int] = field(default_factory=dict)
     seen: dict[str, tuple[RunRecord, ...]] = field(default_factory=dict)
 
 
 @dataclass(slots=True)
-class Telling:
+class PendingReport:
     """A run report and its delivery state."""
 
     report: ReportRunOutcome

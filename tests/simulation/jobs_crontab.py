@@ -6,8 +6,8 @@ This module covers the schedule and the callers. The fault schedules control eve
 from collections.abc import Callable, Mapping
 
 from leader.protocol.events import NS_PER_MS
-from tests.simulation.jobs_once import LONGEST_SILENCE_NS, Once, Schedule
-from tests.simulation.jobs_promises import SAMPLE_NS, TickPromises
+from tests.simulation.jobs_once import RESPONSE_TIMEOUT_NS, Once, Schedule
+from tests.simulation.jobs_promises import SAMPLE_NS, TickChecker
 from tests.simulation.node import Node
 from tests.simulation.timeline import LEASE_NS
 from tests.simulation.world import World
@@ -26,7 +26,7 @@ class Crontab:
     ) -> None:
         self.world, self.time = world, world.time
         self.schedule = schedule
-        self.promises = TickPromises(world.time, world.servers, world.nodes)
+        self.promises = TickChecker(world.time, world.servers, world.nodes)
         self._ahead_ms = ahead_ms
         self._longest_job_ms = longest_job_ms
         self._is_calm = is_calm
@@ -42,7 +42,7 @@ class Crontab:
 
     def ends(self, tick: int) -> int:
         """Return a tick's deadline, allowing for the wait on the slowest clock and the response timeout."""
-        longest = self.schedule.wait_ms * NS_PER_MS * 11 // 10 + LONGEST_SILENCE_NS + LEASE_NS
+        longest = self.schedule.wait_ms * NS_PER_MS * 11 // 10 + RESPONSE_TIMEOUT_NS + LEASE_NS
         return self.begins(tick) + longest
 
     def plan(self, tick: int) -> None:

@@ -4,30 +4,30 @@ from collections.abc import Callable
 from functools import partial
 
 from leader.protocol.events import NS_PER_MS
-from tests.simulation.instance import NOTHING
-from tests.simulation.instance_faults import Mischief
+from tests.simulation.instance import EMPTY_SNAPSHOT
+from tests.simulation.instance_faults import InstanceFaultInjector
 from tests.simulation.jobs_agent import JobAgent
 from tests.simulation.jobs_crontab import Crontab
-from tests.simulation.jobs_parameters import STRIKES, JobsClimate, draw
-from tests.simulation.machine import Habits
-from tests.simulation.network import Weather
+from tests.simulation.jobs_parameters import MID_CLAIM_FAULTS, JobSimulationParameters, draw
+from tests.simulation.machine import HostBehavior
+from tests.simulation.network import NetworkConditions
 from tests.simulation.node import Node
 from tests.simulation.server import Server
 from tests.simulation.timeline import LEASE_NS, WALL_MS
 from tests.simulation.world import World
 
 SECOND_NS = 1000 * NS_PER_MS
-CALM_BEFORE_NS = 25 * SECOND_NS
+FAULT_FREE_LEAD_NS = 25 * SECOND_NS
 """How long before a fault-free tick's first call all faults end: enough to elect a leader."""
 HOUR_MS = 3_600_000
 
 
-class JobsStorm(Mischief):
+class JobSimulation(InstanceFaultInjector):
     """A simulated cluster with a crontab and random fault injection."""
 
     def __init__(self, seed: int, *, keeps_log: bool = False, checks_deadline: bool = True) -> None:
         world = World(seed, (), keeps_log=keeps_log, checks_deadline=checks_deadline, agent_type=JobAgent)
-        self.climate: JobsClimate = draw(world.random)
+        self.climate: JobSimulationParameters = draw(world.random)
         world.instances = self.climate.instances
         super().__init__(world)
         ahead_ms = {name: ahead for name, _, ahead in self.climate.nodes}
@@ -42,7 +42,7 @@ class JobsStorm(Mischief):
         self._put_up()
 
     def _put_up(self) -> None:
-        habits = Habits(strike_tick=self._strike if self.climate.strike_share else None)
+        habits = HostBehavior(strike_tick=self._strike if self.climate.strike_share else None)
         for name, ahead in zip(self.climate.instances, self.climate.servers_ahead_ms, strict=True):
             server = self.world.add_server(name, WALL_MS + ahead)
             server.on_ticks = self.crontab.promises.executed
@@ -62,13 +62,13 @@ class JobsStorm(Mischief):
         for tick in range(1, ticks + 1):
             begins = self.crontab.begins(tick)
             self.crontab.plan(tick)
-            self.time.at(begins - CALM_BEFORE_NS - 5 * SECOND_NS, self._begin, tick)
+            self.time.at(begins - FAULT_FREE_LEAD_NS - 5 * SECOND_NS, self._begin, tick)
         self.crontab.keep_sampling()
         self.time.run_until(self.crontab.ends(ticks) + SECOND_NS)
 
     def _is_quiet(self, tick: int) -> tuple[bool, bool]:
         """Return whether this tick is fault-free, and whether the lead time before it is too."""
-        if self.climate.schedule.period_ms * NS_PER_MS > CALM_BEFORE_NS + 20 * SECOND_NS:
+        if self.climate.schedule.period_ms * NS_PER_MS > FAULT_FREE_LEAD_NS + 20 * SECOND_NS:
             return tick % 3 == 0, tick % 3 == 0
         return tick % 6 in (0, 1, 5), tick % 6 == 0
 
@@ -128,7 +128,7 @@ class JobsStorm(Mischief):
             "stop": self._stop,
             "step down": lambda: self._victim().step_down(),
             "flush": lambda: self._server().flush(),
-            "restart with no data": lambda: self._server().restart(NOTHING),
+            "restart with no data": lambda: self._server().restart(EMPTY_SNAPSHOT),
             "restart with older data": self._restart_older,
             "roll back": self._roll_back,
             "another id": lambda: self._server().change_id(),
@@ -183,7 +183,7 @@ class JobsStorm(Mischief):
             return
         node, fault = (
             self.world.nodes[place],
-            self.random.choice(STRIKES),
+            self.random.choice(MID_CLAIM_FAULTS),
         )
         self.time.count(f"strike: {fault} before {before}")
         match fault:
@@ -204,7 +204,7 @@ class JobsStorm(Mischief):
         """End all faults."""
         self.raging = False
         self.time.tell("calm")
-        self.network.weather = Weather()
+        self.network.weather = NetworkConditions()
         self.network.cuts.clear()
         for server in self.world.servers.values():
             server.model.eligibility = "ok"

@@ -19,7 +19,7 @@ from leader.protocol.runs import (
     RunState,
 )
 
-MOST_JOBS = 500
+MAX_MODEL_JOBS = 500
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,10 +38,10 @@ class Kept:
         return replace(self.run, age_ms=wall_ms - self.at_ms)
 
 
-class Ledger:
+class ModelRunStore:
     """The latest runs of each job on one instance, and the operations on them."""
 
-    def __init__(self, most_jobs: int = MOST_JOBS) -> None:
+    def __init__(self, most_jobs: int = MAX_MODEL_JOBS) -> None:
         self.jobs: dict[str, tuple[Kept, ...]] = {}
         self.most_jobs = most_jobs
         self.written: set[str] = set()
@@ -86,7 +86,7 @@ class Ledger:
         records: Mapping[str, LeaseRecord],
         as_of_ms: int,
     ) -> tuple[RunOperationVerdict, Kept | None]:
-        runs, new = self.jobs.get(claim.run.job, ()), _kept(claim.run, as_of_ms or wall_ms)
+        runs, new = self.jobs.get(claim.run.job, ()), _stored_run(claim.run, as_of_ms or wall_ms)
         if any(kept.run.nonce == new.run.nonce and kept.run.state.is_start for kept in runs):
             return RunOperationVerdict.YOURS, None
         record = records.get(claim.run.election)
@@ -96,13 +96,13 @@ class Ledger:
             is_other = kept.run.state.is_start and kept.run.election == new.run.election
             if is_other and kept.run.nonce not in claim.cleared:
                 return RunOperationVerdict.STARTED, None
-        left = tuple(kept for kept in runs if not _gives_way(kept, new, claim.gap_ms))
+        left = tuple(kept for kept in runs if not _is_superseded(kept, new, claim.gap_ms))
         self._store(claim.run.job, (*left, new), wall_ms)
         self.written.add(new.run.nonce)
         return RunOperationVerdict.GRANTED, new
 
     def _report(self, report: ReportRunOutcome, wall_ms: int, as_of_ms: int) -> Kept | None:
-        job, new = report.run.job, _kept(report.run, as_of_ms or wall_ms)
+        job, new = report.run.job, _stored_run(report.run, as_of_ms or wall_ms)
         runs = self.jobs.get(job, ())
         old = next((kept for kept in runs if kept.run.nonce == new.run.nonce), None)
         if old is not None:
@@ -134,11 +134,11 @@ class Ledger:
             del self.jobs[max(nearest, key=lambda name: nearest[name])]
 
 
-def _gives_way(old: Kept, new: Kept, gap_ms: int) -> bool:
+def _is_superseded(old: Kept, new: Kept, gap_ms: int) -> bool:
     """Return whether a new claim replaces a record of the same tick as missed."""
     is_same = old.run.nonce == new.run.nonce or old.is_near(new, gap_ms)
     return not old.run.state.is_start and is_same
 
 
-def _kept(run: RunRecord, now_ms: int) -> Kept:
+def _stored_run(run: RunRecord, now_ms: int) -> Kept:
     return Kept(replace(run, age_ms=0), now_ms - run.age_ms)

@@ -5,7 +5,7 @@ from functools import partial
 from tests.simulation.mutants import Mutant
 
 TICKS = "leader/protocol/tick_claim.py"
-LEDGER = "tests/simulation/jobs_instance.py"
+RUN_STORE = "tests/simulation/jobs_instance.py"
 MEMORY = "leader/protocol/runs.py"
 AGENT = "tests/simulation/jobs_agent.py"
 ONCE = "tests/simulation/jobs_once.py"
@@ -17,7 +17,7 @@ JOB_MUTANTS = (
         "a tick is granted to anybody",
         "holder check",
         "tick-claim-of-a-deposed-leader",
-        LEDGER,
+        RUN_STORE,
         "if record is None or record.process != process or not record.is_held_by(claim.holder):",
         "if False:",
     ),
@@ -55,7 +55,7 @@ JOB_MUTANTS = (
         "a claim ends with its job",
         "the claim outlives the job",
         "tick-claim-outlives-job",
-        LEDGER,
+        RUN_STORE,
         "(*(kept for kept in runs if kept is not old), new)",
         "(*(kept for kept in runs if kept is not old), *(() if new.run.state.rank > 2 else (new,)))",
     ),
@@ -79,7 +79,7 @@ JOB_MUTANTS = (
         "a claim that stands is held to be another's",
         "nonce",
         "tick-claim-answer-lost",
-        LEDGER,
+        RUN_STORE,
         "if any(kept.run.nonce == new.run.nonce and kept.run.state.is_start for kept in runs):",
         "if False:",
     ),
@@ -179,7 +179,7 @@ JOB_MUTANTS = (
         "a claim is granted beside a start that was not judged",
         "claim",
         "tick-data-loss-one-remembers",
-        LEDGER,
+        RUN_STORE,
         "if is_other and kept.run.nonce not in claim.cleared:",
         "if False:",
     ),

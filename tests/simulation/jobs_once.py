@@ -11,13 +11,13 @@ from leader.protocol.events import NS_PER_MS
 from leader.protocol.runs import ReportRunOutcome, RunRecord, RunState
 from leader.protocol.tick_claim import JobClaimDecision, JobClaimRequest
 from tests.simulation.jobs_agent import JobAgent
-from tests.simulation.jobs_calls import Answered
+from tests.simulation.jobs_calls import ClaimResponse
 from tests.simulation.node import Node
 from tests.simulation.timeline import Timeline
 
 JOB = "report"
 POLL_NS = 250 * NS_PER_MS
-LONGEST_SILENCE_NS = 5000 * NS_PER_MS
+RESPONSE_TIMEOUT_NS = 5000 * NS_PER_MS
 """How long past its wait time a call still waits for an unresponsive agent."""
 
 
@@ -52,7 +52,7 @@ class Once:
         """The agent's decision, once received."""
         self.is_undecided = False
         """Whether the call timed out without a response."""
-        self.answered: Answered | None = None
+        self.answered: ClaimResponse | None = None
         self.decided_by: JobAgent | None = None
         self.led_ns = 0
         """How long the agent has led without interruption while this call waited."""
@@ -94,7 +94,7 @@ class Once:
         if not self.is_open:
             return
         agent = self._agent()
-        if self.waited_ns > self.schedule.wait_ms * NS_PER_MS + LONGEST_SILENCE_NS:
+        if self.waited_ns > self.schedule.wait_ms * NS_PER_MS + RESPONSE_TIMEOUT_NS:
             self.is_undecided = True
             self.time.count("once: undecided")
             self.time.tell(f"{self.node.place} could not decide about {self.nonce}")
@@ -127,13 +127,13 @@ class Once:
             called_at=self.node.clock.read(self.began),
         )
 
-    def _answer(self, agent: JobAgent) -> Callable[[Answered], None]:
-        def answer(answered: Answered) -> None:
+    def _answer(self, agent: JobAgent) -> Callable[[ClaimResponse], None]:
+        def answer(answered: ClaimResponse) -> None:
             self.time.after(self._delay(), self._hear, agent, answered)
 
         return answer
 
-    def _hear(self, agent: JobAgent, answered: Answered) -> None:
+    def _hear(self, agent: JobAgent, answered: ClaimResponse) -> None:
         """Handle a response, which may be lost if the agent has died."""
         if not self.is_open:
             return

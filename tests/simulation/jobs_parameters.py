@@ -6,8 +6,8 @@ from random import Random
 from leader.protocol.events import NS_PER_MS
 from tests.simulation.clock import BootClock
 from tests.simulation.jobs_once import Schedule
-from tests.simulation.network import Weather
-from tests.simulation.parameters import EDGES, pick
+from tests.simulation.network import NetworkConditions
+from tests.simulation.parameters import CLOCK_RATES, pick
 
 SCHEDULES = (
     (60, 45, 20),
@@ -21,7 +21,7 @@ SCHEDULES = (
     (30, 20, 5),
 )
 """Period, gap and wait, in seconds. The gap is at most the period minus the clock skew."""
-LATEST_MS = 5000
+MAX_CLOCK_OFFSET_MS = 5000
 """The max offset of a node's wall clock from the true time; two nodes differ by up to ten seconds."""
 MARGIN_MS = 1000
 """The part of the period reserved for small clock steps, beyond the gap and the clock skew."""
@@ -31,12 +31,12 @@ DATA_FAULTS = ("flush", "restart with no data", "restart with older data", "roll
 INSTANCE_FAULTS = ("hang", "down", "restart with all data", "ineligible", "another id")
 CLOCK_FAULTS = ("little step", "jump")
 ALL_FAULTS = (*NODE_FAULTS, *DATA_FAULTS, *INSTANCE_FAULTS, *CLOCK_FAULTS)
-STRIKES = ("crash", "freeze", "isolate", "hang", "flush")
+MID_CLAIM_FAULTS = ("crash", "freeze", "isolate", "hang", "flush")
 """The faults that may be injected during a claim or before its response."""
 
 
 @dataclass(frozen=True, slots=True)
-class JobsClimate:
+class JobSimulationParameters:
     """The parameters that a seed determines before the simulation starts."""
 
     instances: tuple[str, ...]
@@ -44,23 +44,23 @@ class JobsClimate:
     """Each node's name, boot clock and wall clock offset in milliseconds."""
     servers_ahead_ms: tuple[int, ...]
     schedule: Schedule
-    weather: Weather
+    weather: NetworkConditions
     faults: tuple[str, ...]
     faults_per_tick: float
     strike_share: float
     longest_job_ms: int
 
 
-def draw(random: Random) -> JobsClimate:
+def draw(random: Random) -> JobSimulationParameters:
     """Pick the parameters of one seed."""
     instances = tuple("12345"[: random.choice((3, 3, 3, 5, 1))])
     schedule = pick_schedule(random)
-    return JobsClimate(
+    return JobSimulationParameters(
         instances=instances,
         nodes=_nodes(random, schedule),
         servers_ahead_ms=tuple(random.choice((0, 0, 2000, -3_600_000, 86_400_000)) for _ in instances),
         schedule=schedule,
-        weather=_weather(random),
+        weather=_network_conditions(random),
         faults=_faults(random),
         faults_per_tick=random.choice((0.5, 1.0, 2.0, 4.0)),
         strike_share=random.choice((0.0, 0.0, 0.03, 0.1)),
@@ -76,7 +76,7 @@ def pick_schedule(random: Random) -> Schedule:
 
 def ahead_ms(random: Random, schedule: Schedule) -> int:
     """Pick the offset of a node's wall clock from the true time."""
-    latest_ms = min(LATEST_MS, (schedule.period_ms - schedule.gap_ms) // 2 - MARGIN_MS)
+    latest_ms = min(MAX_CLOCK_OFFSET_MS, (schedule.period_ms - schedule.gap_ms) // 2 - MARGIN_MS)
     return int(random.uniform(-latest_ms, latest_ms)) if random.random() < 0.8 else 0
 
 
@@ -85,16 +85,16 @@ def _nodes(random: Random, schedule: Schedule) -> tuple[tuple[str, BootClock, in
     return tuple(
         (
             name,
-            BootClock(random.choice(EDGES), random.randrange(10**15)),
+            BootClock(random.choice(CLOCK_RATES), random.randrange(10**15)),
             ahead_ms(random, schedule),
         )
         for name in "ABCD"[:count]
     )
 
 
-def _weather(random: Random) -> Weather:
+def _network_conditions(random: Random) -> NetworkConditions:
     shortest = random.choice((NS_PER_MS // 5, 5 * NS_PER_MS))
-    return Weather(
+    return NetworkConditions(
         shortest_ns=shortest,
         longest_ns=shortest * random.choice((2, 10)),
         late=pick(random, (0.0, 0.0, 0.01, 0.1)),

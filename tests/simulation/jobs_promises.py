@@ -11,31 +11,31 @@ from leader.protocol.calls import LeaseHolder
 from leader.protocol.events import NS_PER_MS
 from leader.protocol.runs import ClaimScheduledRun, RunOperationVerdict, RunRecord, RunState
 from leader.protocol.tick_claim import JobClaimDecision
-from tests.simulation.instance import Executed
+from tests.simulation.instance import ScriptResult
 from tests.simulation.jobs_agent import JobAgent
 from tests.simulation.jobs_calls import WRITTEN_BEFORE
 from tests.simulation.jobs_once import JOB, Once, Watch
-from tests.simulation.network import REPLIES, REQUESTS, Sent
+from tests.simulation.network import REPLIES, REQUESTS, InFlightRequest
 from tests.simulation.node import Node
-from tests.simulation.promises import Agent, BrokenPromise
+from tests.simulation.promises import Agent, InvariantViolation
 from tests.simulation.server import Server
 from tests.simulation.timeline import LEASE_NS, Timeline
 
 SAMPLE_NS = LEASE_NS // 50
 """The interval between samples of node availability."""
-ENOUGH_NS = LEASE_NS * 2 // 5
+MAX_DECISION_NS = LEASE_NS * 2 // 5
 """A waiting call must be decided once its agent has led for this long without interruption.
 
 The limit is tripled on a lossy network, where the few requests that fit in may all time out.
 """
 STALE_NS = LEASE_NS * 5
 """The time after a run's end from which no call may be rejected as overlapping with it."""
-ENOUGH_TO_WRITE_NS = LEASE_NS * 4 // 5
+MAX_REWRITE_NS = LEASE_NS * 4 // 5
 """An agent that can reach an instance for this long must have rewritten the runs lost there."""
 
 
 @dataclass(slots=True)
-class TickSeen:
+class TickObservations:
     """All calls of one tick, and those that started the job."""
 
     calls: list[Once] = field(default_factory=list)
@@ -52,14 +52,14 @@ class TickSeen:
     """Whether a majority ever stored the tick as interrupted or missed, visible to all readers."""
 
 
-class TickPromises(Watch):
+class TickChecker(Watch):
     """All checkers of one schedule."""
 
     def __init__(self, time: Timeline, servers: Mapping[str, Server], machines: Mapping[str, Node]) -> None:
         self.time = time
         self.servers = servers
         self.machines = machines
-        self.ticks: dict[int, TickSeen] = {}
+        self.ticks: dict[int, TickObservations] = {}
         self.calls: dict[str, Once] = {}
         self.nodes: dict[str, Node] = {}
         self.silent_at: dict[str, int] = {}
@@ -68,15 +68,15 @@ class TickPromises(Watch):
     def called(self, once: Once) -> None:
         """Record a call."""
         once.losses = {name: server.runs_lost for name, server in self.servers.items()}
-        self.ticks.setdefault(once.tick, TickSeen()).calls.append(once)
+        self.ticks.setdefault(once.tick, TickObservations()).calls.append(once)
         self.calls[once.nonce] = once
         self.nodes[once.node.place] = once.node
 
     def _break(self, promise: str, what: str) -> None:
         self.time.tell(f"BROKEN {promise}: {what}")
-        raise BrokenPromise(promise, what)
+        raise InvariantViolation(promise, what)
 
-    def executed(self, server: Server, sent: Sent, executed: Executed) -> None:
+    def executed(self, server: Server, sent: InFlightRequest, executed: ScriptResult) -> None:
         """Check that an instance grants claims only to its lease holder, and only with all starts cleared."""
         assert executed.ticks is not None
         for call, answer in zip(sent.request.ticks, executed.ticks.results, strict=True):
@@ -118,7 +118,7 @@ class TickPromises(Watch):
         shared = voters.keys() & second.answered.voters.keys()
         is_lost = bool(shared) and all(self._forgot(name, first, voters[name]) for name in shared)
         is_unheard = first.nonce not in second.answered.heard_of
-        is_written = any(first.there_ns[name] >= ENOUGH_TO_WRITE_NS for name in second.answered.voters)
+        is_written = any(first.there_ns[name] >= MAX_REWRITE_NS for name in second.answered.voters)
         if is_written or not (is_lost and is_unheard):
             self._break("once", f"{second.nonce} started after {first.nonce}")
         self.time.count("a second start that cannot be prevented")
@@ -140,7 +140,7 @@ class TickPromises(Watch):
             if knows and not agent.frozen and self._reaches(name, first.node.place):
                 first.there_ns[name] = there_ns + min(SAMPLE_NS, now - server.lost_at)
             else:
-                first.there_ns[name] = there_ns if there_ns >= ENOUGH_TO_WRITE_NS else 0
+                first.there_ns[name] = there_ns if there_ns >= MAX_REWRITE_NS else 0
 
     # At least one start, or a report of the loss.
 
@@ -187,7 +187,7 @@ class TickPromises(Watch):
                         seen.copied.add(once)
                     once.led_ns = once.led_ns + SAMPLE_NS if self._leads(once) else 0
                     weather = once.node.network.weather
-                    if once.led_ns > ENOUGH_NS * (3 if weather.lost or weather.late else 1):
+                    if once.led_ns > MAX_DECISION_NS * (3 if weather.lost or weather.late else 1):
                         seen.able = seen.able or once
 
     def _is_silent(self, node: Node) -> bool:
@@ -237,7 +237,7 @@ class TickPromises(Watch):
             return
         self._judge_lost(tick, seen)
 
-    def _judge_lost(self, tick: int, seen: TickSeen) -> None:
+    def _judge_lost(self, tick: int, seen: TickObservations) -> None:
         """Accept a lost tick only if it is reported and no leader had time to claim it.
 
         The exception is a claim that was aborted and is reported as interrupted: another call's by a leader
@@ -261,12 +261,12 @@ class TickPromises(Watch):
         else:
             self._break("told", f"tick {tick} was not started, and nobody says so")
 
-    def _others_claimed(self, seen: TickSeen, able: Once | None) -> bool:
+    def _others_claimed(self, seen: TickObservations, able: Once | None) -> bool:
         """Return whether another call's claim was ever stored, and so was aborted by a leader change."""
         written = set().union(*(server.model.ledger.written for server in self.servers.values()))
         return any(once.nonce in written for once in seen.calls if once is not able)
 
-    def _is_forgotten(self, seen: TickSeen) -> bool:
+    def _is_forgotten(self, seen: TickObservations) -> bool:
         """Return whether the machines that claimed the tick have died and every record of the claims is lost.
 
         That covers each instance that granted a claim and each agent that received one.
@@ -289,7 +289,7 @@ class TickPromises(Watch):
         ]
         return once.node.voters.spare_votes(kept) >= 0
 
-    def _is_told(self, seen: TickSeen) -> bool:
+    def _is_told(self, seen: TickObservations) -> bool:
         """Return whether the tick is, or soon will be, shown as interrupted or missed.
 
         A run on a dead machine is shown as interrupted.

@@ -1,7 +1,7 @@
 """The seed runner for the job simulation."""
 
-from tests.simulation.jobs_fault_schedule import JobsStorm
-from tests.simulation.promises import BrokenPromise
+from tests.simulation.jobs_fault_schedule import JobSimulation
+from tests.simulation.promises import InvariantViolation
 from tests.simulation.seeds import Outcome
 from tests.simulation.timeline import LEASE_NS
 
@@ -10,11 +10,11 @@ SECONDS = 420
 
 def run_seed(seed: int, *, keeps_log: bool = False, checks_deadline: bool = True) -> Outcome:
     """Run one seed, which simulates a crontab for several minutes."""
-    storm = JobsStorm(seed, keeps_log=keeps_log, checks_deadline=checks_deadline)
+    storm = JobSimulation(seed, keeps_log=keeps_log, checks_deadline=checks_deadline)
     outcome = Outcome(seed)
     try:
         storm.run(SECONDS * 1000 // storm.climate.schedule.period_ms)
-    except BrokenPromise as broken:
+    except InvariantViolation as broken:
         outcome.broken, outcome.what = broken.promise, str(broken)
     world = storm.world
     outcome.counts = world.time.counts

@@ -1,12 +1,12 @@
 """The events that a few hundred seeds of the job simulation must cover."""
 
-from tests.simulation.jobs_parameters import ALL_FAULTS, STRIKES
+from tests.simulation.jobs_parameters import ALL_FAULTS, MID_CLAIM_FAULTS
 
-BEFORE = ("a claim", "a decision", "an answer is heard")
+INJECTION_POINTS = ("a claim", "a decision", "an answer is heard")
 
 TICKS_MUST_HAPPEN = (
     *(f"fault: {fault}" for fault in ALL_FAULTS),
-    *(f"strike: {fault} before {what}" for fault in STRIKES for what in BEFORE),
+    *(f"strike: {fault} before {what}" for fault in MID_CLAIM_FAULTS for what in INJECTION_POINTS),
     *(f"claim: {verdict}" for verdict in ("granted", "yours", "started", "not-holder")),
     "look: seen",
     *(f"decision: {decision}" for decision in ("yours", "taken", "overlaps", "missed")),
@@ -23,5 +23,5 @@ TICKS_MUST_HAPPEN = (
 )
 """The counters that must be nonzero after the seeds that `make test` runs."""
 
-ENOUGH_TICK_SEEDS = 200
+MIN_TICK_SEEDS = 200
 """The number of seeds that covers all required events."""

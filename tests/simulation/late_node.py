@@ -7,9 +7,9 @@ step, and every majority of the late node's own list includes an instance that s
 from collections.abc import Callable
 
 from leader.protocol.quorum import majority
-from tests.simulation.changes import Changes, Step
+from tests.simulation.changes import QuorumChangeDriver, QuorumStep
 from tests.simulation.node import Node
-from tests.simulation.parameters import STRAY
+from tests.simulation.parameters import MISCONFIGURED_NODE
 from tests.simulation.timeline import LEASE_NS
 from tests.simulation.world import World
 
@@ -18,7 +18,7 @@ class LateNode:
     """Fault injector that runs an outdated node for a few leases at a time."""
 
     def __init__(
-        self, world: World, changes: Changes, if_raging: Callable[[Callable[[], None]], None]
+        self, world: World, changes: QuorumChangeDriver, if_raging: Callable[[Callable[[], None]], None]
     ) -> None:
         self.world = world
         self._changes = changes
@@ -39,7 +39,7 @@ class LateNode:
             for name in self._spare(step):
                 world.network.cut(leader.place, name)
         changes.waits = True
-        self._node = node = world.add_node(STRAY, step.voters.lists[0])
+        self._node = node = world.add_node(MISCONFIGURED_NODE, step.voters.lists[0])
         node.voters, node.configuration = step.voters, step.configuration
         node.start()
         world.time.after(int(world.random.uniform(1.5, 4) * LEASE_NS), self._if_raging, self.leave)
@@ -52,13 +52,13 @@ class LateNode:
         self._changes.waits = False
         self._node.crash()
         self._node = None
-        del self.world.nodes[STRAY]
+        del self.world.nodes[MISCONFIGURED_NODE]
         for server in self.world.servers.values():
-            server.model.registry.pop(STRAY, None)
+            server.model.registry.pop(MISCONFIGURED_NODE, None)
         for place in self.world.nodes:
             self.world.network.mend(place, *self.world.servers)
 
-    def _is_kept_out(self, step: Step) -> bool:
+    def _is_kept_out(self, step: QuorumStep) -> bool:
         """Return whether, in one of `step`'s lists, every majority has an instance at the newest step."""
         newest = self._changes.newest.configuration
         knowing = {
@@ -66,7 +66,7 @@ class LateNode:
         }
         return any(len(set(names) - knowing) < majority(len(names)) for names in step.voters.lists)
 
-    def _spare(self, step: Step) -> list[str]:
+    def _spare(self, step: QuorumStep) -> list[str]:
         """Return instances of `step` that the newest quorum can afford to lose all at once."""
         newest, spared = self._changes.newest.voters, list[str]()
         for name in step.voters.instances:

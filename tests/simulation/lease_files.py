@@ -25,13 +25,13 @@ from leader.protocol.events import (
     LeaseHolderSaveFailed,
 )
 from tests.simulation.agent import Agent
-from tests.simulation.fault_schedule import Storm
-from tests.simulation.promises import BrokenPromise
+from tests.simulation.fault_schedule import FaultSimulation
+from tests.simulation.promises import InvariantViolation
 from tests.simulation.timeline import LEASE_NS
 from tests.support.node import PROJECT
 
 SCRIPT = PROJECT / "packaging/bin/leader"
-YES, ASKS = "0", "9"
+YES, FALLBACK = "0", "9"
 WRITABLE = 0.8
 """Fraction of the time that a runtime directory is writable while faults are active."""
 
@@ -45,11 +45,11 @@ done
 """
 
 
-def simulated(script: str, processes: Path) -> str:
+def simulated_script(script: str, processes: Path) -> str:
     """Wrap the script in a request loop that reads processes and uptime from files in `processes`."""
     script, goes_on, _ = script.partition("\n# Continue in leader-python")
     assert goes_on
-    script += f"\nexit {ASKS}\n"
+    script += f"\nexit {FALLBACK}\n"
     for old, new in (
         ('"/proc/$thread/comm"', f'"{processes}/$thread"'),
         ("</proc/uptime", f'<"{processes}/uptime"'),
@@ -59,7 +59,7 @@ def simulated(script: str, processes: Path) -> str:
     return SHELL.format(script=script)
 
 
-class UnremovableLeases(LeaseFileWriter):
+class FaultyLeaseFileWriter(LeaseFileWriter):
     """Lease file writer whose directory is sometimes read-only, which blocks both writes and removals."""
 
     writable = True
@@ -76,19 +76,19 @@ class UnremovableLeases(LeaseFileWriter):
         super()._write(election, deadline)
 
 
-class Watch:
+class LeaseFileChecker:
     """Checker that runs the script against the lease files of all simulated agents."""
 
     def __init__(self, directory: Path, script: str) -> None:
         self.directory = directory
         self.processes = directory / "processes"
         self.processes.mkdir()
-        self.agents: dict[str, ShowingAgent] = {}
+        self.agents: dict[str, LeaseFileAgent] = {}
         self.now = 0
         self.started = 0
         self.counts: Counter[str] = Counter()
         self._shell = subprocess.Popen(
-            ["dash", "-c", simulated(script, self.processes)],
+            ["dash", "-c", simulated_script(script, self.processes)],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             text=True,
@@ -99,13 +99,13 @@ class Watch:
         """Stop the shell."""
         self._shell.communicate(timeout=30)
 
-    def place(self, agent: "ShowingAgent") -> Path:
+    def place(self, agent: "LeaseFileAgent") -> Path:
         """Create and return the directory of an agent's socket."""
         place = self.directory / agent.place
         place.mkdir(exist_ok=True)
         return place
 
-    def began(self, agent: "ShowingAgent") -> str:
+    def began(self, agent: "LeaseFileAgent") -> str:
         """Register a fake process for the agent and return its lease file marker, `thread ID:name`."""
         self.agents[agent.place] = agent
         self.started += 1
@@ -130,34 +130,34 @@ class Watch:
         assert self._shell.stdout
         self._shell.stdin.write(f"{self.directory / place} {election}\n")
         code = self._shell.stdout.readline().strip()
-        assert code in (YES, ASKS)
-        if code == ASKS:
+        assert code in (YES, FALLBACK)
+        if code == FALLBACK:
             self.counts["is asked"] += 1
             return
         self.counts["yes"] += 1
         if agent.dead:
-            raise BrokenPromise("lease file", f"{place} is dead, and its file says yes")
+            raise InvariantViolation("lease file", f"{place} is dead, and its file says yes")
         others = [other for other in self.agents.values() if other is not agent and not other.dead]
         if any(election in other.electors and other.electors[election].leads(other.now) for other in others):
-            raise BrokenPromise("lease file", f"{place}'s file says yes while another one leads")
+            raise InvariantViolation("lease file", f"{place}'s file says yes while another one leads")
         if agent.electors[election].leads(agent.now):
             self.counts["yes, frozen"] += agent.frozen
         elif agent.leases.writable and agent.leases.removable:
-            raise BrokenPromise("lease file", f"{place} does not lead, and its file says yes")
+            raise InvariantViolation("lease file", f"{place} does not lead, and its file says yes")
         else:
             self.counts["yes, cannot be removed"] += 1
 
 
-class ShowingAgent(Agent):
+class LeaseFileAgent(Agent):
     """An agent that updates lease files in the same order as the real election driver."""
 
-    watch: Watch
-    leases: UnremovableLeases
+    watch: LeaseFileChecker
+    leases: FaultyLeaseFileWriter
     process: str
 
     def start(self) -> None:
         self._at_its_clock()
-        self.leases = UnremovableLeases(self.watch.place(self) / "s", self.place, self.lease_ns)
+        self.leases = FaultyLeaseFileWriter(self.watch.place(self) / "s", self.place, self.lease_ns)
         self.process = self.leases._marker = self.watch.began(self)
         super().start()
 
@@ -208,20 +208,20 @@ class ShowingAgent(Agent):
 
 
 @contextmanager
-def watched(
+def lease_file_simulation(
     directory: Path,
     seed: int,
     *,
-    agent: type[ShowingAgent] = ShowingAgent,
+    agent: type[LeaseFileAgent] = LeaseFileAgent,
     script: str = "",
     operators: bool = False,
-) -> Iterator[tuple[Storm, Watch]]:
+) -> Iterator[tuple[FaultSimulation, LeaseFileChecker]]:
     """Yield a seed's fault schedule, with agents that write lease files, and the checker of those files.
 
     The files are also checked between events. Runtime directories are occasionally read-only.
     """
-    watch = Watch(directory, script or SCRIPT.read_text())
-    storm = Storm(seed, operators=operators)
+    watch = LeaseFileChecker(directory, script or SCRIPT.read_text())
+    storm = FaultSimulation(seed, operators=operators)
     kind = type("Showing", (agent,), {"watch": watch})
     storm.world.agent_type = kind
     for node in storm.world.nodes.values():

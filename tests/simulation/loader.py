@@ -86,7 +86,7 @@ def _imported_by(name: str) -> frozenset[str]:
     return frozenset(found)
 
 
-def _touched_by(changed: str) -> set[str]:
+def _affected_modules(changed: str) -> set[str]:
     """Return the changed module and all protocol and simulation modules that import it transitively."""
     files = [name for name, module in sys.modules.items() if name.startswith(COPIED) and module.__file__]
     touched = {changed} & sys.modules.keys()
@@ -96,7 +96,7 @@ def _touched_by(changed: str) -> set[str]:
 
 
 @contextmanager
-def _set_aside(names: set[str]) -> Iterator[None]:
+def _unloaded(names: set[str]) -> Iterator[None]:
     """Temporarily remove the original modules from `sys.modules` and their packages."""
     true = {name: sys.modules.pop(name) for name in names}
     for name in true:
@@ -119,7 +119,7 @@ def load(change: Change, module: str) -> ModuleType:
     """
     import_module(module)
     finder = Finder(change)
-    with _set_aside(_touched_by(finder.name)):
+    with _unloaded(_affected_modules(finder.name)):
         sys.meta_path.insert(0, finder)
         try:
             copy = import_module(module)

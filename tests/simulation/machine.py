@@ -10,7 +10,7 @@ from leader.protocol.quorum import JointQuorum
 from leader.protocol.resume import LeaseResumeScope
 from tests.simulation.clock import BootClock
 
-SHORTEST_NS = 1000
+MIN_LATENCY_NS = 1000
 
 
 @dataclass(slots=True, eq=False)
@@ -27,16 +27,16 @@ class Disk:
 
 
 @dataclass(slots=True)
-class Habits:
+class HostBehavior:
     """A host's latencies in nanoseconds, and its fault injection callbacks."""
 
-    term_ns: Callable[[], int] = lambda: SHORTEST_NS
-    jobs_ns: Callable[[], int] = lambda: SHORTEST_NS
-    hooks_ns: Callable[[], int] = lambda: SHORTEST_NS
+    term_ns: Callable[[], int] = lambda: MIN_LATENCY_NS
+    jobs_ns: Callable[[], int] = lambda: MIN_LATENCY_NS
+    hooks_ns: Callable[[], int] = lambda: MIN_LATENCY_NS
     """Duration of the hooks for one event, if there are any."""
-    clients_ns: Callable[[], int] = lambda: SHORTEST_NS
+    clients_ns: Callable[[], int] = lambda: MIN_LATENCY_NS
     """Time until clients have received their last responses."""
-    start_ns: Callable[[], int] = lambda: SHORTEST_NS
+    start_ns: Callable[[], int] = lambda: MIN_LATENCY_NS
     """Time until the replacement process starts after a reload."""
     sends_at_death: Callable[[], bool] = lambda: True
     """Whether queued requests are still sent when the agent dies."""
@@ -59,7 +59,7 @@ class Setup:
     elections: tuple[str, ...]
     voters: JointQuorum
     configuration: QuorumConfiguration
-    habits: Habits
+    habits: HostBehavior
     preempt: bool = False
     preempt_delay_ms: int = 0
     hooked: tuple[str, ...] = ()
@@ -72,7 +72,7 @@ def outcome(operation: type[LeaseOperation], verdict: LeaseVerdict) -> str:
     return f"{operation.__name__.removesuffix('Lease').removesuffix('Run').lower()}: {verdict}"
 
 
-def words(effect: LeadershipGained | LeadershipEnded | LeaseClaimFailed) -> str:
+def describe_effect(effect: LeadershipGained | LeadershipEnded | LeaseClaimFailed) -> str:
     """Format an effect for the transcript."""
     match effect:
         case LeadershipGained(holder, resumed):

@@ -10,14 +10,14 @@ ELECTOR = "leader/protocol/elector.py"
 ELECTORATE = "leader/protocol/electorate.py"
 CALLS = "leader/protocol/calls.py"
 AGENT = "tests/simulation/agent.py"
-LEAVING = "leader/agent/shutdown.py"
+SHUTDOWN = "leader/agent/shutdown.py"
 INSTANCE = "tests/simulation/instance.py"
 MEMBER = "leader/protocol/member.py"
 PREFERENCE = "leader/protocol/successors.py"
 QUORUM = "leader/protocol/quorum.py"
 RESUME = "leader/protocol/resume.py"
 TENURE = "leader/protocol/tenure.py"
-WITNESS = "leader/protocol/instance_tracker.py"
+INSTANCE_TRACKER = "leader/protocol/instance_tracker.py"
 
 CHANGES = "tests.simulation.changes_seeds"
 OPERATORS = "tests.simulation.operators_seeds"
@@ -94,7 +94,7 @@ MUTANTS = (
         "takes without watching",
         "R1",
         "slow-disk",
-        WITNESS,
+        INSTANCE_TRACKER,
         "return moment is not None and moment <= now",
         "return moment is not None",
     ),
@@ -102,7 +102,7 @@ MUTANTS = (
         "no watch",
         "R1",
         "watch",
-        WITNESS,
+        INSTANCE_TRACKER,
         "return self.unchanged_since + max(self.max_lease_ms, lease_ms) * NS_PER_MS",
         "return self.unchanged_since",
     ),
@@ -110,7 +110,7 @@ MUTANTS = (
         "watch too short",
         "R1",
         "watch",
-        WITNESS,
+        INSTANCE_TRACKER,
         "return self.unchanged_since + max(self.max_lease_ms, lease_ms) * NS_PER_MS",
         "return self.unchanged_since + max(self.max_lease_ms, lease_ms) * NS_PER_MS * 9 // 10",
     ),
@@ -118,7 +118,7 @@ MUTANTS = (
         "only its own lease is watched",
         "R1",
         "record-with-a-longer-lease",
-        WITNESS,
+        INSTANCE_TRACKER,
         "max(self.max_lease_ms, lease_ms)",
         "lease_ms",
         by_seeds=False,
@@ -127,7 +127,7 @@ MUTANTS = (
         "a longer lease is forgotten with its record",
         "R1",
         "shorter-lease-after-forgetting",
-        WITNESS,
+        INSTANCE_TRACKER,
         "        self.max_lease_ms = max(self.max_lease_ms, record.lease_ms)",
         "        self.max_lease_ms = record.lease_ms",
         by_seeds=False,
@@ -136,7 +136,7 @@ MUTANTS = (
         "watch goes on over a new version",
         "R1",
         "watch",
-        WITNESS,
+        INSTANCE_TRACKER,
         "if known is None or (known.process, known.version) != (record.process, record.version):",
         "if known is None or known.process != record.process:",
     ),
@@ -144,7 +144,7 @@ MUTANTS = (
         "fresh is taken as released",
         "R1",
         "flush",
-        WITNESS,
+        INSTANCE_TRACKER,
         "if self.record.state is LeaseState.RELEASED:",
         "if self.record.state is not LeaseState.HELD:",
     ),
@@ -526,7 +526,7 @@ MUTANTS = (
         "an older notice is accepted",
         "notices",
         "late-notice",
-        WITNESS,
+        INSTANCE_TRACKER,
         "            or record.version.sequence <= known.version.sequence\n        ):",
         "        ):",
     ),
@@ -688,7 +688,7 @@ MUTANTS = (
         "a drain that is given up leaves a trace",
         "drains",
         "drain-beside-another",
-        LEAVING,
+        SHUTDOWN,
         "    finally:\n        member.end_drain(election)",
         "    except Exception:\n        member.end_drain(election)",
         seeds=OPERATORS,
@@ -697,7 +697,7 @@ MUTANTS = (
         "a drain does not hand over when its jobs have ended",
         "drains",
         "drain",
-        LEAVING,
+        SHUTDOWN,
         "await wait_until(lambda: is_shutting_down() or not has_jobs())",
         "await wait_until(is_shutting_down)",
         seeds=OPERATORS,
@@ -706,7 +706,7 @@ MUTANTS = (
         "a drain waits for no job",
         "drains",
         "drain",
-        LEAVING,
+        SHUTDOWN,
         "return None if has_jobs() else hand_over()",
         "return hand_over()",
         seeds=OPERATORS,

@@ -7,12 +7,12 @@ from typing import Protocol
 from leader.protocol.calls import LeaseRequest, PublishedLeaseRecord
 from leader.protocol.events import NS_PER_MS, Instant
 from leader.protocol.runs import RunRecord
-from tests.simulation.instance import Executed, Request
+from tests.simulation.instance import Request, ScriptResult
 from tests.simulation.timeline import LEASE_NS, Timeline
 
 REQUESTS, REPLIES, NOTICES = "requests", "replies", "notices"
 DIRECTIONS = (REQUESTS, REPLIES, NOTICES)
-LONGEST_HOLD_UP_NS = LEASE_NS // 50
+MAX_REORDER_DELAY_NS = LEASE_NS // 50
 
 
 class Recipient(Protocol):
@@ -21,10 +21,10 @@ class Recipient(Protocol):
     place: str
     names: tuple[str, ...]
 
-    def receive(self, sent: "Sent", executed: Executed) -> None:
+    def receive(self, sent: "InFlightRequest", executed: ScriptResult) -> None:
         """Handle a reply."""
 
-    def give_up(self, sent: "Sent") -> None:
+    def give_up(self, sent: "InFlightRequest") -> None:
         """Stop waiting for a reply."""
 
     def notice(self, name: str, notices: tuple[PublishedLeaseRecord, ...] | tuple[RunRecord, ...]) -> None:
@@ -34,12 +34,12 @@ class Recipient(Protocol):
 class Destination(Protocol):
     """A server, as the network sees it."""
 
-    def arrive(self, sent: "Sent") -> None:
+    def arrive(self, sent: "InFlightRequest") -> None:
         """Handle a request."""
 
 
 @dataclass(frozen=True, slots=True)
-class Weather:
+class NetworkConditions:
     """Network conditions: delays in nanoseconds, and fault probabilities."""
 
     shortest_ns: int = NS_PER_MS // 5
@@ -55,7 +55,7 @@ class Weather:
 
 
 @dataclass(slots=True)
-class Sent:
+class InFlightRequest:
     """A script call in flight: its lease requests, their times on the sender's clock, and its deadline."""
 
     agent: Recipient
@@ -82,7 +82,7 @@ class Network:
 
     def __init__(self, time: Timeline) -> None:
         self.time = time
-        self.weather = Weather()
+        self.weather = NetworkConditions()
         self.destinations: dict[str, Destination] = {}
         """The server that each instance name resolves to."""
         self.misdirected: dict[tuple[str, str], Destination] = {}
@@ -93,7 +93,7 @@ class Network:
         """Blocked paths: (`place`, instance name, direction)."""
         self.holds: list[Hold] = []
         self.epoch = 0
-        self.ambush: Callable[[Sent, Destination], None] | None = None
+        self.ambush: Callable[[InFlightRequest, Destination], None] | None = None
         """Called before delivering a request that has already timed out."""
 
     # Partitions.
@@ -114,15 +114,17 @@ class Network:
 
     # Message delivery.
 
-    def request(self, sent: Sent) -> None:
+    def request(self, sent: InFlightRequest) -> None:
         """Send a script call to its instance."""
         self._carry(REQUESTS, sent, self._arrive, sent)
 
-    def reply(self, sent: Sent, executed: Executed) -> None:
+    def reply(self, sent: InFlightRequest, executed: ScriptResult) -> None:
         """Send a reply to its agent; it may arrive after the timeout."""
         self._carry(REPLIES, sent, self._hand_over, sent, executed)
 
-    def _carry(self, direction: str, sent: Sent, deliver: Callable[..., None], *arguments: object) -> None:
+    def _carry(
+        self, direction: str, sent: InFlightRequest, deliver: Callable[..., None], *arguments: object
+    ) -> None:
         if self.holds:
             operations = [call.operation for call, _ in sent.calls]
             asked = [call.operation for call in sent.request.ticks]
@@ -155,7 +157,7 @@ class Network:
                 return True
         return False
 
-    def _arrive(self, sent: Sent) -> None:
+    def _arrive(self, sent: InFlightRequest) -> None:
         if sent.epoch == self.epoch:
             destination = self._destination(sent.agent.place, sent.name)
             if self.ambush is not None and self.time.now > sent.expires_at:
@@ -164,17 +166,17 @@ class Network:
         else:
             self.expect_silence(sent)
 
-    def _hand_over(self, sent: Sent, executed: Executed) -> None:
+    def _hand_over(self, sent: InFlightRequest, executed: ScriptResult) -> None:
         if sent.epoch == self.epoch:
             sent.agent.receive(sent, executed)
         else:
             self.expect_silence(sent)
 
-    def refuse(self, sent: Sent) -> None:
+    def refuse(self, sent: InFlightRequest) -> None:
         """Report a refused connection to the agent after a short delay."""
         self.time.after(self._near_delay(), sent.agent.give_up, sent)
 
-    def expect_silence(self, sent: Sent) -> None:
+    def expect_silence(self, sent: InFlightRequest) -> None:
         """Schedule the request's timeout."""
         if not sent.awaited:
             sent.awaited = True
@@ -223,7 +225,7 @@ class Network:
             if delay is not None:
                 delay += number * self.time.cruel_ns() // 4
                 if self.time.chance(self.weather.notices_held_up):
-                    delay += int(self.time.random.random() * LONGEST_HOLD_UP_NS)
+                    delay += int(self.time.random.random() * MAX_REORDER_DELAY_NS)
                 self.time.after(delay, self._notice, recipient, name, notices, self.epoch)
 
     def _notice(

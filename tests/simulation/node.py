@@ -16,9 +16,9 @@ from leader.protocol.quorum import JointQuorum
 from leader.protocol.resume import LeaseResumeScope
 from tests.simulation.agent import Agent
 from tests.simulation.clock import BootClock
-from tests.simulation.machine import Disk, Habits, Setup
+from tests.simulation.machine import Disk, HostBehavior, Setup
 from tests.simulation.network import Network
-from tests.simulation.promises import Promises
+from tests.simulation.promises import InvariantChecker
 from tests.simulation.timeline import LEASE_MS, WALL_MS
 
 
@@ -35,14 +35,14 @@ class Node:
 
     name: str
     network: Network
-    promises: Promises
+    promises: InvariantChecker
     elections: tuple[str, ...]
     voters: JointQuorum
     configuration: QuorumConfiguration
     clock: BootClock = field(default_factory=BootClock)
     priority: int = 100
     wall_ms: int = WALL_MS
-    habits: Habits = field(default_factory=Habits)
+    habits: HostBehavior = field(default_factory=HostBehavior)
     place: str = ""
     machine: str = ""
     boot: int = 1

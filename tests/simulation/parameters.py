@@ -7,12 +7,12 @@ from typing import TypeVar
 
 from leader.protocol.events import NS_PER_MS
 from tests.simulation.clock import BootClock
-from tests.simulation.network import Weather
+from tests.simulation.network import NetworkConditions
 from tests.simulation.timeline import LEASE_MS
 
 T = TypeVar("T")
 
-EDGES = (953, 953, 953, 1000, 1047, 1047, 1047)
+CLOCK_RATES = (953, 953, 953, 1000, 1047, 1047, 1047)
 """Host clock rates in thousandths; most are at the drift limit that promise 1 allows."""
 
 NODE_FAULTS = ("freeze", "crash", "reboot", "stop", "full disk", "copy")
@@ -22,8 +22,8 @@ DATA_FAULTS = ("restart with older data", "restart with no data", "flush", "evic
 INSTANCE_FAULTS = ("restart with all data", "hang", "down", "ineligible", "clock step", "liar", "another id")
 ADDRESS_FAULTS = ("swap address", "misdirect")
 NETWORK_FAULTS = ("cut", "cut one way", "isolate", *ADDRESS_FAULTS)
-STORIES = ("relay", "move")
-ALL_FAULTS = (*NODE_FAULTS, *OPERATORS, *DATA_FAULTS, *INSTANCE_FAULTS, *NETWORK_FAULTS, *STORIES)
+SCRIPTED_FAULTS = ("relay", "move")
+ALL_FAULTS = (*NODE_FAULTS, *OPERATORS, *DATA_FAULTS, *INSTANCE_FAULTS, *NETWORK_FAULTS, *SCRIPTED_FAULTS)
 CHANGE = "change the quorum"
 RELOAD = "reload"
 DRAIN, JOB = "drain", "a job begins"
@@ -35,24 +35,24 @@ LONG_AGO_MS = 1_000_000
 TERM_AHEAD = 10**9
 """For wall clocks that are far behind: their initial value, and the term that every node has saved."""
 
-STRAY = "Z"
+MISCONFIGURED_NODE = "Z"
 """The node with a mismatched configuration."""
 SPARE = "9"
 """An instance that only a misconfigured or moved node lists."""
 
-STRIKES = ("freeze", "crash", "isolate", "hang")
+TARGETED_FAULTS = ("freeze", "crash", "isolate", "hang")
 """Faults that may be injected just before an effect is executed."""
 
 
 @dataclass(frozen=True, slots=True)
-class Climate:
+class SimulationParameters:
     """Parameters drawn from the seed before the simulation starts. Rates are faults per lease."""
 
     instances: tuple[str, ...]
     elections: tuple[str, ...]
     nodes: tuple[tuple[str, BootClock, int], ...]
     """Name, clock, priority."""
-    weather: Weather
+    weather: NetworkConditions
     rates: dict[str, float]
     strike_share: float
     strikes: tuple[str, ...]
@@ -84,31 +84,33 @@ class Climate:
         return self.stray == "list" or LATE in self.rates
 
 
-def draw(random: Random, *, operators: bool = False, changes: bool = False) -> Climate:
+def draw(random: Random, *, operators: bool = False, changes: bool = False) -> SimulationParameters:
     """Draw one seed's parameters; the flags make operator actions or quorum changes frequent."""
     if changes:
-        return _changing(draw(random, operators=operators), random)
+        return _with_quorum_changes(draw(random, operators=operators), random)
     count = random.choice((3, 3, 3, 3, 3, 3, 3, 5, 5, 4, 1, 1))
     instances = tuple("12345"[:count])
     stray = random.choice(("list", "lease")) if count == 3 and random.random() < 0.2 else ""
     wall = random.choice(("honest", "one fast", "wild", "behind"))
-    rates = _busy(random) if operators else _rates(random)
+    rates = _operator_rates(random) if operators else _rates(random)
     if stray == "list":
         rates = {
             fault: rate
             for fault, rate in rates.items()
-            if fault not in (*DATA_FAULTS, *STORIES, *ADDRESS_FAULTS, "liar")
+            if fault not in (*DATA_FAULTS, *SCRIPTED_FAULTS, *ADDRESS_FAULTS, "liar")
         }
     elif stray == "lease":  # if a majority loses rule R10's stored configuration, the mismatch goes unseen
-        rates = {fault: rate for fault, rate in rates.items() if fault not in (*DATA_FAULTS, *STORIES)}
-    return Climate(
+        rates = {
+            fault: rate for fault, rate in rates.items() if fault not in (*DATA_FAULTS, *SCRIPTED_FAULTS)
+        }
+    return SimulationParameters(
         instances=instances,
         elections=("default",) if random.random() < 0.9 else ("default", "reports"),
         nodes=_nodes(random),
-        weather=_weather(random, keeps_data=not any(rates.get(fault) for fault in DATA_FAULTS)),
+        weather=_network_conditions(random, keeps_data=not any(rates.get(fault) for fault in DATA_FAULTS)),
         rates=rates,
         strike_share=random.choice((0.0, 0.01, 0.05)),
-        strikes=tuple(random.sample(STRIKES, 2)),
+        strikes=tuple(random.sample(TARGETED_FAULTS, 2)),
         slow_disk=random.choice((0.0, 0.1)),
         slow_jobs=random.choice((0.0, 0.5)),
         ambushes=0.0 if stray else random.choice((0.0, 0.0, 0.3)),
@@ -121,22 +123,22 @@ def draw(random: Random, *, operators: bool = False, changes: bool = False) -> C
     )
 
 
-def with_reloads(climate: Climate, random: Random) -> Climate:
+def with_reloads(climate: SimulationParameters, random: Random) -> SimulationParameters:
     """Add agent reloads, and hooks for half of the seeds."""
     rates = climate.rates | {RELOAD: random.choice((0.1, 0.3, 0.8))}
     return replace(climate, rates=rates, hooked=random.random() < 0.5)
 
 
-def with_drains(climate: Climate, random: Random) -> Climate:
+def with_drains(climate: SimulationParameters, random: Random) -> SimulationParameters:
     """Add jobs and drains for half of the seeds."""
     if random.random() < 0.5:
         return climate
     return replace(climate, rates=climate.rates | {DRAIN: random.choice((0.3, 0.8, 2.0)), JOB: 3.0})
 
 
-def _changing(climate: Climate, random: Random) -> Climate:
+def _with_quorum_changes(climate: SimulationParameters, random: Random) -> SimulationParameters:
     """Adapt the parameters to continual quorum changes under faults."""
-    left_out = (*STORIES, *ADDRESS_FAULTS)
+    left_out = (*SCRIPTED_FAULTS, *ADDRESS_FAULTS)
     rates = {fault: rate for fault, rate in climate.rates.items() if fault not in left_out}
     rates |= {CHANGE: random.choice((0.5, 1.5, 4.0)), POWER_CUT: random.choice((0.1, 0.3))}
     if random.random() < 0.25:
@@ -154,12 +156,12 @@ def _changing(climate: Climate, random: Random) -> Climate:
 
 def _nodes(random: Random) -> tuple[tuple[str, BootClock, int], ...]:
     count = random.choice((2, 2, 2, 3, 3, 3, 4, 5, 6))
-    clocks = [BootClock(random.choice(EDGES), random.randrange(10**15)) for _ in range(count)]
+    clocks = [BootClock(random.choice(CLOCK_RATES), random.randrange(10**15)) for _ in range(count)]
     priorities = [100, *(random.choice((0, 50, 100, 100, 100)) for _ in range(count - 1))]
     return tuple(zip(NODES[:count], clocks, priorities, strict=True))
 
 
-def _weather(random: Random, *, keeps_data: bool) -> Weather:
+def _network_conditions(random: Random, *, keeps_data: bool) -> NetworkConditions:
     """Draw network conditions; duplicate requests only if no instance loses data.
 
     The real transports never deliver a request twice, and none is resent (rule R8). This matters: an observe
@@ -167,7 +169,7 @@ def _weather(random: Random, *, keeps_data: bool) -> Weather:
     unchanged.
     """
     shortest = random.choice((NS_PER_MS // 5, 5 * NS_PER_MS))
-    return Weather(
+    return NetworkConditions(
         shortest_ns=shortest,
         longest_ns=shortest * random.choice((2, 10)),
         late=pick(random, (0.0, 0.01, 0.05, 0.2)),
@@ -186,7 +188,7 @@ def _rates(random: Random) -> dict[str, float]:
     return {fault: random.choice((0.1, 0.3, 0.8)) for fault in chosen}
 
 
-def _busy(random: Random) -> dict[str, float]:
+def _operator_rates(random: Random) -> dict[str, float]:
     """Draw rates for frequent operator actions, with or without other faults."""
     acts = {action: random.choice((0.1, 0.3, 0.8)) for action in OPERATORS if random.random() < 0.6}
     return acts if random.random() < 0.6 else _rates(random) | acts

@@ -3,19 +3,19 @@
 from collections.abc import Callable
 
 from leader.protocol.calls import LeaseState
-from tests.simulation.instance import NOTHING
+from tests.simulation.instance import EMPTY_SNAPSHOT
 from tests.simulation.node import Node
 from tests.simulation.parameters import SPARE
 from tests.simulation.timeline import LEASE_NS
 from tests.simulation.world import World
 
-IfRaging = Callable[[Callable[[], None]], None]
+IfFaultsActive = Callable[[Callable[[], None]], None]
 
 
-class Plays:
+class ScriptedFaults:
     """The scripted faults of one simulation; at most one is active."""
 
-    def __init__(self, world: World, if_raging: IfRaging) -> None:
+    def __init__(self, world: World, if_raging: IfFaultsActive) -> None:
         self.world = world
         self._if_raging = if_raging
         self._on_stage = False
@@ -57,7 +57,7 @@ class Plays:
         first, shared, other = (self.world.servers[name] for name in names)
         nodes[0].crash()
         first.go_down()
-        shared.restart(NOTHING)
+        shared.restart(EMPTY_SNAPSHOT)
         other.restart()
         nodes[-1].start()
         self._after(self.world.random.uniform(1.3, 2.3), self._all_back)

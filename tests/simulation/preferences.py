@@ -10,7 +10,7 @@ from leader.protocol.events import NS_PER_MS, CandidateNode, Instant
 
 
 @dataclass(slots=True)
-class Room:
+class PreemptionState:
     """Preemption state of one agent in one election."""
 
     since: dict[str, tuple[str, Instant, Instant]] = field(default_factory=dict)
@@ -20,18 +20,18 @@ class Room:
     """Number of consecutive preemptions after which this same agent became leader again."""
 
 
-class Preferences:
+class PreemptionChecker:
     """Checker for all preemptions in one simulation."""
 
     def __init__(self) -> None:
-        self._rooms: dict[tuple[object, str], Room] = {}
+        self._rooms: dict[tuple[object, str], PreemptionState] = {}
         self._made_room: dict[str, object] = {}
         """Per election, the agent that was last preempted, if there has been no leader since."""
         self.in_vain = 0
         """Number of preemptions that followed one in which no successor took over."""
 
-    def _room(self, agent: object, election: str) -> Room:
-        return self._rooms.setdefault((agent, election), Room())
+    def _room(self, agent: object, election: str) -> PreemptionState:
+        return self._rooms.setdefault((agent, election), PreemptionState())
 
     def shown(
         self, agent: object, election: str, seen: Iterable[CandidateNode], own: tuple[int, int], now: Instant

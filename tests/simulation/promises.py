@@ -33,14 +33,14 @@ from leader.protocol.events import (
 from leader.protocol.member import ElectionWithdrawn, NodeElectionCoordinator
 from leader.protocol.quorum import JointQuorum
 from tests.simulation.clock import BootClock
-from tests.simulation.drains import Drains
-from tests.simulation.hooks import Hooks
-from tests.simulation.preferences import Preferences
-from tests.simulation.server import ABSURD_TERM
+from tests.simulation.drains import DrainChecker
+from tests.simulation.hooks import HookChecker
+from tests.simulation.preferences import PreemptionChecker
+from tests.simulation.server import IMPLAUSIBLE_TERM
 from tests.simulation.timeline import LEASE_NS, Timeline
 
 
-class BrokenPromise(Exception):
+class InvariantViolation(Exception):
     """A protocol guarantee was violated."""
 
     def __init__(self, promise: str, what: str) -> None:
@@ -83,7 +83,7 @@ class Server(Protocol):
 
 
 @dataclass(slots=True)
-class Seat:
+class ObservedElectorState:
     """Externally observed state of one agent in one election."""
 
     holder: LeaseHolder | None = None
@@ -108,7 +108,7 @@ class Seat:
 
 
 @dataclass(frozen=True, slots=True)
-class Reign:
+class LatestLeadership:
     """The leadership with the highest term so far, and its voters' data loss counts when it began."""
 
     holder: LeaseHolder
@@ -124,7 +124,7 @@ class Claim:
     highest_before: int
 
 
-class Promises:
+class InvariantChecker:
     """All invariant checkers of one simulation."""
 
     def __init__(
@@ -140,18 +140,18 @@ class Promises:
         """Whether faults have stopped, so that an unplanned loss of leadership is a violation."""
         self.gains: Counter[str] = Counter()
         """Number of leaderships gained, per election."""
-        self.preferences = Preferences()
-        self.hooks = Hooks(self._break)
-        self.drains = Drains(self._break)
+        self.preferences = PreemptionChecker()
+        self.hooks = HookChecker(self._break)
+        self.drains = DrainChecker(self._break)
         self.check_cron_handover: Callable[[Agent], None] | None = None
         """Set if agents monitor cron, and may therefore hand over without a request."""
         self.questions = 0
         self.answered_yes = 0
-        self._seats: dict[tuple[Agent, str], Seat] = {}
-        self._active: dict[str, dict[Agent, Seat]] = {}
+        self._seats: dict[tuple[Agent, str], ObservedElectorState] = {}
+        self._active: dict[str, dict[Agent, ObservedElectorState]] = {}
         self._told: dict[str, dict[int, int]] = {}
         """Per election and term, the true time until which a client may rely on a reported leadership."""
-        self._reigns: dict[str, Reign] = {}
+        self._reigns: dict[str, LatestLeadership] = {}
         self._released: set[tuple[str, Disk, int]] = set()
         self._excused: set[tuple[str, Disk, int]] = set()
         """Leaderships (election, disk, term) that unavoidably repeat a term; they may be resumed."""
@@ -168,14 +168,14 @@ class Promises:
 
     def _break(self, promise: str, what: str) -> None:
         self.time.tell(f"BROKEN {promise}: {what}")
-        raise BrokenPromise(promise, what)
+        raise InvariantViolation(promise, what)
 
     # Agent actions.
 
-    def _seat(self, agent: Agent, election: str) -> Seat:
+    def _seat(self, agent: Agent, election: str) -> ObservedElectorState:
         seat = self._seats.get((agent, election))
         if seat is None:
-            seat = self._seats[agent, election] = Seat()
+            seat = self._seats[agent, election] = ObservedElectorState()
         return seat
 
     def told(
@@ -196,7 +196,7 @@ class Promises:
         """Record a reply's vote, wall clock and term before the agent handles it."""
         seat = self._seat(agent, election)
         seat.clocks[reply.instance] = reply.wall_ms
-        if reply.result.record.term < ABSURD_TERM:
+        if reply.result.record.term < IMPLAUSIBLE_TERM:
             seat.seen_term = max(seat.seen_term, reply.result.record.term)
         call, at = asked
         if reply.result.verdict is LeaseVerdict.GRANTED and isinstance(
@@ -284,7 +284,9 @@ class Promises:
         if wrong:
             self._break("preference", f"{agent.place} made room for {successor}: {wrong}")
 
-    def _gained(self, agent: Agent, election: str, seat: Seat, gained: LeadershipGained) -> None:
+    def _gained(
+        self, agent: Agent, election: str, seat: ObservedElectorState, gained: LeadershipGained
+    ) -> None:
         holder, reign = gained.holder, self._reigns.get(election)
         self.gains[election] += 1
         self.preferences.gained(agent, election, agent.now)
@@ -299,7 +301,7 @@ class Promises:
         self._judge_what_was_told(agent, election, holder)
         if reign is None or holder.term >= reign.holder.term:
             losses = {name: self.servers[name].losses for name in self._voters(seat, holder)}
-            self._reigns[election] = Reign(holder, losses)
+            self._reigns[election] = LatestLeadership(holder, losses)
         seat.holder, seat.over = holder, False
         seat.dismissed = seat.dismissed and gained.resumed  # a step-down during a resume applies after it
         seat.until = 0
@@ -318,11 +320,18 @@ class Promises:
                 del told[term]
 
     @staticmethod
-    def _voters(seat: Seat, holder: LeaseHolder) -> set[str]:
+    def _voters(seat: ObservedElectorState, holder: LeaseHolder) -> set[str]:
         """Return the servers that voted, ignoring aliases: a process ID starts with its server's name."""
         return {process[0] for process, _, _ in seat.votes.get(holder, {}).values()}
 
-    def _excuse(self, agent: Agent, election: str, seat: Seat, reign: Reign, holder: LeaseHolder) -> None:
+    def _excuse(
+        self,
+        agent: Agent,
+        election: str,
+        seat: ObservedElectorState,
+        reign: LatestLeadership,
+        holder: LeaseHolder,
+    ) -> None:
         """Accept a repeated term only in the case that the protocol exempts.
 
         Every voter that both leaderships share has lost its data in between, this agent never saw the
@@ -342,7 +351,7 @@ class Promises:
         self._excused.add((election, agent.disk, holder.term))
         self.time.count("a repeated term that cannot be prevented")
 
-    def _lost(self, agent: Agent, seat: Seat) -> None:
+    def _lost(self, agent: Agent, seat: ObservedElectorState) -> None:
         if self.calm and not seat.dismissed:
             self._break("steady", f"{agent.place} lost the lease although nothing was wrong")
         seat.over = True
@@ -398,7 +407,7 @@ class Promises:
         if len(active) > 1:
             self._compare(agent, election, active)
 
-    def _stepped_back(self, agent: Agent, seat: Seat) -> None:
+    def _stepped_back(self, agent: Agent, seat: ObservedElectorState) -> None:
         """Check an agent that has stopped reporting itself as leader."""
         if seat.until > self.time.now and not seat.dismissed:
             left = (seat.until - self.time.now) / LEASE_NS
@@ -407,7 +416,7 @@ class Promises:
             )
         seat.until = min(seat.until, self.time.now)
 
-    def _compare(self, agent: Agent, election: str, active: dict[Agent, Seat]) -> None:
+    def _compare(self, agent: Agent, election: str, active: dict[Agent, ObservedElectorState]) -> None:
         for other in list(active):
             if other is agent:
                 continue
@@ -416,7 +425,7 @@ class Promises:
             del active[other]
 
     @staticmethod
-    def _sure_until(seat: Seat) -> Instant:
+    def _sure_until(seat: ObservedElectorState) -> Instant:
         """Return rule R3's deadline: the send time of the Q-th newest vote, one per process, plus 0.9 lease.
 
         It is computed independently of the elector and never decreases. During a quorum change, the list
@@ -425,7 +434,7 @@ class Promises:
         assert seat.holder is not None
         return seat.allowed.get(seat.holder, 0)
 
-    def _count(self, agent: Agent, seat: Seat, holder: LeaseHolder) -> None:
+    def _count(self, agent: Agent, seat: ObservedElectorState, holder: LeaseHolder) -> None:
         votes = seat.votes[holder]
         until = min(self._sure_by(votes, names, agent.lease_ns) for names in agent.voters.lists)
         seat.allowed[holder] = max(until, seat.allowed.get(holder, 0))

@@ -15,14 +15,14 @@ from leader.protocol.calls import PublishedLeaseRecord
 from leader.protocol.events import NS_PER_MS, Instant
 from leader.protocol.runs import RunRecord
 from tests.simulation.clock import BootClock
-from tests.simulation.instance import Executed
-from tests.simulation.network import Network, Sent
-from tests.simulation.redlock_instance import NO_CONFIGURATION, Asked, Command, Told
-from tests.simulation.redlock_summary import Account
+from tests.simulation.instance import ScriptResult
+from tests.simulation.network import InFlightRequest, Network
+from tests.simulation.redlock_instance import NO_CONFIGURATION, Command, CommandResult, LockOperation
+from tests.simulation.redlock_summary import LeadershipTotals
 from tests.simulation.timeline import LEASE_NS
 
 TTL_NS = LEASE_NS
-BEAT_NS = TTL_NS // 3
+HEARTBEAT_NS = TTL_NS // 3
 DRIFT_NS = TTL_NS // 100 + 2 * NS_PER_MS
 """Margin subtracted from the validity time: 1% of the TTL, plus 2 ms for Redis's expiry precision."""
 TIMEOUT_NS = 50 * NS_PER_MS
@@ -37,7 +37,7 @@ EXTENSION_TRIES = 3
 class Round:
     """One attempt to acquire or extend the lock on all instances."""
 
-    asked: Asked
+    asked: LockOperation
     value: str
     began: Instant
     unheard: set[str]
@@ -51,7 +51,12 @@ class RedlockClient:
     """A process that always contends for the lock, and leads while its lock is valid."""
 
     def __init__(
-        self, place: str, names: tuple[str, ...], clock: BootClock, network: Network, account: Account
+        self,
+        place: str,
+        names: tuple[str, ...],
+        clock: BootClock,
+        network: Network,
+        account: LeadershipTotals,
     ) -> None:
         self.place = place
         self.names = names
@@ -117,9 +122,9 @@ class RedlockClient:
 
     def _lock(self) -> None:
         """Set the key on all instances to a value unique to this attempt."""
-        self._begin(Asked.LOCK, self._time.unique(f"{self.place} "))
+        self._begin(LockOperation.LOCK, self._time.unique(f"{self.place} "))
 
-    def _begin(self, asked: Asked, value: str, tries_left: int = 0) -> None:
+    def _begin(self, asked: LockOperation, value: str, tries_left: int = 0) -> None:
         self._rounds += 1
         self._round = Round(asked, value, self.now, set(self.names), self._rounds, tries_left)
         self._send(asked, value)
@@ -136,7 +141,7 @@ class RedlockClient:
 
     def _fail_to_lock(self, round_: Round) -> None:
         """Unlock all instances, even those that did not confirm the lock, and retry later."""
-        self._send(Asked.UNLOCK, round_.value)
+        self._send(LockOperation.UNLOCK, round_.value)
         self._retry(self._lock)
 
     def _retry(self, action: Callable[[], None]) -> None:
@@ -153,7 +158,7 @@ class RedlockClient:
                 self._lose()
 
         self._when(valid_until, expire)
-        self._when(round_.began + BEAT_NS, lambda: self._extend(value, EXTENSION_TRIES))
+        self._when(round_.began + HEARTBEAT_NS, lambda: self._extend(value, EXTENSION_TRIES))
 
     def _extend(self, value: str, tries: int) -> None:
         if self._value != value:
@@ -161,7 +166,7 @@ class RedlockClient:
         if not self.leads:
             self._lose()
             return
-        self._begin(Asked.EXTEND, value, tries - 1)
+        self._begin(LockOperation.EXTEND, value, tries - 1)
 
     def _extended(self, round_: Round) -> None:
         """Apply an extension that a majority granted, provided the lock is still valid."""
@@ -179,32 +184,32 @@ class RedlockClient:
         elif round_.tries_left:
             self._retry(lambda: self._extend(round_.value, round_.tries_left))
         else:
-            self._when(round_.began + BEAT_NS, lambda: self._extend(round_.value, EXTENSION_TRIES))
+            self._when(round_.began + HEARTBEAT_NS, lambda: self._extend(round_.value, EXTENSION_TRIES))
 
     def _lose(self) -> None:
         """Stop leading, unlock all instances, and contend again."""
         value, self._value, self._round = self._value, "", None
         self._report()
-        self._send(Asked.UNLOCK, value)
+        self._send(LockOperation.UNLOCK, value)
         self._retry(self._lock)
 
     # Messages.
 
-    def _send(self, asked: Asked, value: str) -> None:
+    def _send(self, asked: LockOperation, value: str) -> None:
         """Send a command to all instances at once."""
         command = Command(NO_CONFIGURATION, self.place, (), asked=asked, value=value, serial=self._rounds)
         expires_at = self.clock.when(self.now + TIMEOUT_NS)
         for name in self.names:
-            self._network.request(Sent(self, name, command, (), expires_at, self._network.epoch))
+            self._network.request(InFlightRequest(self, name, command, (), expires_at, self._network.epoch))
 
-    def receive(self, sent: Sent, executed: Executed) -> None:
+    def receive(self, sent: InFlightRequest, executed: ScriptResult) -> None:
         """Handle a reply, unless the request has timed out."""
-        assert isinstance(executed, Told)
+        assert isinstance(executed, CommandResult)
         if not sent.answered:
             sent.answered = True
             self._whenever_awake(lambda: self._hear(sent, granted=executed.done, refused=not executed.done))
 
-    def give_up(self, sent: Sent) -> None:
+    def give_up(self, sent: InFlightRequest) -> None:
         """Stop waiting for a reply."""
         if not sent.answered:
             sent.answered = True
@@ -214,10 +219,10 @@ class RedlockClient:
         """Fail, because Redlock publishes no notifications."""
         raise AssertionError((name, notices))
 
-    def _hear(self, sent: Sent, *, granted: bool, refused: bool) -> None:
+    def _hear(self, sent: InFlightRequest, *, granted: bool, refused: bool) -> None:
         command, round_ = sent.request, self._round
         assert isinstance(command, Command)
-        if round_ is None or command.asked is Asked.UNLOCK or command.serial != round_.serial:
+        if round_ is None or command.asked is LockOperation.UNLOCK or command.serial != round_.serial:
             return
         round_.unheard.discard(sent.name)
         round_.granted += granted
@@ -230,7 +235,7 @@ class RedlockClient:
         if not won and round_.unheard:
             return
         self._round = None
-        if round_.asked is Asked.LOCK:
+        if round_.asked is LockOperation.LOCK:
             (self._locked if won else self._fail_to_lock)(round_)
         else:
             (self._extended if won else self._fail_to_extend)(round_)

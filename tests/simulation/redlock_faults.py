@@ -9,9 +9,9 @@ from random import Random
 from typing import Protocol
 
 from tests.simulation.clock import BootClock
-from tests.simulation.instance import NOTHING
-from tests.simulation.network import DIRECTIONS, Network, Weather
-from tests.simulation.parameters import EDGES
+from tests.simulation.instance import EMPTY_SNAPSHOT
+from tests.simulation.network import DIRECTIONS, Network, NetworkConditions
+from tests.simulation.parameters import CLOCK_RATES
 from tests.simulation.server import Server
 from tests.simulation.timeline import LEASE_NS, TIMERS, Timeline
 
@@ -58,7 +58,7 @@ class Node(Protocol):
         """Reboot the machine, killing the agent."""
 
 
-class Contest(Protocol):
+class ComparedSystem(Protocol):
     """A simulation of one of the two compared systems."""
 
     time: Timeline
@@ -106,7 +106,7 @@ class Plan:
     ends_at: int
     clocks: tuple[BootClock, ...]
     starts: tuple[int, ...]
-    weather: Weather
+    weather: NetworkConditions
     faults: tuple[Fault, ...]
 
 
@@ -130,9 +130,9 @@ ROWS = (
     Row("hung instance", ("hang",)),
     Row("partition", ("cut",)),
     Row("partition, one way", ("cut one way",)),
-    Row("hosts' clocks off by 4.7 %", rates=EDGES),
+    Row("hosts' clocks off by 4.7 %", rates=CLOCK_RATES),
     Row("all server clocks set back, and crash of an agent", ("clocks back", "crash")),
-    Row("partition, and hosts' clocks off by 4.7 %", ("cut",), rates=EDGES),
+    Row("partition, and hosts' clocks off by 4.7 %", ("cut",), rates=CLOCK_RATES),
 )
 
 
@@ -140,7 +140,7 @@ def draw(row: Row, seed: int, leases: int = LEASES) -> Plan:
     """Draw the plan of one run, which is the same for both systems."""
     random = Random(f"{row.name} {seed}")
     doubled = random.choice(row.doubled) if len(row.doubled) > 1 else row.doubled[0]
-    weather = Weather(
+    weather = NetworkConditions(
         late=random.choice(row.late),
         lost=random.choice(row.lost),
         doubled=doubled,
@@ -185,7 +185,7 @@ def _directions(random: Random, kind: str) -> tuple[str, ...]:
     return (random.choice(DIRECTIONS[:2]),)
 
 
-def unleash(contest: Contest, plan: Plan) -> None:
+def schedule_faults(contest: ComparedSystem, plan: Plan) -> None:
     """Schedule the plan's network conditions and faults."""
 
     def worsen() -> None:
@@ -193,10 +193,10 @@ def unleash(contest: Contest, plan: Plan) -> None:
 
     contest.time.at(WARM_UP_NS, worsen)
     for fault in plan.faults:
-        contest.time.at(fault.at, _strike, contest, fault)
+        contest.time.at(fault.at, _inject_fault, contest, fault)
 
 
-def _strike(contest: Contest, fault: Fault) -> None:
+def _inject_fault(contest: ComparedSystem, fault: Fault) -> None:
     server = contest.servers[fault.server]
     match fault.kind:
         case "pause":
@@ -216,27 +216,29 @@ def _strike(contest: Contest, fault: Fault) -> None:
             server.hang()
             contest.time.after(fault.lasts_ns, server.go_on)
         case "restart late":
-            _restart(contest, server, LEASE_NS * 11 // 10 + fault.soon_ns, lambda: server.restart(NOTHING))
+            _restart(
+                contest, server, LEASE_NS * 11 // 10 + fault.soon_ns, lambda: server.restart(EMPTY_SNAPSHOT)
+            )
         case "restart" | "restart empty" | "restart older":
             _restart(contest, server, fault.soon_ns, lambda: _start(server, fault.kind))
         case _:
-            _lose(server, fault)
+            _inject_server_fault(server, fault)
 
 
-def _pause(contest: Contest, fault: Fault) -> None:
+def _pause(contest: ComparedSystem, fault: Fault) -> None:
     agent = contest.machines[fault.node].agent
     if agent is not None and not agent.frozen:
         agent.freeze()
         contest.time.after(fault.lasts_ns, agent.thaw)
 
 
-def _cut(contest: Contest, fault: Fault) -> None:
+def _cut(contest: ComparedSystem, fault: Fault) -> None:
     for name in fault.servers:
         contest.network.cut(fault.node, name, *fault.directions)
         contest.time.after(fault.lasts_ns, contest.network.mend, fault.node, name)
 
 
-def _restart(contest: Contest, server: Server, down_ns: int, start: Callable[[], None]) -> None:
+def _restart(contest: ComparedSystem, server: Server, down_ns: int, start: Callable[[], None]) -> None:
     if server.up:
         server.go_down()
         contest.time.after(down_ns, start)
@@ -244,10 +246,12 @@ def _restart(contest: Contest, server: Server, down_ns: int, start: Callable[[],
 
 def _start(server: Server, kind: str) -> None:
     """Restart the server with its current data, no data or its latest snapshot."""
-    server.restart(None if kind == "restart" else NOTHING if kind == "restart empty" else server.saved())
+    server.restart(
+        None if kind == "restart" else EMPTY_SNAPSHOT if kind == "restart empty" else server.saved()
+    )
 
 
-def _lose(server: Server, fault: Fault) -> None:
+def _inject_server_fault(server: Server, fault: Fault) -> None:
     match fault.kind:
         case "save":
             server.save()

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from enum import Enum
 
 from leader.protocol.calls import HeartbeatReply, QuorumConfiguration
-from tests.simulation.instance import Data, Executed, ModelInstance, Request
+from tests.simulation.instance import InstanceSnapshot, ModelInstance, Request, ScriptResult
 from tests.simulation.network import Network
 from tests.simulation.server import Server
 from tests.simulation.timeline import LEASE_MS
@@ -18,7 +18,7 @@ NO_CONFIGURATION = QuorumConfiguration(0, "", 0)
 NO_REPLY = HeartbeatReply("", 0, None, "", ())
 
 
-class Asked(Enum):
+class LockOperation(Enum):
     """The commands: `SET key value NX PX ttl`, and two scripts that compare the value first."""
 
     LOCK = "lock"
@@ -30,14 +30,14 @@ class Asked(Enum):
 class Command(Request):
     """One command for one instance, delivered like a script call."""
 
-    asked: Asked = Asked.LOCK
+    asked: LockOperation = LockOperation.LOCK
     value: str = ""
     serial: int = 0
     """The number of the client's round that sent it."""
 
 
 @dataclass(frozen=True, slots=True)
-class Told(Executed):
+class CommandResult(ScriptResult):
     """The result of a command."""
 
     done: bool = False
@@ -52,7 +52,7 @@ class Lock:
 
 
 @dataclass(frozen=True, slots=True)
-class Locked(Data):
+class LockSnapshot(InstanceSnapshot):
     """A snapshot of a server's data: the lock key, if it exists."""
 
     lock: Lock | None = None
@@ -63,28 +63,28 @@ class LockInstance(ModelInstance):
 
     lock: Lock | None = None
 
-    def snapshot(self) -> Data:
+    def snapshot(self) -> InstanceSnapshot:
         """Return a snapshot of the current data."""
-        return Locked({}, None, "", {}, lock=self.lock)
+        return LockSnapshot({}, None, "", {}, lock=self.lock)
 
-    def restore(self, data: Data) -> None:
+    def restore(self, data: InstanceSnapshot) -> None:
         """Replace the current data with a snapshot."""
         super().restore(data)
-        self.lock = data.lock if isinstance(data, Locked) else None
+        self.lock = data.lock if isinstance(data, LockSnapshot) else None
 
-    def execute(self, request: Request, wall_ms: int) -> Executed:
+    def execute(self, request: Request, wall_ms: int) -> ScriptResult:
         """Execute one command at the given wall clock time."""
         assert isinstance(request, Command)
         if self.lock is not None and wall_ms > self.lock.expires_ms:
             self.lock = None
-        return Told("ok", NO_REPLY, (), done=self._carry_out_command(request, wall_ms))
+        return CommandResult("ok", NO_REPLY, (), done=self._carry_out_command(request, wall_ms))
 
     def _carry_out_command(self, command: Command, wall_ms: int) -> bool:
         mine = self.lock is not None and self.lock.value == command.value
-        if command.asked is Asked.UNLOCK:
+        if command.asked is LockOperation.UNLOCK:
             self.lock = None if mine else self.lock
             return mine
-        may = mine if command.asked is Asked.EXTEND else self.lock is None
+        may = mine if command.asked is LockOperation.EXTEND else self.lock is None
         if may:
             self.lock = Lock(command.value, wall_ms + LEASE_MS)
         return may

@@ -6,7 +6,7 @@ Each agent reports its leadership deadline whenever it changes, so the totals ar
 from tests.simulation.timeline import Timeline
 
 
-class Account:
+class LeadershipTotals:
     """Accumulated leadership time since `begins_at`."""
 
     def __init__(self, time: Timeline, begins_at: int) -> None:

@@ -3,21 +3,21 @@
 from collections import Counter
 from dataclasses import dataclass, field
 
-from tests.simulation.fault_schedule import HAND_OVER_LEASES, Storm
-from tests.simulation.instance import NOTHING
-from tests.simulation.promises import BrokenPromise
+from tests.simulation.fault_schedule import HAND_OVER_LEASES, FaultSimulation
+from tests.simulation.instance import EMPTY_SNAPSHOT
+from tests.simulation.promises import InvariantViolation
 from tests.simulation.timeline import LEASE_NS
 
-STORMS = 4
-STORM_LEASES = 13.0
+FAULT_PHASES = 4
+FAULT_PHASE_LEASES = 13.0
 SETTLING_LEASES = 1.2
 """Leases after faults stop in which a leader may still lose its lease, because its last votes came late."""
 GUARD_LEASES = 1.5
 STEADY_LEASES = 1.5
-FOUND_LEASES = 2.0
+MAX_ELECTION_LEASES = 2.0
 """Maximum true time to elect a leader after faults stop, in leases: one lease and one heartbeat on the
 slowest clock, plus half a lease of backoff after a claim that has just failed."""
-TAKEN_BACK_LEASES = 1.5
+REACQUIRE_LEASES = 1.5
 """An instance that lost its data votes for the current leader again within a lease and a heartbeat."""
 
 
@@ -45,7 +45,7 @@ def run_seed(
     changes: bool = False,
 ) -> Outcome:
     """Run the simulation for one seed: fault phases, each followed by a fault-free phase."""
-    storm = Storm(
+    storm = FaultSimulation(
         seed,
         keeps_log=keeps_log,
         checks_deadline=checks_deadline,
@@ -53,17 +53,17 @@ def run_seed(
         changes=changes,
         reloads=True,
     )
-    return run_storm(seed, storm)
+    return run_fault_schedule(seed, storm)
 
 
-def run_storm(seed: int, storm: Storm) -> Outcome:
+def run_fault_schedule(seed: int, storm: FaultSimulation) -> Outcome:
     """Alternate the schedule's fault phases with fault-free phases, and return the result."""
     outcome = Outcome(seed)
     try:
-        for _ in range(STORMS):
-            storm.rage(STORM_LEASES)
+        for _ in range(FAULT_PHASES):
+            storm.rage(FAULT_PHASE_LEASES)
             outcome.slowest_leases = max(outcome.slowest_leases, settle(storm))
-    except BrokenPromise as broken:
+    except InvariantViolation as broken:
         outcome.broken, outcome.what = broken.promise, str(broken)
     world = storm.world
     outcome.counts = world.time.counts
@@ -73,7 +73,7 @@ def run_storm(seed: int, storm: Storm) -> Outcome:
     return outcome
 
 
-def _hand_over(storm: Storm) -> None:
+def _hand_over(storm: FaultSimulation) -> None:
     """Check that a hand-over soon yields a new leader, despite duplicated and late notifications."""
     gains = storm.world.promises.gains
     leases = storm.hand_over()
@@ -83,10 +83,10 @@ def _hand_over(storm: Storm) -> None:
         return gains[storm.world.elections[0]] > before and storm.world.leader() is not None
 
     if leases and not storm.time.run_until(storm.time.now + int(leases * LEASE_NS), is_followed):
-        raise BrokenPromise("found", f"nobody leads {leases} leases after a planned hand-over")
+        raise InvariantViolation("found", f"nobody leads {leases} leases after a planned hand-over")
 
 
-def settle(storm: Storm) -> float:
+def settle(storm: FaultSimulation) -> float:
     """Stop the faults and check that a stable leader emerges; return the time to elect it, in leases."""
     world, began = storm.world, storm.time.now
     storm.calm()
@@ -94,23 +94,23 @@ def settle(storm: Storm) -> float:
     if not world.is_led() and storm.free():
         began = storm.time.now
         world.run_leases(SETTLING_LEASES)
-    found = storm.time.run_until(began + int(FOUND_LEASES * LEASE_NS), world.is_led)
+    found = storm.time.run_until(began + int(MAX_ELECTION_LEASES * LEASE_NS), world.is_led)
     took = (storm.time.now - began) / LEASE_NS
     if not found:
-        raise BrokenPromise("found", f"nobody leads {FOUND_LEASES} leases after the last fault")
+        raise InvariantViolation("found", f"nobody leads {MAX_ELECTION_LEASES} leases after the last fault")
     world.promises.calm = True
     world.run_leases(STEADY_LEASES)
     storm.rest()
     for name in storm.forgetful():
         world.time.count("an instance forgets in the calm")
-        world.servers[name].restart(NOTHING)
-        world.run_leases(TAKEN_BACK_LEASES)
+        world.servers[name].restart(EMPTY_SNAPSHOT)
+        world.run_leases(REACQUIRE_LEASES)
     world.sample()
     for agent in world.agents:
         world.promises.hooks.settled(agent)
     world.promises.calm = False
     if not storm.time.run_until(storm.time.now + int(HAND_OVER_LEASES * LEASE_NS), world.is_led):
-        raise BrokenPromise("steady", "the election is open again without a fault")
+        raise InvariantViolation("steady", "the election is open again without a fault")
     _hand_over(storm)
     if storm.forget_guard():
         world.run_leases(GUARD_LEASES)

@@ -6,13 +6,13 @@ from dataclasses import replace
 
 from leader.protocol.calls import MAX_TERM
 from leader.protocol.events import NS_PER_MS
-from tests.simulation.instance import NOTHING, Data, Executed, ModelInstance
-from tests.simulation.network import Network, Sent
+from tests.simulation.instance import EMPTY_SNAPSHOT, InstanceSnapshot, ModelInstance, ScriptResult
+from tests.simulation.network import InFlightRequest, Network
 from tests.simulation.timeline import WALL_MS
 
-REMEMBERED_SNAPSHOTS = 6
-ABSURD_TERM = MAX_TERM - 1
-LITTLE_MS = 3000
+MAX_SNAPSHOTS = 6
+IMPLAUSIBLE_TERM = MAX_TERM - 1
+CLOCK_JUMP_THRESHOLD_MS = 3000
 LONG_AGO_NS = 2**62
 
 
@@ -34,19 +34,19 @@ class Server:
         """Time of the last loss of run records."""
         self.jumped_at = -LONG_AGO_NS
         """Time of the last wall clock step of more than a few seconds, which invalidates record ages."""
-        self.on_ticks: Callable[[Server, Sent, Executed], None] | None = None
+        self.on_ticks: Callable[[Server, InFlightRequest, ScriptResult], None] | None = None
         """Called after each script call that concerns job runs."""
         self._wall_ms = wall_ms
         self._wall_rate = 1
-        self._waiting: list[Sent] = []
-        self._snapshots: deque[Data] = deque([NOTHING], maxlen=REMEMBERED_SNAPSHOTS)
+        self._waiting: list[InFlightRequest] = []
+        self._snapshots: deque[InstanceSnapshot] = deque([EMPTY_SNAPSHOT], maxlen=MAX_SNAPSHOTS)
 
     @property
     def wall_ms(self) -> int:
         """Return the current wall clock time."""
         return self._wall_ms + self.time.now // NS_PER_MS * self._wall_rate
 
-    def arrive(self, sent: Sent) -> None:
+    def arrive(self, sent: InFlightRequest) -> None:
         """Handle a request; a hung server queues it until it resumes."""
         if not self.up:
             self.network.refuse(sent)
@@ -69,15 +69,15 @@ class Server:
         """Save a snapshot that a later fault may restore."""
         self._snapshots.append(self.model.snapshot())
 
-    def saved(self) -> Data:
+    def saved(self) -> InstanceSnapshot:
         """Return the latest snapshot."""
         return self._snapshots[-1]
 
-    def older(self) -> Data:
+    def older(self) -> InstanceSnapshot:
         """Return a random saved snapshot."""
         return self.time.random.choice(self._snapshots)
 
-    def restart(self, data: Data | None = None) -> None:
+    def restart(self, data: InstanceSnapshot | None = None) -> None:
         """Restart as a new process with `data`, by default the current data."""
         self.up, self.hung = True, False
         self._waiting.clear()
@@ -87,7 +87,7 @@ class Server:
         what = "all its data" if data is None else "older data" if data.records else "no data"
         self.time.tell(f"{self.name} restarts with {what}")
 
-    def roll_back(self, data: Data) -> None:
+    def roll_back(self, data: InstanceSnapshot) -> None:
         """Revert to older data under the same `run_id`, as after replicating from a lagging server."""
         self._lose()
         self.model.roll_back(data)
@@ -106,7 +106,7 @@ class Server:
     def flush(self) -> None:
         """Delete all data and keep running."""
         self._lose()
-        self.model.restore(NOTHING)
+        self.model.restore(EMPTY_SNAPSHOT)
         self.time.tell(f"{self.name} is flushed")
 
     def evict(self, election: str | None) -> None:
@@ -141,18 +141,20 @@ class Server:
     @property
     def lies(self) -> bool:
         """Return whether any record has an implausible term."""
-        return any(record.term == ABSURD_TERM for record in self.model.records.values())
+        return any(record.term == IMPLAUSIBLE_TERM for record in self.model.records.values())
 
     def lie(self, election: str) -> None:
         """Store an implausible term for an election, as after a manual edit."""
         record = self.model.records.get(election)
         if record is not None:
-            self.model.records[election] = replace(record, term=ABSURD_TERM)
+            self.model.records[election] = replace(record, term=IMPLAUSIBLE_TERM)
             self.time.tell(f"{self.name} lies about the term of {election}")
 
     def repent(self) -> None:
         """Evict all records with an implausible term."""
-        for election in [name for name, record in self.model.records.items() if record.term == ABSURD_TERM]:
+        for election in [
+            name for name, record in self.model.records.items() if record.term == IMPLAUSIBLE_TERM
+        ]:
             self.evict(election)
 
     def set_wall(self, wall_ms: int) -> None:
@@ -162,6 +164,6 @@ class Server:
     def step_wall(self, step_ms: int) -> None:
         """Step the wall clock forward or back."""
         self._wall_ms = max(1, self._wall_ms + step_ms)
-        if abs(step_ms) > LITTLE_MS:
+        if abs(step_ms) > CLOCK_JUMP_THRESHOLD_MS:
             self.jumped_at = self.time.now
         self.time.tell(f"the wall clock of {self.name} is set by {step_ms} ms")

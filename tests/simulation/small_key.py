@@ -22,17 +22,17 @@ from leader.protocol.calls import (
 from leader.protocol.events import NS_PER_MS
 from leader.protocol.instance_tracker import ServerLeaseTracker
 from leader.protocol.tenure import LeaseTenure, TenureStage
-from tests.simulation.small_state import BEAT_NS, NAMES, WALL_MS, Agent, Message, World
+from tests.simulation.small_state import HEARTBEAT_NS, NAMES, WALL_MS, Agent, Message, World
 
-LEASE_BEATS = 3
-MOST_FAILURES = 2
+HEARTBEATS_PER_LEASE = 3
+MAX_FAILURES = 2
 """Number of failed claims at which the backoff stops growing."""
 
 
 def key_of(world: World) -> int:
     """Return a 64-bit hash that equivalent states share; other collisions are very unlikely."""
     terms = _ranks(world)
-    instances = sorted(hash(_Place(world, index, terms).key()) for index in range(len(NAMES)))
+    instances = sorted(hash(_InstanceKeyBuilder(world, index, terms).key()) for index in range(len(NAMES)))
     agents = tuple(_agent_key(world, agent, terms) for agent in world.agents)
     return hash((world.budget, agents, tuple(instances), terms.get(world.highest_led)))
 
@@ -49,17 +49,17 @@ def _ranks(world: World) -> dict[int, int]:
         if elector.tenure is not None:
             seen.add(elector.tenure.holder.term)
         for witness in elector.quorum_tracker.trackers.values():
-            _see_record(witness.record, seen)
+            _collect_terms(witness.record, seen)
     for instance in world.instances:
-        _see_record(instance.records.get("default"), seen)
+        _collect_terms(instance.records.get("default"), seen)
     for data in world.snapshots:
-        _see_record(data.records.get("default"), seen)
+        _collect_terms(data.records.get("default"), seen)
     for message in world.messages:
         seen.add(message.call.known_term)
         if not isinstance(message.call.operation, ObserveLease):
             seen.add(message.call.operation.holder.term)
         if message.reply is not None:
-            _see_record(message.reply.results[0].record, seen)
+            _collect_terms(message.reply.results[0].record, seen)
     clock = WALL_MS + world.now // NS_PER_MS
     below = sorted(term for term in seen if term < clock)
     return {term: rank - len(below) for rank, term in enumerate(below)} | {
@@ -67,7 +67,7 @@ def _ranks(world: World) -> dict[int, int]:
     }
 
 
-def _see_record(record: LeaseRecord | None, seen: set[int]) -> None:
+def _collect_terms(record: LeaseRecord | None, seen: set[int]) -> None:
     if record is not None:
         seen.add(record.term)
         if record.holder is not None:
@@ -89,7 +89,7 @@ def _agent_key(world: World, agent: Agent, terms: dict[int, int]) -> Hashable:
         disks,
         tuple(terms[term] for term in learnt),
         max(0, elector._backoff_until - world.now),
-        min(elector._failures, MOST_FAILURES),
+        min(elector._failures, MAX_FAILURES),
         elector.allowed,
         None if elector.tenure is None else _tenure_key(world, elector.tenure, terms),
         frozenset(_holder_key(holder, terms) for holder in elector._unreleasable),
@@ -108,7 +108,7 @@ def _tenure_key(world: World, tenure: LeaseTenure, terms: dict[int, int]) -> Has
     )
 
 
-class _Place:
+class _InstanceKeyBuilder:
     """Key builder for one instance, both agents' views of it, and its messages in flight."""
 
     def __init__(self, world: World, index: int, terms: dict[int, int]) -> None:
@@ -142,7 +142,7 @@ class _Place:
 
     def beats_ago(self, moment: int) -> int:
         """Return the age of an instant in heartbeats, capped at one lease."""
-        return min((self.world.now - moment) // BEAT_NS, LEASE_BEATS)
+        return min((self.world.now - moment) // HEARTBEAT_NS, HEARTBEATS_PER_LEASE)
 
     def record_key(self, record: LeaseRecord | None) -> Hashable:
         if record is None:
@@ -210,7 +210,7 @@ class _Place:
         return (
             message.agent,
             message.start,
-            (self.world.now - message.sent_at) // BEAT_NS,
+            (self.world.now - message.sent_at) // HEARTBEAT_NS,
             message.overdue,
             self.terms[message.call.known_term],
             self.operation_key(message.call.operation),

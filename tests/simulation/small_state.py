@@ -16,15 +16,15 @@ from leader.protocol.electorate import ElectionStateTracker
 from leader.protocol.events import NS_PER_MS, Instant
 from leader.protocol.instance_tracker import ServerLeaseTracker
 from leader.protocol.tenure import LeaseTenure
-from tests.simulation.instance import Data, ModelInstance
+from tests.simulation.instance import InstanceSnapshot, ModelInstance
 
 LEASE_MS = 60
-BEAT_NS = LEASE_MS * NS_PER_MS // 3
+HEARTBEAT_NS = LEASE_MS * NS_PER_MS // 3
 CONFIGURATION = QuorumConfiguration(1, "the list", LEASE_MS)
 NODES = ("a", "b")
 NAMES = ("x", "y", "z")
 WALL_MS = 1_790_000_000_000
-OLDEST_NS = 5 * BEAT_NS
+MAX_MESSAGE_AGE_NS = 5 * HEARTBEAT_NS
 """A message in flight for longer than a lease and two heartbeats is dropped."""
 
 
@@ -32,7 +32,7 @@ class BrokenPromiseError(Exception):
     """An invariant was violated: there are two leaders, or a term did not increase."""
 
 
-class Numbered(Random):
+class SequentialRandom(Random):
     """Source of sequential nonces and maximum backoffs, shared by all states so that no nonce repeats."""
 
     def __init__(self) -> None:
@@ -48,7 +48,7 @@ class Numbered(Random):
         return max(a, b)
 
 
-NUMBERS = Numbered()
+NUMBERS = SequentialRandom()
 
 
 class Agent(NamedTuple):
@@ -99,7 +99,7 @@ class World(NamedTuple):
     budget: Budget
     highest_led: int = 0
     """The highest term of any leadership so far."""
-    snapshots: tuple[Data, ...] = ()
+    snapshots: tuple[InstanceSnapshot, ...] = ()
     """The instances' data when the first leader was elected, used for restarts with older data."""
 
 
@@ -118,7 +118,7 @@ def with_instance(world: World, index: int, instance: ModelInstance) -> World:
     return world._replace(instances=instances)
 
 
-def _twin(thing: Any) -> Any:
+def _shallow_copy(thing: Any) -> Any:
     twin = object.__new__(type(thing))
     twin.__dict__.update(thing.__dict__)
     return twin
@@ -126,27 +126,27 @@ def _twin(thing: Any) -> Any:
 
 def copy_instance(instance: ModelInstance) -> ModelInstance:
     """Return an independent copy of an instance."""
-    twin: ModelInstance = _twin(instance)
+    twin: ModelInstance = _shallow_copy(instance)
     twin.restore(instance.snapshot())
     return twin
 
 
 def copy_elector(elector: Elector) -> Elector:
     """Return an independent copy of an elector."""
-    twin: Elector = _twin(elector)
-    electorate: ElectionStateTracker = _twin(elector.quorum_tracker)
-    electorate.trackers = {name: _copy_witness(witness) for name, witness in electorate.trackers.items()}
+    twin: Elector = _shallow_copy(elector)
+    electorate: ElectionStateTracker = _shallow_copy(elector.quorum_tracker)
+    electorate.trackers = {name: _copy_tracker(witness) for name, witness in electorate.trackers.items()}
     twin.quorum_tracker = electorate
     twin._unreleasable = set(elector._unreleasable)
     twin._effects = []
-    twin._disk = _twin(elector._disk)
+    twin._disk = _shallow_copy(elector._disk)
     if elector.tenure is not None:
         twin.tenure = _copy_tenure(elector.tenure)
     return twin
 
 
-def _copy_witness(witness: ServerLeaseTracker) -> ServerLeaseTracker:
-    twin = ServerLeaseTracker(*_witness_fields(witness))
+def _copy_tracker(witness: ServerLeaseTracker) -> ServerLeaseTracker:
+    twin = ServerLeaseTracker(*_tracker_fields(witness))
     twin.pending = dict(twin.pending)
     return twin
 
@@ -159,5 +159,5 @@ def _copy_tenure(tenure: LeaseTenure) -> LeaseTenure:
     return twin
 
 
-_witness_fields = attrgetter(*ServerLeaseTracker.__dataclass_fields__)
+_tracker_fields = attrgetter(*ServerLeaseTracker.__dataclass_fields__)
 _tenure_fields = attrgetter(*(each.name for each in fields(LeaseTenure) if each.init))

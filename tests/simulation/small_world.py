@@ -27,14 +27,14 @@ from leader.protocol.events import (
     TimerFired,
 )
 from leader.protocol.quorum import JointQuorum
-from tests.simulation.instance import NOTHING, ModelInstance, Request
+from tests.simulation.instance import EMPTY_SNAPSHOT, ModelInstance, Request
 from tests.simulation.small_state import (
-    BEAT_NS,
     CONFIGURATION,
+    HEARTBEAT_NS,
+    MAX_MESSAGE_AGE_NS,
     NAMES,
     NODES,
     NUMBERS,
-    OLDEST_NS,
     WALL_MS,
     Agent,
     BrokenPromiseError,
@@ -91,14 +91,14 @@ def _message_steps(world: World, message: Message) -> Iterator[tuple[str, World]
     if message.reply is not None:
         yield f"{name}: the late answer arrives", _arrive(_without(world, message), message)
         return
-    done, answered = _carry_out(world, message)
+    done, answered = _execute_request(world, message)
     if listening:
         yield f"{name} and its answer", _arrive(_published(done, answered), answered)
     if not listening:
         yield f"{name} is carried out late", done
     elif world.budget.faults:
         waiting = done._replace(messages=(*done.messages, answered))
-        yield f"{name} is carried out, its answer is late", _paid(waiting, 1)
+        yield f"{name} is carried out, its answer is late", _charge_faults(waiting, 1)
 
 
 def _is_listening(world: World, message: Message) -> bool:
@@ -110,11 +110,11 @@ def _without(world: World, message: Message) -> World:
     return world._replace(messages=tuple(other for other in world.messages if other is not message))
 
 
-def _paid(world: World, faults: int) -> World:
+def _charge_faults(world: World, faults: int) -> World:
     return world._replace(budget=replace(world.budget, faults=world.budget.faults - faults))
 
 
-def _carry_out(world: World, message: Message) -> tuple[World, Message]:
+def _execute_request(world: World, message: Message) -> tuple[World, Message]:
     """Execute a request; return the state without it, and its reply."""
     instance = copy_instance(world.instances[message.instance])
     request = Request(CONFIGURATION, NODES[message.agent], (message.call,))
@@ -158,7 +158,7 @@ def _agent_steps(world: World, index: int, agent: Agent) -> Iterator[tuple[str, 
         yield f"{agent.node} starts again", _start(world, index)
         return
     if elector.wake_at <= world.now:
-        yield f"{agent.node} beats", _beat(world, index)
+        yield f"{agent.node} beats", _heartbeat(world, index)
     if world.budget.crashes:
         yield f"{agent.node} crashes", _crash(world, index)
     if world.budget.hand_overs and elector.leads(world.now):
@@ -166,7 +166,7 @@ def _agent_steps(world: World, index: int, agent: Agent) -> Iterator[tuple[str, 
         yield f"{agent.node} hands over", _handle(paid, index, StepDownRequested("asked"))
 
 
-def _beat(world: World, index: int) -> World:
+def _heartbeat(world: World, index: int) -> World:
     """Time out the agent's unanswered requests, then fire its timer."""
     for message in world.messages:
         mine = message.agent == index and message.start == world.agents[index].starts
@@ -191,7 +191,7 @@ def _start(world: World, index: int) -> World:
         resumable=tuple(holder for holder in agent.holders if holder.term == newest),
     )
     started = agent._replace(starts=agent.starts + 1, elector=elector)
-    return _carry_out_effects(with_agent(world, index, started), index, elector.start(world.now))
+    return _execute_effects(with_agent(world, index, started), index, elector.start(world.now))
 
 
 def _crash(world: World, index: int) -> World:
@@ -207,10 +207,10 @@ def _handle(world: World, index: int, event: ElectorEvent) -> World:
     assert agent.elector is not None
     elector = copy_elector(agent.elector)
     world = with_agent(world, index, agent._replace(elector=elector))
-    return _carry_out_effects(world, index, elector.handle(event, world.now))
+    return _execute_effects(world, index, elector.handle(event, world.now))
 
 
-def _carry_out_effects(world: World, index: int, effects: list[ElectorEffect]) -> World:
+def _execute_effects(world: World, index: int, effects: list[ElectorEffect]) -> World:
     for effect in effects:
         agent = world.agents[index]
         match effect:
@@ -246,7 +246,7 @@ def _gained(world: World, gained: LeadershipGained) -> World:
 def _restarts(world: World) -> Iterator[tuple[str, World]]:
     budget = replace(world.budget, restarts=world.budget.restarts - 1)
     for index, name in enumerate(NAMES):
-        kinds = [("without data", NOTHING), ("with its data", world.instances[index].snapshot())]
+        kinds = [("without data", EMPTY_SNAPSHOT), ("with its data", world.instances[index].snapshot())]
         if world.snapshots:
             kinds.append(("with older data", world.snapshots[index]))
         for kind, data in kinds:
@@ -277,12 +277,14 @@ def _advance(world: World) -> Iterator[tuple[str, World]]:
                 if kept is None
                 else f"a beat passes, but not {NODES[kept.agent]}'s last request"
             )
-            yield name, _paid(_later(world, left), price + (kept is not None))
+            yield name, _charge_faults(_later(world, left), price + (kept is not None))
 
 
 def _later(world: World, messages: tuple[Message, ...]) -> World:
-    now = world.now + BEAT_NS
-    return world._replace(now=now, messages=tuple(m for m in messages if now - m.sent_at <= OLDEST_NS))
+    now = world.now + HEARTBEAT_NS
+    return world._replace(
+        now=now, messages=tuple(m for m in messages if now - m.sent_at <= MAX_MESSAGE_AGE_NS)
+    )
 
 
 def check(world: World) -> None:

@@ -18,9 +18,9 @@ from itertools import count
 from leader import clock
 from tests.simulation import changes_seeds, cron_seeds, everything_seeds, jobs_seeds, operators_seeds, seeds
 from tests.simulation.cron_mutants import CRON_MUTANTS
-from tests.simulation.everything_summary import ENOUGH_OF_EVERYTHING, EVERYTHING_MUST_HAPPEN
+from tests.simulation.everything_summary import EVERYTHING_MUST_HAPPEN, MIN_COMBINED_SEEDS
 from tests.simulation.jobs_mutants import JOB_MUTANTS
-from tests.simulation.jobs_summary import ENOUGH_TICK_SEEDS, TICKS_MUST_HAPPEN
+from tests.simulation.jobs_summary import MIN_TICK_SEEDS, TICKS_MUST_HAPPEN
 from tests.simulation.loader import load
 from tests.simulation.mutants import MUTANTS, Mutant
 from tests.simulation.seeds import Outcome
@@ -29,11 +29,11 @@ from tests.simulation.summary import (
     ENOUGH_SEEDS,
     MUST_HAPPEN,
     OPERATORS_MUST_HAPPEN,
-    Account,
+    SeedSummary,
 )
 
 MINUTE_NS = 60 * 10**9
-MOST_BROKEN = 20
+MAX_FAILED_SEEDS = 20
 """Number of failing seeds after which no more are started."""
 
 
@@ -49,8 +49,8 @@ class Program:
 LEASES = Program(seeds.run_seed, MUST_HAPPEN)
 OPERATORS = Program(operators_seeds.run_seed, OPERATORS_MUST_HAPPEN)
 CHANGES = Program(changes_seeds.run_seed, CHANGES_MUST_HAPPEN)
-TICKS = Program(jobs_seeds.run_seed, TICKS_MUST_HAPPEN, ENOUGH_TICK_SEEDS)
-EVERYTHING = Program(everything_seeds.run_seed, EVERYTHING_MUST_HAPPEN, ENOUGH_OF_EVERYTHING)
+TICKS = Program(jobs_seeds.run_seed, TICKS_MUST_HAPPEN, MIN_TICK_SEEDS)
+EVERYTHING = Program(everything_seeds.run_seed, EVERYTHING_MUST_HAPPEN, MIN_COMBINED_SEEDS)
 PROGRAMS = {
     "everything": EVERYTHING,
     "leases": LEASES,
@@ -61,17 +61,17 @@ PROGRAMS = {
 }
 
 
-def say(text: str) -> None:
+def print_line(text: str) -> None:
     """Print a line and flush it."""
     sys.stdout.write(f"{text}\n")
     sys.stdout.flush()
 
 
-def soak(minutes: float, jobs: int, first: int, name: str) -> Account:
+def soak(minutes: float, jobs: int, first: int, name: str) -> SeedSummary:
     """Run seeds for the given time and return their summary, printing failures immediately."""
     end = clock.now_ns() + int(minutes * MINUTE_NS)
     program = PROGRAMS[name]
-    account, numbers = Account(must_happen=program.must_happen), count(first)
+    account, numbers = SeedSummary(must_happen=program.must_happen), count(first)
     with ProcessPoolExecutor(jobs) as pool:
         running: dict[Future[Outcome], int] = {}
         goes_on = True
@@ -83,8 +83,8 @@ def soak(minutes: float, jobs: int, first: int, name: str) -> Account:
                 outcome = outcome_of(done, running.pop(done))
                 account.add(outcome)
                 if outcome.broken:
-                    say(f"BROKEN {outcome.what}\n  {command(name, outcome.seed)}")
-                goes_on = goes_on and outcome.broken != POOL and len(account.broken) < MOST_BROKEN
+                    print_line(f"BROKEN {outcome.what}\n  {command(name, outcome.seed)}")
+                goes_on = goes_on and outcome.broken != POOL and len(account.broken) < MAX_FAILED_SEEDS
             goes_on = goes_on and clock.now_ns() < end
     return account
 
@@ -134,21 +134,21 @@ def kill_all(limit: int, jobs: int, only: str = "") -> Iterator[tuple[Mutant, Ou
 
 def _soak_mutants(limit: int, jobs: int, only: str) -> bool:
     survivors = 0
-    say("| mutant | rule | seeds to kill | broken promise |\n| --- | --- | --- | --- |")
+    print_line("| mutant | rule | seeds to kill | broken promise |\n| --- | --- | --- | --- |")
     for mutant, death in kill_all(limit, jobs, only):
         survivors += death is None
         took, what = (f"{death.seed + 1}", death.what) if death else (f"> {limit}", "")
-        say(f"| {mutant.name} | {mutant.rule} | {took} | {what} |")
-    say(f"{survivors} of them survived {limit} seeds")
+        print_line(f"| {mutant.name} | {mutant.rule} | {took} | {what} |")
+    print_line(f"{survivors} of them survived {limit} seeds")
     return survivors == 0
 
 
 def _soak_seeds(minutes: float, jobs: int, first: int, name: str) -> bool:
     program = PROGRAMS[name]
     account = soak(minutes, jobs, first, name)
-    say("\n".join(account.lines()))
+    print_line("\n".join(account.lines()))
     for outcome in account.broken:
-        say(f"\nseed {outcome.seed}: {outcome.what}\n  {command(name, outcome.seed)}")
+        print_line(f"\nseed {outcome.seed}: {outcome.what}\n  {command(name, outcome.seed)}")
     return not account.broken and (account.seeds < program.enough_seeds or not account.never())
 
 
@@ -167,7 +167,7 @@ def main() -> int:
     options = parser.parse_args()
     if options.seed is not None:
         outcome = PROGRAMS[options.world].run_seed(options.seed, keeps_log=True)
-        say("\n".join((*outcome.log, outcome.what or "every promise held")))
+        print_line("\n".join((*outcome.log, outcome.what or "every promise held")))
         return int(bool(outcome.broken))
     if options.mutants:
         return int(not _soak_mutants(options.limit, options.jobs, options.only))

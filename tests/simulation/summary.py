@@ -4,11 +4,18 @@ from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
-from tests.simulation.fault_schedule import WAYS
-from tests.simulation.parameters import ADDRESS_FAULTS, ALL_FAULTS, LATE, POWER_CUT, STORIES, STRIKES
+from tests.simulation.fault_schedule import HANDOVER_KINDS
+from tests.simulation.parameters import (
+    ADDRESS_FAULTS,
+    ALL_FAULTS,
+    LATE,
+    POWER_CUT,
+    SCRIPTED_FAULTS,
+    TARGETED_FAULTS,
+)
 from tests.simulation.seeds import Outcome
 
-STRUCK = ("LeadershipGained", "LeadershipEnded", "SaveLeaseHolder", "SaveTerm", "SendLeaseRequest")
+TARGETED_EFFECTS = ("LeadershipGained", "LeadershipEnded", "SaveLeaseHolder", "SaveTerm", "SendLeaseRequest")
 """The effects before which targeted faults are injected."""
 
 MUST_HAPPEN = (
@@ -28,10 +35,10 @@ MUST_HAPPEN = (
     ),
     *(f"network: {way} doubled" for way in ("requests", "replies", "notices")),
     "network: notice lost",
-    *(f"strike: {fault} before {effect}" for fault in STRIKES for effect in STRUCK),
+    *(f"strike: {fault} before {effect}" for fault in TARGETED_FAULTS for effect in TARGETED_EFFECTS),
     *("a guard forgotten", "an instance forgets in the calm"),
     *("call unanswered", "reply after patience ended"),
-    *(f"planned hand-over {way}" for way in WAYS),
+    *(f"planned hand-over {way}" for way in HANDOVER_KINDS),
     *("step-down: accepted", "step-down: refused"),
     *("a leader made room", "strike: the successor is cut off"),
     "observe: observed",
@@ -50,7 +57,7 @@ OPERATORS_MUST_HAPPEN = (*MUST_HAPPEN, "a leader made room once more, after it h
 """Required events with frequent operator actions."""
 
 NOT_WHERE_THE_QUORUM_CHANGES = (
-    *(f"fault: {fault}" for fault in (*STORIES, *ADDRESS_FAULTS)),
+    *(f"fault: {fault}" for fault in (*SCRIPTED_FAULTS, *ADDRESS_FAULTS)),
     *("a guard forgotten", "effect: LeaseClaimsBlocked", "effect: LeaseClaimsUnblocked"),
 )
 CHANGES_MUST_HAPPEN = (
@@ -65,7 +72,7 @@ ENOUGH_SEEDS = 300
 
 
 @dataclass(slots=True)
-class Account:
+class SeedSummary:
     """Totals over many seeds."""
 
     seeds: int = 0
@@ -88,7 +95,7 @@ class Account:
         if outcome.broken:
             self.broken.append(outcome)
 
-    def add_all(self, outcomes: Iterable[Outcome]) -> "Account":
+    def add_all(self, outcomes: Iterable[Outcome]) -> "SeedSummary":
         """Add several results and return this summary."""
         for outcome in outcomes:
             self.add(outcome)

@@ -2,7 +2,7 @@
 
 from leader.protocol.events import NS_PER_MS
 from tests.simulation.clock import BootClock
-from tests.simulation.network import Weather
+from tests.simulation.network import NetworkConditions
 from tests.simulation.timeline import LEASE_NS
 from tests.simulation.world import World
 
@@ -15,7 +15,7 @@ BEAT_NS = LEASE_NS // 3
 def world_of_hundred(seed: int, within_ns: int = BEAT_NS) -> World:
     """A hundred nodes with clocks of their own, started within this time, on five instances."""
     world = World(seed, tuple("12345"))
-    world.network.weather = Weather(shortest_ns=ONE_WAY_NS, longest_ns=ONE_WAY_NS)
+    world.network.weather = NetworkConditions(shortest_ns=ONE_WAY_NS, longest_ns=ONE_WAY_NS)
     for name in world.instances:
         world.add_server(name)
     for number in range(CANDIDATES):

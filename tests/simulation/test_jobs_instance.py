@@ -13,7 +13,7 @@ from leader.protocol.runs import (
     RunRecord,
     RunState,
 )
-from tests.simulation.jobs_instance import Ledger
+from tests.simulation.jobs_instance import ModelRunStore
 
 PROCESS, NOW_MS, GAP_MS = "one:1", 1_790_000_000_000, 45_000
 HOLDER = LeaseHolder("A", "a1", 7)
@@ -26,7 +26,7 @@ def run(nonce: str, age_ms: int = 0, state: RunState = RunState.RUNNING, job: st
 
 
 def claim(
-    ledger: Ledger, wanted: RunRecord, wall_ms: int, *judged: str, as_of_ms: int = 0
+    ledger: ModelRunStore, wanted: RunRecord, wall_ms: int, *judged: str, as_of_ms: int = 0
 ) -> RunOperationVerdict:
     """The verdict on a claim of it at that time, which names these starts."""
     call = JobRunsRedisRequest(wanted.job, ClaimScheduledRun(HOLDER, wanted, GAP_MS, judged))
@@ -36,7 +36,7 @@ def claim(
 
 def test_a_claim_that_does_not_name_every_start_is_refused() -> None:
     """However old the start is by this clock: who claims has to judge it."""
-    ledger = Ledger()
+    ledger = ModelRunStore()
     assert claim(ledger, run("first"), NOW_MS) is RunOperationVerdict.GRANTED
     assert claim(ledger, run("second"), NOW_MS + 10 * GAP_MS) is RunOperationVerdict.STARTED
     assert claim(ledger, run("second"), NOW_MS + 10 * GAP_MS, "first") is RunOperationVerdict.GRANTED
@@ -45,7 +45,7 @@ def test_a_claim_that_does_not_name_every_start_is_refused() -> None:
 
 def test_a_job_of_that_name_in_another_election_is_another_job() -> None:
     """Its starts need no judgement, and push out no others."""
-    ledger = Ledger()
+    ledger = ModelRunStore()
     other = [replace(run(f"theirs {n}"), election="reports") for n in range(2 * MAX_STORED_RUNS)]
     assert claim(ledger, run("ours"), NOW_MS - 1) is RunOperationVerdict.GRANTED
     for theirs in other:
@@ -58,14 +58,14 @@ def test_a_job_of_that_name_in_another_election_is_another_job() -> None:
 
 def test_a_claim_is_of_the_moment_at_which_it_was_sent() -> None:
     """However long it waited in a server that hung."""
-    ledger = Ledger()
+    ledger = ModelRunStore()
     assert claim(ledger, run("hung"), NOW_MS + 50_000, as_of_ms=NOW_MS) is RunOperationVerdict.GRANTED
     assert [kept.age_ms for kept in ledger.shown("report", NOW_MS + 50_000)] == [50_000]
 
 
 def test_a_clock_that_was_set_back_does_not_lose_what_is_new() -> None:
     """Runs from what is now the future must not push out a claim in the moment it is granted."""
-    ledger = Ledger()
+    ledger = ModelRunStore()
     ticks = [f"tick {number}" for number in range(MAX_STORED_RUNS)]
     for number, tick in enumerate(ticks):
         assert claim(ledger, run(tick), NOW_MS + number * 60_000, *ticks) is RunOperationVerdict.GRANTED
@@ -77,7 +77,7 @@ def test_a_clock_that_was_set_back_does_not_lose_what_is_new() -> None:
 
 def test_no_job_that_is_new_makes_room_when_a_clock_was_set_back() -> None:
     """The one whose newest start is farthest from now goes, in either direction."""
-    ledger = Ledger(most_jobs=2)
+    ledger = ModelRunStore(most_jobs=2)
     for job, wall_ms in (("future", NOW_MS + 3_600_000), ("new", NOW_MS), ("newest", NOW_MS + 1)):
         claim(ledger, run("n", job=job), wall_ms)
     assert [run.job for run in ledger.shown("", NOW_MS)] == ["new", "newest"]
@@ -85,7 +85,7 @@ def test_no_job_that_is_new_makes_room_when_a_clock_was_set_back() -> None:
 
 def test_a_job_that_was_not_started_for_longest_makes_room() -> None:
     """So that nobody fills an instance with names of jobs; a look at no job shows them all."""
-    ledger = Ledger(most_jobs=2)
+    ledger = ModelRunStore(most_jobs=2)
     for number, job in enumerate(("old", "new", "newest")):
         claim(ledger, run("n", job=job), NOW_MS + number)
     answers, _ = ledger.carry_out([JobRunsRedisRequest("", ReadRuns())], PROCESS, NOW_MS, RECORDS)
@@ -94,7 +94,7 @@ def test_a_job_that_was_not_started_for_longest_makes_room() -> None:
 
 def test_an_end_outweighs_what_was_supposed() -> None:
     """A run that was held to be interrupted and told of its end has ended; not the other way round."""
-    ledger = Ledger()
+    ledger = ModelRunStore()
     claim(ledger, run("n"), NOW_MS)
     for state in (RunState.INTERRUPTED, RunState.DONE, RunState.INTERRUPTED, RunState.MISSED):
         report = ReportRunOutcome(run("n", state=state), GAP_MS)

@@ -11,8 +11,8 @@ import pytest
 from leader.agent.lease_files import LeaseDeadline
 from leader.protocol.calls import LeaseHolder
 from leader.protocol.events import ElectorEffect, ElectorEvent, LeaseHolderSaved
-from tests.simulation.lease_files import SCRIPT, ShowingAgent, watched
-from tests.simulation.promises import BrokenPromise
+from tests.simulation.lease_files import SCRIPT, LeaseFileAgent, lease_file_simulation
+from tests.simulation.promises import InvariantViolation
 from tests.simulation.seeds import settle
 from tests.simulation.timeline import LEASE_NS
 from tests.simulation.trials import ENOUGH_SEEDS
@@ -27,12 +27,15 @@ MEMORY = "/dev/shm" if os.access("/dev/shm", os.W_OK) else None  # noqa: S108 - 
 
 
 def run(
-    seed: int, agent: type[ShowingAgent] = ShowingAgent, script: str = "", *, calms: bool = True
+    seed: int, agent: type[LeaseFileAgent] = LeaseFileAgent, script: str = "", *, calms: bool = True
 ) -> Counter[str]:
     """The storms and calms of one seed; return what the shell said."""
     with (
         tempfile.TemporaryDirectory(dir=MEMORY) as directory,
-        watched(Path(directory), seed, agent=agent, script=script, operators=seed % 2 == 1) as (storm, watch),
+        lease_file_simulation(Path(directory), seed, agent=agent, script=script, operators=seed % 2 == 1) as (
+            storm,
+            watch,
+        ),
     ):
         for _ in range(STORMS):
             storm.rage(STORM_LEASES)
@@ -54,7 +57,7 @@ def test_a_yes_of_the_shell_is_always_true(seeds: int, figures: Callable[[str], 
     )
 
 
-class Late(ShowingAgent):
+class Late(LeaseFileAgent):
     """Withdraws its file when the release has been sent."""
 
     def _stops_showing(self, election: str) -> None:
@@ -67,7 +70,7 @@ class Late(ShowingAgent):
         return {name: news for name, news in super()._news().items() if news}
 
 
-class Stuck(ShowingAgent):
+class Stuck(LeaseFileAgent):
     """Can never remove a file, and does not release then."""
 
     def _do(self, election: str, effect: ElectorEffect) -> None:
@@ -83,7 +86,7 @@ class Careless(Stuck):
         return LeaseHolderSaved(holders)
 
 
-class Generous(ShowingAgent):
+class Generous(LeaseFileAgent):
     """Tells a deadline that is later than the elector's."""
 
     def _news(self) -> dict[str, LeaseDeadline | None]:
@@ -118,7 +121,7 @@ MUTANTS: dict[str, Callable[[int], object]] = {
 @pytest.mark.parametrize("mutant", MUTANTS)
 def test_what_is_wrong_with_agent_or_script_is_caught(mutant: str) -> None:
     """Within some seeds, by a yes that is not true: so the test above can fail."""
-    with pytest.raises(BrokenPromise, match="lease file"):
+    with pytest.raises(InvariantViolation, match="lease file"):
         for seed in range(30):
             MUTANTS[mutant](seed)
 

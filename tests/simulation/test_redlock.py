@@ -6,18 +6,24 @@ from tests.simulation.compare import (
     HEADER,
     SEEDS,
     SYSTEMS,
-    LeaderContest,
-    RedlockContest,
+    LeaderSimulation,
+    RedlockSimulation,
     begin,
     measure,
     run,
     table,
 )
-from tests.simulation.instance import NOTHING
+from tests.simulation.instance import EMPTY_SNAPSHOT
 from tests.simulation.redlock import DRIFT_NS, TTL_NS, RedlockClient
-from tests.simulation.redlock_faults import NODES, ROWS, Row, draw, unleash
-from tests.simulation.redlock_instance import NO_CONFIGURATION, Asked, Command, LockInstance, Told
-from tests.simulation.redlock_summary import Account
+from tests.simulation.redlock_faults import NODES, ROWS, Row, draw, schedule_faults
+from tests.simulation.redlock_instance import (
+    NO_CONFIGURATION,
+    Command,
+    CommandResult,
+    LockInstance,
+    LockOperation,
+)
+from tests.simulation.redlock_summary import LeadershipTotals
 from tests.simulation.timeline import LEASE_MS, LEASE_NS, Timeline
 from tests.support.pages import GUIDE
 
@@ -47,22 +53,22 @@ def row(name: str) -> Row:
     return next(row for row in ROWS if row.name == name)
 
 
-def ask(instance: LockInstance, asked: Asked, value: str, wall_ms: int) -> bool:
+def ask(instance: LockInstance, asked: LockOperation, value: str, wall_ms: int) -> bool:
     """What an instance answers at this moment of its wall clock."""
     told = instance.execute(Command(NO_CONFIGURATION, "A", (), asked=asked, value=value), wall_ms)
-    assert isinstance(told, Told)
+    assert isinstance(told, CommandResult)
     return told.done
 
 
-def clients(contest: RedlockContest) -> list[RedlockClient]:
+def clients(contest: RedlockSimulation) -> list[RedlockClient]:
     """Those that live."""
     agents = [contest.machines[name].agent for name in NODES]
     return [agent for agent in agents if isinstance(agent, RedlockClient)]
 
 
-def led_redlock() -> tuple[RedlockContest, RedlockClient]:
+def led_redlock() -> tuple[RedlockSimulation, RedlockClient]:
     """A contest without faults, and the client that has just come to lead it."""
-    contest = RedlockContest(draw(NO_FAULTS, 1))
+    contest = RedlockSimulation(draw(NO_FAULTS, 1))
     begin(contest, draw(NO_FAULTS, 1))
     contest.time.run_until(LEASE_NS, lambda: any(client.leads for client in clients(contest)))
     return contest, next(client for client in clients(contest) if client.leads)
@@ -74,39 +80,39 @@ def led_redlock() -> tuple[RedlockContest, RedlockClient]:
 def test_a_key_is_set_only_where_there_is_none() -> None:
     """`NX`: a second value waits until the first is gone, and that is when its time is over."""
     instance = LockInstance("1")
-    assert ask(instance, Asked.LOCK, "a", 1000)
-    assert not ask(instance, Asked.LOCK, "b", 1000 + LEASE_MS)
-    assert ask(instance, Asked.LOCK, "b", 1001 + LEASE_MS)
+    assert ask(instance, LockOperation.LOCK, "a", 1000)
+    assert not ask(instance, LockOperation.LOCK, "b", 1000 + LEASE_MS)
+    assert ask(instance, LockOperation.LOCK, "b", 1001 + LEASE_MS)
 
 
 def test_a_key_is_extended_and_deleted_only_by_its_value() -> None:
     """Both scripts compare first."""
     instance = LockInstance("1")
-    assert not ask(instance, Asked.EXTEND, "a", 1000)
-    ask(instance, Asked.LOCK, "a", 1000)
-    assert not ask(instance, Asked.EXTEND, "b", 1000)
-    assert not ask(instance, Asked.UNLOCK, "b", 1000)
-    assert ask(instance, Asked.EXTEND, "a", 5000)
-    assert not ask(instance, Asked.LOCK, "b", 5000 + LEASE_MS)
-    assert ask(instance, Asked.UNLOCK, "a", 5000)
-    assert ask(instance, Asked.LOCK, "b", 5000)
+    assert not ask(instance, LockOperation.EXTEND, "a", 1000)
+    ask(instance, LockOperation.LOCK, "a", 1000)
+    assert not ask(instance, LockOperation.EXTEND, "b", 1000)
+    assert not ask(instance, LockOperation.UNLOCK, "b", 1000)
+    assert ask(instance, LockOperation.EXTEND, "a", 5000)
+    assert not ask(instance, LockOperation.LOCK, "b", 5000 + LEASE_MS)
+    assert ask(instance, LockOperation.UNLOCK, "a", 5000)
+    assert ask(instance, LockOperation.LOCK, "b", 5000)
 
 
 def test_a_key_outlives_a_restart_that_keeps_the_data_and_no_other() -> None:
     """It keeps the moment at which it expires, too."""
     instance = LockInstance("1")
-    ask(instance, Asked.LOCK, "a", 1000)
+    ask(instance, LockOperation.LOCK, "a", 1000)
     instance.restart(instance.snapshot())
-    assert not ask(instance, Asked.LOCK, "b", 1000 + LEASE_MS)
-    instance.restart(NOTHING)
-    assert ask(instance, Asked.LOCK, "b", 1000 + LEASE_MS)
+    assert not ask(instance, LockOperation.LOCK, "b", 1000 + LEASE_MS)
+    instance.restart(EMPTY_SNAPSHOT)
+    assert ask(instance, LockOperation.LOCK, "b", 1000 + LEASE_MS)
 
 
 def test_the_wall_clock_of_the_server_decides_when_a_key_expires() -> None:
     """Set forward by an hour, it forgets a key that has just been set."""
     instance = LockInstance("1")
-    ask(instance, Asked.LOCK, "a", 1000)
-    assert ask(instance, Asked.LOCK, "b", 3_601_000)
+    ask(instance, LockOperation.LOCK, "a", 1000)
+    assert ask(instance, LockOperation.LOCK, "b", 3_601_000)
 
 
 # A client.
@@ -146,7 +152,7 @@ def test_a_lock_is_extended_for_as_long_as_nothing_happens() -> None:
 def test_the_account_knows_how_long_one_led_and_how_long_two_did() -> None:
     """Overlap is summed at true time, whoever tells first."""
     time = Timeline(1)
-    account = Account(time, begins_at=10)
+    account = LeadershipTotals(time, begins_at=10)
     account.note("A", 100)
     time.run_until(50)
     account.note("B", 120)
@@ -157,7 +163,7 @@ def test_the_account_knows_how_long_one_led_and_how_long_two_did() -> None:
 
 @pytest.mark.parametrize("system", SYSTEMS)
 def test_without_faults_either_system_elects_one_leader_and_keeps_it(
-    system: type[RedlockContest | LeaderContest],
+    system: type[RedlockSimulation | LeaderSimulation],
 ) -> None:
     """Nothing is found in Redlock that its own description does not have."""
     for seed in range(2):
@@ -166,9 +172,9 @@ def test_without_faults_either_system_elects_one_leader_and_keeps_it(
         assert result.led == pytest.approx(1)
 
 
-@pytest.mark.parametrize(("system", "twice"), [(RedlockContest, True), (LeaderContest, False)])
+@pytest.mark.parametrize(("system", "twice"), [(RedlockSimulation, True), (LeaderSimulation, False)])
 def test_one_instance_that_loses_its_data_is_enough_for_two_redlock_leaders(
-    system: type[RedlockContest | LeaderContest], *, twice: bool
+    system: type[RedlockSimulation | LeaderSimulation], *, twice: bool
 ) -> None:
     """A leader is elected by 1, 2, 3; 4 and 5 come back; 3 restarts empty: 3, 4, 5 are a majority."""
     plan = draw(NO_FAULTS, 1)
@@ -176,7 +182,7 @@ def test_one_instance_that_loses_its_data_is_enough_for_two_redlock_leaders(
     for name in "45":
         contest.servers[name].go_down()
         contest.time.at(2 * LEASE_NS, contest.servers[name].restart)
-    contest.time.at(2 * LEASE_NS + LEASE_NS // 2, contest.servers["3"].restart, NOTHING)
+    contest.time.at(2 * LEASE_NS + LEASE_NS // 2, contest.servers["3"].restart, EMPTY_SNAPSHOT)
     begin(contest, plan)
     contest.time.run_until(5 * LEASE_NS)
     contest.account.count()
@@ -205,7 +211,7 @@ def test_each_kind_of_fault_strikes() -> None:
         if each.kinds:
             plans = [draw(each, seed) for seed in range(5)]
             assert {fault.kind for plan in plans for fault in plan.faults} == set(each.kinds)
-            unleash(RedlockContest(plans[0]), plans[0])
+            schedule_faults(RedlockSimulation(plans[0]), plans[0])
 
 
 @pytest.mark.parametrize("row", ROWS, ids=lambda row: row.name)

@@ -15,8 +15,8 @@ LEASE_NS = LEASE_MS * NS_PER_MS
 WALL_MS = 1_790_000_000_000
 """Initial value of an accurate wall clock, in milliseconds since 1970."""
 
-REMEMBERED_LINES = 3000
-MOST_STEPS = 3_000_000
+MAX_LOG_LINES = 3000
+MAX_STEPS = 3_000_000
 TIMERS = (0.1, 0.25, 1 / 3, 0.5, 0.9, 1.0, 1.1, 2.0, 4.0)
 """Durations likely to expose races, in leases: the protocol's own timers and a few multiples of the lease."""
 
@@ -28,7 +28,7 @@ class Timeline:
         self.now = 0
         self.random = Random(seed)
         self.counts: Counter[str] = Counter()
-        self.log: deque[str] | None = deque(maxlen=REMEMBERED_LINES) if keeps_log else None
+        self.log: deque[str] | None = deque(maxlen=MAX_LOG_LINES) if keeps_log else None
         self.steps = 0
         self._queue: list[tuple[int, int, Callable[..., None], tuple[object, ...]]] = []
         self._serial = 0
@@ -49,7 +49,7 @@ class Timeline:
             self.now, _, action, arguments = heappop(queue)
             action(*arguments)
             self.steps += 1
-            assert self.steps < MOST_STEPS, "the world spins"
+            assert self.steps < MAX_STEPS, "the world spins"
             if stop is not None and stop():
                 return True
         self.now = moment

@@ -3,8 +3,8 @@
 from collections.abc import Callable
 
 from tests.simulation.seeds import Outcome
-from tests.simulation.soak import Program, say
-from tests.simulation.summary import Account
+from tests.simulation.soak import Program, print_line
+from tests.simulation.summary import SeedSummary
 
 SHOWN_BROKEN, SHOWN_LINES = 3, 200
 
@@ -13,22 +13,22 @@ ENOUGH_SEEDS = 100
 """Minimum `--seeds` at which each test covers all its required events."""
 
 
-def hold(program: Program, seeds: int, figures: Callable[[str], None]) -> Account:
+def assert_invariants_hold(program: Program, seeds: int, figures: Callable[[str], None]) -> SeedSummary:
     """Run seeds from 0 and return their summary, printing the transcript tails of the first failures.
 
     Raises:
         AssertionError: a seed violated an invariant.
     """
-    account = Account(must_happen=program.must_happen).add_all(map(program.run_seed, range(seeds)))
+    account = SeedSummary(must_happen=program.must_happen).add_all(map(program.run_seed, range(seeds)))
     figures("\n".join(account.lines()))
     for outcome in account.broken[:SHOWN_BROKEN]:
-        say(f"\nseed {outcome.seed}: {outcome.what}")
-        say("\n".join(program.run_seed(outcome.seed, keeps_log=True).log[-SHOWN_LINES:]))
+        print_line(f"\nseed {outcome.seed}: {outcome.what}")
+        print_line("\n".join(program.run_seed(outcome.seed, keeps_log=True).log[-SHOWN_LINES:]))
     assert not account.broken, [outcome.seed for outcome in account.broken]
     return account
 
 
-def repeat(program: Program) -> Outcome:
+def assert_deterministic(program: Program) -> Outcome:
     """Run one seed twice and return its result.
 
     Raises:

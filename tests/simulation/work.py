@@ -13,7 +13,7 @@ from leader.protocol.elector import Elector
 from leader.protocol.events import Instant
 from leader.protocol.handover import DrainingJobRuns
 from leader.protocol.member import NodeElectionCoordinator
-from tests.simulation.drains import Drains
+from tests.simulation.drains import DrainChecker
 from tests.simulation.timeline import Timeline
 
 
@@ -34,18 +34,18 @@ class Agent(Protocol):
     def hand_over(self, election: str, to: str | None) -> bool:
         """Hand over an election if there is an eligible successor."""
 
-    async def until(self, holds: Callable[[], bool]) -> None:
+    async def wait_until(self, holds: Callable[[], bool]) -> None:
         """Wait until the condition is true."""
 
 
-class Work:
+class Workload:
     """One agent's running jobs and the drains that wait for them."""
 
     def __init__(
         self,
         agent: Agent,
         time: Timeline,
-        promises: Drains,
+        promises: DrainChecker,
         whenever_awake: Callable[[Callable[[], None]], None],
     ) -> None:
         self._agent, self._time, self._promises = agent, time, promises

@@ -7,10 +7,10 @@ from leader.protocol.quorum import JointQuorum
 from tests.simulation import promises
 from tests.simulation.agent import Agent
 from tests.simulation.clock import BootClock
-from tests.simulation.machine import Habits
+from tests.simulation.machine import HostBehavior
 from tests.simulation.network import Network
 from tests.simulation.node import Node
-from tests.simulation.promises import Promises
+from tests.simulation.promises import InvariantChecker
 from tests.simulation.server import Server
 from tests.simulation.timeline import LEASE_MS, LEASE_NS, WALL_MS, Timeline
 
@@ -43,7 +43,7 @@ class World:
         self.network = Network(self.time)
         self.servers: dict[str, Server] = {}
         self.nodes: dict[str, Node] = {}
-        self.promises = Promises(self.time, self.servers, checks_deadline=checks_deadline)
+        self.promises = InvariantChecker(self.time, self.servers, checks_deadline=checks_deadline)
 
     def add_server(self, name: str, wall_ms: int = WALL_MS) -> Server:
         """Add a server that is reachable under its own name."""
@@ -59,7 +59,7 @@ class World:
         clock: BootClock | None = None,
         priority: int = 100,
         wall_ms: int = WALL_MS,
-        habits: Habits | None = None,
+        habits: HostBehavior | None = None,
     ) -> Node:
         """Add a node without starting its agent."""
         names = instances or self.instances
@@ -73,7 +73,7 @@ class World:
             clock=clock or BootClock(),
             priority=priority,
             wall_ms=wall_ms,
-            habits=habits or Habits(),
+            habits=habits or HostBehavior(),
             agent_type=self.agent_type,
         )
         return node

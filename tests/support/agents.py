@@ -15,20 +15,30 @@ from typing import Any, Self
 
 from leader.durations import parse_duration_ms
 from leader.instances.embedded import KillOnExitProcessGroup, LocalRedisServers
-from tests.support.node import BEAT_S, CLUSTER, LEASE_MS, LEASE_S, PROJECT, SURE_S, Ended, Node, Settings
-from tests.support.polling import PATIENCE_S, until
-from tests.support.ports import keep_ports
+from tests.support.node import (
+    CLUSTER,
+    HEARTBEAT_S,
+    LEASE_MS,
+    LEASE_S,
+    LEASE_VALIDITY_S,
+    PROJECT,
+    Node,
+    ProcessResult,
+    Settings,
+)
+from tests.support.polling import WAIT_TIMEOUT_S, until
+from tests.support.ports import reserve_ports
 
 __all__ = [
-    "BEAT_S",
     "CLUSTER",
+    "HEARTBEAT_S",
     "LEASE_MS",
     "LEASE_S",
+    "LEASE_VALIDITY_S",
     "PROJECT",
-    "SURE_S",
     "Cluster",
-    "Ended",
     "Node",
+    "ProcessResult",
     "Settings",
     "quorum_of",
     "record_of",
@@ -180,7 +190,7 @@ class Cluster:
 
 def term_of(node: Node, election: str = "default") -> int:
     """Return the leader's term as known to this node."""
-    answer = node.leadership(election, PATIENCE_S)
+    answer = node.leadership(election, WAIT_TIMEOUT_S)
     assert answer is not None, f"{node} does not answer"
     return answer.term
 
@@ -201,6 +211,6 @@ def quorum_of(
         quorum = LocalRedisServers(
             directory, count, "tcp" if transport == "tcp" else "unix", save=save, options=options
         )
-        keep_ports(quorum.urls)
+        reserve_ports(quorum.urls)
         with quorum:
             yield quorum

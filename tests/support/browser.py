@@ -23,7 +23,7 @@ FLAGS = (
     "--disable-sync",
     *(("--no-sandbox",) if os.geteuid() == 0 else ()),  # Chromium's sandbox does not start as root
 )
-HIGH = 100
+MIN_SPARE_FD = 100
 """A file descriptor number above those of the control pipes, 3 and 4."""
 
 
@@ -100,7 +100,8 @@ def browser() -> Iterator[Page]:
     assert program is not None
     (orders_read, orders), (answers, answers_written) = os.pipe(), os.pipe()
     high = [
-        fcntl.fcntl(descriptor, fcntl.F_DUPFD_CLOEXEC, HIGH) for descriptor in (orders_read, answers_written)
+        fcntl.fcntl(descriptor, fcntl.F_DUPFD_CLOEXEC, MIN_SPARE_FD)
+        for descriptor in (orders_read, answers_written)
     ]
     with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as profile:
         actions = [(os.POSIX_SPAWN_DUP2, high[0], 3), (os.POSIX_SPAWN_DUP2, high[1], 4)]

@@ -32,7 +32,7 @@ class Authority:
         return cert, key
 
 
-def own_certificate(directory: Path, name: str, days: int = 2, authority: str = "FALSE") -> Path:
+def self_signed_certificate(directory: Path, name: str, days: int = 2, authority: str = "FALSE") -> Path:
     """Create a self-signed certificate with its key in the same file."""
     file, key, request, extensions = (directory / f"{name}.{kind}" for kind in ("pem", "key", "csr", "ext"))
     extensions.write_text(f"basicConstraints=CA:{authority}\n")

@@ -11,7 +11,7 @@ from functools import partial
 
 from leader.instances.embedded import LocalRedisServers
 from tests.support.agents import Cluster, Node
-from tests.support.ticker import Agenda
+from tests.support.ticker import CallbackScheduler
 
 AT_ONCE_S = 0.3
 SOON_S = 1.0
@@ -21,10 +21,10 @@ NEXT_S = 4.0
 """An instance that lost its data votes again after one lease, which the next heartbeat detects."""
 
 
-class Misfortunes:
+class ClusterFaults:
     """The faults by name. Each takes effect immediately and schedules its own recovery."""
 
-    def __init__(self, cluster: Cluster, quorum: LocalRedisServers, agenda: Agenda) -> None:
+    def __init__(self, cluster: Cluster, quorum: LocalRedisServers, agenda: CallbackScheduler) -> None:
         self._cluster = cluster
         self._quorum = quorum
         self._agenda = agenda

@@ -16,7 +16,7 @@ HAS_READ_ALL = "@reboot jobs"
 """The message that Debian's cron logs after reading all crontabs."""
 
 REFUSED = re.compile(r"\(\*system\*([^)]+)\) (?:ERROR|INSECURE|WRONG|NUMBER|NOT A)")
-PATIENCE_S = 20.0
+LOG_TIMEOUT_S = 20.0
 PARTS = ("cron.d", "spool/crontabs", "run")
 MACHINE = """
 set -e
@@ -38,7 +38,7 @@ BUSYBOX = os.environ.get("LEADER_TEST_BUSYBOX", "busybox")
 
 def refused_by_debian(files: Mapping[str, bytes], modes: Mapping[str, int], option: str = "") -> set[str]:
     """Return the names of the /etc/cron.d files that Debian's cron logs as rejected. Needs root."""
-    with tempfile.TemporaryDirectory() as directory, _log_in(Path(directory)) as log:
+    with tempfile.TemporaryDirectory() as directory, _syslog_socket(Path(directory)) as log:
         for name, content in files.items():
             file = Path(directory, "cron.d", name)
             file.write_bytes(content)
@@ -53,7 +53,7 @@ def refused_by_debian(files: Mapping[str, bytes], modes: Mapping[str, int], opti
 
 
 @contextmanager
-def _log_in(here: Path) -> Iterator[socket.socket]:
+def _syslog_socket(here: Path) -> Iterator[socket.socket]:
     """Create the sandbox's directories, and yield its syslog socket."""
     for part in PARTS:
         (here / part).mkdir(parents=True)
@@ -65,7 +65,7 @@ def _log_in(here: Path) -> Iterator[socket.socket]:
 
 
 def _until_read(log: socket.socket) -> Iterator[str]:
-    while select.select([log], [], [], PATIENCE_S)[0]:
+    while select.select([log], [], [], LOG_TIMEOUT_S)[0]:
         line = log.recv(65536).decode(errors="replace")
         yield line
         if HAS_READ_ALL in line:
@@ -82,14 +82,14 @@ def minutes_of_busybox(lines: list[str]) -> list[list[set[int]] | None]:
         command = [BUSYBOX, "crond", "-f", "-l", "0", "-L", str(log), "-c", str(spool)]
         daemon = subprocess.Popen(command, stderr=subprocess.DEVNULL)
         try:
-            until(lambda: log.exists() and len(_told(log)) > len(lines), "crond has read its file")
+            until(lambda: log.exists() and len(_logged_entries(log)) > len(lines), "crond has read its file")
         finally:
             daemon.kill()
             daemon.wait()
-        return [_fields(told) for told in _told(log)[: len(lines)]]
+        return [_fields(told) for told in _logged_entries(log)[: len(lines)]]
 
 
-def _told(log: Path) -> list[str]:
+def _logged_entries(log: Path) -> list[str]:
     """Return the log text for each crontab line, or an empty list while the last is incomplete."""
     told = log.read_text().split("user:root entry:")[1:]
     return told if told and len(_rows(told[-1])) == len(PARTS) + 2 else []

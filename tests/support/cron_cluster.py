@@ -22,7 +22,7 @@ from leader.instances.embedded import KillOnExitProcessGroup, LocalRedisServers
 from tests.chaos.clocks import WallClock, compiled_shim
 from tests.e2e.crontabs import Machine
 from tests.support.agents import Cluster, quorum_of, short_directory
-from tests.support.node import PROJECT, Ended, Node, Process, Settings
+from tests.support.node import PROJECT, Node, Process, ProcessResult, Settings
 from tests.support.polling import until
 from tests.support.processes import run, spawn
 
@@ -76,7 +76,7 @@ class CronNode(Node):
         paths = {"PATH": SYSTEM_PATH, "LEADER_RUNTIME_DIR": "/run/leader", "LEADER_CONFIG": str(self.config)}
         return {**super().places(), **paths, "LEADER_CRON_ROOT": "/", **self.clock.environment}
 
-    def shell(self, script: str) -> Ended:
+    def shell(self, script: str) -> ProcessResult:
         """Run a shell script on this node as root."""
         return run([*self.entrance, "sh", "-c", script], self._surroundings())
 

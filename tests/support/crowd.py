@@ -5,20 +5,20 @@ from typing import Self
 
 from leader.errors import AgentUnreachable
 from tests.support.node import Node
-from tests.support.polling import PATIENCE_S
+from tests.support.polling import WAIT_TIMEOUT_S
 
-ASKERS = 4
+CLIENT_THREADS = 4
 
 
-class Crowd:
+class PollingClients:
     """Threads that query one node continuously, and record the responses and failures."""
 
     def __init__(self, node: Node) -> None:
         self.answers: list[bool] = []
         self.failures: list[str] = []
-        self._client = node.client(PATIENCE_S)
+        self._client = node.client(WAIT_TIMEOUT_S)
         self._ended = threading.Event()
-        self._threads = [threading.Thread(target=self._ask, daemon=True) for _ in range(ASKERS)]
+        self._threads = [threading.Thread(target=self._ask, daemon=True) for _ in range(CLIENT_THREADS)]
 
     def _ask(self) -> None:
         while not self._ended.is_set():

@@ -9,7 +9,7 @@ from tests.support.node import PROJECT
 
 EXAMPLES = PROJECT / "examples"
 INDEX = EXAMPLES / "README.md"
-NONE = {"__pycache__", "pictures"}
+EXCLUDED_DIRECTORIES = {"__pycache__", "pictures"}
 COMMENTS = ("# ", "-- ", "// ")
 BEFORE_A_HEADER = ("#!", "#cloud-config", "---")
 """Prefixes of lines that must precede the header when present."""
@@ -25,7 +25,9 @@ def example(path: str) -> Path:
 def all_examples() -> list[str]:
     """Return all example paths relative to `examples/`, excluding pictures and READMEs."""
     paths = (file.relative_to(EXAMPLES) for file in EXAMPLES.rglob("*") if file.is_file())
-    return sorted(str(path) for path in paths if path.name != "README.md" and not NONE & set(path.parts))
+    return sorted(
+        str(path) for path in paths if path.name != "README.md" and not EXCLUDED_DIRECTORIES & set(path.parts)
+    )
 
 
 def header_of(path: str) -> tuple[str, str]:

@@ -8,7 +8,7 @@ from pathlib import Path
 
 
 @contextmanager
-def answering(path: Path, answer: bytes | Callable[[socket.socket], None]) -> Iterator[None]:
+def fake_unix_server(path: Path, answer: bytes | Callable[[socket.socket], None]) -> Iterator[None]:
     """Serve each connection with fixed bytes or a handler, then close it."""
     listening = socket.socket(socket.AF_UNIX)
     listening.bind(str(path))

@@ -7,11 +7,11 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.support.node import PROJECT, Ended
-from tests.support.polling import PATIENCE_S
+from tests.support.node import PROJECT, ProcessResult
+from tests.support.polling import WAIT_TIMEOUT_S
 
 
-def words_of(file: Path, *words: str) -> list[str]:
+def fence_command(file: Path, *words: str) -> list[str]:
     """Return the command `leader fence FILE` with these arguments."""
     return [sys.executable, "-m", "leader", "fence", str(file), *words]
 
@@ -22,12 +22,12 @@ def environment(term: object = None) -> dict[str, str]:
     return places if term is None else places | {"LEADER_TERM": str(term)}
 
 
-def fence(file: Path, *words: str, term: object = None) -> Ended:
+def fence(file: Path, *words: str, term: object = None) -> ProcessResult:
     """Run `leader fence` to completion."""
-    return ended(words_of(file, *words), term)
+    return run_with_term(fence_command(file, *words), term)
 
 
-def ended(command: list[str], term: object = None) -> Ended:
+def run_with_term(command: list[str], term: object = None) -> ProcessResult:
     """Run a command that contains `leader fence` to completion."""
     done = subprocess.run(
         command,
@@ -35,16 +35,16 @@ def ended(command: list[str], term: object = None) -> Ended:
         cwd=PROJECT,
         capture_output=True,
         text=True,
-        timeout=PATIENCE_S,
+        timeout=WAIT_TIMEOUT_S,
         check=False,
     )
-    return Ended(done.returncode, done.stdout, done.stderr)
+    return ProcessResult(done.returncode, done.stdout, done.stderr)
 
 
-def begin(file: Path, *words: str, term: object) -> "subprocess.Popen[str]":
+def start_fence(file: Path, *words: str, term: object) -> "subprocess.Popen[str]":
     """Start `leader fence` with its standard streams piped."""
     return subprocess.Popen(
-        words_of(file, *words),
+        fence_command(file, *words),
         env=environment(term),
         cwd=PROJECT,
         stdin=subprocess.PIPE,
@@ -57,7 +57,7 @@ def begin(file: Path, *words: str, term: object) -> "subprocess.Popen[str]":
 @contextmanager
 def held(file: Path, term: int, *command: str) -> Iterator["subprocess.Popen[str]"]:
     """Hold the fence with a command that prints "began". The default one then waits for a line on stdin."""
-    holder = begin(file, "--", *(command or ("sh", "-c", "echo began; read end")), term=term)
+    holder = start_fence(file, "--", *(command or ("sh", "-c", "echo began; read end")), term=term)
     with holder:
         assert holder.stdout is not None
         assert holder.stdout.readline() == "began\n"
@@ -67,9 +67,9 @@ def held(file: Path, term: int, *command: str) -> Iterator["subprocess.Popen[str
             holder.kill()
 
 
-def lets_go(holder: "subprocess.Popen[str]") -> None:
+def release_fence(holder: "subprocess.Popen[str]") -> None:
     """Send the line that makes the holding command exit, and wait for it."""
-    holder.communicate("end\n", timeout=PATIENCE_S)
+    holder.communicate("end\n", timeout=WAIT_TIMEOUT_S)
 
 
 def waits_for_a_lock(pid: int) -> bool:

@@ -3,11 +3,11 @@
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from tests.support.agents import Cluster, Ended, Node, Settings, short_directory
+from tests.support.agents import Cluster, Node, ProcessResult, Settings, short_directory
 
 
 @contextmanager
-def lone(settings: Settings) -> Iterator[Node]:
+def standalone_node(settings: Settings) -> Iterator[Node]:
     """Yield a standalone node without starting its agent."""
     with short_directory() as directory:
         cluster = Cluster(directory, settings, "a")
@@ -17,7 +17,7 @@ def lone(settings: Settings) -> Iterator[Node]:
             cluster.__exit__()
 
 
-def only_sentence(ended: Ended) -> str:
+def only_error_line(ended: ProcessResult) -> str:
     """Return a command's only error message, ignoring the agent's log lines."""
     lines = [line for line in ended.complaint.splitlines() if line.startswith("leader")]
     assert len(lines) == 1, ended.complaint

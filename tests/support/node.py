@@ -19,27 +19,27 @@ from leader.clock import now_ns
 from leader.errors import AgentUnreachable, UnknownElection
 from leader.instances.embedded import KillOnExitProcessGroup
 from leader.protocol.snapshot import LeadershipStatus
-from tests.support.polling import NS_PER_S, PATIENCE_S, until
-from tests.support.processes import PROJECT, Ended, Process, run, spawn
+from tests.support.polling import NS_PER_S, WAIT_TIMEOUT_S, until
+from tests.support.processes import PROJECT, Process, ProcessResult, run, spawn
 
 __all__ = [
-    "BEAT_S",
     "CLUSTER",
+    "HEARTBEAT_S",
     "LEASE_MS",
     "LEASE_S",
+    "LEASE_VALIDITY_S",
     "PROJECT",
-    "SURE_S",
-    "Ended",
     "Node",
     "Process",
+    "ProcessResult",
     "Settings",
 ]
 
 CLUSTER = "test"
 LEASE_MS = 2000
 LEASE_S = LEASE_MS / 1000
-BEAT_S = LEASE_S / 3
-SURE_S = LEASE_S * 0.9
+HEARTBEAT_S = LEASE_S / 3
+LEASE_VALIDITY_S = LEASE_S * 0.9
 
 
 @dataclass(frozen=True, slots=True)
@@ -151,7 +151,7 @@ class Node:
         until(lambda: self.log().count("agent starts") > starts, f"{self} starts again")
         until(self.answers, f"{self} answers")
 
-    def wait(self, within_s: float = PATIENCE_S) -> int:
+    def wait(self, within_s: float = WAIT_TIMEOUT_S) -> int:
         """Wait for the agent to exit, and return its exit code."""
         assert self.process is not None
         return self.process.wait(within_s)
@@ -225,7 +225,7 @@ class Node:
 
     def get(self, path: str) -> int:
         """Send a GET request to the API, and return the HTTP status."""
-        return send_request(str(self.socket), path, now_ns() + int(PATIENCE_S * NS_PER_S))[0]
+        return send_request(str(self.socket), path, now_ns() + int(WAIT_TIMEOUT_S * NS_PER_S))[0]
 
     def problems(self) -> dict[str, str]:
         """Return each instance's problem message, which is empty for a healthy instance."""
@@ -239,7 +239,7 @@ class Node:
         """Wait until the log contains this text, since a background thread writes it with a delay."""
         until(lambda: words in self.log(), f"{self} logs {words!r}")
 
-    def run(self, *arguments: str, within_s: float = PATIENCE_S) -> Ended:
+    def run(self, *arguments: str, within_s: float = WAIT_TIMEOUT_S) -> ProcessResult:
         """Run `leader` with these arguments on this node, and return its result."""
         return run(self.command(*arguments), self._surroundings(), within_s)
 
@@ -247,6 +247,6 @@ class Node:
         """Start `leader` in the background, writing to `output`. It is killed when the cluster stops."""
         return spawn(self.command(*arguments), self._surroundings(), output, group=self._group.id)
 
-    def run_agent(self, within_s: float = PATIENCE_S) -> Ended:
+    def run_agent(self, within_s: float = WAIT_TIMEOUT_S) -> ProcessResult:
         """Run `leader agent`, expecting it to exit by itself."""
         return self.run("agent", "--config", str(self.config), within_s=within_s)

@@ -14,7 +14,7 @@ from tests.support.agents import CLUSTER
 
 
 @dataclass(frozen=True, slots=True)
-class Heard:
+class LeaseNotification:
     """A published lease record and its arrival time."""
 
     at: int
@@ -29,17 +29,17 @@ class Heard:
         return self.holder.partition(":")[0]
 
 
-class Ear:
+class LeaseSubscriber:
     """A context manager that records one instance's notifications."""
 
     def __init__(self, url: str) -> None:
-        self.heard: list[Heard] = []
+        self.heard: list[LeaseNotification] = []
         self._socket = _connect(url)
         self._socket.sendall(f"SUBSCRIBE leader:{CLUSTER}:0\r\n".encode())
         self._reader = self._socket.makefile("rb")
         self._thread = threading.Thread(target=self._listen, daemon=True)
 
-    def all(self, wanted: Callable[[Heard], bool]) -> list[Heard]:
+    def all(self, wanted: Callable[[LeaseNotification], bool]) -> list[LeaseNotification]:
         """Return the matching notifications in order of arrival."""
         return [heard for heard in tuple(self.heard) if wanted(heard)]
 
@@ -51,7 +51,7 @@ class Ear:
             election, _format, _process, _sequence, _nonce, state, _term, holder, _lease, successor = (
                 json.loads(line)
             )
-            self.heard.append(Heard(at, election, state, holder, successor))
+            self.heard.append(LeaseNotification(at, election, state, holder, successor))
 
     def __enter__(self) -> Self:
         self._thread.start()

@@ -40,6 +40,6 @@ def blocks(language: str, section: str = "") -> list[str]:
     return [block.text for block in found if block.language == language and section in ("", block.section)]
 
 
-def whole() -> str:
+def all_pages_text() -> str:
     """Return the text of all pages."""
     return "\n".join(page.read_text() for page in PAGES)

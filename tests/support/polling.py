@@ -9,7 +9,7 @@ from leader.clock import now_ns
 
 T = TypeVar("T")
 
-PATIENCE_S = 30.0
+WAIT_TIMEOUT_S = 30.0
 """A generous timeout, so that a loaded machine does not fail a test."""
 
 POLL_S = 0.02
@@ -17,7 +17,7 @@ NS_PER_S = 1_000_000_000
 
 
 def until(
-    condition: Callable[[], T | None], what: str, within_s: float = PATIENCE_S, *, poll_s: float = POLL_S
+    condition: Callable[[], T | None], what: str, within_s: float = WAIT_TIMEOUT_S, *, poll_s: float = POLL_S
 ) -> T:
     """Poll the condition, and return its first truthy result.
 
@@ -33,7 +33,7 @@ def until(
         time.sleep(poll_s)
 
 
-async def eventually(condition: Callable[[], bool], within_s: float = PATIENCE_S) -> None:
+async def eventually(condition: Callable[[], bool], within_s: float = WAIT_TIMEOUT_S) -> None:
     """Wait for the condition without blocking the event loop.
 
     Raises:

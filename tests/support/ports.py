@@ -6,10 +6,10 @@ from http.client import HTTPConnection
 from typing import NamedTuple
 from urllib.parse import urlsplit
 
-PATIENCE_S = 10.0
+HTTP_TIMEOUT_S = 10.0
 
 
-class Answer(NamedTuple):
+class FetchResponse(NamedTuple):
     """An HTTP response."""
 
     status: int
@@ -34,7 +34,7 @@ def free_port(host: str = "127.0.0.1", port: int = 0) -> int:
     return number
 
 
-def keep_ports(urls: Iterable[str]) -> None:
+def reserve_ports(urls: Iterable[str]) -> None:
     """Reserve these servers' ports, so that they stay available before startup and during downtime."""
     for url in urls:
         if port := urlsplit(url).port:
@@ -43,16 +43,16 @@ def keep_ports(urls: Iterable[str]) -> None:
 
 def fetch(
     port: int, path: str, method: str = "GET", *, host: str = "127.0.0.1", body: bytes | None = None
-) -> Answer:
+) -> FetchResponse:
     """Send one request on a new connection.
 
     Raises:
         OSError: the server is unreachable.
     """
-    connection = HTTPConnection(host, port, timeout=PATIENCE_S)
+    connection = HTTPConnection(host, port, timeout=HTTP_TIMEOUT_S)
     try:
         connection.request(method, path, body, {"Connection": "close"})
         response = connection.getresponse()
-        return Answer(response.status, dict(response.headers), response.read())
+        return FetchResponse(response.status, dict(response.headers), response.read())
     finally:
         connection.close()

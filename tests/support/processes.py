@@ -21,10 +21,10 @@ from tempfile import TemporaryDirectory
 from typing import Any
 
 from leader.cli.main import COMMANDS, QUICK
-from tests.support.polling import PATIENCE_S
+from tests.support.polling import WAIT_TIMEOUT_S
 
 PROJECT = Path(__file__).resolve().parents[2]
-EARLY = re.compile("PYTHON|LC_|LANG")
+STARTUP_VARIABLES = re.compile("PYTHON|LC_|LANG")
 """Prefixes of variables that Python reads at startup, too early for a forked process to apply them."""
 
 get_context("forkserver").set_forkserver_preload(
@@ -43,11 +43,11 @@ def may_fork(command: Sequence[str], environment: Mapping[str, str]) -> bool:
     Benchmarks must measure a normal startup.
     """
     is_plain = list(command[:3]) == [sys.executable, "-m", "leader"]
-    return is_plain and "PYTEST_VERSION" in os.environ and not any(map(EARLY.match, environment))
+    return is_plain and "PYTEST_VERSION" in os.environ and not any(map(STARTUP_VARIABLES.match, environment))
 
 
 @dataclass(frozen=True, slots=True)
-class Ended:
+class ProcessResult:
     """A finished process's exit code, stdout and stderr."""
 
     code: int
@@ -151,7 +151,9 @@ def spawn(
         )
 
 
-def run(command: Sequence[str], environment: Mapping[str, str], within_s: float = PATIENCE_S) -> Ended:
+def run(
+    command: Sequence[str], environment: Mapping[str, str], within_s: float = WAIT_TIMEOUT_S
+) -> ProcessResult:
     """Run a command to completion."""
     with TemporaryDirectory() as directory:
         output, complaint = Path(directory, "output"), Path(directory, "complaint")
@@ -160,4 +162,4 @@ def run(command: Sequence[str], environment: Mapping[str, str], within_s: float 
             code = process.wait(within_s)
         finally:
             process.kill()
-        return Ended(code, output.read_text(), complaint.read_text())
+        return ProcessResult(code, output.read_text(), complaint.read_text())

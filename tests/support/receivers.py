@@ -9,7 +9,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 from tests.support.agents import Cluster, Node
 
-HASTY = """
+SHORT_DELAYS_SCRIPT = """
 from leader.agent import notifications
 from leader.protocol import alert_engine, notification_policy
 alert_engine.BOOT_MINUTES = {boot_minutes}
@@ -80,7 +80,9 @@ def receiver(tls: ssl.SSLContext | None = None) -> Iterator[Receiver]:
 
 def start_with_short_minutes(node: Node, minute_s: float = 1, *, reports_outages: bool = False) -> None:
     """Start an agent with shortened alert delays. At that pace even a first election is an outage."""
-    code = HASTY.format(minute_ms=int(minute_s * 1000), boot_minutes=0 if reports_outages else 10**12)
+    code = SHORT_DELAYS_SCRIPT.format(
+        minute_ms=int(minute_s * 1000), boot_minutes=0 if reports_outages else 10**12
+    )
     node.program, usual = (sys.executable, "-c", code), node.program
     try:
         node.start()
@@ -89,7 +91,7 @@ def start_with_short_minutes(node: Node, minute_s: float = 1, *, reports_outages
 
 
 @contextmanager
-def hasty(cluster: Cluster, minute_s: float = 1) -> Iterator[Node]:
+def short_alert_delays(cluster: Cluster, minute_s: float = 1) -> Iterator[Node]:
     """Run the cluster's agents with shortened alert delays, and yield the leader."""
     for node in cluster.nodes.values():
         start_with_short_minutes(node, minute_s)

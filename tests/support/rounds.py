@@ -16,9 +16,9 @@ from leader.errors import AgentUnreachable
 from leader.instances.embedded import LocalRedisServers
 from leader.protocol.events import Instant
 from tests.support.agents import Cluster
-from tests.support.cluster_faults import Misfortunes
+from tests.support.cluster_faults import ClusterFaults
 from tests.support.polling import until
-from tests.support.ticker import NS_PER_S, Agenda, Tick, Ticker
+from tests.support.ticker import NS_PER_S, CallbackScheduler, Tick, Ticker
 
 LEAD_IN_S = 3.0
 """The delay before the first tick, longer than any clock is ahead."""
@@ -58,8 +58,8 @@ class Rounds:
     def __init__(
         self, cluster: Cluster, quorum: LocalRedisServers, ticker: Ticker, plan: Plan, random: Random
     ) -> None:
-        self.agenda = Agenda()
-        self.misfortunes = Misfortunes(cluster, quorum, self.agenda)
+        self.agenda = CallbackScheduler()
+        self.misfortunes = ClusterFaults(cluster, quorum, self.agenda)
         self.rounds: list[Round] = []
         self.told: dict[tuple[str, str], dict[str, Any]] = {}
         """The latest run history entry, by job and tick."""

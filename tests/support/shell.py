@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 WRITABLE = ("/etc", "/usr/bin", "/var", "/opt")
-FURNISH = """
+SETUP_SCRIPT = """
 set -e
 mount -t tmpfs tmpfs /mnt
 for place in {writable}; do
@@ -26,7 +26,7 @@ cd {directory}
 DONE = "the block is done:"
 
 
-class Answer(NamedTuple):
+class ShellResult(NamedTuple):
     """A command block's combined stdout and stderr, and its last exit code."""
 
     said: str
@@ -39,9 +39,9 @@ class Shell:
     def __init__(self, name: str, process: "subprocess.Popen[str]", directory: Path) -> None:
         self.name = name
         self._process = process
-        self.run(FURNISH.format(writable=" ".join(WRITABLE), name=name, directory=directory))
+        self.run(SETUP_SCRIPT.format(writable=" ".join(WRITABLE), name=name, directory=directory))
 
-    def run(self, block: str) -> Answer:
+    def run(self, block: str) -> ShellResult:
         """Run a block of commands, and return its result."""
         self.begin(block)
         return self.end()
@@ -52,14 +52,14 @@ class Shell:
         self._process.stdin.write(f"{block}\necho {DONE} $?\n")
         self._process.stdin.flush()
 
-    def end(self) -> Answer:
+    def end(self) -> ShellResult:
         """Wait for the started block, and return its result."""
         assert self._process.stdout is not None
         said = ""
         for line in self._process.stdout:
             if DONE in line:
                 before, _, code = line.partition(DONE)
-                return Answer(said + before, int(code))
+                return ShellResult(said + before, int(code))
             said += line
         raise AssertionError(f"the shell of {self.name} has ended: {said}")
 

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import psutil
 
-STAY = "trap '' TERM; echo $$ >>{pids}; exec sleep 1000"
+CHILD_SCRIPT = "trap '' TERM; echo $$ >>{pids}; exec sleep 1000"
 SCRIPT = """
 trap '' TERM
 echo $$ >>{pids}
@@ -26,7 +26,7 @@ class StubbornJob:
     @property
     def command(self) -> list[str]:
         """The command line."""
-        stay = STAY.format(pids=self.pids_file).replace("$", "\\$")
+        stay = CHILD_SCRIPT.format(pids=self.pids_file).replace("$", "\\$")
         return ["sh", "-c", SCRIPT.format(pids=self.pids_file, stay=stay)]
 
     def has_begun(self) -> bool:

@@ -19,7 +19,7 @@ from leader.clock import now_ns
 from leader.protocol.events import Instant
 
 NS_PER_S = 1_000_000_000
-LOOK_S = 0.05
+POLL_INTERVAL_S = 0.05
 JOB = """#!/bin/sh
 echo "$1 $2 $TICK $NODE" >> {starts}
 """
@@ -36,7 +36,7 @@ class Tick:
 
 
 @dataclass(frozen=True, slots=True)
-class Ended:
+class CronLineResult:
     """The result of one node's line: its exit code and the output that cron would have mailed."""
 
     tick: Tick
@@ -45,7 +45,7 @@ class Ended:
     mail: str
 
 
-class Agenda:
+class CallbackScheduler:
     """Runs scheduled callbacks in order, in the thread that calls `run`."""
 
     def __init__(self) -> None:
@@ -69,7 +69,7 @@ class Agenda:
             left_ns = self._deeds[0][0] - now_ns()
             if left_ns > 0:
                 tend()
-                self._never.wait(min(LOOK_S, left_ns / NS_PER_S))
+                self._never.wait(min(POLL_INTERVAL_S, left_ns / NS_PER_S))
                 continue
             self.latest_ns = max(self.latest_ns, -left_ns)
             heapq.heappop(self._deeds)[2]()
@@ -82,7 +82,7 @@ class Ticker:
         """Create the job script. `sockets` is keyed by node name; lines run in the process group `group`."""
         self.job = directory / "job"
         """The script that each line runs, with the guard method and job name as arguments."""
-        self.ended: list[Ended] = []
+        self.ended: list[CronLineResult] = []
         self._starts = directory / "starts"
         self._sockets = sockets
         self._path = f"/usr/bin:/bin:{programs}"
@@ -123,7 +123,7 @@ class Ticker:
             if process.poll() is not None:
                 self._running.remove(item)
                 mail, _ = process.communicate()
-                self.ended.append(Ended(tick, node, process.returncode, mail))
+                self.ended.append(CronLineResult(tick, node, process.returncode, mail))
 
     def is_idle(self) -> bool:
         """Return whether every started line has finished."""
@@ -140,6 +140,6 @@ class Ticker:
         words = (line.split() for line in self._starts.read_text().splitlines())
         return [node for way, job, number, node in words if Tick(way, job, int(number)) == tick]
 
-    def mails_of(self, tick: Tick) -> list[Ended]:
+    def mails_of(self, tick: Tick) -> list[CronLineResult]:
         """Return the results of this tick's lines."""
         return [ended for ended in self.ended if ended.tick == tick]

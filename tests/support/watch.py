@@ -27,7 +27,7 @@ class Claim:
     term: int
 
 
-class Watch:
+class LeaderMonitor:
     """A context manager that polls each node in a thread, and checks the responses on exit.
 
     `hands_over` ends a node's claims, because a response may predate a planned hand-over.

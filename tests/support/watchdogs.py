@@ -14,7 +14,7 @@ from pathlib import Path
 from leader.clock import now_ns
 from tests.support.polling import NS_PER_S
 
-STAND_IN = """
+FAKE_WATCHDOG_SCRIPT = """
 import errno, os, struct, sys
 from leader.agent import watchdog_device
 path = sys.argv.pop(1)
@@ -41,13 +41,13 @@ main()
 """Runs `leader` with ioctl calls that emulate Linux's softdog."""
 
 
-class StandIn:
+class FakeWatchdog:
     """A fake device and its timer. `reset` is called once if a keepalive is late."""
 
     def __init__(self, directory: Path, reset: Callable[[], None]) -> None:
         self.path = directory / "watchdog"
         self.program = directory / "guarded.py"
-        self.program.write_text(STAND_IN)
+        self.program.write_text(FAKE_WATCHDOG_SCRIPT)
         self.written = b""
         self.gaps_ns: list[int] = []
         """The intervals between keepalives while the timer was running."""
@@ -104,9 +104,9 @@ class StandIn:
 
 
 @contextlib.contextmanager
-def stand_in(directory: Path, reset: Callable[[], None]) -> Iterator[StandIn]:
+def fake_watchdog(directory: Path, reset: Callable[[], None]) -> Iterator[FakeWatchdog]:
     """Run a fake watchdog during the block."""
-    device = StandIn(directory, reset)
+    device = FakeWatchdog(directory, reset)
     thread = threading.Thread(target=device.watch, daemon=True)
     thread.start()
     try:

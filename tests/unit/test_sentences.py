@@ -50,7 +50,7 @@ from leader.instances.executable import PROGRAM_VARIABLE
 from leader.jobs.fence import HighestFencingTokenFile
 from leader.protocol.member import RunLeadershipHooks
 from leader.server.binding import TcpListener
-from tests.support.fake_server import answering
+from tests.support.fake_server import fake_unix_server
 from tests.unit.api import fakes
 
 
@@ -186,7 +186,7 @@ def test_a_tcp_address_that_cannot_be_had_is_told() -> None:
 
 def test_an_answer_that_is_too_old_is_none(tmp_path: Path) -> None:
     """The lease that it tells of is over when it comes."""
-    source = fakes.HandmadeSource(remaining_ms=0)
+    source = fakes.FakeSource(remaining_ms=0)
     with fakes.thread(tmp_path / "s", source):
         with saying(AgentUnreachable, "the answer is too old: the lease may have expired; try again"):
             Client(tmp_path / "s").leadership()
@@ -194,7 +194,7 @@ def test_an_answer_that_is_too_old_is_none(tmp_path: Path) -> None:
 
 def test_an_agent_without_room_for_one_more_listener_says_so(tmp_path: Path) -> None:
     """An agent that has no stream to give."""
-    with answering(tmp_path / "s", b'HTTP/1.1 503 -\r\nContent-Length: 16\r\n\r\n{"error": "why"}'):
+    with fake_unix_server(tmp_path / "s", b'HTTP/1.1 503 -\r\nContent-Length: 16\r\n\r\n{"error": "why"}'):
         with saying(AgentUnreachable, "the agent does not report its changes: why"):
             next(Client(tmp_path / "s").events())
 
@@ -202,7 +202,7 @@ def test_an_agent_without_room_for_one_more_listener_says_so(tmp_path: Path) -> 
 def test_a_guard_whose_agent_is_gone_says_so(tmp_path: Path) -> None:
     """What the agent knew of the job is gone, too."""
     about = b'{"cluster": "c", "node": "a", "lease_ms": 2000}\n'
-    with answering(tmp_path / "s", b"HTTP/1.1 200 OK\r\n\r\n" + about):
+    with fake_unix_server(tmp_path / "s", b"HTTP/1.1 200 OK\r\n\r\n" + about):
         guard = HandoverGuardConnection(str(tmp_path / "s"), "default", now_ns() + 10**10)
         with saying(AgentUnreachable, "the agent closed the connection: see its log"):
             while not guard.must_end():
@@ -271,7 +271,7 @@ def test_a_development_quorum_that_does_not_answer_says_so(
     """Its supervisor has ended without a word, or hangs."""
     monkeypatch.setattr(dev, "_RESPONSE_TIMEOUT_S", 0.2)
     with (
-        answering(tmp_path / dev._SOCKET_NAME, does),
+        fake_unix_server(tmp_path / dev._SOCKET_NAME, does),
         saying(RedisServerUnusableError, said.format(tmp_path)),
     ):
         join_dev_quorum(tmp_path)

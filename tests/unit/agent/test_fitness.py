@@ -16,7 +16,7 @@ from leader.agent.fitness import DebouncedHealthState, HealthChecker
 from leader.agent.vitals import ContainerLoadAverage
 from leader.config.model import HealthCheckConfig
 from leader.protocol.events import LeadershipEndCause
-from tests.support.polling import PATIENCE_S, eventually
+from tests.support.polling import WAIT_TIMEOUT_S, eventually
 
 
 @pytest.mark.parametrize(
@@ -118,7 +118,7 @@ async def test_a_command_that_nothing_ends_is_told_and_holds_up_neither_the_chec
     monkeypatch.setattr(subprocesses, "run", hang)
     monkeypatch.setattr(subprocesses, "KILL_GRACE_S", 0.01)
     checked = Checked(HealthCheckConfig(command=("/fit",), interval_ms=1, timeout_ms=1, fall=5), leads=True)
-    async with asyncio.timeout(PATIENCE_S), checked.running():
+    async with asyncio.timeout(WAIT_TIMEOUT_S), checked.running():
         await eventually(lambda: "/fit timed out, and cannot be killed" in checked.reason)
     assert len(started) == 1
 

@@ -12,7 +12,7 @@ import pytest
 
 from leader.agent import logs
 from leader.agent.logs import BackgroundLogWriter, JsonLogFormatter, NonBlockingLogHandler
-from tests.support.polling import PATIENCE_S
+from tests.support.polling import WAIT_TIMEOUT_S
 
 FILLER = b"."
 RECORD = logging.LogRecord("leader", logging.INFO, __file__, 1, "it happened", None, None)
@@ -70,7 +70,7 @@ def test_lines_that_nobody_reads_wait_and_those_beyond_a_bound_are_counted(
 
 def test_the_end_waits_for_what_is_being_written(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """All lines are there once it has."""
-    monkeypatch.setattr(logs, "FLUSH_TIMEOUT_S", PATIENCE_S)
+    monkeypatch.setattr(logs, "FLUSH_TIMEOUT_S", WAIT_TIMEOUT_S)
     with (tmp_path / "log").open("w") as log:
         writer = BackgroundLogWriter(log, str)
         for _ in range(100):
@@ -93,7 +93,7 @@ def test_lines_that_cannot_be_written_are_told_once_others_can(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """As on a disk that is full for a while; in the style of the log."""
-    monkeypatch.setattr(logs, "FLUSH_TIMEOUT_S", PATIENCE_S)
+    monkeypatch.setattr(logs, "FLUSH_TIMEOUT_S", WAIT_TIMEOUT_S)
     with (tmp_path / "log").open("w") as log, Path("/dev/full").open("w") as full:
         room = os.dup(log.fileno())
         handler = NonBlockingLogHandler(log, JsonLogFormatter())

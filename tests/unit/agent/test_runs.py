@@ -25,7 +25,7 @@ from leader.protocol.runs import (
     RunState,
 )
 from leader.protocol.tick_claim import JobClaimRequest
-from tests.support.polling import PATIENCE_S, eventually
+from tests.support.polling import WAIT_TIMEOUT_S, eventually
 
 NAMES = ("1", "2", "3")
 HEARTBEAT_NS = 10_000_000
@@ -78,7 +78,7 @@ async def test_an_instance_that_hangs_does_not_hold_up_whoever_looks(monkeypatch
         AgentEventBus("a"),
         RedisHeartbeatSchedule(0, HEARTBEAT_NS),
     )
-    async with asyncio.timeout(PATIENCE_S):
+    async with asyncio.timeout(WAIT_TIMEOUT_S):
         await jobs.runs.refresh()
 
 

@@ -52,7 +52,7 @@ PROJECT = Path(__file__).resolve().parents[3]
 
 
 @dataclass
-class HandmadeControl:
+class FakeControl:
     """Records control requests, or rejects them if `refusal` holds a message."""
 
     refusal: str = ""
@@ -96,7 +96,7 @@ class HandmadeControl:
         return self.draining
 
 
-def happened() -> asyncio.Event:
+def already_set_event() -> asyncio.Event:
     """Return an event that is already set."""
     event = asyncio.Event()
     event.set()
@@ -104,7 +104,7 @@ def happened() -> asyncio.Event:
 
 
 @dataclass
-class HandmadeSource:
+class FakeSource:
     """A data source with configurable responses."""
 
     leads: bool = True
@@ -126,9 +126,9 @@ class HandmadeSource:
     writes: bool = True
     past: LeadershipHistoryView = field(default_factory=lambda: LeadershipHistoryView((), ()))
     counted: AgentMetricCounters = field(default_factory=AgentMetricCounters)
-    operator: HandmadeControl = field(default_factory=HandmadeControl)
+    operator: FakeControl = field(default_factory=FakeControl)
     decides: asyncio.Event = field(default_factory=asyncio.Event)
-    resumed: asyncio.Event = field(default_factory=happened)
+    resumed: asyncio.Event = field(default_factory=already_set_event)
 
     def about(self) -> AgentIdentity:
         return AgentIdentity("prod", self.node, self.lease_ms)
@@ -198,7 +198,7 @@ class HandmadeSource:
     async def refresh_jobs(self) -> None:
         """Do nothing, since there is no Redis server to read."""
 
-    def job_operations(self) -> "HandmadeSource":
+    def job_operations(self) -> "FakeSource":
         return self
 
     async def wait_synced(self) -> None:
@@ -216,7 +216,7 @@ class HandmadeSource:
     def keeps_output(self) -> bool:
         return False
 
-    def control(self) -> HandmadeControl:
+    def control(self) -> FakeControl:
         return self.operator
 
     def counters(self) -> AgentMetricCounters:
@@ -248,14 +248,14 @@ class HandmadeSource:
             listener(change)
 
 
-def no(election: str) -> LeadershipResponse:
+def not_leader_response(election: str) -> LeadershipResponse:
     """Return the response of an agent that has not resumed its leadership yet."""
     return LeadershipResponse(
         LeadershipStatus(election, "web-1", leader=False, term=0, holder="", remaining_ms=0), 0
     )
 
 
-class LateAtFirst(HandmadeSource):
+class InitiallyExpiredSource(FakeSource):
     """A leader whose first response has no lease time left, as if it had been delayed."""
 
     def leadership(self, election: str) -> LeadershipStatus:
@@ -269,10 +269,10 @@ class LateAtFirst(HandmadeSource):
 
 @asynccontextmanager
 async def serving(
-    path: Path, source: HandmadeSource | None = None, limits: HttpServerLimits | None = None
-) -> AsyncIterator[HandmadeSource]:
+    path: Path, source: FakeSource | None = None, limits: HttpServerLimits | None = None
+) -> AsyncIterator[FakeSource]:
     """Run a server on this event loop, and yield its data source."""
-    source = source or HandmadeSource()
+    source = source or FakeSource()
     listening = bind_socket(path)
     server = ApiServer(source, limits or HttpServerLimits())
     server.serve(listening)
@@ -284,9 +284,9 @@ async def serving(
 
 
 @contextmanager
-def thread(path: Path, source: HandmadeSource | None = None) -> Iterator["Served"]:
+def thread(path: Path, source: FakeSource | None = None) -> Iterator["ServerThread"]:
     """Run a server in a thread. The test may modify its data source meanwhile."""
-    source = source or HandmadeSource()
+    source = source or FakeSource()
     ended, begun, loop = asyncio.Event(), threading.Event(), asyncio.new_event_loop()
 
     async def serve() -> None:
@@ -298,7 +298,7 @@ def thread(path: Path, source: HandmadeSource | None = None) -> Iterator["Served
     server.start()
     try:
         assert begun.wait(10)
-        yield Served(source, loop)
+        yield ServerThread(source, loop)
     finally:
         loop.call_soon_threadsafe(ended.set)
         server.join()
@@ -306,10 +306,10 @@ def thread(path: Path, source: HandmadeSource | None = None) -> Iterator["Served
 
 
 @dataclass(frozen=True, slots=True)
-class Served:
+class ServerThread:
     """The data source and event loop of a server thread."""
 
-    source: HandmadeSource
+    source: FakeSource
     loop: asyncio.AbstractEventLoop
 
     def tell_guards(self, change: ChangeEvent) -> None:
@@ -343,7 +343,7 @@ async def serve_until_ended(path: Path, settings: dict[str, object]) -> None:
     """Serve until SIGTERM, printing a line to stdout when ready."""
     ended = asyncio.Event()
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, ended.set)
-    source = HandmadeSource(**settings)
+    source = FakeSource(**settings)
     async with serving(path, source):
         sys.stdout.write("serving\n")
         sys.stdout.flush()

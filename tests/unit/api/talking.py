@@ -5,12 +5,12 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 
-PATIENCE_S = 10.0
-Ends = tuple[asyncio.StreamReader, asyncio.StreamWriter]
+REQUEST_TIMEOUT_S = 10.0
+StreamPair = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
 @asynccontextmanager
-async def connected(path: Path) -> AsyncIterator[Ends]:
+async def connected(path: Path) -> AsyncIterator[StreamPair]:
     """Yield a connection, and always close it afterwards."""
     reader, writer = await asyncio.open_unix_connection(path)
     try:
@@ -21,10 +21,10 @@ async def connected(path: Path) -> AsyncIterator[Ends]:
             await writer.wait_closed()
 
 
-async def talk(path: Path, sent: bytes) -> bytes:
+async def send_raw(path: Path, sent: bytes) -> bytes:
     """Send bytes, and return everything received until the server closes the connection."""
     received = b""
-    async with asyncio.timeout(PATIENCE_S), connected(path) as (reader, writer):
+    async with asyncio.timeout(REQUEST_TIMEOUT_S), connected(path) as (reader, writer):
         writer.write(sent)
         with suppress(ConnectionError):
             while more := await reader.read(65536):
@@ -34,7 +34,7 @@ async def talk(path: Path, sent: bytes) -> bytes:
 
 async def get(path: Path, target: str, method: str = "GET") -> bytes:
     """Send one request, and return the raw response."""
-    return await talk(path, request(target, method, "Connection: close\r\n"))
+    return await send_raw(path, request(target, method, "Connection: close\r\n"))
 
 
 def request(target: str, method: str = "GET", headers: str = "") -> bytes:

@@ -17,20 +17,20 @@ from leader.clock import now_ns
 from leader.errors import AgentUnreachable, LeadershipLost, UnknownElection, UsageError
 from leader.protocol.snapshot import LeadershipStatus
 from tests.support.polling import NS_PER_S, eventually, throughout
-from tests.unit.api.fakes import HandmadeSource, LateAtFirst, no, process, serving
-from tests.unit.api.talking import PATIENCE_S
+from tests.unit.api.fakes import FakeSource, InitiallyExpiredSource, not_leader_response, process, serving
+from tests.unit.api.talking import REQUEST_TIMEOUT_S
 from tests.unit.api.test_client import saying
 
 LEASE_MS = 1000
 MUST_END = {"event": "ends", "election": "default", "term": 4610}
 
 
-def source(**settings: object) -> HandmadeSource:
+def source(**settings: object) -> FakeSource:
     """An agent with a short lease that is always sure for most of it."""
-    return HandmadeSource(lease_ms=LEASE_MS, remaining_ms=900, **settings)
+    return FakeSource(lease_ms=LEASE_MS, remaining_ms=900, **settings)
 
 
-def guards(served: HandmadeSource) -> int:
+def guards(served: FakeSource) -> int:
     """How many guards the agent has."""
     return len(served.guards.get("default", ()))
 
@@ -118,15 +118,15 @@ async def test_what_is_no_answer_of_an_agent_is_never_taken_for_one(path: Path, 
 
 async def test_an_answer_that_is_too_old_is_no_answer(path: Path) -> None:
     """Nothing left of the lease by the time the answer is here: unknown, not yes (rule R6)."""
-    async with serving(path, HandmadeSource(remaining_ms=0)):
+    async with serving(path, FakeSource(remaining_ms=0)):
         with pytest.raises(AgentUnreachable, match="too old"):
             await AsyncClient(path).is_leader()
 
 
 async def test_a_yes_that_waited_too_long_is_asked_for_again(path: Path) -> None:
     """As while an agent restarts, which answers at once by then."""
-    async with serving(path, LateAtFirst()):
-        assert await AsyncClient(path, PATIENCE_S).is_leader()
+    async with serving(path, InitiallyExpiredSource()):
+        assert await AsyncClient(path, REQUEST_TIMEOUT_S).is_leader()
 
 
 async def test_the_block_knows_its_term_and_its_deadline(path: Path) -> None:
@@ -277,7 +277,7 @@ class Overtaken(AsyncClient):
             return await super()._query_leadership(election, deadline_ns)
         self.is_away = False
         await self._stack.enter_async_context(serving(self.path, source()))
-        return no(election)
+        return not_leader_response(election)
 
 
 async def test_the_no_of_an_agent_that_has_just_come_back_does_not_count(path: Path) -> None:
@@ -307,7 +307,7 @@ class Late(Overtaken):
 
 async def test_a_no_that_comes_late_leaves_time_to_join(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """An agent that has just come back answers first what waited for it."""
-    agent = serving(path, HandmadeSource(lease_ms=600_000, remaining_ms=540_000))
+    agent = serving(path, FakeSource(lease_ms=600_000, remaining_ms=540_000))
     await agent.__aenter__()
     async with contextlib.AsyncExitStack() as stack:
         client = Late(path, stack)

@@ -10,7 +10,7 @@ from leader.api.client import Client
 from leader.errors import AgentUnreachable, Refused, UnknownElection, UsageError
 from leader.protocol.snapshot import LeadershipHistoryView, LeadershipPeriodView
 from leader.server.source import StepDownRequest
-from tests.unit.api.fakes import HandmadeControl, HandmadeSource, serving, thread
+from tests.unit.api.fakes import FakeControl, FakeSource, serving, thread
 
 
 async def test_an_operators_program_steers_an_agent(tmp_path: Path) -> None:
@@ -31,7 +31,7 @@ async def test_an_operators_program_steers_an_agent(tmp_path: Path) -> None:
 
 async def test_a_refusal_and_a_mistake_are_told_apart(tmp_path: Path) -> None:
     """With the agent's own sentence."""
-    source = HandmadeSource(operator=HandmadeControl(refusal="web-1 does not lead"))
+    source = FakeSource(operator=FakeControl(refusal="web-1 does not lead"))
     async with serving(tmp_path / "s", source):
         client = AsyncClient(tmp_path / "s")
         with pytest.raises(Refused, match=r"^web-1 does not lead$"):
@@ -49,7 +49,7 @@ def test_all_that_is_shown_is_the_same_for_both_however_long(tmp_path: Path) -> 
     one = LeadershipPeriodView(
         "default", 7, "web-1", "2026-01-31T12:00:00Z", "", 1, "frozen", "x" * 100, None
     )
-    source = HandmadeSource(past=LeadershipHistoryView((one,) * 1000, ()))
+    source = FakeSource(past=LeadershipHistoryView((one,) * 1000, ()))
     with thread(tmp_path / "s", source):
         here, there = Client(tmp_path / "s", 5), AsyncClient(tmp_path / "s", 5)
         assert asyncio.run(there.history()) == here.history()

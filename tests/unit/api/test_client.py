@@ -16,8 +16,8 @@ from leader.api.client import Client
 from leader.errors import AgentUnreachable, ConfigurationError, UnknownElection
 from leader.protocol.snapshot import LeadershipStatus
 from tests.support.processes import running
-from tests.unit.api.fakes import LateAtFirst, process, thread
-from tests.unit.api.talking import PATIENCE_S
+from tests.unit.api.fakes import InitiallyExpiredSource, process, thread
+from tests.unit.api.talking import REQUEST_TIMEOUT_S
 
 
 @contextmanager
@@ -79,8 +79,8 @@ def test_an_answer_that_is_too_old_is_no_answer(path: Path) -> None:
 
 def test_a_yes_that_waited_too_long_is_asked_for_again(path: Path) -> None:
     """As while an agent restarts, which answers at once by then."""
-    with thread(path, LateAtFirst()):
-        assert Client(path, PATIENCE_S).is_leader()
+    with thread(path, InitiallyExpiredSource()):
+        assert Client(path, REQUEST_TIMEOUT_S).is_leader()
 
 
 def test_no_agent_is_a_sentence_and_not_a_no(path: Path) -> None:

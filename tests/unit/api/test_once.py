@@ -18,8 +18,8 @@ from leader.errors import AgentUnreachable, LeadershipLost, Refused, Undecided, 
 from leader.protocol.runs import RunState
 from leader.protocol.tick_claim import JobClaimDecision
 from tests.support.blocks import BLOCKS, Block
-from tests.support.polling import NS_PER_S, PATIENCE_S, always, eventually, until
-from tests.unit.api.fakes import HandmadeSource, serving, thread
+from tests.support.polling import NS_PER_S, WAIT_TIMEOUT_S, always, eventually, until
+from tests.unit.api.fakes import FakeSource, serving, thread
 from tests.unit.api.test_client import saying
 
 
@@ -29,9 +29,9 @@ def block(request: pytest.FixtureRequest) -> Block:
     return BLOCKS[request.param]
 
 
-def decided(decision: JobClaimDecision | None = JobClaimDecision.YOURS) -> HandmadeSource:
+def decided(decision: JobClaimDecision | None = JobClaimDecision.YOURS) -> FakeSource:
     """An agent that decides so, at once."""
-    source = HandmadeSource(decision=decision)
+    source = FakeSource(decision=decision)
     source.decides.set()
     return source
 
@@ -161,7 +161,7 @@ def test_an_agent_that_hears_out_an_instance_that_hangs_is_waited_for(path: Path
     assert asking.deadline_ns - now_ns() > claims.MAX_LEASE_MS // 10 * claims.MILLISECOND_NS
 
 
-class Looked(HandmadeSource):
+class Looked(FakeSource):
     """Counts how often it was asked whether it is there."""
 
     looks = 0
@@ -277,7 +277,7 @@ def test_how_a_block_has_ended(error: BaseException | None, told: tuple[str, int
 
 def test_an_agent_that_was_restarted_hears_of_the_run_again(path: Path, block: Block) -> None:
     """The block goes on, and its end is told to the new one."""
-    agents: list[HandmadeSource] = []
+    agents: list[FakeSource] = []
 
     def start_again() -> None:
         stack.close()
@@ -308,7 +308,7 @@ def test_an_end_is_told_to_an_agent_that_comes_back(path: Path, block: Block) ->
         stack.enter_context(thread(path, decided()))
         told = threading.Thread(target=block, args=(path, work))
         told.start()
-        assert left.wait(PATIENCE_S)
+        assert left.wait(WAIT_TIMEOUT_S)
         always(told.is_alive, "it goes on trying", 0.3)
         with thread(path, decided()) as second:
             told.join()

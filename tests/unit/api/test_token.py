@@ -10,7 +10,7 @@ from leader.api.client import Client
 from leader.api.token import FencingToken, resolve_token
 from leader.errors import AgentUnreachable, LeadershipLost, UnknownElection, UsageError
 from leader.protocol.snapshot import LeadershipStatus
-from tests.unit.api.fakes import HandmadeSource, process, thread
+from tests.unit.api.fakes import FakeSource, process, thread
 
 Started = Callable[..., None]
 
@@ -88,7 +88,7 @@ def test_nobody_to_ask_is_not_a_no(path: Path) -> None:
         Client(path).check("nope", term=4610)
 
 
-class Resuming(HandmadeSource):
+class Resuming(FakeSource):
     """An agent that was restarted: its first answers are no."""
 
     def __init__(self) -> None:

@@ -14,15 +14,15 @@ from leader.api.transport import LeadershipResponse
 from leader.clock import now_ns
 from leader.errors import AgentUnreachable, LeadershipLost, UnknownElection, UsageError
 from tests.support.polling import NS_PER_S, always, until
-from tests.unit.api.fakes import HandmadeSource, no, thread
+from tests.unit.api.fakes import FakeSource, not_leader_response, thread
 
 LEASE_MS = 1000
 MUST_END = {"event": "ends", "election": "default", "term": 4610}
 
 
-def source(**settings: object) -> HandmadeSource:
+def source(**settings: object) -> FakeSource:
     """An agent with a short lease that is always sure for most of it."""
-    return HandmadeSource(lease_ms=LEASE_MS, remaining_ms=900, **settings)
+    return FakeSource(lease_ms=LEASE_MS, remaining_ms=900, **settings)
 
 
 def test_the_block_knows_its_term_and_its_deadline(path: Path) -> None:
@@ -97,7 +97,7 @@ class Overtaken(Client):
             return await super()._query_leadership(election, deadline_ns)
         self.is_away = False
         self._stack.enter_context(thread(self.path, source()))
-        return no(election)
+        return not_leader_response(election)
 
 
 def test_the_no_of_an_agent_that_has_just_come_back_does_not_count(path: Path) -> None:
@@ -131,7 +131,7 @@ def test_a_no_that_comes_late_leaves_time_to_join(path: Path, monkeypatch: pytes
         client = Late(path, stack)
         for module in (fastpath, watch):
             monkeypatch.setattr(module, "now_ns", lambda: now_ns() + client.late_ns)
-        with thread(path, HandmadeSource(lease_ms=600_000, remaining_ms=540_000)):
+        with thread(path, FakeSource(lease_ms=600_000, remaining_ms=540_000)):
             block = client.run_while_leader()
             lead = block.__enter__()
             client.is_away = True
@@ -246,7 +246,7 @@ def test_a_grace_has_to_leave_room_for_a_late_renewal(path: Path) -> None:
 @pytest.mark.parametrize("went_on", [True, False])
 def test_work_that_ended_after_the_deadline_asks_once_more(path: Path, *, went_on: bool) -> None:
     """A program that stood still may have been overtaken; if the agent renewed all the time, it was not."""
-    slow = HandmadeSource(lease_ms=60_000, remaining_ms=50_000)
+    slow = FakeSource(lease_ms=60_000, remaining_ms=50_000)
     with thread(path, slow) as served:
         block = Client(path).run_while_leader()
         lead = block.__enter__()
@@ -262,7 +262,7 @@ def test_work_that_ended_after_the_deadline_asks_once_more(path: Path, *, went_o
 def test_work_does_not_start_on_an_expired_confirmation(path: Path) -> None:
     """Leadership is confirmed after the guard is open, and that response may be late too (rule R6)."""
 
-    class LateConfirmation(HandmadeSource):
+    class LateConfirmation(FakeSource):
         def leadership(self, election):
             status = super().leadership(election)
             return replace(status, remaining_ms=0) if self.guards.get(election) else status

@@ -5,7 +5,7 @@ import signal
 from pathlib import Path
 
 from tests.benchmarks.peers import Peers
-from tests.benchmarks.precedence import FIRST, how_observed, precedence
+from tests.benchmarks.precedence import REALTIME_POLICY, describe_priority, realtime_priority
 from tests.support.polling import until
 
 
@@ -46,10 +46,12 @@ def test_one_that_says_late_that_it_led_and_ends_hides_no_leader(tmp_path: Path)
 def test_who_observes_goes_first_for_as_long_as_it_does() -> None:
     """Where it may not, nothing changes, and a row will say so."""
     usual = os.sched_getscheduler(0)
-    with precedence() as may:
-        assert os.sched_getscheduler(0) == (FIRST if may else usual)
+    with realtime_priority() as may:
+        assert os.sched_getscheduler(0) == (REALTIME_POLICY if may else usual)
     assert os.sched_getscheduler(0) == usual
-    assert how_observed() == ("observed at real-time priority" if may else "observed at the same priority")
+    assert describe_priority() == (
+        "observed at real-time priority" if may else "observed at the same priority"
+    )
 
 
 def test_who_takes_the_place_of_one_that_ended_has_no_precedence(tmp_path: Path) -> None:
@@ -57,6 +59,6 @@ def test_who_takes_the_place_of_one_that_ended_has_no_precedence(tmp_path: Path)
     once = f"test -e {tmp_path}/ended && exec sleep 60; touch {tmp_path}/ended"
     usual = os.sched_getscheduler(0)
     with Peers(command(tmp_path / "lock", once), 2) as peers:
-        with precedence():
+        with realtime_priority():
             peers.replaced(signal.SIGKILL, 0.1)
         assert {os.sched_getscheduler(pid) for pid in peers.pids} == {usual}

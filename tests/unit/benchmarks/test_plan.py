@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.benchmarks.plan import PLAN, STEPS, Step, chosen, fitting, minutes_of, timetable
-from tests.benchmarks.results import known
+from tests.benchmarks.plan import PLAN, STEPS, Step, groups_within, minutes_of, select_groups, timetable
+from tests.benchmarks.results import load_step
 from tests.benchmarks.rows import MISSED, Row
 from tests.benchmarks.runs import Run
 from tests.support.agents import PROJECT
@@ -43,7 +43,7 @@ def run_together(directory: Path, steps: str, before: str = "") -> None:
 
 def kept(directory: Path, slug: str) -> tuple[Run, list[Row]]:
     """What is known of a step after that."""
-    found = known(directory, slug)
+    found = load_step(directory, slug)
     assert found is not None
     return found[0], list(found[1])
 
@@ -53,19 +53,21 @@ def test_all_burdens_at_once_and_all_that_peers_have_too_come_first_and_within_7
     (load,) = [group for group in PLAN if group[0].program == "load"]
     assert len(load) == 4
     assert minutes_of(load, quick=False) >= 15
-    fit = {step.program for group in fitting(PLAN, 70, quick=False) for step in group}
+    fit = {step.program for group in groups_within(PLAN, 70, quick=False) for step in group}
     assert fit >= {"is_leader", "failover", "footprint", "scale", "load"}
-    assert fitting(PLAN, 10_000, quick=False) == list(PLAN)
-    assert fitting(PLAN, 0.5, quick=False) == []
+    assert groups_within(PLAN, 10_000, quick=False) == list(PLAN)
+    assert groups_within(PLAN, 0.5, quick=False) == []
 
 
 def test_steps_are_chosen_by_program_or_by_name_and_a_quick_run_leaves_out_the_long_ones() -> None:
     """Those of a group stay side by side."""
-    assert [step for group in chosen([], quick=False) for step in group] == list(STEPS)
-    assert {step.program for group in chosen(["failover"], quick=False) for step in group} == {"failover"}
-    ((step,),) = chosen(["failover-among-20"], quick=False)
+    assert [step for group in select_groups([], quick=False) for step in group] == list(STEPS)
+    assert {step.program for group in select_groups(["failover"], quick=False) for step in group} == {
+        "failover"
+    }
+    ((step,),) = select_groups(["failover-among-20"], quick=False)
     assert step.command(quick=False) == ("hand-overs", "--candidates", "20")
-    assert chosen(["failover-among-20"], quick=True) == []
+    assert select_groups(["failover-among-20"], quick=True) == []
 
 
 def test_the_timetable_says_when_each_group_begins_and_what_it_takes_in_all() -> None:
@@ -116,8 +118,8 @@ def test_a_step_that_runs_far_too_long_is_ended_with_all_that_it_started(
     run_together(
         tmp_path,
         "Step('long')",
-        before="running.TOLD_EACH_S = 0.1\n"
-        "running.Running.left_s = property(lambda step: 0 if Path('child').exists() else 60)",
+        before="running.PROGRESS_INTERVAL_S = 0.1\n"
+        "running.StepProcess.left_s = property(lambda step: 0 if Path('child').exists() else 60)",
     )
     run, rows = kept(tmp_path, "long")
     assert run.code == -signal.SIGINT

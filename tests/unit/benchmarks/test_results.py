@@ -6,11 +6,22 @@ from pathlib import Path
 from tests.benchmarks.page import page
 from tests.benchmarks.plan import STEPS
 from tests.benchmarks.published import COMPARISONS, OTHERS
-from tests.benchmarks.results import DATA, HERE, PAGE, PICTURE, Results, as_lines, keep, known, load, save
-from tests.benchmarks.rows import MISSED, OWN, Figure, Row, exit_code, spread
+from tests.benchmarks.results import (
+    DATA,
+    HERE,
+    PAGE,
+    PICTURE,
+    Results,
+    as_lines,
+    load,
+    load_step,
+    save,
+    save_step,
+)
+from tests.benchmarks.rows import MISSED, OWN, Figure, Row, exit_code, latency_figures
 from tests.benchmarks.runs import Run
 from tests.benchmarks.stable import lowest_lease
-from tests.benchmarks.table import plain, ratios, together
+from tests.benchmarks.table import group_by_case, ratios, render_table
 
 CASE = "crash of the leader, lease 2 s, 3 candidates"
 HOW = "`kill -9 a | b`"
@@ -31,8 +42,8 @@ SOME = Results((run_of(IS_LEADER), run_of(CRASHES)), (SLOW, OURS, THEIRS, ABSENT
 
 def kept(directory: Path) -> Path:
     """A directory that these were kept in."""
-    keep(directory, run_of(CRASHES), as_lines((OURS, THEIRS, ABSENT)))
-    keep(directory, run_of(IS_LEADER), as_lines((SLOW,)))
+    save_step(directory, run_of(CRASHES), as_lines((OURS, THEIRS, ABSENT)))
+    save_step(directory, run_of(IS_LEADER), as_lines((SLOW,)))
     return directory
 
 
@@ -76,12 +87,12 @@ def test_every_published_row_has_data() -> None:
 
 def test_rows_of_one_case_stand_together_wherever_they_were_told() -> None:
     """A peer that was measured later is shown beside the own row."""
-    assert together([OURS, SLOW, THEIRS]) == [OURS, THEIRS, SLOW]
+    assert group_by_case([OURS, SLOW, THEIRS]) == [OURS, THEIRS, SLOW]
 
 
 def test_the_table_for_a_terminal_is_aligned_part_by_part() -> None:
     """Each column begins at the same place in all lines of a part."""
-    *_, heading, columns, first, second, _ = plain(SOME.rows).splitlines()
+    *_, heading, columns, first, second, _ = render_table(SOME.rows).splitlines()
     assert heading == "failover"
     assert columns.index("who") == first.index(OWN, len(CASE)) == second.index("etcd")
 
@@ -90,7 +101,7 @@ def test_results_come_back_as_they_were_kept_and_a_step_that_is_run_again_is_rep
     """The rows of other steps stay, in the order of the plan."""
     assert load(kept(tmp_path)) == SOME
     faster = Row("is_leader", "unpublished", OWN, (Figure("p50", 100.0, "ms", most=150.0),))
-    keep(tmp_path, run_of(IS_LEADER), as_lines((faster,)))
+    save_step(tmp_path, run_of(IS_LEADER), as_lines((faster,)))
     assert load(tmp_path).rows == (faster, OURS, THEIRS, ABSENT)
     assert load(tmp_path / "nowhere") == Results()
 
@@ -99,13 +110,13 @@ def test_a_step_need_not_be_run_again_by_the_same_versions_on_the_same_machine(t
     """A missed goal is a result; a failure is none, and neither is a quick run for a full one."""
     here = {"machine": "a machine", "versions": "versions"}
     for code, serves in ((0, True), (MISSED, True), (1, False), (-2, False)):
-        keep(tmp_path, run_of(IS_LEADER, code=code), "")
-        found = known(tmp_path, IS_LEADER)
+        save_step(tmp_path, run_of(IS_LEADER, code=code), "")
+        found = load_step(tmp_path, IS_LEADER)
         assert found is not None
         assert found[0].serves(quick=False, **here) is serves
     assert not run_of(IS_LEADER, quick=True).serves(quick=False, **here)
     assert not run_of(IS_LEADER).serves(quick=False, machine="a machine", versions="newer")
-    assert known(tmp_path, CRASHES) is None
+    assert load_step(tmp_path, CRASHES) is None
 
 
 def test_the_picture_has_a_bar_for_each_contender_as_long_as_its_figure(tmp_path: Path) -> None:
@@ -136,7 +147,7 @@ def test_each_file_of_results_belongs_to_a_step_of_the_plan() -> None:
 
 def test_a_spread_tells_median_percentile_worst_and_count() -> None:
     """Of a hundred, the 99th percentile is the last but one; a goal belongs to one of them."""
-    p50, p99, worst, of = spread([float(value) for value in range(1, 101)], p99=98.0)
+    p50, p99, worst, of = latency_figures([float(value) for value in range(1, 101)], p99=98.0)
     assert (p50.value, p99.value, worst.value, of.value) == (50.5, 99.0, 100.0, 100)
     assert (p50.reached, p99.reached) == (None, False)
     assert exit_code() == 0, "only a row that is recorded counts"

@@ -8,12 +8,12 @@ import pytest
 from leader.api.queries import ReadOnlyAgentClient
 from leader.cli.main import main
 from leader.protocol.snapshot import ClusterStatusView, LeadershipHistoryView, StallOrClockJumpView
-from tests.unit.api.fakes import HandmadeSource, thread
+from tests.unit.api.fakes import FakeSource, thread
 
 OK, WARNING, CRITICAL, UNKNOWN = range(4)
 
 
-class Leaderless(HandmadeSource):
+class Leaderless(FakeSource):
     """Nobody leads for the first so many looks."""
 
     looks = 0
@@ -26,7 +26,7 @@ class Leaderless(HandmadeSource):
         return replace(view, elections=tuple(replace(e, leader=leader) for e in view.elections))
 
 
-def health(source: HandmadeSource, directory: Path, *arguments: str) -> int:
+def health(source: FakeSource, directory: Path, *arguments: str) -> int:
     """The exit code."""
     path = directory / "leader.sock"
     with thread(path, source):
@@ -55,15 +55,15 @@ def test_nobody_for_a_lease_or_the_patience_is_critical(tmp_path: Path, lease_ms
 
 def test_one_election_is_judged_alone(tmp_path: Path) -> None:
     """Another one's name is no part of the cluster's health, but an error of who asks."""
-    assert health(HandmadeSource(), tmp_path, "reports") == OK
-    assert health(HandmadeSource(), tmp_path, "nope") == UNKNOWN
+    assert health(FakeSource(), tmp_path, "reports") == OK
+    assert health(FakeSource(), tmp_path, "nope") == UNKNOWN
 
 
 @pytest.mark.parametrize(("ms_ago", "code"), [(60_000, WARNING), (7_200_000, OK)])
 def test_an_incident_is_a_warning_for_an_hour(tmp_path: Path, ms_ago: int, code: int) -> None:
     """A freeze of the agent, for example."""
     incident = StallOrClockJumpView("frozen", "", ms_ago, 4000, "the agent stalled for 4s")
-    assert health(HandmadeSource(past=LeadershipHistoryView((), (incident,))), tmp_path) == code
+    assert health(FakeSource(past=LeadershipHistoryView((), (incident,))), tmp_path) == code
 
 
 def test_a_bug_is_unknown_and_not_a_failed_cluster(
@@ -75,7 +75,7 @@ def test_a_bug_is_unknown_and_not_a_failed_cluster(
         raise ZeroDivisionError
 
     monkeypatch.setattr(ReadOnlyAgentClient, "status", status)
-    assert health(HandmadeSource(), tmp_path) == UNKNOWN
+    assert health(FakeSource(), tmp_path) == UNKNOWN
     told = capsys.readouterr()
     assert (told.out.startswith("LEADER UNKNOWN - a bug in leader (ZeroDivisionError"), told.err) == (
         True,

@@ -8,7 +8,7 @@ import pytest
 
 from leader.config.load import from_document
 from leader.errors import ConfigurationError
-from tests.support.certificates import Authority, encrypted, own_certificate
+from tests.support.certificates import Authority, encrypted, self_signed_certificate
 
 pytestmark = pytest.mark.needs("openssl")
 Files = dict[str, Path]
@@ -89,10 +89,10 @@ def test_each_file_that_holds_something_else_is_named_with_the_reason(good: File
 def test_only_the_certificate_of_a_server_can_be_pinned(good: Files) -> None:
     """One that signs others would let in whoever has one of those; several would be no pin."""
     folder = good["ca_file"].parent
-    pinned = own_certificate(folder, "pinned")
+    pinned = self_signed_certificate(folder, "pinned")
     assert problems({"pinned_file": pinned}) == ""
-    two = changed(pinned, lambda text: text + own_certificate(folder, "second").read_bytes())
-    for file in (good["ca_file"], own_certificate(folder, "signs", authority="TRUE"), two):
+    two = changed(pinned, lambda text: text + self_signed_certificate(folder, "second").read_bytes())
+    for file in (good["ca_file"], self_signed_certificate(folder, "signs", authority="TRUE"), two):
         assert "must hold the certificate of a server alone" in problems({"pinned_file": file})
     assert "must have no ca_file beside it" in problems({"pinned_file": pinned, "ca_file": good["ca_file"]})
 

@@ -26,7 +26,7 @@ BARE = replace(
     HOST, has_program=lambda program, path: program == PROGRAM or "/usr/local/bin" in path.split(":")
 )
 """The same host without `leader` in cron's default PATH."""
-NAMESAKE = replace(HOST, is_user=(USERS | {"leader"}).__contains__)
+HOST_WITH_LEADER_USER = replace(HOST, is_user=(USERS | {"leader"}).__contains__)
 """A host with a user named `leader`, as the agent's user may be."""
 
 
@@ -81,7 +81,7 @@ CASES = [
         EVERY + "root if ! A=1 /usr/bin/leader onec a -- job; then b; fi\n",
         EVERY + "leader leader is-leader && sudo -u leader job\n",
         name="/etc/cron.d/jobs",
-        host=NAMESAKE,
+        host=HOST_WITH_LEADER_USER,
     ),
     Case("unknown-command", EVERY + "leader guard job\n", EVERY + "leader --version\n"),
     Case(
@@ -202,14 +202,14 @@ CASES = [
         EVERY + "leader is-leader && job\n",
         EVERY + "leader leader is-leader && job\n",
         name="/etc/crontab",
-        host=NAMESAKE,
+        host=HOST_WITH_LEADER_USER,
     ),
     Case(
         "user-missing",
         EVERY + "root leader is-leader && a\n@daily job -x\n",
         EVERY + "leader is-leader && a\n@daily job -x\n",
         name="jobs",
-        host=NAMESAKE,
+        host=HOST_WITH_LEADER_USER,
     ),
     Case("guard-ends", EVERY + "leader is-leader && a; (b)\n", EVERY + "(leader is-leader && a) ; (b; c)\n"),
     Case(

@@ -16,7 +16,7 @@ from redis.exceptions import InvalidResponse, RedisError, ResponseError
 from leader.instances.connection import MAX_REPLY_BYTES, RedisConnection, execute_blocking
 from leader.instances.endpoint import RedisCredentials, RedisEndpoint
 from leader.instances.resolver import CachingDnsResolver
-from tests.support.certificates import own_certificate
+from tests.support.certificates import self_signed_certificate
 from tests.support.polling import eventually
 
 HOST = "127.0.0.1"
@@ -142,7 +142,7 @@ async def test_timeout_at_any_step_of_the_tls_handshake_tries_the_next_address(t
         async def resolve(self, _timeout_s: float) -> tuple[str, ...]:
             return HOST, HOST
 
-    certificate = own_certificate(tmp_path, "server")
+    certificate = self_signed_certificate(tmp_path, "server")
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     tls.load_cert_chain(certificate)
     async with serve(b"+PONG\r\n", tls=tls) as server:

@@ -13,18 +13,18 @@ from pathlib import Path
 import pytest
 
 from tests.support.fences import (
-    begin,
-    ended,
     environment,
     fence,
+    fence_command,
     have_open,
     held,
-    lets_go,
+    release_fence,
+    run_with_term,
+    start_fence,
     waits_for_a_lock,
-    words_of,
 )
-from tests.support.node import PROJECT, Ended
-from tests.support.polling import PATIENCE_S, until
+from tests.support.node import PROJECT, ProcessResult
+from tests.support.polling import WAIT_TIMEOUT_S, until
 
 REFUSED, WRONG_USAGE, INTERRUPTED = 1, 2, 130
 ECHO = ("--", "sh", "-c", "echo ran with $LEADER_TERM")
@@ -36,7 +36,7 @@ def file(tmp_path: Path) -> Path:
     return tmp_path / "term"
 
 
-def refusal(done: Ended, code: int = REFUSED) -> str:
+def refusal(done: ProcessResult, code: int = REFUSED) -> str:
     """The one sentence of a fence that has started nothing."""
     assert (done.code, done.output) == (code, ""), done
     assert done.complaint.startswith("leader fence: ")
@@ -50,7 +50,7 @@ def refusal(done: Ended, code: int = REFUSED) -> str:
 def test_a_term_runs_again_and_a_higher_one_too(file: Path) -> None:
     """The file is made, and holds the term as one line."""
     for term in (41, 41, 42):
-        assert fence(file, *ECHO, term=term) == Ended(0, f"ran with {term}\n")
+        assert fence(file, *ECHO, term=term) == ProcessResult(0, f"ran with {term}\n")
         assert file.read_text() == f"{term}\n"
 
 
@@ -64,8 +64,8 @@ def test_a_lower_term_never_runs_again(file: Path) -> None:
 
 def test_the_option_wins_over_the_environment(file: Path) -> None:
     """And the command finds that term in its environment."""
-    assert fence(file, "--term", "7", *ECHO, term=6) == Ended(0, "ran with 7\n")
-    assert fence(file, "--term=8", *ECHO) == Ended(0, "ran with 8\n")
+    assert fence(file, "--term", "7", *ECHO, term=6) == ProcessResult(0, "ran with 7\n")
+    assert fence(file, "--term=8", *ECHO) == ProcessResult(0, "ran with 8\n")
 
 
 def test_a_refusal_may_have_a_code_of_its_own(file: Path) -> None:
@@ -104,7 +104,7 @@ def test_wrong_usage_is_2_and_makes_no_file(
 def test_a_file_must_be_named() -> None:
     """An empty name is none."""
     for words in (["--", "true"], ["", "--", "true"]):
-        done = ended([sys.executable, "-m", "leader", "fence", *words], 1)
+        done = run_with_term([sys.executable, "-m", "leader", "fence", *words], 1)
         assert "name the file that keeps the highest term" in refusal(done, WRONG_USAGE)
 
 
@@ -138,11 +138,11 @@ def test_a_file_or_directory_that_this_user_may_not_write_is_told(file: Path) ->
     ordinary = ["setpriv", "--bounding-set=-all", "--"] if os.geteuid() == 0 else []
     file.write_text("41\n")
     file.chmod(0o444)
-    told = refusal(ended([*ordinary, *words_of(file, *ECHO)], 42))
+    told = refusal(run_with_term([*ordinary, *fence_command(file, *ECHO)], 42))
     assert f"{file} cannot be opened: Permission denied; run this as a user that may write it" in told
     file.chmod(0o644)
     file.parent.chmod(0o555)
-    told = refusal(ended([*ordinary, *words_of(file, *ECHO)], 42))
+    told = refusal(run_with_term([*ordinary, *fence_command(file, *ECHO)], 42))
     assert f"{file} cannot be written: Permission denied; run this as a user that may write it" in told
     assert file.read_text() == "41\n"
     file.parent.chmod(0o755)
@@ -151,11 +151,13 @@ def test_a_file_or_directory_that_this_user_may_not_write_is_told(file: Path) ->
 def test_a_write_that_fails_starts_nothing_and_loses_no_term(file: Path) -> None:
     """Here the process may not write a byte to any file; the next one may, and goes on from what was."""
     assert fence(file, "--", "true", term=41).code == 0
-    told = refusal(ended(["sh", "-c", 'ulimit -f 0; exec "$@"', "sh", *words_of(file, *ECHO)], 42))
+    told = refusal(
+        run_with_term(["sh", "-c", 'ulimit -f 0; exec "$@"', "sh", *fence_command(file, *ECHO)], 42)
+    )
     assert f"{file} cannot be written: File too large" in told
     assert "the command was not started, and no term is lost" in told
     assert [path.name for path in file.parent.iterdir()] == ["term"]
-    assert fence(file, *ECHO, term=41) == Ended(0, "ran with 41\n")
+    assert fence(file, *ECHO, term=41) == ProcessResult(0, "ran with 41\n")
 
 
 @pytest.mark.needs("root", "unshare", "mount")
@@ -168,8 +170,8 @@ def test_a_full_file_system_starts_nothing_and_loses_no_term(file: Path) -> None
         "dd if=/dev/zero of=filler bs=4k count=99 2>/dev/null; export LEADER_TERM=42; "
         '"$@"; echo "full: $?"; cat term; ls -A; rm filler; "$@"; echo "room: $?"; cat term'
     )
-    command = ["unshare", "-m", "sh", "-c", script, "sh", str(disk), *words_of(Path("term"), *ECHO)]
-    done = ended(command, 41)
+    command = ["unshare", "-m", "sh", "-c", script, "sh", str(disk), *fence_command(Path("term"), *ECHO)]
+    done = run_with_term(command, 41)
     assert done.output == "ran with 41\nfull: 1\n41\nfiller\nterm\nran with 42\nroom: 0\n42\n"
     assert "cannot be written: No space left on device; free some disk space; " in done.complaint
     assert done.complaint.count("\n") == 1
@@ -191,7 +193,7 @@ def test_a_full_file_system_starts_nothing_and_loses_no_term(file: Path) -> None
 )
 def test_the_exit_code_is_the_commands_own(file: Path, command: list[str], code: int) -> None:
     """Never changed; death by a signal as a shell tells it."""
-    done = ended(["sh", "-c", '"$@"; exit $?', "sh", *words_of(file, "--", *command)], 1)
+    done = run_with_term(["sh", "-c", '"$@"; exit $?', "sh", *fence_command(file, "--", *command)], 1)
     assert (done.code, done.output) == (code, "")
     assert "leader" not in done.complaint
 
@@ -220,8 +222,8 @@ def test_a_script_without_a_first_line_for_the_kernel_is_run_by_the_shell(file: 
     on_path = (
         f"PATH={tmp_path}:{behind.parent}:$PATH; exec {sys.executable} -m leader fence {file} -- report 3"
     )
-    for command in (words_of(file, "--", str(script), "3"), ["sh", "-c", on_path]):
-        assert ended(command, 1) == Ended(7, f"{script} ran with 3\n")
+    for command in (fence_command(file, "--", str(script), "3"), ["sh", "-c", on_path]):
+        assert run_with_term(command, 1) == ProcessResult(7, f"{script} ran with 3\n")
 
 
 def test_a_program_for_another_machine_is_126(file: Path, tmp_path: Path) -> None:
@@ -237,8 +239,8 @@ def test_a_caller_that_has_closed_its_streams_does_not_hand_the_file_to_the_comm
     """What the command prints must not end up in the file of the term."""
     script, terms = "echo out; echo err >&2; exit 7", itertools.count(1)
     for closed in ("<&-", ">&-", "<&- >&- 2>&-"):
-        done = ended(
-            ["sh", "-c", f'"$@" {closed}', "sh", *words_of(file, "--", "sh", "-c", script)],
+        done = run_with_term(
+            ["sh", "-c", f'"$@" {closed}', "sh", *fence_command(file, "--", "sh", "-c", script)],
             next(terms),
         )
         assert done.code in {7, REFUSED}  # echo may find its stream closed, and so may the test
@@ -252,7 +254,7 @@ def test_signals_reach_the_command_itself(file: Path, number: signal.Signals) ->
     script = f"trap 'echo got; exit 9' {name}; echo began; while :; do :; done"
     with held(file, 1, "sh", "-c", script) as holder:
         holder.send_signal(number)
-        output, errors = holder.communicate(timeout=PATIENCE_S)
+        output, errors = holder.communicate(timeout=WAIT_TIMEOUT_S)
     assert (holder.returncode, output, errors) == (9, "got\n", "")
 
 
@@ -260,10 +262,10 @@ def test_a_process_that_waits_for_its_turn_ends_at_a_signal(file: Path) -> None:
     """At once, without a word of Python; its command never starts."""
     with held(file, 1):
         for number, code in ((signal.SIGTERM, -signal.SIGTERM), (signal.SIGINT, INTERRUPTED)):
-            waiting = begin(file, *ECHO, term=2)
+            waiting = start_fence(file, *ECHO, term=2)
             until(lambda pid=waiting.pid: waits_for_a_lock(pid), "it waits")
             waiting.send_signal(number)
-            assert waiting.communicate(timeout=PATIENCE_S) == ("", "")
+            assert waiting.communicate(timeout=WAIT_TIMEOUT_S) == ("", "")
             assert waiting.returncode == code
     assert file.read_text() == "1\n"
 
@@ -274,21 +276,21 @@ def test_a_process_that_waits_for_its_turn_ends_at_a_signal(file: Path) -> None:
 def test_a_higher_term_waits_for_the_command_that_runs_and_a_lower_one_is_then_refused(file: Path) -> None:
     """The order in which they get the lock is the order in which they count as seen."""
     with held(file, 41) as holder:
-        higher = begin(file, *ECHO, term=42)
+        higher = start_fence(file, *ECHO, term=42)
         until(lambda: waits_for_a_lock(higher.pid), "it waits")
         assert file.read_text() == "41\n"
-        lets_go(holder)
-        assert higher.communicate(timeout=PATIENCE_S) == ("ran with 42\n", "")
+        release_fence(holder)
+        assert higher.communicate(timeout=WAIT_TIMEOUT_S) == ("ran with 42\n", "")
     refusal(fence(file, *ECHO, term=41))
 
 
 def test_a_lower_term_that_waited_while_a_higher_one_was_seen_is_refused(file: Path) -> None:
     """It waited for the lock on a file that has been replaced since, and looks again."""
     with held(file, 41) as first:
-        lower = begin(file, *ECHO, term=40)
+        lower = start_fence(file, *ECHO, term=40)
         until(lambda: waits_for_a_lock(lower.pid), "it waits")
-        lets_go(first)
-        output, errors = lower.communicate(timeout=PATIENCE_S)
+        release_fence(first)
+        output, errors = lower.communicate(timeout=WAIT_TIMEOUT_S)
     assert (lower.returncode, output) == (REFUSED, "")
     assert "has seen term 41, and term 40 is older" in errors
 
@@ -298,11 +300,11 @@ def test_who_waited_for_a_file_that_was_replaced_looks_at_the_new_one(file: Path
     file.write_text("40\n")
     with file.open() as before:
         fcntl.flock(before, fcntl.LOCK_EX)
-        waiting = begin(file, *ECHO, term=41)
+        waiting = start_fence(file, *ECHO, term=41)
         until(lambda: waits_for_a_lock(waiting.pid), "it waits")
         (file.parent / "new").write_text("42\n")
         (file.parent / "new").rename(file)
-    output, errors = waiting.communicate(timeout=PATIENCE_S)
+    output, errors = waiting.communicate(timeout=WAIT_TIMEOUT_S)
     assert (waiting.returncode, output) == (REFUSED, "")
     assert "has seen term 42, and term 41 is older" in errors
 
@@ -315,17 +317,17 @@ def test_patience_has_an_end(file: Path, timeout: str) -> None:
         assert f"another command has locked {file} and did not end within {timeout}" in told
         assert file.read_text() == "41\n"
     until(lambda: not have_open(file), "the lock is let go")
-    assert fence(file, "--timeout", timeout, *ECHO, term=42) == Ended(0, "ran with 42\n")
+    assert fence(file, "--timeout", timeout, *ECHO, term=42) == ProcessResult(0, "ran with 42\n")
 
 
 @pytest.mark.parametrize("timeout", ["1s", "99999999999999999999d"])
 def test_the_alarm_of_a_timeout_does_not_reach_the_command(file: Path, timeout: str) -> None:
     """A command that runs for longer than that lives."""
     with held(file, 1) as holder:
-        waiting = begin(file, "--timeout", timeout, "--", "sh", "-c", "sleep 1.2; echo done", term=1)
+        waiting = start_fence(file, "--timeout", timeout, "--", "sh", "-c", "sleep 1.2; echo done", term=1)
         until(lambda: waits_for_a_lock(waiting.pid) or waiting.poll() is not None, "it waits")
-        lets_go(holder)
-        output, errors = waiting.communicate(timeout=PATIENCE_S)
+        release_fence(holder)
+        output, errors = waiting.communicate(timeout=WAIT_TIMEOUT_S)
     assert (waiting.returncode, output, errors) == (0, "done\n", "")
 
 
@@ -341,7 +343,7 @@ def test_a_command_that_closes_what_it_inherits_keeps_the_lock(file: Path) -> No
         assert have_open(file) == [keeper]
         told = refusal(fence(file, "--timeout", "0s", *ECHO, term=42))
         assert "another command has locked" in told
-        lets_go(holder)
+        release_fence(holder)
         assert fence(file, "--timeout", "10s", *ECHO, term=42).code == 0
 
 
@@ -351,13 +353,13 @@ def test_what_a_command_leaves_behind_keeps_the_lock(file: Path) -> None:
     left = fence(file, "--", "sh", "-c", script, term=41)
     refusal(fence(file, "--timeout", "0s", *ECHO, term=42))
     os.kill(int(left.output), signal.SIGKILL)
-    assert fence(file, "--timeout", "10s", *ECHO, term=42) == Ended(0, "ran with 42\n")
+    assert fence(file, "--timeout", "10s", *ECHO, term=42) == ProcessResult(0, "ran with 42\n")
 
 
 def test_the_command_has_no_child_that_it_did_not_start(file: Path) -> None:
     """A program that waits for all its children is not held up."""
     script = "import os\ntry: os.wait()\nexcept ChildProcessError: print('none')"
-    assert fence(file, "--", sys.executable, "-c", script, term=1) == Ended(0, "none\n")
+    assert fence(file, "--", sys.executable, "-c", script, term=1) == ProcessResult(0, "none\n")
 
 
 def test_a_reader_of_the_output_sees_its_end_with_the_command(file: Path) -> None:
@@ -394,18 +396,20 @@ def test_a_kill_at_any_moment_loses_no_term(tmp_path: Path) -> None:
     random_ = random.Random(11)
     log.touch()
     for term in range(1, 60, 2):
-        process = begin(file, "--", "sh", "-c", 'echo $LEADER_TERM >>"$0"; echo ran', str(log), term=term)
+        process = start_fence(
+            file, "--", "sh", "-c", 'echo $LEADER_TERM >>"$0"; echo ran', str(log), term=term
+        )
         try:
             process.communicate(timeout=random_.uniform(0.02, 0.2))
         except subprocess.TimeoutExpired:
             process.kill()
-            process.communicate(timeout=PATIENCE_S)
+            process.communicate(timeout=WAIT_TIMEOUT_S)
         seen = int(file.read_text() or 0) if file.exists() else 0
         ran = [int(line) for line in log.read_text().split()]
         assert max(ran, default=0) <= seen <= term
         if seen > 1:
             refusal(fence(file, *ECHO, term=seen - 1))
-    assert fence(file, *ECHO, term=99) == Ended(0, "ran with 99\n")
+    assert fence(file, *ECHO, term=99) == ProcessResult(0, "ran with 99\n")
 
 
 def test_it_starts_without_what_takes_long_to_load(file: Path) -> None:
@@ -422,7 +426,7 @@ def test_it_starts_without_what_takes_long_to_load(file: Path) -> None:
         capture_output=True,
         text=True,
         check=True,
-        timeout=PATIENCE_S,
+        timeout=WAIT_TIMEOUT_S,
     )
     loaded = set(done.stdout.splitlines())
     assert {name for name in loaded if name.partition(".")[0] == "leader"} == {

@@ -10,13 +10,13 @@ from leader.api.run_reporting import JobRunReportBuilder, report_end, report_end
 from leader.jobs import once
 from leader.jobs.options import ParsedArguments
 from leader.protocol.snapshot import LeadershipStatus
-from tests.support.polling import NS_PER_S, PATIENCE_S, eventually
-from tests.unit.api.fakes import HandmadeSource, serving
+from tests.support.polling import NS_PER_S, WAIT_TIMEOUT_S, eventually
+from tests.unit.api.fakes import FakeSource, serving
 
 
 async def test_an_end_that_no_majority_has_yet_is_told_again(tmp_path: Path) -> None:
     """An agent that is stopped may take what it could not write with it; the next one hears it, too."""
-    source = HandmadeSource(writes=False)
+    source = FakeSource(writes=False)
     path = tmp_path / "s"
     async with serving(path, source):
         call = JobInvocation(str(path), "report", "default")
@@ -41,7 +41,7 @@ async def test_a_rejected_result_is_not_retried(status):
     assert not responses
 
 
-class Restarted(HandmadeSource):
+class Restarted(FakeSource):
     """An agent that has still to resume what it held when it is asked for the first time."""
 
     asked = 0
@@ -57,7 +57,7 @@ async def test_an_agent_that_was_restarted_just_after_the_claim_is_waited_for(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, term: int, *, starts: bool
 ) -> None:
     """With --stop-on-loss the command starts if the leadership goes on, and not under another one."""
-    monkeypatch.setattr(once, "RESTART_TIMEOUT_NS", int(PATIENCE_S * NS_PER_S))
+    monkeypatch.setattr(once, "RESTART_TIMEOUT_NS", int(WAIT_TIMEOUT_S * NS_PER_S))
     path, words = tmp_path / "s", ParsedArguments()
     words.values["--stop-on-loss"] = ""
     async with serving(path, Restarted()):

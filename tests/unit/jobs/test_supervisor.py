@@ -7,7 +7,7 @@ import sys
 import pytest
 
 from tests.e2e.terminal import on_terminal
-from tests.support.polling import PATIENCE_S, until
+from tests.support.polling import WAIT_TIMEOUT_S, until
 
 STUBBORN = """
 import signal
@@ -38,7 +38,7 @@ print(ForegroundJobRunner("leader once", frozenset(), judge).run(["sh", "-c", "e
 def said(program: str) -> str:
     """What a Python program prints."""
     command = [sys.executable, "-c", program]
-    return subprocess.run(command, capture_output=True, text=True, check=True, timeout=PATIENCE_S).stdout
+    return subprocess.run(command, capture_output=True, text=True, check=True, timeout=WAIT_TIMEOUT_S).stdout
 
 
 def test_a_command_that_ignores_sigterm_is_killed_because_it_ran_for_too_long() -> None:

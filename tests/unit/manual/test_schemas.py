@@ -19,7 +19,7 @@ from leader.protocol.snapshot import (
     StallOrClockJumpView,
 )
 from tests.support.schemas import SCHEMAS, check
-from tests.unit.api.fakes import HandmadeSource, thread
+from tests.unit.api.fakes import FakeSource, thread
 from tests.unit.tui.examples import CLUSTER, PAST, PAUSED
 
 MOMENT = "2026-11-25T07:30:00Z"
@@ -29,7 +29,7 @@ RUNS = (
 )
 
 
-class Full(HandmadeSource):
+class Full(FakeSource):
     """An agent with something to tell of everything."""
 
     shown: ClusterStatusView = CLUSTER

@@ -9,14 +9,14 @@ from leader.server.http import HttpRequest, HttpResponse
 from leader.server.peers import PeerCredentials
 from leader.server.routes import respond
 from leader.server.source import RunningJobsSummary, StepDownRequest
-from tests.unit.api.fakes import HandmadeSource
+from tests.unit.api.fakes import FakeSource
 
 OPERATOR = PeerCredentials(pid=7, uid=0, gid=0, groups=frozenset({0}))
 STEP_DOWN = "/v1/elections/default/step-down"
 
 
 async def ask(
-    source: HandmadeSource, target: str, body: object = None, method: str = "POST"
+    source: FakeSource, target: str, body: object = None, method: str = "POST"
 ) -> tuple[int, dict[str, Any]]:
     """Status and document of the answer."""
     data = b"" if body is None else json.dumps(body).encode()
@@ -28,7 +28,7 @@ async def ask(
 
 async def test_a_step_down_is_carried_out_as_it_was_ordered() -> None:
     """What was not said has a default: the best-ranked, no draining, no force."""
-    source = HandmadeSource()
+    source = FakeSource()
     assert await ask(source, STEP_DOWN) == (
         200,
         {"election": "default", "node": "web-1", "term": 4610, "successor": "web-2"},
@@ -41,7 +41,7 @@ async def test_a_step_down_is_carried_out_as_it_was_ordered() -> None:
 
 async def test_a_pause_is_told_back_and_ended() -> None:
     """With the time that is left, and whether there was one to end."""
-    source = HandmadeSource()
+    source = FakeSource()
     status, pause = await ask(source, "/v1/pause", {"reason": "new disk", "for_ms": 60_000})
     assert (status, pause["reason"], pause["remaining_ms"], pause["warning"]) == (200, "new disk", 60_000, "")
     assert await ask(source, "/v1/resume") == (200, {"resumed": True})
@@ -51,7 +51,7 @@ async def test_a_pause_is_told_back_and_ended() -> None:
 @pytest.mark.parametrize("target", [STEP_DOWN, "/v1/pause", "/v1/resume", "/v1/nodes/web-3/forget"])
 async def test_what_the_agent_refuses_is_a_conflict_with_its_sentence(target: str) -> None:
     """So that a program can tell it from a mistake of its own."""
-    source = HandmadeSource()
+    source = FakeSource()
     source.operator.refusal = "web-3 is alive"
     assert await ask(source, target, {}) == (409, {"error": "web-3 is alive"})
     assert not source.operator.orders
@@ -60,7 +60,7 @@ async def test_what_the_agent_refuses_is_a_conflict_with_its_sentence(target: st
 @pytest.mark.parametrize("target", [STEP_DOWN, "/v1/pause", "/v1/resume", "/v1/nodes/web-3/forget"])
 async def test_who_may_not_is_told_so_and_logged(target: str) -> None:
     """And nothing is done; a question about it is answered with the method to use."""
-    source = HandmadeSource(forbidden="not you: adduser you leader")
+    source = FakeSource(forbidden="not you: adduser you leader")
     assert await ask(source, target, {}) == (403, {"error": "not you: adduser you leader"})
     assert source.operator.denied == [target]
     assert not source.operator.orders
@@ -85,7 +85,7 @@ async def test_who_may_not_is_told_so_and_logged(target: str) -> None:
 )
 async def test_a_body_that_is_wrong_is_told_what_it_must_be(target: str, body: object, sentence: str) -> None:
     """Nothing is done."""
-    source = HandmadeSource()
+    source = FakeSource()
     status, document = await ask(source, target, body)
     assert status == 400
     assert sentence in document["error"]
@@ -94,7 +94,7 @@ async def test_a_body_that_is_wrong_is_told_what_it_must_be(target: str, body: o
 
 async def test_an_election_that_is_not_there_names_those_that_are() -> None:
     """As everywhere."""
-    source = HandmadeSource()
+    source = FakeSource()
     status, document = await ask(source, "/v1/elections/reprots/step-down", {})
     assert (status, document["elections"]) == (404, ["default", "reports"])
     assert (await ask(source, "/v1/elections/reprots/work", method="GET"))[0] == 404
@@ -102,7 +102,7 @@ async def test_an_election_that_is_not_there_names_those_that_are() -> None:
 
 async def test_what_runs_is_told_and_a_drain_lets_no_guard_join() -> None:
     """In words, for whoever waits for it."""
-    source = HandmadeSource()
+    source = FakeSource()
     path = "/v1/elections/default/work"
     assert await ask(source, path, method="GET") == (200, {"election": "default", "running": ""})
     source.operator.running = RunningJobsSummary("default", 2, ("archive", "report"))

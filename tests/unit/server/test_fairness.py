@@ -13,8 +13,8 @@ import pytest
 from leader.server import listener
 from leader.server.limits import HttpServerLimits
 from tests.support.polling import eventually
-from tests.unit.api.fakes import HandmadeSource, serving
-from tests.unit.api.talking import PATIENCE_S, connected, get, request
+from tests.unit.api.fakes import FakeSource, serving
+from tests.unit.api.talking import REQUEST_TIMEOUT_S, connected, get, request
 
 EVENTS = request("/v1/events")
 
@@ -36,7 +36,7 @@ async def test_a_user_with_many_idle_connections_pushes_out_nobody_but_itself(
 ) -> None:
     """The one connection of another user, older than all of them, is still there."""
     limits = HttpServerLimits(connections=10, evictable_ms=1)
-    async with asyncio.timeout(PATIENCE_S), serving(path, limits=limits), AsyncExitStack() as stack:
+    async with asyncio.timeout(REQUEST_TIMEOUT_S), serving(path, limits=limits), AsyncExitStack() as stack:
         users.append("single")
         single = await stack.enter_async_context(connected(path))
         crowd = [await stack.enter_async_context(connected(path)) for _ in range(40)]
@@ -49,7 +49,7 @@ async def test_one_who_was_only_now_let_in_has_time_to_ask(path: Path, users: li
     """Of a hundred that come at once through four places, each with a question, none is lost."""
     users.clear()
     limits = HttpServerLimits(connections=4, evictable_ms=1000)
-    async with asyncio.timeout(PATIENCE_S), serving(path, limits=limits):
+    async with asyncio.timeout(REQUEST_TIMEOUT_S), serving(path, limits=limits):
         answers = await asyncio.gather(*(get(path, "/v1/status") for _ in range(100)))
     assert all(answer.startswith(b"HTTP/1.1 200 OK") for answer in answers)
 
@@ -59,7 +59,7 @@ async def test_a_question_that_came_while_the_loop_stood_still_is_answered(path:
     loop = asyncio.get_running_loop()
     with socket.socket(socket.AF_UNIX) as first, socket.socket(socket.AF_UNIX) as second:
         async with (
-            asyncio.timeout(PATIENCE_S),
+            asyncio.timeout(REQUEST_TIMEOUT_S),
             serving(path, limits=HttpServerLimits(connections=2, evictable_ms=200)),
         ):
             first.connect(str(path))
@@ -88,9 +88,9 @@ async def test_users_without_rights_leave_places_for_streams_of_those_with_right
     path: Path, users: list[str]
 ) -> None:
     """One of them has an eighth at most, all of them half: jobs always find a guard's place."""
-    source = HandmadeSource(forbidden="user nobody may not do this")
+    source = FakeSource(forbidden="user nobody may not do this")
     users += chain(repeat("one", 10), *([f"u{n}"] for n in range(20)))
-    async with asyncio.timeout(PATIENCE_S), serving(path, source, HttpServerLimits(streams=32)):
+    async with asyncio.timeout(REQUEST_TIMEOUT_S), serving(path, source, HttpServerLimits(streams=32)):
         async with followers(path, 30) as lines:
             admitted = [line.startswith(b"HTTP/1.1 200") for line in lines]
             assert (sum(admitted[:10]), sum(admitted)) == (4, 16)
@@ -105,9 +105,9 @@ async def test_users_without_rights_leave_places_for_streams_of_those_with_right
 
 async def test_what_clients_leave_unread_is_bounded_for_all_together(path: Path, users: list[str]) -> None:
     """With more than that in all, who has most loses a connection; another user's one is still served."""
-    source = HandmadeSource(names=[f"e{number}" for number in range(2000)])
+    source = FakeSource(names=[f"e{number}" for number in range(2000)])
     limits = HttpServerLimits(unread_bytes=2_000_000)
-    async with asyncio.timeout(PATIENCE_S), serving(path, source, limits), AsyncExitStack() as stack:
+    async with asyncio.timeout(REQUEST_TIMEOUT_S), serving(path, source, limits), AsyncExitStack() as stack:
         users.append("single")
         single = await stack.enter_async_context(connected(path))
         crowd = [await stack.enter_async_context(connected(path)) for _ in range(30)]
@@ -136,8 +136,8 @@ async def taken(reader: asyncio.StreamReader) -> bool:
 
 async def test_requests_sent_ahead_by_many_leave_the_loop_its_rounds(path: Path, users: list[str]) -> None:
     """Of a flood from a hundred connections each round works off a little, and another user is next."""
-    source = HandmadeSource(names=[f"e{number}" for number in range(100)])
-    async with asyncio.timeout(PATIENCE_S), serving(path, source), AsyncExitStack() as stack:
+    source = FakeSource(names=[f"e{number}" for number in range(100)])
+    async with asyncio.timeout(REQUEST_TIMEOUT_S), serving(path, source), AsyncExitStack() as stack:
         crowd = [await stack.enter_async_context(connected(path)) for _ in range(100)]
         for _, writer in crowd:
             writer.write(request("/v1/status") * 50)

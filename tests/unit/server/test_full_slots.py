@@ -9,7 +9,7 @@ from leader.clock import MINUTE_NS, now_ns
 from leader.server.binding import bind_socket
 from leader.server.limits import HttpServerLimits
 from leader.server.server import ApiServer
-from tests.unit.api.fakes import HandmadeSource
+from tests.unit.api.fakes import FakeSource
 
 
 @pytest.mark.parametrize(
@@ -26,7 +26,7 @@ from tests.unit.api.fakes import HandmadeSource
 async def test_only_a_valid_request_gets_503(tmp_path: Path, target: str, body: bytes, status: int) -> None:
     """Retrying a malformed request would never help."""
     path = str(tmp_path / "s")
-    server = ApiServer(HandmadeSource(), HttpServerLimits(waiting=0))
+    server = ApiServer(FakeSource(), HttpServerLimits(waiting=0))
     with bind_socket(path) as listening:
         server.serve(listening)
         try:

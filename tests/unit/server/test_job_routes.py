@@ -13,12 +13,12 @@ from leader.protocol.snapshot import JobView, RunView
 from leader.protocol.tick_claim import JobClaimDecision
 from leader.server.limits import HttpServerLimits
 from tests.support.polling import eventually
-from tests.unit.api.fakes import HandmadeSource, serving
+from tests.unit.api.fakes import FakeSource, serving
 
 NONCE = "f" * 32
 
 
-class SlowLedger(HandmadeSource):
+class SlowLedger(FakeSource):
     """Reads the ledger only when it is let."""
 
     def __init__(self) -> None:
@@ -60,15 +60,15 @@ async def exchange(
 
 
 @pytest.fixture
-def source() -> HandmadeSource:
+def source() -> FakeSource:
     """One that decides at once."""
-    made = HandmadeSource()
+    made = FakeSource()
     made.decides.set()
     return made
 
 
 async def test_a_claim_that_is_won_is_answered_with_all_that_the_job_needs(
-    path: Path, source: HandmadeSource
+    path: Path, source: FakeSource
 ) -> None:
     """Term, tick, node and cluster; and what was left out has its default."""
     async with serving(path, source):
@@ -97,7 +97,7 @@ async def test_a_claim_that_is_won_is_answered_with_all_that_the_job_needs(
     ],
 )
 async def test_each_decision_has_an_answer_of_its_own(
-    path: Path, source: HandmadeSource, decision: JobClaimDecision | None, status: int, claim: str
+    path: Path, source: FakeSource, decision: JobClaimDecision | None, status: int, claim: str
 ) -> None:
     """Scripts can tell them apart."""
     source.decision = decision
@@ -109,7 +109,7 @@ async def test_each_decision_has_an_answer_of_its_own(
 
 @pytest.mark.parametrize(("wait_ms", "waited"), [(1500, "1s500ms"), (1999, "2s"), (40, "40ms")])
 async def test_a_tick_that_nobody_claimed_is_told_with_how_long_it_was_waited_for(
-    path: Path, source: HandmadeSource, wait_ms: int, waited: str
+    path: Path, source: FakeSource, wait_ms: int, waited: str
 ) -> None:
     """As people write durations, though the command has spent some milliseconds of it before it asked."""
     source.decision = JobClaimDecision.MISSED
@@ -119,7 +119,7 @@ async def test_a_tick_that_nobody_claimed_is_told_with_how_long_it_was_waited_fo
 
 
 async def test_where_a_tick_was_not_waited_for_at_all_it_is_told_what_to_do(
-    path: Path, source: HandmadeSource
+    path: Path, source: FakeSource
 ) -> None:
     """A short --gap leaves no time to wait."""
     source.decision = JobClaimDecision.MISSED
@@ -155,7 +155,7 @@ async def test_waiting_claims_are_bounded_so_that_others_are_still_answered(path
         assert (await ask(path, "/v1/jobs/report/claim", {}))[0] == 200
 
 
-async def test_a_connection_goes_on_after_a_claim(path: Path, source: HandmadeSource) -> None:
+async def test_a_connection_goes_on_after_a_claim(path: Path, source: FakeSource) -> None:
     """Keep-alive, as for every other answer."""
     async with serving(path, source):
         reader, writer = await asyncio.open_unix_connection(path)
@@ -184,7 +184,7 @@ async def test_a_connection_goes_on_after_a_claim(path: Path, source: HandmadeSo
     ],
 )
 async def test_a_body_that_is_wrong_is_refused_in_one_sentence(
-    path: Path, source: HandmadeSource, target: str, body: object, told: str
+    path: Path, source: FakeSource, target: str, body: object, told: str
 ) -> None:
     """400, and the agent is not bothered."""
     async with serving(path, source):
@@ -195,14 +195,14 @@ async def test_a_body_that_is_wrong_is_refused_in_one_sentence(
     assert not source.ended
 
 
-async def test_an_unknown_election_is_404_with_those_that_exist(path: Path, source: HandmadeSource) -> None:
+async def test_an_unknown_election_is_404_with_those_that_exist(path: Path, source: FakeSource) -> None:
     """As for a question about it."""
     async with serving(path, source):
         status, said = await ask(path, "/v1/jobs/report/claim", {"election": "nope"})
     assert (status, said["elections"]) == (404, ["default", "reports"])
 
 
-async def test_who_may_not_change_anything_is_told_what_to_do(path: Path, source: HandmadeSource) -> None:
+async def test_who_may_not_change_anything_is_told_what_to_do(path: Path, source: FakeSource) -> None:
     """403 for every change, while reading goes on."""
     source.forbidden = "adduser www-data leader"
     async with serving(path, source):
@@ -211,7 +211,7 @@ async def test_who_may_not_change_anything_is_told_what_to_do(path: Path, source
         assert (await ask(path, "/v1/jobs", method="GET"))[0] == 200
 
 
-async def test_a_change_is_a_post(path: Path, source: HandmadeSource) -> None:
+async def test_a_change_is_a_post(path: Path, source: FakeSource) -> None:
     """405 for a GET, so that no crawler or preview starts anything."""
     async with serving(path, source):
         status, said = await ask(path, "/v1/jobs/report/claim", method="GET")
@@ -219,7 +219,7 @@ async def test_a_change_is_a_post(path: Path, source: HandmadeSource) -> None:
     assert "use POST" in said["error"]
 
 
-async def test_a_run_is_connected_as_long_as_its_stream_is_open(path: Path, source: HandmadeSource) -> None:
+async def test_a_run_is_connected_as_long_as_its_stream_is_open(path: Path, source: FakeSource) -> None:
     """The agent knows which run, and since when."""
     async with serving(path, source):
         reader, writer = await asyncio.open_unix_connection(path)
@@ -236,7 +236,7 @@ async def test_a_run_is_connected_as_long_as_its_stream_is_open(path: Path, sour
 
 @pytest.mark.parametrize("writes", [True, False])
 async def test_the_answer_to_an_end_says_whether_a_majority_has_it(
-    path: Path, source: HandmadeSource, *, writes: bool
+    path: Path, source: FakeSource, *, writes: bool
 ) -> None:
     """200 once it is written, else 202 after a while; the agent goes on trying."""
     source.writes = writes
@@ -246,7 +246,7 @@ async def test_the_answer_to_an_end_says_whether_a_majority_has_it(
     assert (source.ended[0].state, source.ended[0].code) == (RunState.FAILED, 3)
 
 
-async def test_the_ledger_is_shown_whole_or_job_by_job(path: Path, source: HandmadeSource) -> None:
+async def test_the_ledger_is_shown_whole_or_job_by_job(path: Path, source: FakeSource) -> None:
     """An unknown job is 404."""
     run = RunView("2026-09-21T14:13:20Z", "done", "web-1", 7, 5, 6, 0)
     source.ledger = (JobView("report", "default", 0, 0, (run,)),)
@@ -287,7 +287,7 @@ async def test_a_client_that_sends_on_and_reads_nothing_is_answered_no_further(p
         writer.close()
 
 
-class CountedLedger(HandmadeSource):
+class CountedLedger(FakeSource):
     """A large ledger that counts how often it is read."""
 
     def __init__(self) -> None:

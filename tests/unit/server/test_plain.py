@@ -10,8 +10,8 @@ from hypothesis import strategies as st
 
 from leader.server import probes
 from leader.server.probes import LeadershipProbeRequest
-from tests.unit.api.fakes import HandmadeSource, serving
-from tests.unit.api.talking import PATIENCE_S, connected
+from tests.unit.api.fakes import FakeSource, serving
+from tests.unit.api.talking import REQUEST_TIMEOUT_S, connected
 
 METHODS = st.sampled_from(["GET", "HEAD", "OPTIONS", "POST", "get", "GETS"])
 TARGETS = st.sampled_from(
@@ -89,9 +89,9 @@ async def at_once(path: Path, sent: bytes) -> bytes:
         return answer
 
 
-async def answers(path: Path, sent: bytes, source: HandmadeSource) -> set[bytes]:
+async def answers(path: Path, sent: bytes, source: FakeSource) -> set[bytes]:
     """All different answers to the same bytes: by h11, which gets two pieces, and by the short cuts."""
-    async with asyncio.timeout(PATIENCE_S), serving(path, source):
+    async with asyncio.timeout(REQUEST_TIMEOUT_S), serving(path, source):
         return {
             await in_pieces(path, sent[:3], sent[3:]),
             await in_pieces(path, sent),
@@ -103,7 +103,7 @@ async def answers(path: Path, sent: bytes, source: HandmadeSource) -> set[bytes]
 @settings(max_examples=300, suppress_health_check=[HealthCheck.function_scoped_fixture])
 def test_plain_requests_are_answered_as_h11_answers_them(path: Path, sent: bytes, leads: bool) -> None:  # noqa: FBT001
     """Byte by byte, whether the connection stays or not, for plain ones and for those that are nearly so."""
-    assert len(asyncio.run(answers(path, sent, HandmadeSource(leads=leads)))) == 1
+    assert len(asyncio.run(answers(path, sent, FakeSource(leads=leads)))) == 1
 
 
 @pytest.mark.parametrize(

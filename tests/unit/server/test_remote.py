@@ -17,15 +17,15 @@ from leader.server.limits import TCP_LIMITS, HttpServerLimits
 from leader.server.server import ApiServer
 from tests.support.polling import eventually
 from tests.support.ports import free_port
-from tests.unit.api.fakes import HandmadeSource
-from tests.unit.api.talking import PATIENCE_S, get, request
+from tests.unit.api.fakes import FakeSource
+from tests.unit.api.talking import REQUEST_TIMEOUT_S, get, request
 
 CLOSE = "Connection: close\r\n"
 TCP_REPAIR = 19
 """Of Linux; Python has no name for it."""
 
 
-class Costly(HandmadeSource):
+class Costly(FakeSource):
     """Counts how often it was asked for all it knows, in each round of the event loop."""
 
     rounds = 0
@@ -45,9 +45,7 @@ class Costly(HandmadeSource):
 
 
 @asynccontextmanager
-async def served(
-    path: Path, source: HandmadeSource, limits: HttpServerLimits = TCP_LIMITS
-) -> AsyncIterator[int]:
+async def served(path: Path, source: FakeSource, limits: HttpServerLimits = TCP_LIMITS) -> AsyncIterator[int]:
     """A server on a Unix socket and on TCP; the port."""
     listening, port = bind_socket(path), free_port()
     door, server = TcpListener.open(f"127.0.0.1:{port}"), ApiServer(source)
@@ -64,7 +62,7 @@ async def served(
 
 async def ask(port: int, target: str, method: str = "GET") -> bytes:
     """The whole answer."""
-    async with asyncio.timeout(PATIENCE_S):
+    async with asyncio.timeout(REQUEST_TIMEOUT_S):
         reader, writer = await asyncio.open_connection("127.0.0.1", port)
         writer.write(request(target, method, CLOSE))
         answer = await reader.read()
@@ -83,8 +81,8 @@ async def test_any_number_of_scrapes_costs_one_answer_in_each_round_of_the_loop(
 
 async def test_followers_on_tcp_leave_room_on_the_unix_socket(path: Path) -> None:
     """Where strangers fill the streams of the one, jobs still find a guard's place on the other."""
-    source = HandmadeSource()
-    async with asyncio.timeout(PATIENCE_S), served(path, source, HttpServerLimits(streams=2)) as port:
+    source = FakeSource()
+    async with asyncio.timeout(REQUEST_TIMEOUT_S), served(path, source, HttpServerLimits(streams=2)) as port:
         followers = [await asyncio.open_connection("127.0.0.1", port) for _ in range(2)]
         for reader, writer in followers:
             writer.write(request("/v1/events"))
@@ -101,7 +99,7 @@ async def test_followers_on_tcp_leave_room_on_the_unix_socket(path: Path) -> Non
 
 async def test_what_is_waited_for_is_not_to_be_had_over_the_network(path: Path) -> None:
     """A guard, a claim, anything that changes something: the sentence says where it is."""
-    source = HandmadeSource()
+    source = FakeSource()
     async with served(path, source) as port:
         for method, target, status in (
             ("GET", "/v1/elections/default/guard", b"403"),
@@ -121,7 +119,7 @@ async def test_what_is_waited_for_is_not_to_be_had_over_the_network(path: Path) 
 async def test_a_full_port_makes_room_and_the_unix_socket_does_not_notice(path: Path) -> None:
     """As many silent strangers as there may be: a probe is answered once one was silent for too long."""
     limits = HttpServerLimits(connections=3, evictable_ms=50)
-    async with asyncio.timeout(PATIENCE_S), served(path, HandmadeSource(), limits) as port:
+    async with asyncio.timeout(REQUEST_TIMEOUT_S), served(path, FakeSource(), limits) as port:
         silent = [await asyncio.open_connection("127.0.0.1", port) for _ in range(10)]
         assert (await get(path, "/leader")).startswith(b"HTTP/1.1 200 OK")
         assert (await ask(port, "/leader")).startswith(b"HTTP/1.1 200 OK")
@@ -148,13 +146,13 @@ def test_a_door_moves_to_another_address_with_the_same_port() -> None:
     """Both are open until the process is replaced; nobody else gets the port."""
     port = free_port()
     door, other = TcpListener.open(f"127.0.0.1:{port}"), TcpListener.open(f"127.0.0.1:{free_port()}")
-    moved = door.rebind(f"0.0.0.0:{port}", PATIENCE_S)
+    moved = door.rebind(f"0.0.0.0:{port}", REQUEST_TIMEOUT_S)
     try:
         assert moved.listening is not None
         door.close()
-        socket.create_connection(("127.0.0.1", port), PATIENCE_S).close()
+        socket.create_connection(("127.0.0.1", port), REQUEST_TIMEOUT_S).close()
         with pytest.raises(ConfigurationError, match="Address already in use"):
-            other.rebind(f"127.0.0.1:{port}", PATIENCE_S)
+            other.rebind(f"127.0.0.1:{port}", REQUEST_TIMEOUT_S)
     finally:
         moved.close()
         other.close()
@@ -215,8 +213,8 @@ async def test_a_machine_that_vanishes_leaves_no_connection_behind(
     """Where nothing changes nothing is sent to it; the kernel asks for a sign of life, and ends the rest."""
     for name in ("KEEPALIVE_TIMEOUT_S", "PROBE_S"):
         monkeypatch.setattr(binding, name, 1)
-    source = HandmadeSource()
-    async with asyncio.timeout(PATIENCE_S), served(path, source, HttpServerLimits(streams=1)) as port:
+    source = FakeSource()
+    async with asyncio.timeout(REQUEST_TIMEOUT_S), served(path, source, HttpServerLimits(streams=1)) as port:
         before = descriptors()
         client = socket.create_connection(("127.0.0.1", port))
         client.sendall(says)

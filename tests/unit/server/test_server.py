@@ -17,8 +17,8 @@ from leader.server import listener
 from leader.server.binding import bind_socket
 from leader.server.limits import HttpServerLimits
 from leader.server.server import ApiServer
-from tests.unit.api.fakes import HandmadeSource, serving
-from tests.unit.api.talking import PATIENCE_S, connected, get, request, talk
+from tests.unit.api.fakes import FakeSource, serving
+from tests.unit.api.talking import REQUEST_TIMEOUT_S, connected, get, request, send_raw
 
 CLOSE = "Connection: close\r\n"
 
@@ -27,7 +27,7 @@ async def test_one_connection_carries_many_requests(path: Path) -> None:
     """Keep-alive is the rule of HTTP/1.1; requests sent ahead are answered in order."""
     async with serving(path):
         three = request("/leader") + request("/livez") + request("/v1/elections/nope", headers=CLOSE)
-        answers = await talk(path, three)
+        answers = await send_raw(path, three)
     statuses = [line for line in answers.splitlines() if line.startswith(b"HTTP/1.1")]
     assert statuses == [b"HTTP/1.1 200 OK", b"HTTP/1.1 200 OK", b"HTTP/1.1 404 Not Found"]
 
@@ -35,7 +35,9 @@ async def test_one_connection_carries_many_requests(path: Path) -> None:
 async def test_a_flood_of_requests_on_one_connection_is_all_answered_but_not_at_once(path: Path) -> None:
     """Another client has its turn in between: it is answered long before the flood is."""
     async with serving(path):
-        flood = asyncio.ensure_future(talk(path, request("/livez") * 5000 + request("/livez", headers=CLOSE)))
+        flood = asyncio.ensure_future(
+            send_raw(path, request("/livez") * 5000 + request("/livez", headers=CLOSE))
+        )
         assert (await get(path, "/leader")).startswith(b"HTTP/1.1 200 OK")
         assert not flood.done()
         assert (await flood).count(b"HTTP/1.1 200 OK") == 5001
@@ -53,9 +55,9 @@ async def test_head_has_the_headers_and_no_body(path: Path) -> None:
 @pytest.mark.parametrize("headers", ["", CLOSE, "X-Not: plain\r\n"])
 async def test_who_asks_before_the_leadership_is_decided_waits_for_it(path: Path, headers: str) -> None:
     """A restarted agent may go on leading: until it knows, it says neither yes nor no, and answers others."""
-    async with serving(path, HandmadeSource(resumed=asyncio.Event())) as source:
+    async with serving(path, FakeSource(resumed=asyncio.Event())) as source:
         follows = b"" if headers == CLOSE else request("/leader", headers=CLOSE)
-        asked = asyncio.ensure_future(talk(path, request("/leader", headers=headers) + follows))
+        asked = asyncio.ensure_future(send_raw(path, request("/leader", headers=headers) + follows))
         assert (await get(path, "/livez")).startswith(b"HTTP/1.1 200 OK")
         assert not asked.done()
         source.resumed.set()
@@ -65,13 +67,13 @@ async def test_who_asks_before_the_leadership_is_decided_waits_for_it(path: Path
 async def test_http_1_0_is_answered_and_closed(path: Path) -> None:
     """Load balancers still speak it."""
     async with serving(path):
-        answer = await talk(path, b"OPTIONS /leader HTTP/1.0\r\n\r\n")
+        answer = await send_raw(path, b"OPTIONS /leader HTTP/1.0\r\n\r\n")
     assert answer.startswith(b"HTTP/1.1 200 OK\r\n")
 
 
 async def test_a_client_that_closes_its_side_first_is_still_answered(path: Path) -> None:
     """As `nc -N` does."""
-    async with asyncio.timeout(PATIENCE_S), serving(path), connected(path) as (reader, writer):
+    async with asyncio.timeout(REQUEST_TIMEOUT_S), serving(path), connected(path) as (reader, writer):
         writer.write(request("/leader"))
         writer.write_eof()
         assert (await reader.read()).startswith(b"HTTP/1.1 200 OK")
@@ -79,7 +81,7 @@ async def test_a_client_that_closes_its_side_first_is_still_answered(path: Path)
 
 async def test_a_request_in_pieces_is_a_request(path: Path) -> None:
     """Bytes come as they like."""
-    async with asyncio.timeout(PATIENCE_S), serving(path), connected(path) as (reader, writer):
+    async with asyncio.timeout(REQUEST_TIMEOUT_S), serving(path), connected(path) as (reader, writer):
         for byte in request("/leader", headers=CLOSE):
             writer.write(bytes([byte]))
             await asyncio.sleep(0)
@@ -92,10 +94,10 @@ async def test_a_web_page_may_change_nothing(path: Path, target: str) -> None:
     async with serving(path):
         for origin in ("https://example.com", "null"):
             headers = f"Origin: {origin}\r\nContent-Length: 2\r\n{CLOSE}"
-            answer = await talk(path, request(target, "POST", headers) + b"{}")
+            answer = await send_raw(path, request(target, "POST", headers) + b"{}")
             assert answer.startswith(b"HTTP/1.1 403 ")
             assert b"a web page may not make changes" in answer
-            assert (await talk(path, request("/leader", headers=headers) + b"{}")).startswith(
+            assert (await send_raw(path, request("/leader", headers=headers) + b"{}")).startswith(
                 b"HTTP/1.1 200 "
             )
 
@@ -124,7 +126,7 @@ async def test_a_web_page_may_change_nothing(path: Path, target: str) -> None:
 async def test_what_is_no_request_is_told_so_and_ended(path: Path, sent: bytes, status: int) -> None:
     """One sentence in JSON, the connection closed, and the next client unharmed."""
     async with serving(path):
-        answer = await talk(path, sent)
+        answer = await send_raw(path, sent)
         assert answer.startswith(f"HTTP/1.1 {status} ".encode()), answer
         assert b"Traceback" not in answer
         assert (await get(path, "/leader")).startswith(b"HTTP/1.1 200 OK")
@@ -133,7 +135,11 @@ async def test_what_is_no_request_is_told_so_and_ended(path: Path, sent: bytes, 
 async def test_a_client_that_goes_on_sending_after_a_refusal_is_cut_off(path: Path) -> None:
     """What nobody reads any more is bounded too."""
     limits = HttpServerLimits(discard_bytes=100_000)
-    async with asyncio.timeout(PATIENCE_S), serving(path, limits=limits), connected(path) as (_, writer):
+    async with (
+        asyncio.timeout(REQUEST_TIMEOUT_S),
+        serving(path, limits=limits),
+        connected(path) as (_, writer),
+    ):
         writer.write(b"hello\r\n\r\n")
         with pytest.raises(ConnectionError):
             while True:
@@ -152,7 +158,7 @@ def test_no_bytes_stop_the_next_client(path: Path, sent: list[bytes]) -> None:
 
     async def scene() -> None:
         received = b""
-        async with asyncio.timeout(PATIENCE_S), serving(path):
+        async with asyncio.timeout(REQUEST_TIMEOUT_S), serving(path):
             async with connected(path) as (reader, writer):
                 with suppress(ConnectionError):
                     for piece in sent:
@@ -169,14 +175,22 @@ def test_no_bytes_stop_the_next_client(path: Path, sent: list[bytes]) -> None:
 async def test_a_silent_connection_is_closed_in_time(path: Path) -> None:
     """It does not keep a place for ever."""
     limits = HttpServerLimits(idle_ms=100)
-    async with asyncio.timeout(PATIENCE_S), serving(path, limits=limits), connected(path) as (reader, _):
+    async with (
+        asyncio.timeout(REQUEST_TIMEOUT_S),
+        serving(path, limits=limits),
+        connected(path) as (reader, _),
+    ):
         assert await reader.read() == b""
 
 
 async def test_a_slow_sender_is_closed_in_time(path: Path) -> None:
     """What counts is the last whole request, not the last byte."""
     limits = HttpServerLimits(idle_ms=100)
-    async with asyncio.timeout(PATIENCE_S), serving(path, limits=limits), connected(path) as (reader, writer):
+    async with (
+        asyncio.timeout(REQUEST_TIMEOUT_S),
+        serving(path, limits=limits),
+        connected(path) as (reader, writer),
+    ):
         while not (reader.at_eof() or writer.is_closing()):  # whichever is seen first
             writer.write(b"G")
             with suppress(TimeoutError, ConnectionError):
@@ -186,7 +200,7 @@ async def test_a_slow_sender_is_closed_in_time(path: Path) -> None:
 async def test_when_there_is_no_room_clients_wait_and_the_longest_idle_make_room(path: Path) -> None:
     """Nobody is turned away: with room for four, twenty idle ones and forty that ask are all served."""
     limits = HttpServerLimits(connections=4, evictable_ms=20)
-    async with asyncio.timeout(PATIENCE_S), serving(path, limits=limits), AsyncExitStack() as idle:
+    async with asyncio.timeout(REQUEST_TIMEOUT_S), serving(path, limits=limits), AsyncExitStack() as idle:
         for _ in range(20):
             await idle.enter_async_context(connected(path))
         answers = await asyncio.gather(*(get(path, "/leader") for _ in range(40)))
@@ -196,7 +210,11 @@ async def test_when_there_is_no_room_clients_wait_and_the_longest_idle_make_room
 async def test_a_client_that_never_reads_its_answers_is_cut_off_in_time(path: Path) -> None:
     """Its requests stay where they are until it takes the answers; others are served meanwhile."""
     limits = HttpServerLimits(idle_ms=300, stream_bytes=4096)
-    async with asyncio.timeout(PATIENCE_S), serving(path, limits=limits), connected(path) as (_, writer):
+    async with (
+        asyncio.timeout(REQUEST_TIMEOUT_S),
+        serving(path, limits=limits),
+        connected(path) as (_, writer),
+    ):
         writer.transport.pause_reading()
         writer.write(request("/v1/status") * 20_000)
         while not writer.transport.is_closing():
@@ -240,8 +258,8 @@ async def following(path: Path, target: str = "/v1/events") -> AsyncIterator[Fol
 
 async def test_events_are_a_snapshot_then_each_change(path: Path) -> None:
     """Every follower gets them all, in order."""
-    source = HandmadeSource()
-    async with asyncio.timeout(PATIENCE_S), serving(path, source), AsyncExitStack() as stack:
+    source = FakeSource()
+    async with asyncio.timeout(REQUEST_TIMEOUT_S), serving(path, source), AsyncExitStack() as stack:
         followers = [await stack.enter_async_context(following(path)) for _ in range(3)]
         for follower in followers:
             first = await follower.next()
@@ -254,8 +272,8 @@ async def test_events_are_a_snapshot_then_each_change(path: Path) -> None:
 
 async def test_followers_are_told_that_the_server_ends(path: Path) -> None:
     """The answer is whole, so that it cannot be taken for a lost connection."""
-    source = HandmadeSource()
-    async with asyncio.timeout(PATIENCE_S), AsyncExitStack() as stack:
+    source = FakeSource()
+    async with asyncio.timeout(REQUEST_TIMEOUT_S), AsyncExitStack() as stack:
         async with serving(path, source):
             follower = await stack.enter_async_context(following(path))
             await follower.next()
@@ -265,8 +283,8 @@ async def test_followers_are_told_that_the_server_ends(path: Path) -> None:
 
 async def test_a_follower_that_does_not_read_is_dropped_with_a_word(path: Path) -> None:
     """The agent keeps a bounded amount for it; a good follower beside it misses nothing."""
-    source, limits = HandmadeSource(), HttpServerLimits(stream_bytes=50_000)
-    async with asyncio.timeout(PATIENCE_S), serving(path, source, limits), following(path) as slow:
+    source, limits = FakeSource(), HttpServerLimits(stream_bytes=50_000)
+    async with asyncio.timeout(REQUEST_TIMEOUT_S), serving(path, source, limits), following(path) as slow:
         assert (await slow.next())["event"] == "snapshot"
         async with following(path) as good:
             await good.next()
@@ -283,7 +301,7 @@ async def test_a_follower_that_does_not_read_is_dropped_with_a_word(path: Path) 
 async def test_followers_are_bounded_and_one_that_left_makes_room(path: Path) -> None:
     """One too many is told so; it is not an answer about leadership."""
     limits = HttpServerLimits(streams=1)
-    async with asyncio.timeout(PATIENCE_S), serving(path, limits=limits):
+    async with asyncio.timeout(REQUEST_TIMEOUT_S), serving(path, limits=limits):
         async with following(path) as first:
             await first.next()
             refused = await get(path, "/v1/events")
@@ -297,8 +315,8 @@ async def test_followers_are_bounded_and_one_that_left_makes_room(path: Path) ->
 
 async def test_a_guard_is_told_when_its_jobs_must_end_and_leaves_with_its_connection(path: Path) -> None:
     """`leader run` holds one open; that it is gone is seen at once."""
-    source = HandmadeSource()
-    async with asyncio.timeout(PATIENCE_S), serving(path, source):
+    source = FakeSource()
+    async with asyncio.timeout(REQUEST_TIMEOUT_S), serving(path, source):
         async with following(path, "/v1/elections/reports/guard") as guard:
             assert await guard.next() == {
                 "event": "guarding",
@@ -323,12 +341,12 @@ async def test_head_of_the_events_ends_at_once(path: Path) -> None:
 async def test_at_the_end_the_socket_still_listens_for_a_successor(path: Path) -> None:
     """A client that comes between two processes waits in the backlog and is answered by the next."""
     listening = bind_socket(path)
-    first = ApiServer(HandmadeSource(leads=False))
+    first = ApiServer(FakeSource(leads=False))
     first.serve(listening)
     await first.close()
     between = asyncio.ensure_future(get(path, "/leader"))
     await asyncio.sleep(0)
-    second = ApiServer(HandmadeSource())
+    second = ApiServer(FakeSource())
     second.serve(listening)
     assert (await between).startswith(b"HTTP/1.1 200 OK")
     await second.close()
@@ -342,12 +360,12 @@ async def test_who_has_been_silent_for_long_does_not_hold_up_the_end(
     loop = asyncio.get_running_loop()
     monkeypatch.setattr(listener, "LAST_REQUEST_TIMEOUT_S", 1000.0)
     listening = bind_socket(path)
-    server = ApiServer(HandmadeSource(), HttpServerLimits(idle_ms=10**9))
+    server = ApiServer(FakeSource(), HttpServerLimits(idle_ms=10**9))
     server.serve(listening)
     async with connected(path) as (reader, _):
         await get(path, "/livez")  # who came before is let in by now
         monkeypatch.setattr(loop, "time", lambda now=loop.time: now() + 2000)
-        async with asyncio.timeout(PATIENCE_S):
+        async with asyncio.timeout(REQUEST_TIMEOUT_S):
             await server.close()
             assert await reader.read() == b""
     listening.close()
@@ -358,10 +376,14 @@ async def test_who_follows_the_changes_stays_until_the_very_end(
 ) -> None:
     """A guard among them: a hand-over that begins while others are seen off still waits for its job."""
     monkeypatch.setattr(listener, "LAST_REQUEST_TIMEOUT_S", 0.1)
-    listening, source = bind_socket(path), HandmadeSource()
+    listening, source = bind_socket(path), FakeSource()
     server = ApiServer(source)
     server.serve(listening)
-    async with asyncio.timeout(PATIENCE_S), following(path) as follower, connected(path) as (reader, _):
+    async with (
+        asyncio.timeout(REQUEST_TIMEOUT_S),
+        following(path) as follower,
+        connected(path) as (reader, _),
+    ):
         await follower.next()
         await get(path, "/livez")  # who came before is let in by now
         await server.drain()
@@ -377,10 +399,10 @@ async def test_a_follower_that_does_not_read_does_not_hold_up_the_end(
     path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Nothing is renewed any more while the last word is sent."""
-    listening, source = bind_socket(path), HandmadeSource()
+    listening, source = bind_socket(path), FakeSource()
     server = ApiServer(source)
     server.serve(listening)
-    async with asyncio.timeout(PATIENCE_S):
+    async with asyncio.timeout(REQUEST_TIMEOUT_S):
         with socket.socket(socket.AF_UNIX) as stuck:
             stuck.connect(str(path))
             stuck.sendall(request("/v1/events"))

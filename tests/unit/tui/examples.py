@@ -196,7 +196,7 @@ HEALTHY = replace(
 )
 
 
-def lone(name: str) -> NodeView:
+def default_candidate(name: str) -> NodeView:
     """Build a candidate node in a cluster with only the default election."""
     return replace(node(name, ""), roles={"default": "candidate"}, priority={"default": 100})
 
@@ -218,8 +218,8 @@ NO_MAJORITY = replace(
     ),
     instances=(*(instance(name) for name in "ab"), *(instance(name, DEAD.format(name)) for name in "cde")),
     nodes=(
-        replace(lone("web-1"), sees_majority=False),
-        replace(lone("web-2"), sees_majority=False, seen_ms_ago=14_000),
+        replace(default_candidate("web-1"), sees_majority=False),
+        replace(default_candidate("web-2"), sees_majority=False, seen_ms_ago=14_000),
     ),
 )
 WHY_PAUSED = "paused: kernel upgrade"
