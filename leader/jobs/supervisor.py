@@ -76,8 +76,8 @@ class _ForwardedSignalPipe:
     Each byte in the pipe is the number of one received signal.
     """
 
-    def __init__(self, ignored: frozenset[int]) -> None:
-        self._numbers = [number for number in FORWARDED if number not in ignored]
+    def __init__(self, numbers: set[int]) -> None:
+        self._numbers = numbers
 
     def __enter__(self) -> int:
         self._reading, self._writing = _open_wakeup_pipe()
@@ -138,7 +138,8 @@ class ForegroundJobRunner:
         """
         command = JobCommand(self._program, tuple(argv), environment, self._terminal)
         processes.adopt_orphans()
-        with _Pipe() as control, _Pipe() as report, _ForwardedSignalPipe(self._ignored) as signals:
+        forwarded = {*FORWARDED, *(() if self._terminal is None else (signal.SIGTSTP,))} - self._ignored
+        with _Pipe() as control, _Pipe() as report, _ForwardedSignalPipe(forwarded) as signals:
             if os.fork() == 0:
                 self._run_supervisor(command, control, report)
             control.reading.close()
@@ -216,7 +217,7 @@ class ForegroundJobRunner:
             case "sure":
                 self._deadline_ns = int(rest)
             case "stopped":
-                self._suspend()
+                self._suspend(int(rest))
             case "ended":
                 status, _, stop_reason = rest.partition(" ")
                 self._result = JobExitStatus(int(status), stop_reason)
@@ -229,7 +230,7 @@ class ForegroundJobRunner:
         with suppress(ProcessLookupError, PermissionError):
             os.killpg(self._group, number)
 
-    def _suspend(self) -> None:
+    def _suspend(self, stop_signal: int) -> None:
         """Suspend this process because the job was suspended, as by Ctrl-Z.
 
         When the shell resumes this process, resume the job too. The job gets the terminal after `fg`, but not
@@ -238,7 +239,8 @@ class ForegroundJobRunner:
         if self._terminal is None:
             return
         # `fg` sends no signal to a running job, which then stops as soon as it reads from the terminal.
-        if not processes.is_in_foreground(self._terminal):
+        needs_terminal = stop_signal in (signal.SIGTTIN, signal.SIGTTOU)
+        if not (needs_terminal and processes.is_in_foreground(self._terminal)):
             self._take_terminal_back()
             os.kill(os.getpid(), signal.SIGSTOP)
         self._job_has_terminal = processes.is_in_foreground(self._terminal)
@@ -354,7 +356,7 @@ class JobSupervisor:
             if pid != self._pid:
                 continue
             if os.WIFSTOPPED(status):
-                self._send_report("stopped")
+                self._send_report(f"stopped {os.WSTOPSIG(status)}")
             elif not os.WIFCONTINUED(status):
                 self._status = status
                 self._policy.end("")

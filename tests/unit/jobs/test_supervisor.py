@@ -4,6 +4,7 @@ import os
 import subprocess
 import sys
 
+import psutil
 import pytest
 
 from tests.e2e.terminal import on_terminal
@@ -65,7 +66,8 @@ print("leaked", len(os.listdir("/proc/self/fd")) - before)
 
 
 @pytest.mark.needs("bash")
-def test_the_terminal_follows_the_shells_job_control(tmp_path):
+@pytest.mark.parametrize("suspends_again", [False, True])
+def test_the_terminal_follows_the_shells_job_control(tmp_path, suspends_again):
     """After Ctrl-Z and `bg` the shell keeps the terminal; after `fg` the job can read from it again."""
     (tmp_path / "job.py").write_text(INTERACTIVE)
     for name in ("gate", "gate2"):
@@ -81,6 +83,12 @@ def test_the_terminal_follows_the_shells_job_control(tmp_path):
         assert terminal.foreground_group() == shell
         terminal.press(b"fg\n")
         until(lambda: terminal.foreground_group() != shell, "the shell gives the terminal away")
+        if suspends_again:
+            job = psutil.Process(shell).children(recursive=True)[-1]
+            terminal.press(b"\x1a")
+            until(lambda: terminal.read().count("Stopped") == 2, "the shell reports the second stop")
+            assert (job.name(), job.status()) == ("sh", psutil.STATUS_STOPPED)
+            terminal.press(b"fg\n")
         (tmp_path / "gate2").write_text("\n")
         terminal.press(b"input\n")
         terminal.shows("got-input")
