@@ -19,7 +19,7 @@ LOCK = uv pip compile --quiet --generate-hashes --no-header --no-annotate --pyth
 # Tests start thousands of processes; cached bytecode saves each from compiling the modules.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: help venv demo test slow-test check lint format soak chaos peers fuzz compare bench man reference completions pictures deb rpm lock packages-test clean
+.PHONY: help venv demo test cron-test simulation-test check lint format soak chaos peers fuzz compare bench man reference completions pictures deb rpm lock packages-test clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-13s %s\n", $$1, $$2 }' Makefile
@@ -34,8 +34,10 @@ test: $(STAMP) ## all tests except the slow ones (SEEDS=n for each simulation)
 	@$(BIN)/python -m pytest --collect-only >/dev/null || true
 	@$(PYTEST) $(if $(SEEDS),--seeds $(SEEDS))
 
-slow-test: $(STAMP) ## the slow tests of cron failover, hand-overs and alerts; as root
+cron-test: $(STAMP) ## the slow tests of failover, hand-overs and alerts under real cron; as root
 	@$(PYTEST) -n 6 -m slow tests/e2e tests/integration --ignore tests/e2e/test_browser.py
+
+simulation-test: $(STAMP) ## the slow simulations: months of alerts, cron mutants and the Redlock comparison
 	@$(PYTEST) -n 2 -m slow tests/simulation
 
 check: lint ## format, lint, types, unit tests, rules and some seeds, in about a minute

@@ -238,6 +238,7 @@ def test_a_run_that_no_cron_calls_and_a_leader_that_must_stay(crons: CronCluster
     for node in crons.nodes.values():
         node.write_crontab(f"{minute % 60} * * * * root leader once hourly -- true\n")
     leader = start(crons)
+    crons.others(leader)[0].client(5).pause()  # or it could take over before its own fault is known
     for node in crons.nodes.values():
         node.signal_cron(signal.SIGSTOP)
     expect(pager, f"{leader} still leads default")
