@@ -26,7 +26,7 @@ from leader.files import MAX_STATE_FILE_BYTES, read_limited, replace
 from leader.protocol.calls import LeaseHolder, LeaseRecord, LeaseState
 from leader.protocol.cron_readiness import CronReadiness
 from leader.protocol.elector import Elector
-from leader.protocol.events import NS_PER_MS
+from leader.protocol.events import NS_PER_MS, LeadershipEndCause
 from leader.protocol.handover import is_leader_lines
 from leader.protocol.inventory import NodeCronSnapshot
 from leader.protocol.schedule import MINUTE_MS
@@ -75,7 +75,7 @@ class PossiblyMissedRunRecorder:
             for name in driver.electors
         }
         self._cron_outages = {
-            name: LeaderCronOutageTracker(config.quorum.held_lease_ms) for name in driver.electors
+            name: LeaderCronOutageTracker(name, config.quorum.held_lease_ms) for name in driver.electors
         }
         self._pending: deque[tuple[str, LeaderlessPeriod]] = deque(maxlen=MAX_REPORTS)
         self._reported_until_ms: dict[str, int] = {}
@@ -163,13 +163,21 @@ class PossiblyMissedRunRecorder:
             self._add(election, tracker.on_other_leader(holder.term, holder.node, renewed_ms))
 
     def _observe_cron(self, election: str) -> None:
+        last = self._trackers[election].last
+        if last is None:
+            return
+
         def state_of(node: str) -> CronReadiness:
             _, entry = self._registry.nodes().get(node, (0, None))
-            report = (entry.readiness or {}).get(election) if entry else None
-            return report.state if report else CronReadiness.UNKNOWN
+            if entry is None or (report := (entry.readiness or {}).get(election)) is None:
+                return CronReadiness.UNKNOWN
+            # After any other hand-over, an operator may have stopped the former leader's cron on purpose.
+            ends = sorted((end.term, end.cause) for end in entry.ended if end.election == election)
+            was_unfit = bool(ends) and ends[-1][1] == LeadershipEndCause.UNFIT
+            return report.state if node == last.node or was_unfit else CronReadiness.UNKNOWN
 
-        last = self._trackers[election].last
-        if last and (period := self._cron_outages[election].observe(last.node, state_of, clock.wall_ms())):
+        tracker = self._cron_outages[election]
+        if period := tracker.observe(self._inventory.current, last.node, state_of, clock.wall_ms()):
             shorter = [item for item in self._pending if (item[0], item[1].term) == (election, period.term)]
             for item in shorter:
                 self._pending.remove(item)

@@ -15,17 +15,16 @@ from leader.immutable import immutable
 from leader.protocol.cron_detector import CALL_TIMEOUT_MS
 from leader.protocol.cron_readiness import CronReadiness
 from leader.protocol.handover import is_leader_lines
-from leader.protocol.inventory import NodeCronSnapshot
+from leader.protocol.inventory import CronGuardCommand, NodeCronSnapshot
+from leader.protocol.schedule import DAY_MS, HOUR_MS, MINUTE_MS
 
 MAX_CALL_DELAY_MS = 2_500
 """How far into the minute cron may call a guard. Debian's cron wakes between one and two seconds into it."""
 
-MAX_DETECTION_DELAY_MS = {
-    CronReadiness.NO_DAEMON: 4_000,
-    CronReadiness.NO_LINES: 10_000,
-    CronReadiness.SILENT: CALL_TIMEOUT_MS,
-}
-"""How long a node may take to notice each fault of its own cron."""
+MAX_DETECTION_DELAY_MS = {CronReadiness.NO_DAEMON: 4_000, CronReadiness.NO_LINES: 10_000}
+"""How long a node may take to notice these faults of its own cron."""
+CALL_SEARCH_SPANS_MS = (2 * MINUTE_MS, HOUR_MS, DAY_MS, 32 * DAY_MS)
+"""The search for a hung cron's last job widens in these steps, which bounds its cost."""
 
 
 @immutable
@@ -168,13 +167,23 @@ class LeaderlessPeriodTracker:
         self._is_restored = self._was_disconnected = False
 
 
+@immutable
+class _ObservedCronFault:
+    """A fault of one node's cron, with its earliest possible start and its latest observation."""
+
+    state: CronReadiness
+    since_ms: int
+    seen_ms: int
+
+
 class LeaderCronOutageTracker:
     """Find the period between the failure of a leader's cron and the next change of leader."""
 
-    def __init__(self, lease_ms: int) -> None:
+    def __init__(self, election: str, lease_ms: int) -> None:
+        self._election = election
         self._lease_ms = lease_ms
-        self._failed_ms: dict[str, int] = {}
-        """The earliest time at which cron may have failed, for the current and the previous leader."""
+        self._faults: dict[str, _ObservedCronFault] = {}
+        """For the current and the previous leader. An unknown state, as during a reload, resets nothing."""
         self._change: LeaderlessPeriod | None = None
         self._led_since_ms = self._previous_led_since_ms = 0
 
@@ -184,29 +193,49 @@ class LeaderCronOutageTracker:
         self._previous_led_since_ms, self._led_since_ms = self._led_since_ms, period.until_ms
 
     def observe(
-        self, leader: str, state_of: Callable[[str], CronReadiness], now_ms: int
+        self, own: NodeCronSnapshot, leader: str, state_of: Callable[[str], CronReadiness], now_ms: int
     ) -> LeaderlessPeriod | None:
         """Return the period in which the previous leader's cron was broken, once after a change of leader.
 
         Call this at every heartbeat. `state_of` returns the cron state that a node has published. That state
-        takes up to one lease period to arrive, so a fault may become known only after the change.
+        takes up to one lease period to arrive, so a fault may become known only after the change. `own`
+        holds this node's crontab lines.
         """
-        change = self._change
-        states = {node: state_of(node) for node in (leader, change.previous if change else leader)}
-        self._failed_ms = {
-            node: self._failed_ms.get(node, now_ms - self._lease_ms - MAX_DETECTION_DELAY_MS[state])
-            for node, state in states.items()
-            if state.is_fault
-        }
+        change, known, self._faults = self._change, self._faults, {}
+        for node in {leader, change.previous if change else leader}:
+            state, fault = state_of(node), known.get(node)
+            if state.is_fault:
+                since_ms = fault.since_ms if fault else self._earliest_failure_ms(own, state, now_ms)
+                self._faults[node] = _ObservedCronFault(state, since_ms, now_ms)
+            elif fault and state is CronReadiness.UNKNOWN:
+                self._faults[node] = fault
         if change is None:
             return None
-        failed_ms = self._failed_ms.get(change.previous)
-        if failed_ms is not None or now_ms - change.until_ms > self._lease_ms:
+        fault = self._faults.get(change.previous)
+        if fault and fault.since_ms < change.since_ms <= fault.seen_ms + self._lease_ms:
             self._change = None
-        if failed_ms is None or failed_ms >= change.since_ms:
-            return None
-        since_ms = max(failed_ms, self._previous_led_since_ms)
-        return replace(change, since_ms=since_ms, cron_fault=states[change.previous])
+            since_ms = max(fault.since_ms, self._previous_led_since_ms)
+            return replace(change, since_ms=since_ms, cron_fault=fault.state)
+        if now_ms - change.until_ms > self._lease_ms:
+            self._change = None
+        return None
+
+    def _earliest_failure_ms(self, own: NodeCronSnapshot, state: CronReadiness, now_ms: int) -> int:
+        """Return the earliest possible start of a cron fault that has just become known.
+
+        A hung cron is noticed only when it omits a `once` job, so it may have hung since the one before.
+        """
+        detected_ms = now_ms - self._lease_ms
+        if state is not CronReadiness.SILENT:
+            return detected_ms - MAX_DETECTION_DELAY_MS[state]
+        until_ms = detected_ms - CALL_TIMEOUT_MS - MAX_CALL_DELAY_MS
+        lines = [line for line in own.lines(self._election) if line.guard != CronGuardCommand.IS_LEADER]
+        for span_ms in CALL_SEARCH_SPANS_MS:
+            if due := [
+                at for line in lines for at in own.surely_due_times(line, until_ms - span_ms, until_ms)
+            ]:
+                return max(due) + MAX_CALL_DELAY_MS
+        return until_ms - CALL_SEARCH_SPANS_MS[-1]
 
 
 def find_uncertain_runs(

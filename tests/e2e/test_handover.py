@@ -60,7 +60,8 @@ def test_a_planned_handover_waits_for_the_due_line(cluster: CronCluster, command
         assert "/etc/cron.d/jobs:1 is due now" in ended.complaint
     assert cluster.time() >= minute * MINUTE_S + 5
     cluster.wait_for_leader(other_than=leader)
-    cluster.sleep_until(minute, 10)
+    leader.stop_cron()  # as for maintenance
+    cluster.sleep_until(minute, 15)
     assert [run.node for run in cluster.runs("job") if run.minute == minute] == [leader.name]
     assert not any(reports(node) for node in cluster.nodes.values() if node.runs)
 

@@ -3,32 +3,35 @@
 import pytest
 
 from leader.protocol.cron_readiness import CronReadiness
+from leader.protocol.inventory import CrontabInventory, GuardedCrontabLine, NodeCronSnapshot
+from leader.protocol.schedule import Schedule
 from leader.protocol.uncertain_runs import LeaderCronOutageTracker, LeaderlessPeriod
 
-
-def outages(node, state, seen_s):
-    """Return the outages in seconds if a leads from 20 to 100, b afterwards, and a node shows this state."""
-    tracker, periods = LeaderCronOutageTracker(10_000), []
-    for now_s in range(20, 200):
-        if change := {20: "ca", 100: "ab"}.get(now_s):
-            tracker.on_leader_change(LeaderlessPeriod(now_s * 1000, now_s * 1000, *change, term=now_s))
-        states = dict.fromkeys("abc", CronReadiness.READY) | ({node: state} if now_s in seen_s else {})
-        periods.append(tracker.observe("a" if now_s < 100 else "b", states.get, now_s * 1000))
-    return [(period.since_ms // 1000, period.until_ms // 1000) for period in periods if period]
+ONCE_LINE = GuardedCrontabLine("job", schedule=Schedule("1,5 * * * *", 1 << 1 | 1 << 5))
+OWN = NodeCronSnapshot("b", inventory=CrontabInventory((ONCE_LINE,)))
 
 
 @pytest.mark.parametrize(
-    ("node", "state", "seen_s", "expected"),
+    ("states_of_a", "starts_s"),
     [
-        pytest.param("a", CronReadiness.NO_DAEMON, range(95, 200), [(81, 100)], id="dead cron"),
-        pytest.param("a", CronReadiness.SILENT, range(107, 200), [(82, 100)], id="known afterwards"),
-        pytest.param("a", CronReadiness.NO_LINES, range(200), [(20, 100)], id="never had the crontab"),
-        pytest.param("a", CronReadiness.NO_DAEMON, range(50, 55), [], id="restart"),
-        pytest.param("a", CronReadiness.NO_LINES, range(112, 200), [], id="failed as a follower"),
-        pytest.param("a", CronReadiness.UNKNOWN, range(200), [], id="unknown is no evidence"),
-        pytest.param("b", CronReadiness.NO_DAEMON, range(50, 200), [], id="another node"),
+        pytest.param({310: "no-daemon"}, [296], id="dead cron"),
+        pytest.param({322: "silent"}, [62.5], id="hung since the previous once job, and known afterwards"),
+        pytest.param({20: "no-lines"}, [20], id="never had the crontab"),
+        pytest.param({50: "no-daemon", 55: "ready"}, [], id="restart of cron"),
+        pytest.param({50: "no-daemon", 90: "unknown", 95: "no-daemon"}, [36], id="reload"),
+        pytest.param({50: "no-daemon", 315: "unknown"}, [36], id="left the cluster"),
+        pytest.param({50: "no-lines", 60: "unknown"}, [], id="unknown is no evidence"),
+        pytest.param({327: "no-lines"}, [], id="failed as a follower"),
     ],
 )
-def test_an_outage_is_reported_once_at_the_change_of_leader(node, state, seen_s, expected):
-    """Its start allows for the time to detect and publish the fault."""
-    assert outages(node, state, seen_s) == expected
+def test_an_outage_is_reported_once_at_the_change_of_leader(states_of_a, starts_s):
+    """Node a leads from second 20 to 315. The outage includes the time to detect and publish the fault."""
+    tracker, periods = LeaderCronOutageTracker("default", 10_000), []
+    states = dict.fromkeys("abc", CronReadiness.READY)
+    for now_s in range(20, 400):
+        if change := {20: "ca", 315: "ab"}.get(now_s):
+            tracker.on_leader_change(LeaderlessPeriod(now_s * 1000, now_s * 1000, *change, term=now_s))
+        states["a"] = CronReadiness(states_of_a.get(now_s, states["a"]))
+        periods.append(tracker.observe(OWN, "a" if now_s < 315 else "b", states.get, now_s * 1000))
+    outages = [(period.since_ms / 1000, period.until_ms / 1000) for period in periods if period]
+    assert outages == [(start_s, 315) for start_s in starts_s]
