@@ -66,7 +66,7 @@ class AgentResponseLostError(AgentUnreachable):
 
 
 class LeadershipLost(LeaderError):
-    """The node lost its leadership after the caller's work began, so that work must stop."""
+    """Raised when the node loses its leadership after the caller's work began, so that work must stop."""
 
     exit_code = 75
 

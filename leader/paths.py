@@ -48,7 +48,7 @@ def agent_runtime_directory(environ: "Mapping[str, str]", *, root: bool) -> str:
 
 
 def agent_state_directory(environ: "Mapping[str, str]", *, root: bool) -> str:
-    """Return the directory for state that survives a reboot, such as the highest term and the pause.
+    """Return the directory for state that survives a reboot, such as election terms and job history.
 
     The order of precedence is `LEADER_STATE_DIR`, the first entry of `STATE_DIRECTORY`, `/var/lib/leader`
     for root, `$XDG_STATE_HOME/leader`, and `~/.local/state/leader`.

@@ -24,7 +24,7 @@ from leader.agent.cron_memory_file import CronFailoverStateFile
 from leader.agent.due_windows import HandoverBlackoutMonitor
 from leader.agent.election_driver import ElectionDriver
 from leader.agent.elector_factory import make_electors, resume_scope
-from leader.agent.eligibility import ElectionEligibility
+from leader.agent.eligibility import EligibilityTracker
 from leader.agent.event_bus import AgentEventBus
 from leader.agent.fitness import HealthChecker
 from leader.agent.history import LeadershipHistory
@@ -134,7 +134,7 @@ class Agent:
         self._stall_detector = FreezeAndClockJumpDetector(
             self.heartbeats, self._lease_ns, self._history_recorder.update, self._on_stall
         )
-        self.eligibility = ElectionEligibility(self.driver.feed_all)
+        self.eligibility = EligibilityTracker(self.driver.feed_all)
         resumes = any(elector.tenure is not None for elector in self.driver.electors.values())
         self.health_checker = HealthChecker(
             config.fitness, environment, self.eligibility, self.event_bus, resumes=resumes

@@ -15,7 +15,7 @@ from leader.agent.alert_service import AlertService
 from leader.agent.cluster_inventory import ClusterCrontabInventory
 from leader.agent.control import OperatorCommandHandler
 from leader.agent.election_driver import ElectionDriver
-from leader.agent.eligibility import ElectionEligibility
+from leader.agent.eligibility import EligibilityTracker
 from leader.agent.event_bus import AgentEvent, AgentEventBus, EventListener
 from leader.agent.history import LeadershipHistory
 from leader.agent.instance_worker import RedisElectionWorker, responding_workers
@@ -45,7 +45,7 @@ class ApiBackendDependencies:
 
     config: Config
     driver: ElectionDriver
-    eligibility: ElectionEligibility
+    eligibility: EligibilityTracker
     workers: Mapping[str, RedisElectionWorker]
     registry: NodeRegistry
     jobs: JobCoordinator

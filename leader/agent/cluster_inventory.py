@@ -14,7 +14,7 @@ from leader.agent.instance_worker import RedisElectionWorker, responding_workers
 from leader.agent.inventory import LocalCrontabInventory
 from leader.agent.membership import NodeRegistry
 from leader.config.model import Config
-from leader.instances.inventory_store import RedisCrontabStore
+from leader.instances.inventory_store import RedisCronInventoryStore
 from leader.instances.inventory_wire import decode_inventory
 from leader.instances.problems import RedisNoReplyError, RedisRefusalError
 from leader.protocol.inventory import CrontabInventory, NodeCronSnapshot, NodeCronStatus
@@ -38,7 +38,7 @@ class ClusterCrontabInventory:
         self._local = local
         self._registry = registry
         self._workers = workers
-        self._stores = {name: RedisCrontabStore(config.cluster) for name in workers}
+        self._stores = {name: RedisCronInventoryStore(config.cluster) for name in workers}
         self._lease_ns = config.quorum.held_lease_ms * clock.MILLISECOND_NS
         self._statuses: dict[str, NodeCronStatus | None] = {}
         self._nodes = {local.current.node: local.current}

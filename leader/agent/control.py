@@ -15,7 +15,7 @@ from leader import clock
 from leader.agent.cron_follower import CronReadinessMonitor
 from leader.agent.due_windows import HandoverBlackoutMonitor
 from leader.agent.election_driver import ElectionDriver
-from leader.agent.eligibility import ElectionEligibility
+from leader.agent.eligibility import EligibilityTracker
 from leader.agent.event_bus import AgentEventBus
 from leader.agent.logs import log
 from leader.agent.membership import NodeRegistry
@@ -57,7 +57,7 @@ class OperatorCommandContext:
 
     node: str
     driver: ElectionDriver
-    eligibility: ElectionEligibility
+    eligibility: EligibilityTracker
     jobs: JobCoordinator
     registry: NodeRegistry
     event_bus: AgentEventBus

@@ -12,7 +12,7 @@ MAX_QUICK_PATHS = 200
 
 
 @immutable
-class CrontabFileVersions:
+class CrontabChangeDetector:
     """The inode, change time and size of the crontab, user and time zone files, for detecting changes.
 
     A spool directory that this user cannot list is still covered: crontab(1) changes the directory too.
@@ -23,7 +23,7 @@ class CrontabFileVersions:
     """Whether a check needs a thread: there are many files, or a link may lead to a hung file system."""
 
     @classmethod
-    def take(cls, root: Path) -> "CrontabFileVersions":
+    def take(cls, root: Path) -> "CrontabChangeDetector":
         """Record the current `stat` data of the watched files below `root`. This may block."""
         directories = [root / name.lstrip("/") for name in (CRON_D, *CRON_SPOOLS)]
         files = [root / name.lstrip("/") for name in FILES]

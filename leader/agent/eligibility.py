@@ -21,7 +21,7 @@ REASON_PREFIXES = {
 """The prefix of each cause's reason when it is shown without context."""
 
 
-class ElectionEligibility:
+class EligibilityTracker:
     """Track the reasons that keep this node out of elections, such as a pause or bad health."""
 
     def __init__(self, feed: Callable[[EligibilityChanged], None]) -> None:

@@ -10,7 +10,7 @@ import asyncio
 from collections.abc import Mapping
 
 from leader.agent import subprocesses
-from leader.agent.eligibility import ElectionEligibility
+from leader.agent.eligibility import EligibilityTracker
 from leader.agent.event_bus import AgentEventBus
 from leader.agent.scheduling import run_in_thread
 from leader.agent.vitals import (
@@ -59,7 +59,7 @@ class HealthChecker:
         self,
         limits: HealthCheckConfig,
         environment: Mapping[str, str],
-        eligibility: ElectionEligibility,
+        eligibility: EligibilityTracker,
         event_bus: AgentEventBus,
         *,
         resumes: bool,

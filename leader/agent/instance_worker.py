@@ -45,7 +45,7 @@ class NodeRegistryReadRotation:
     """Choose, round robin, the Redis server from which to read the list of nodes at each heartbeat.
 
     Healthy servers are preferred. One server is enough, because nodes register on every server that they
-    reach. With a thousand nodes, reading all servers every time would cost each more than one CPU core.
+    reach. With a thousand nodes, reading all of them every time would take over one CPU core per server.
     """
 
     def __init__(self, readers: Mapping[str, NodeRegistryReader], heartbeat_ns: int) -> None:

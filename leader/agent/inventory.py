@@ -10,7 +10,7 @@ from pathlib import Path
 
 from leader import clock
 from leader.agent.cron_process import CronDaemonMonitor
-from leader.agent.crontab_watcher import CrontabFileVersions
+from leader.agent.crontab_watcher import CrontabChangeDetector
 from leader.agent.logs import log
 from leader.agent.scan_client import CrontabScanResult, scan
 from leader.agent.scheduling import RedisHeartbeatSchedule, run_in_thread
@@ -64,7 +64,7 @@ class LocalCrontabInventory:
         self._interval_ns = min(POLL_INTERVAL_NS, max(SECOND_NS, heartbeats.interval_ns))
         self._cron = CronDaemonMonitor()
         self._subscribers: list[Callable[[], None]] = []
-        self._snapshot: CrontabFileVersions | None = None
+        self._snapshot: CrontabChangeDetector | None = None
         self._rescan_at = 0
         self._clock_offset_ns = clock.wall_ns() - clock.monotonic_ns()
 
@@ -115,7 +115,7 @@ class LocalCrontabInventory:
                 self._mark_stale()
             elif clock.now_ns() < self._rescan_at and not self.current.status.is_stale:
                 return
-            self._snapshot = await run_in_thread(partial(CrontabFileVersions.take, root))
+            self._snapshot = await run_in_thread(partial(CrontabChangeDetector.take, root))
             result = await scan(root, self._request)
         except OSError as error:
             failed = replace(self.current.inventory or CrontabInventory(), scan_errors=(SCAN_FAILED,))

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from leader import __version__, clock
-from leader.agent.eligibility import ElectionEligibility
+from leader.agent.eligibility import EligibilityTracker
 from leader.agent.fitness import HealthChecker
 from leader.agent.instance_worker import RedisElectionWorker, responding_workers
 from leader.agent.inventory import LocalCrontabInventory
@@ -227,7 +227,7 @@ class NodeRegistryEntryBuilder:
     incarnation: str
     addresses: Mapping[str, str]
     electors: Mapping[str, Elector]
-    eligibility: ElectionEligibility
+    eligibility: EligibilityTracker
     health_checker: HealthChecker
     inventory: LocalCrontabInventory
     own_ends: Callable[[], tuple[PublishedLeadershipEndCause, ...]]

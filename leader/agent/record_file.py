@@ -26,7 +26,7 @@ DAMAGE_REPORT_NS = 60 * clock.MINUTE_NS
 """How long a damaged file is reported. It is replaced at once, but records may have been lost."""
 
 
-class SharedRecordFile:
+class ReplicatedRecordDiskCopy:
     """The local on-disk copy of the records that all agents share, such as job histories.
 
     Its directory must be locked before use.

@@ -14,7 +14,7 @@ from typing import Any
 from weakref import WeakKeyDictionary
 
 from leader import clock
-from leader.agent.record_file import SharedRecordFile
+from leader.agent.record_file import ReplicatedRecordDiskCopy
 from leader.agent.record_table import ReplicatedRecordTable
 from leader.agent.scheduling import wait_for_event
 from leader.instances.instance import RedisServerClient
@@ -77,7 +77,7 @@ class SharedRecordStore:
         self._replicas = {instance.name: ServerReplicationState(instance) for instance in instances}
         self._waiters: WeakKeyDictionary[asyncio.Event, set[str]] = WeakKeyDictionary()
         """The servers that have caught up since each event was created, until its owner drops it."""
-        self._file = SharedRecordFile(path, self._records)
+        self._file = ReplicatedRecordDiskCopy(path, self._records)
         self._loaded = self._file.load()
         self._is_loading = False
         self.has_synced = False

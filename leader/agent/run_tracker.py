@@ -63,7 +63,7 @@ class LocalJobRun:
 
 
 class PendingJobClaims(Protocol):
-    """The undecided requests to start a job, as the run tracker sees them."""
+    """The interface to this node's requests to start a job that are not yet granted or denied."""
 
     def pending_nonces(self) -> set[str]:
         """Return the IDs of the job runs that this node is still claiming."""

@@ -10,7 +10,7 @@ import os
 
 from leader import clock
 from leader.agent.election_driver import ElectionDriver
-from leader.agent.eligibility import ElectionEligibility
+from leader.agent.eligibility import EligibilityTracker
 from leader.agent.logs import log
 from leader.agent.watchdog_device import (
     WatchdogDevice,
@@ -37,7 +37,7 @@ class WatchdogContext:
     """The agent components and timing that the watchdog controller depends on."""
 
     driver: ElectionDriver
-    eligibility: ElectionEligibility
+    eligibility: EligibilityTracker
     lease_ns: int
     started_at: Instant
 

@@ -15,7 +15,7 @@ from leader.durations import format_duration
 from leader.errors import Refused, UsageError
 from leader.instances.fanout import REQUEST_TIMEOUT_NS, request_all
 from leader.instances.problems import RedisProblem
-from leader.protocol.calls import HeartbeatReply, QuorumConfiguration
+from leader.protocol.calls import HeartbeatReply, QuorumCompatibilityKey
 from leader.reconfigure.change import QuorumChangeExecutor
 from leader.reconfigure.cluster_state import read_cluster_state
 from leader.reconfigure.machine import LocalQuorumChangeHost, QuorumChangeHost, read_config_file
@@ -163,7 +163,7 @@ def purge_all(config: Config, *, force: bool) -> int:
     )
 
 
-def _describe(outcome: HeartbeatReply, own: QuorumConfiguration) -> str:
+def _describe(outcome: HeartbeatReply, own: QuorumCompatibilityKey) -> str:
     stored = outcome.configuration
     if stored is None:
         return "keeps no generation yet"

@@ -10,7 +10,7 @@ from hashlib import sha256
 
 from leader.durations import format_duration
 from leader.immutable import immutable
-from leader.protocol.calls import QuorumConfiguration
+from leader.protocol.calls import QuorumCompatibilityKey
 from leader.protocol.quorum import JointQuorum, majority
 
 
@@ -270,10 +270,10 @@ class Config:
     watchdog: WatchdogConfig = field(default_factory=WatchdogConfig)
     jobs: JobsConfig = field(default_factory=JobsConfig)
 
-    def configuration(self) -> QuorumConfiguration:
+    def configuration(self) -> QuorumCompatibilityKey:
         """Return the settings that all nodes of the cluster must agree on (rule R10 in DESIGN.md)."""
         quorum, before = self.quorum, self.quorum.previous
-        return QuorumConfiguration(
+        return QuorumCompatibilityKey(
             quorum.generation,
             quorum.fingerprint,
             quorum.lease_ms,

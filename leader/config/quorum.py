@@ -175,7 +175,7 @@ def _entries(given: object, key: str, diagnostics: ConfigDiagnostics) -> list[Se
 def _parse_entries(
     entries: Iterable[tuple[str, str, object]], diagnostics: ConfigDiagnostics
 ) -> list[ServerListEntry]:
-    """Parse (key, name, URL) entries, reporting and skipping invalid ones."""
+    """Parse Redis servers given as (configuration key, server name, URL); report and skip invalid ones."""
     good = []
     for key, name, url in entries:
         shown_url = redact(name, hide_password(url) if isinstance(url, str) else url)

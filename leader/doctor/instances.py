@@ -18,7 +18,7 @@ from leader.immutable import immutable
 from leader.instances.error_replies import RedisProblemKind
 from leader.instances.executable import MIN_VERSION
 from leader.instances.probe import RedisProbeResult
-from leader.protocol.calls import QuorumConfiguration
+from leader.protocol.calls import QuorumCompatibilityKey
 from leader.protocol.events import NS_PER_MS
 from leader.protocol.quorum import JointQuorum
 
@@ -77,7 +77,7 @@ class QuorumProbeResults:
     """The probe results of all Redis servers, with this node's quorum settings."""
 
     probes: Sequence[RedisProbeResult]
-    configuration: QuorumConfiguration
+    configuration: QuorumCompatibilityKey
     voters: JointQuorum
     is_misspelt: bool = False
     """Whether an unresolvable host name, already reported, explains why other nodes list other servers."""

@@ -11,7 +11,7 @@ from leader.instances.inventory_wire import digest_of
 from leader.instances.wire import inventory_keys, require_strings
 
 
-class RedisCrontabStore:
+class RedisCronInventoryStore:
     """A store for each node's list of cron jobs on one Redis server.
 
     Its methods raise RedisError if a request fails, and ValueError if a reply is malformed.

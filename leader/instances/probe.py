@@ -30,7 +30,7 @@ from leader.instances.problems import (
 from leader.instances.registry import other_clusters, read_index, wall_ms
 from leader.instances.resolver import CachingDnsResolver
 from leader.instances.wire import ClusterRedisKeyspace, require_strings
-from leader.protocol.calls import QuorumConfiguration, RawNodeRegistryEntry
+from leader.protocol.calls import QuorumCompatibilityKey, RawNodeRegistryEntry
 from leader.sanitize import printable
 
 _NO_COMMAND = "permissions to run"
@@ -167,7 +167,7 @@ class RedisProbeResult:
     problem: RedisProblem | None = None
     server: str = ""
     process: str = ""
-    configuration: QuorumConfiguration | None = None
+    configuration: QuorumCompatibilityKey | None = None
     configured_by: str = ""
     info: Mapping[str, str] = field(default_factory=dict)
     missing: MissingAclPermissions = NOTHING_MISSING

@@ -25,7 +25,7 @@ from leader.protocol.calls import (
     LeaseVerdict,
     ObserveLease,
     PublishedLeaseRecord,
-    QuorumConfiguration,
+    QuorumCompatibilityKey,
     ReleaseLease,
     RenewLease,
     ResumeLease,
@@ -61,7 +61,7 @@ class ClusterRedisKeyspace:
     cluster: str
     node: str
     database: int
-    configuration: QuorumConfiguration
+    configuration: QuorumCompatibilityKey
 
     @property
     def acl_pattern(self) -> str:
@@ -189,7 +189,7 @@ def registration_digest(registration: str) -> str:
     return hashlib.blake2b(registration.encode(), digest_size=_DIGEST_BYTES).hexdigest()
 
 
-def _encode_previous(own: QuorumConfiguration) -> str:
+def _encode_previous(own: QuorumCompatibilityKey) -> str:
     """Encode the configuration that the cluster is migrating away from, or return "" if there is none.
 
     The format is `<hash of the Redis server list>:<lease duration in milliseconds>`.
@@ -312,12 +312,12 @@ def _decode_holder(value: str) -> LeaseHolder:
 
 
 @lru_cache(maxsize=64)
-def _decode_configuration(fields: tuple[str, ...]) -> tuple[QuorumConfiguration | None, str]:
+def _decode_configuration(fields: tuple[str, ...]) -> tuple[QuorumCompatibilityKey | None, str]:
     if not fields:
         return None, ""
     generation, fingerprint, previous, lease_ms, node = fields
     before, _, before_ms = previous.partition(":")
-    found = QuorumConfiguration(
+    found = QuorumCompatibilityKey(
         parse_unsigned(generation, _MAX_GENERATION),
         require_printable(fingerprint),
         parse_unsigned(lease_ms),

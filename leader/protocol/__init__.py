@@ -30,7 +30,7 @@ The rules, stated in full in `leader/DESIGN.md`, are implemented here:
   all.
 - R9 memory of terms: `TermWriteTracker`; `Elector._consider_claim`, `_presave_term` and `_request_votes`.
 - R10 one configuration: `ElectionStateTracker.accepts_configuration`, and the script `instances/beat.lua`.
-- Joint quorum: `JointQuorum`; `QuorumConfiguration` has the steps of a change and its two leases.
+- Joint quorum: `JointQuorum`; `QuorumCompatibilityKey` has the steps of a change and its two leases.
 
 At-most-once ticks (`tick_claim.py`, `runs.py`). A *tick* is one scheduled time of a *job*, at which every
 node calls it. A *run* starts at most once within the *gap*. The gap is measured between calls, so a late

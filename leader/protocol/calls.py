@@ -183,7 +183,7 @@ class LeaseVerdict(StrEnum):
 
 
 @immutable
-class QuorumConfiguration:
+class QuorumCompatibilityKey:
     """The settings that must be compatible for two agents to share a quorum (rule R10 in DESIGN.md).
 
     `fingerprint` identifies the Redis server list. While the list or the lease changes, `previous` and
@@ -212,14 +212,14 @@ class QuorumConfiguration:
         """
         return max(self.lease_ms, self.previous_lease_ms)
 
-    def is_adjacent_to(self, other: "QuorumConfiguration") -> bool:
+    def is_adjacent_to(self, other: "QuorumCompatibilityKey") -> bool:
         """Return whether either configuration directly follows the other in a rolling reconfiguration.
 
         Nodes that are one such step apart can safely take part in the same election.
         """
         return self.follows(other) or other.follows(self)
 
-    def follows(self, earlier: "QuorumConfiguration") -> bool:
+    def follows(self, earlier: "QuorumCompatibilityKey") -> bool:
         """Return whether this configuration is the step directly after `earlier` in a quorum change.
 
         A change goes from the old settings to both old and new, and then to only the new.
@@ -261,7 +261,7 @@ class HeartbeatReply:
 
     process: str
     wall_ms: int
-    configuration: QuorumConfiguration | None
+    configuration: QuorumCompatibilityKey | None
     configured_by: str
     results: tuple[LeaseOperationResult, ...]
 

@@ -18,7 +18,7 @@ from leader.protocol.calls import (
     LeaseState,
     LeaseVerdict,
     ObserveLease,
-    QuorumConfiguration,
+    QuorumCompatibilityKey,
     ReleaseLease,
 )
 from leader.protocol.cron_policy import CronHandoverPolicy
@@ -77,7 +77,7 @@ class ElectorSettings:
     node: str
     incarnation: str
     quorum: JointQuorum
-    configuration: QuorumConfiguration
+    configuration: QuorumCompatibilityKey
     priority: int = 100
     preempt: bool = False
     preempt_delay_ms: int = 30_000

@@ -13,7 +13,7 @@ from leader.protocol.calls import (
     LeaseHolder,
     LeaseRecord,
     LeaseState,
-    QuorumConfiguration,
+    QuorumCompatibilityKey,
     run_id_of,
 )
 from leader.protocol.events import (
@@ -35,7 +35,7 @@ class ElectionStateTracker:
     """Track the Redis servers, the other candidates and the highest term of one election."""
 
     def __init__(
-        self, quorum: JointQuorum, configuration: QuorumConfiguration, known_term: int, now: Instant
+        self, quorum: JointQuorum, configuration: QuorumCompatibilityKey, known_term: int, now: Instant
     ) -> None:
         self.configuration = configuration
         self.quorum = quorum

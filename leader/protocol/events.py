@@ -12,7 +12,7 @@ from leader.protocol.calls import (
     LeaseOperationResult,
     LeaseRecord,
     LeaseRequest,
-    QuorumConfiguration,
+    QuorumCompatibilityKey,
 )
 from leader.protocol.cron_readiness import CronReadiness, CronReadinessReport
 
@@ -34,7 +34,7 @@ class LeaseReplyReceived:
     process: str
     wall_ms: int
     own_wall_ms: int
-    configuration: QuorumConfiguration | None
+    configuration: QuorumCompatibilityKey | None
     configured_by: str
     result: LeaseOperationResult
 

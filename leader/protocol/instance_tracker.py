@@ -14,7 +14,7 @@ from leader.protocol.calls import (
     LeaseOperation,
     LeaseRecord,
     LeaseState,
-    QuorumConfiguration,
+    QuorumCompatibilityKey,
     ReleaseLease,
     run_id_of,
 )
@@ -40,7 +40,7 @@ class QuorumConfigComparison(Enum):
 
 
 def _compare_configurations(
-    configuration: QuorumConfiguration, own: QuorumConfiguration
+    configuration: QuorumCompatibilityKey, own: QuorumCompatibilityKey
 ) -> QuorumConfigComparison:
     if configuration == own:
         return QuorumConfigComparison.OURS
@@ -175,7 +175,7 @@ class ServerLeaseTracker:
         self.max_lease_ms = max(self.max_lease_ms, record.lease_ms)
 
     def record_configuration(
-        self, configuration: QuorumConfiguration | None, own: QuorumConfiguration
+        self, configuration: QuorumCompatibilityKey | None, own: QuorumCompatibilityKey
     ) -> None:
         """Record whether the quorum settings on this Redis server are compatible with this node's (`own`).
 

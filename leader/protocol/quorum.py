@@ -34,7 +34,7 @@ class LeaseGrant:
 
 
 def votes(grants: Mapping[str, LeaseGrant]) -> list[Instant]:
-    """Return when each granted lease request was sent, newest first, counting each Redis server once."""
+    """Return the send times of the granted lease requests, newest first, one per Redis server."""
     newest: dict[str, Instant] = {}
     for grant in grants.values():
         newest[grant.server] = max(grant.sent_at, newest.get(grant.server, grant.sent_at))

@@ -7,7 +7,7 @@ adjacent to the stored one, so a cluster that reloaded such a configuration ever
 from collections.abc import Mapping
 
 from leader.immutable import immutable
-from leader.protocol.calls import QuorumConfiguration
+from leader.protocol.calls import QuorumCompatibilityKey
 
 
 @immutable
@@ -20,12 +20,12 @@ class ActiveQuorumConfig:
 
     cluster: str
     source: str
-    configuration: QuorumConfiguration
+    configuration: QuorumCompatibilityKey
     usable: bool
     generations: Mapping[str, int]
 
 
-def is_legal_step(current: QuorumConfiguration, new: QuorumConfiguration) -> bool:
+def is_legal_step(current: QuorumCompatibilityKey, new: QuorumCompatibilityKey) -> bool:
     """Return whether an agent can switch directly from the `current` quorum configuration to `new`.
 
     The two must be equal, or be consecutive steps of a rolling reconfiguration, in either order.
@@ -33,7 +33,7 @@ def is_legal_step(current: QuorumConfiguration, new: QuorumConfiguration) -> boo
     return new == current or new.is_adjacent_to(current)
 
 
-def reload_refusal(running: ActiveQuorumConfig, cluster: str, new: QuorumConfiguration) -> str:
+def reload_refusal(running: ActiveQuorumConfig, cluster: str, new: QuorumCompatibilityKey) -> str:
     """Return why the agent must keep its configuration, or an empty string if it may switch to `new`."""
     current = running.configuration
     if new == current or cluster != running.cluster or not running.usable:

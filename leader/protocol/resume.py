@@ -10,7 +10,7 @@ from dataclasses import asdict
 from functools import lru_cache
 
 from leader.immutable import immutable
-from leader.protocol.calls import LeaseHolder, QuorumConfiguration
+from leader.protocol.calls import LeaseHolder, QuorumCompatibilityKey
 from leader.protocol.events import Instant
 
 
@@ -67,7 +67,7 @@ class LeaseResumeScope:
     directory: str
     cluster: str
     node: str
-    configuration: QuorumConfiguration
+    configuration: QuorumCompatibilityKey
 
 
 def encode_holder_file(

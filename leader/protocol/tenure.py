@@ -12,7 +12,7 @@ from leader.protocol.calls import (
     LeaseOperation,
     LeaseState,
     ObserveLease,
-    QuorumConfiguration,
+    QuorumCompatibilityKey,
     ReleaseLease,
     RenewLease,
     ResumeLease,
@@ -55,7 +55,7 @@ class LeaseTenure:
     stage: TenureStage
     began: Instant
     quorum: JointQuorum
-    configuration: QuorumConfiguration
+    configuration: QuorumCompatibilityKey
     ancestors: tuple[LeaseHolder, ...] = ()
     """Earlier incarnations' holders of the same term, which a restart may resume."""
     requested: set[str] = field(default_factory=set)

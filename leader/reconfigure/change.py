@@ -133,6 +133,8 @@ class QuorumChangeExecutor:
     ) -> NodeAndRedisSnapshot:
         """Unregister the dead nodes named in `forget`, and return the updated cluster snapshot.
 
+        `machines` are the hosts that this quorum change can reach and will reconfigure.
+
         Raises:
             Refused: a node in `forget` is alive, or a dead node is in neither `forget` nor `machines`.
         """

@@ -16,7 +16,7 @@ from leader.instances.fanout import REQUEST_TIMEOUT_NS, request_all
 from leader.instances.instance import RedisServerClient
 from leader.instances.node_entry import NodeRegistryEntry
 from leader.instances.problems import RedisProblem
-from leader.protocol.calls import HeartbeatReply, QuorumConfiguration
+from leader.protocol.calls import HeartbeatReply, QuorumCompatibilityKey
 from leader.protocol.gap import DEFAULT_GAP_MS
 from leader.protocol.quorum import JointQuorum
 
@@ -78,9 +78,9 @@ def read_cluster_state(config: Config) -> NodeAndRedisSnapshot:
 
 
 def change_blockers(
-    own: QuorumConfiguration,
+    own: QuorumCompatibilityKey,
     voters: JointQuorum,
-    stored: Mapping[str, QuorumConfiguration | None],
+    stored: Mapping[str, QuorumCompatibilityKey | None],
     nodes: Mapping[str, NodeRegistryEntry],
     wall_ms: int,
 ) -> list[str]:
@@ -112,7 +112,7 @@ def _remedy(theirs: int, ours: int) -> str:
 
 
 def _old_claim_blockers(
-    own: QuorumConfiguration, voters: JointQuorum, nodes: Mapping[str, NodeRegistryEntry], wall_ms: int
+    own: QuorumCompatibilityKey, voters: JointQuorum, nodes: Mapping[str, NodeRegistryEntry], wall_ms: int
 ) -> list[str]:
     """Return a reason to wait if it is too early to stop using the old Redis servers.
 

@@ -10,7 +10,7 @@ from leader.clock import SECOND_NS, now_ns
 from leader.config.model import Config
 from leader.errors import AgentUnreachable, Refused
 from leader.paths import client_socket
-from leader.protocol.calls import QuorumConfiguration
+from leader.protocol.calls import QuorumCompatibilityKey
 from leader.protocol.reload_policy import ActiveQuorumConfig
 from leader.server.peers import read_peer_credentials
 
@@ -30,7 +30,7 @@ def fetch_running_quorum() -> ActiveQuorumConfig | None:
         content = parse_json_object(body)
         if status != OK:
             raise AgentUnreachable(f"the agent at {path} runs an older version: reload it first")
-        configuration = QuorumConfiguration(**content["configuration"])
+        configuration = QuorumCompatibilityKey(**content["configuration"])
         return ActiveQuorumConfig(
             content["cluster"], content["source"], configuration, content["usable"], content["generations"]
         )

@@ -29,7 +29,7 @@ from leader.setup.services import REDIS, has_systemd_units, is_active, start_age
 class MachinePreflightReport(TypedDict):
     """The result of checking one machine before a quorum change, including its access to the Redis servers.
 
-    `configuration` has the fields of the agent's `QuorumConfiguration`, and is None if no agent runs.
+    `configuration` has the fields of the agent's `QuorumCompatibilityKey`, and is None if no agent runs.
     `server` names the Redis server hosted on this machine, if any. `problems` maps server names to errors.
     """
 

@@ -13,7 +13,7 @@ from leader.config.quorum import LEASE
 from leader.durations import format_duration
 from leader.errors import Refused, UsageError
 from leader.immutable import immutable
-from leader.protocol.calls import QuorumConfiguration
+from leader.protocol.calls import QuorumCompatibilityKey
 from leader.setup.cluster import server_url
 from leader.setup.quorum_edit import QuorumStep, read_step, write_step
 from leader.setup.redis_server import runs_servers
@@ -72,7 +72,7 @@ class QuorumChangePlan:
         return self.joint.config.quorum.previous is not None
 
     @property
-    def configurations(self) -> tuple[QuorumConfiguration, ...]:
+    def configurations(self) -> tuple[QuorumCompatibilityKey, ...]:
         """The quorum configurations before, during and after the change."""
         return tuple(file.config.configuration() for file in (self.old, self.joint, self.new))
 

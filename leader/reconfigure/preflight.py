@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from leader.errors import Refused
 from leader.immutable import immutable
-from leader.protocol.calls import QuorumConfiguration, run_id_of
+from leader.protocol.calls import QuorumCompatibilityKey, run_id_of
 from leader.reconfigure.cluster_state import NodeAndRedisSnapshot
 from leader.reconfigure.machine import MachinePreflightReport, QuorumChangeHost
 from leader.reconfigure.plan import ParsedConfigFile, QuorumChangePlan
@@ -27,10 +27,10 @@ class HostWithPreflightReport:
         return self.report["node"]
 
     @property
-    def configuration(self) -> QuorumConfiguration | None:
+    def configuration(self) -> QuorumCompatibilityKey | None:
         """The quorum settings of the machine's agent when it was inspected, or None if it was not running."""
         values = self.report["configuration"]
-        return QuorumConfiguration(**values) if values else None
+        return QuorumCompatibilityKey(**values) if values else None
 
     @property
     def generation(self) -> int:

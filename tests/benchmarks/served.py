@@ -28,7 +28,7 @@ from leader import clock
 from leader.instances.embedded import LocalRedisServers
 from leader.instances.instance import RedisServerClient
 from leader.instances.registry import NodeRegistryPayloadCache
-from leader.protocol.calls import LeaseRequest, ObserveLease, QuorumConfiguration
+from leader.protocol.calls import LeaseRequest, ObserveLease, QuorumCompatibilityKey
 from tests.benchmarks.meter import cpu_ns, measure_traffic, measure_usage
 from tests.benchmarks.nodes import Cluster
 from tests.benchmarks.rows import OWN, Figure, exit_code, report_row
@@ -110,7 +110,7 @@ def followers(url: str, count: int) -> tuple[str, list[RedisServerClient]]:
     with Redis.from_url(url, decode_responses=True) as server:
         generation, fingerprint = server.hmget("leader:bench:configuration", "generation", "fingerprint")
         registration = str(server.hget("leader:bench:about", "n0"))
-    configuration = QuorumConfiguration(int(generation), fingerprint, LEASE_S * 1000)
+    configuration = QuorumCompatibilityKey(int(generation), fingerprint, LEASE_S * 1000)
     texts = NodeRegistryPayloadCache()  # shared, as if each node had long since cached all registrations
     instances = []
     for number in range(count):

@@ -20,7 +20,7 @@ from leader.protocol.calls import (
     LeaseOperation,
     LeaseOperationResult,
     LeaseRequest,
-    QuorumConfiguration,
+    QuorumCompatibilityKey,
     RawNodeRegistryEntry,
 )
 from tests.support.polling import until
@@ -45,7 +45,7 @@ __all__ = [
 
 NS_PER_MS = 1_000_000
 TIMEOUT_NS = 5_000 * NS_PER_MS
-CONFIGURATION = QuorumConfiguration(1, "f" * 16, 10_000)
+CONFIGURATION = QuorumCompatibilityKey(1, "f" * 16, 10_000)
 
 
 @contextlib.contextmanager
@@ -113,7 +113,7 @@ async def lease_client(
     *,
     name: str = "a",
     node: str = "n1",
-    configuration: QuorumConfiguration = CONFIGURATION,
+    configuration: QuorumCompatibilityKey = CONFIGURATION,
     credentials: RedisCredentials | None = None,
 ) -> AsyncIterator[LeaseTestClient]:
     """Yield a lease client, and close it afterwards."""

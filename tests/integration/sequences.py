@@ -16,7 +16,7 @@ from leader.protocol.calls import (
     LeaseRecordVersion,
     LeaseRequest,
     ObserveLease,
-    QuorumConfiguration,
+    QuorumCompatibilityKey,
     ReleaseLease,
     RenewLease,
     ResumeLease,
@@ -26,11 +26,11 @@ from tests.simulation.instance import LEAVE, ModelInstance, Request
 
 ELECTIONS = ("default", "reports", "mail")
 CALLERS = (
-    ("n1", QuorumConfiguration(1, "f" * 16, 10_000)),
-    ("n2", QuorumConfiguration(1, "f" * 16, 10_000)),
-    ("n3", QuorumConfiguration(2, "e" * 16, 10_000, "f" * 16, 10_000)),
-    ("n4", QuorumConfiguration(3, "e" * 16, 10_000)),
-    ("n5", QuorumConfiguration(1, "f" * 16, 2_000)),
+    ("n1", QuorumCompatibilityKey(1, "f" * 16, 10_000)),
+    ("n2", QuorumCompatibilityKey(1, "f" * 16, 10_000)),
+    ("n3", QuorumCompatibilityKey(2, "e" * 16, 10_000, "f" * 16, 10_000)),
+    ("n4", QuorumCompatibilityKey(3, "e" * 16, 10_000)),
+    ("n5", QuorumCompatibilityKey(1, "f" * 16, 2_000)),
 )
 WEIGHTS = (8, 8, 2, 1, 1)
 FIRST_TERMS = (1, 1_790_000_000_000, MAX_TERM - 100_000)

@@ -13,7 +13,7 @@ from leader.protocol.calls import (
     LeaseState,
     LeaseVerdict,
     ObserveLease,
-    QuorumConfiguration,
+    QuorumCompatibilityKey,
     ReleaseLease,
     RenewLease,
     ResumeLease,
@@ -33,7 +33,7 @@ from tests.integration.instances_on_servers import (
 from tests.support.polling import eventually, until
 
 LEASE_MS = CONFIGURATION.lease_ms
-OTHER = QuorumConfiguration(2, "e" * 16, LEASE_MS)
+OTHER = QuorumCompatibilityKey(2, "e" * 16, LEASE_MS)
 
 
 @pytest.fixture(params=PROGRAMS)

@@ -14,7 +14,7 @@ from leader.instances.embedded import LocalRedisServers
 from leader.instances.endpoint import RedisCredentials
 from leader.instances.error_replies import MINIMAL_ACL
 from leader.instances.instance import RedisServerClient
-from leader.protocol.calls import QuorumConfiguration
+from leader.protocol.calls import QuorumCompatibilityKey
 from leader.protocol.quorum import JointQuorum
 from leader.protocol.records import ReplicatedTableSchema
 from tests.support.polling import WAIT_TIMEOUT_S, eventually
@@ -38,7 +38,7 @@ async def open_store(quorum: LocalRedisServers, tmp_path: Path) -> AsyncIterator
 
     def start(node: str) -> tuple[SharedRecordStore, ReplicatedRecordTable[str]]:
         settings = {
-            "configuration": QuorumConfiguration(1, "f", 5000),
+            "configuration": QuorumCompatibilityKey(1, "f", 5000),
             "credentials": RedisCredentials("agent", "pw"),
         }
         instances = [

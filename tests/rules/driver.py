@@ -19,7 +19,7 @@ from leader.protocol.calls import (
     LeaseState,
     LeaseVerdict,
     ObserveLease,
-    QuorumConfiguration,
+    QuorumCompatibilityKey,
     ReleaseLease,
     RenewLease,
     ResumeLease,
@@ -49,7 +49,7 @@ from leader.protocol.quorum import JointQuorum
 LEASE_MS = 12_000
 NAMES = ("x", "y", "z")
 WALL_MS = 1_790_000_000_000
-CONFIGURATION = QuorumConfiguration(1, "the list", LEASE_MS)
+CONFIGURATION = QuorumCompatibilityKey(1, "the list", LEASE_MS)
 IDENTITY = ElectorSettings("default", "a", "a-1", JointQuorum((NAMES,)), CONFIGURATION)
 OTHER = LeaseHolder("b", "b-1", 7)
 """The holder for records that belong to another node."""
@@ -191,7 +191,7 @@ class Driver:
         verdict: LeaseVerdict = LeaseVerdict.OBSERVED,
         *,
         wall_ms: int = WALL_MS,
-        configuration: QuorumConfiguration | None = CONFIGURATION,
+        configuration: QuorumCompatibilityKey | None = CONFIGURATION,
     ) -> None:
         """Reply to the given request, or to the named instance's latest one."""
         asked = self.newest(asked) if isinstance(asked, str) else asked

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from leader.protocol.calls import LeaseVerdict, QuorumConfiguration, RenewLease, TakeLease
+from leader.protocol.calls import LeaseVerdict, QuorumCompatibilityKey, RenewLease, TakeLease
 from leader.protocol.events import LeaseClaimFailed
 from tests.rules.driver import CONFIGURATION, LEASE_MS, Driver, fresh, released
 
@@ -17,14 +17,14 @@ OTHERS = [
 OTHER_LIST = OTHERS[1]
 
 
-def show(node: Driver, *configurations: QuorumConfiguration | None) -> None:
+def show(node: Driver, *configurations: QuorumCompatibilityKey | None) -> None:
     """Let x, y and z, in this order, show a released record and what configuration they keep."""
     for name, configuration in zip(("x", "y", "z"), configurations, strict=True):
         node.answer(name, released(), configuration=configuration)
 
 
 @pytest.mark.parametrize("other", OTHERS, ids=["generation", "list", "lease", "previous"])
-def test_an_agent_that_one_instance_refuses_does_not_claim(other: QuorumConfiguration) -> None:
+def test_an_agent_that_one_instance_refuses_does_not_claim(other: QuorumCompatibilityKey) -> None:
     """Generation, list, lease and the list before must all be the same."""
     node = Driver()
     show(node, other, None, None)

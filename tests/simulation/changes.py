@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from random import Random
 
-from leader.protocol.calls import QuorumConfiguration
+from leader.protocol.calls import QuorumCompatibilityKey
 from leader.protocol.quorum import JointQuorum
 from tests.simulation.node import Node
 from tests.simulation.timeline import LEASE_MS
@@ -23,7 +23,7 @@ class QuorumStep:
     """One generation of the quorum: its voters and its configuration."""
 
     voters: JointQuorum
-    configuration: QuorumConfiguration
+    configuration: QuorumCompatibilityKey
 
 
 def stable_step(instances: tuple[str, ...], lease_ms: int, generation: int = 1) -> QuorumStep:

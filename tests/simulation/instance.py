@@ -18,7 +18,7 @@ from leader.protocol.calls import (
     LeaseVerdict,
     ObserveLease,
     PublishedLeaseRecord,
-    QuorumConfiguration,
+    QuorumCompatibilityKey,
     RawNodeRegistryEntry,
     ReleaseLease,
     RenewLease,
@@ -37,7 +37,7 @@ LEAVE = "-"
 class Request:
     """One script call: all requests from one agent to one instance in one heartbeat."""
 
-    configuration: QuorumConfiguration
+    configuration: QuorumCompatibilityKey
     node: str
     calls: tuple[LeaseRequest, ...]
     registration: str = ""
@@ -67,7 +67,7 @@ class InstanceSnapshot:
     """A snapshot of an instance's persistent data."""
 
     records: dict[str, LeaseRecord]
-    configuration: QuorumConfiguration | None
+    configuration: QuorumCompatibilityKey | None
     configured_by: str
     registry: dict[str, tuple[int, str]]
     runs: dict[str, tuple[Kept, ...]] = field(default_factory=dict)
@@ -221,7 +221,7 @@ class ModelInstance:
         return record
 
     def _judge(
-        self, operation: LeaseOperation, record: LeaseRecord, configuration: QuorumConfiguration
+        self, operation: LeaseOperation, record: LeaseRecord, configuration: QuorumCompatibilityKey
     ) -> LeaseVerdict:
         match operation:
             case ObserveLease():
@@ -235,12 +235,12 @@ class ModelInstance:
                     LeaseVerdict.GRANTED if record.is_held_by(operation.holder) else LeaseVerdict.NOT_HOLDER
                 )
 
-    def _refuses(self, configuration: QuorumConfiguration) -> bool:
+    def _refuses(self, configuration: QuorumCompatibilityKey) -> bool:
         kept = self.configuration
         return kept is not None and kept != configuration and not kept.is_adjacent_to(configuration)
 
     def _is_overwritten_by(
-        self, take: TakeLease, record: LeaseRecord, configuration: QuorumConfiguration
+        self, take: TakeLease, record: LeaseRecord, configuration: QuorumCompatibilityKey
     ) -> bool:
         """Return whether a claim may overwrite a conflicting configuration.
 
@@ -254,7 +254,7 @@ class ModelInstance:
         )
 
     def _judge_take(
-        self, take: TakeLease, record: LeaseRecord, configuration: QuorumConfiguration
+        self, take: TakeLease, record: LeaseRecord, configuration: QuorumCompatibilityKey
     ) -> LeaseVerdict:
         if self._refuses(configuration) and not self._is_overwritten_by(take, record, configuration):
             return LeaseVerdict.OTHER_CONFIGURATION

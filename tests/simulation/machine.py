@@ -4,7 +4,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import cache
 
-from leader.protocol.calls import LeaseOperation, LeaseVerdict, QuorumConfiguration
+from leader.protocol.calls import LeaseOperation, LeaseVerdict, QuorumCompatibilityKey
 from leader.protocol.events import ElectorEffect, LeadershipEnded, LeadershipGained, LeaseClaimFailed
 from leader.protocol.quorum import JointQuorum
 from leader.protocol.resume import LeaseResumeScope
@@ -58,7 +58,7 @@ class Setup:
     priority: int
     elections: tuple[str, ...]
     voters: JointQuorum
-    configuration: QuorumConfiguration
+    configuration: QuorumCompatibilityKey
     habits: HostBehavior
     preempt: bool = False
     preempt_delay_ms: int = 0

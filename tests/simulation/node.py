@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from typing import Protocol
 
 from leader.agent.shutdown import ShutdownPlan
-from leader.protocol.calls import QuorumConfiguration
+from leader.protocol.calls import QuorumCompatibilityKey
 from leader.protocol.events import (
     EligibilityChanged,
     HandoverAnnounced,
@@ -38,7 +38,7 @@ class Node:
     promises: InvariantChecker
     elections: tuple[str, ...]
     voters: JointQuorum
-    configuration: QuorumConfiguration
+    configuration: QuorumCompatibilityKey
     clock: BootClock = field(default_factory=BootClock)
     priority: int = 100
     wall_ms: int = WALL_MS

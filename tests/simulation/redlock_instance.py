@@ -8,13 +8,13 @@ Source: Redis documentation, "Distributed Locks with Redis".
 from dataclasses import dataclass
 from enum import Enum
 
-from leader.protocol.calls import HeartbeatReply, QuorumConfiguration
+from leader.protocol.calls import HeartbeatReply, QuorumCompatibilityKey
 from tests.simulation.instance import InstanceSnapshot, ModelInstance, Request, ScriptResult
 from tests.simulation.network import Network
 from tests.simulation.server import Server
 from tests.simulation.timeline import LEASE_MS
 
-NO_CONFIGURATION = QuorumConfiguration(0, "", 0)
+NO_CONFIGURATION = QuorumCompatibilityKey(0, "", 0)
 NO_REPLY = HeartbeatReply("", 0, None, "", ())
 
 

@@ -10,7 +10,7 @@ from operator import attrgetter
 from random import Random
 from typing import Any, NamedTuple
 
-from leader.protocol.calls import HeartbeatReply, LeaseHolder, LeaseRequest, QuorumConfiguration
+from leader.protocol.calls import HeartbeatReply, LeaseHolder, LeaseRequest, QuorumCompatibilityKey
 from leader.protocol.elector import Elector
 from leader.protocol.electorate import ElectionStateTracker
 from leader.protocol.events import NS_PER_MS, Instant
@@ -20,7 +20,7 @@ from tests.simulation.instance import InstanceSnapshot, ModelInstance
 
 LEASE_MS = 60
 HEARTBEAT_NS = LEASE_MS * NS_PER_MS // 3
-CONFIGURATION = QuorumConfiguration(1, "the list", LEASE_MS)
+CONFIGURATION = QuorumCompatibilityKey(1, "the list", LEASE_MS)
 NODES = ("a", "b")
 NAMES = ("x", "y", "z")
 WALL_MS = 1_790_000_000_000

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 
-from leader.protocol.calls import QuorumConfiguration
+from leader.protocol.calls import QuorumCompatibilityKey
 from leader.protocol.quorum import JointQuorum
 from tests.simulation import promises
 from tests.simulation.agent import Agent
@@ -17,9 +17,9 @@ from tests.simulation.timeline import LEASE_MS, LEASE_NS, WALL_MS, Timeline
 
 def configuration(
     instances: Iterable[str], lease_ms: int = LEASE_MS, generation: int = 1
-) -> QuorumConfiguration:
+) -> QuorumCompatibilityKey:
     """Return the quorum configuration for an instance list and a lease."""
-    return QuorumConfiguration(generation, "+".join(instances), lease_ms)
+    return QuorumCompatibilityKey(generation, "+".join(instances), lease_ms)
 
 
 class World:

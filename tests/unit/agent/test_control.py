@@ -14,7 +14,7 @@ from leader.agent.cron_follower import CronReadinessDependencies, CronReadinessM
 from leader.agent.cron_memory_file import CronFailoverStateFile
 from leader.agent.due_windows import HandoverBlackoutMonitor
 from leader.agent.election_driver import ElectionDriver
-from leader.agent.eligibility import ElectionEligibility
+from leader.agent.eligibility import EligibilityTracker
 from leader.agent.event_bus import AgentEventBus
 from leader.agent.hooks import LeadershipHookRunner
 from leader.agent.inventory import LocalCrontabInventory
@@ -28,7 +28,7 @@ from leader.agent.shutdown import HandoverBlockingJobs, ShutdownSignal
 from leader.agent.store import ResumableLeaseStore, TermStore, directory_id
 from leader.config.load import load
 from leader.errors import Refused
-from leader.protocol.calls import QuorumConfiguration
+from leader.protocol.calls import QuorumCompatibilityKey
 from leader.protocol.events import EligibilityChanged, LeadershipEndCause
 from leader.protocol.quorum import JointQuorum
 from leader.protocol.resume import LeaseResumeScope
@@ -52,9 +52,9 @@ class ControlHarness:
     def __init__(self, directory: Path, store: PauseStore | None = None, returning_until: int = 0) -> None:
         self.told: list[EligibilityChanged] = []
         self.changes = AgentEventBus("a")
-        self.eligibility = ElectionEligibility(self.told.append)
+        self.eligibility = EligibilityTracker(self.told.append)
         place = LeaseResumeScope(
-            "boot", "machine", directory_id(directory), "c", "a", QuorumConfiguration(1, "f", 2000)
+            "boot", "machine", directory_id(directory), "c", "a", QuorumCompatibilityKey(1, "f", 2000)
         )
         guards = HandoverBlockingJobs(reconnect_deadline=returning_until)
         driver = ElectionDriver(

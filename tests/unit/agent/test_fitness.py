@@ -10,7 +10,7 @@ import psutil
 import pytest
 
 from leader.agent import fitness, subprocesses, vitals
-from leader.agent.eligibility import ElectionEligibility
+from leader.agent.eligibility import EligibilityTracker
 from leader.agent.event_bus import AgentEventBus
 from leader.agent.fitness import DebouncedHealthState, HealthChecker
 from leader.agent.vitals import ContainerLoadAverage
@@ -57,7 +57,7 @@ class Checked:
     """The checks of a node alone; `reason` is why it is unfit, or nothing."""
 
     def __init__(self, limits: HealthCheckConfig, *, leads: bool = False) -> None:
-        self._contention = ElectionEligibility(lambda _told: None)
+        self._contention = EligibilityTracker(lambda _told: None)
         self.changes = AgentEventBus("a")
         self.fitness = HealthChecker(limits, {}, self._contention, self.changes, resumes=leads)
 

@@ -20,7 +20,7 @@ from leader.protocol.calls import (
     LeaseRecordVersion,
     LeaseRequest,
     ObserveLease,
-    QuorumConfiguration,
+    QuorumCompatibilityKey,
     RawNodeRegistryEntry,
     ReleaseLease,
     TakeLease,
@@ -49,7 +49,7 @@ class Silent(RedisServerClient):
     """An instance that answers nothing, and remembers what was to be registered."""
 
     def __init__(self) -> None:
-        configuration = QuorumConfiguration(1, "list", 1000)
+        configuration = QuorumCompatibilityKey(1, "list", 1000)
         super().__init__("x", "redis://127.0.0.1:1", cluster="c", node="a", configuration=configuration)
         self.registrations: list[str] = []
 
@@ -72,7 +72,7 @@ class Voting(RedisServerClient):
     """An instance that votes, and shows these nodes, or else none."""
 
     def __init__(self, name: str, shown: Sequence[RawNodeRegistryEntry] | None) -> None:
-        configuration = QuorumConfiguration(1, "list", 1000)
+        configuration = QuorumCompatibilityKey(1, "list", 1000)
         super().__init__(name, "redis://127.0.0.1:1", cluster="c", node="a", configuration=configuration)
         self.shown = shown
         self.reads = 0

@@ -14,7 +14,7 @@ from leader.agent.instance_worker import (
 from leader.agent.notices import MAX_ROUND_TRIP_NS, HandoverAnnouncer
 from leader.instances.instance import RedisServerClient
 from leader.instances.problems import RedisErrorContext, RedisNoReplyError, explain_timeout
-from leader.protocol.calls import HandoverAnnouncement, QuorumConfiguration
+from leader.protocol.calls import HandoverAnnouncement, QuorumCompatibilityKey
 from leader.protocol.events import ElectorEvent, HandoverAnnounced
 
 HEIRS = {"default": "b", "reports": "c"}
@@ -25,7 +25,7 @@ class Told(RedisServerClient):
     """An instance that remembers what it was told to announce; a hung one answers nothing."""
 
     def __init__(self, name: str, *, is_hung: bool = False) -> None:
-        configuration = QuorumConfiguration(1, "list", 1000)
+        configuration = QuorumCompatibilityKey(1, "list", 1000)
         super().__init__(name, "redis://127.0.0.1:1", cluster="c", node="a", configuration=configuration)
         self.told: list[HandoverAnnouncement] = []
         self.is_hung = is_hung

@@ -11,7 +11,7 @@ import pytest
 from leader.agent.store import ResumableLeaseStore, TermStore, directory_id
 from leader.errors import ConfigurationError, TermPersistenceError
 from leader.files import replace
-from leader.protocol.calls import LeaseHolder, QuorumConfiguration
+from leader.protocol.calls import LeaseHolder, QuorumCompatibilityKey
 from leader.protocol.resume import LeaseResumeScope
 
 HELD = (LeaseHolder("a", "first", 7),)
@@ -20,7 +20,7 @@ HELD = (LeaseHolder("a", "first", 7),)
 def place(directory: Path, boot: str = "this boot") -> LeaseResumeScope:
     """Where this test's agent runs."""
     return LeaseResumeScope(
-        boot, "this machine", directory_id(directory), "c", "a", QuorumConfiguration(1, "f", 10_000)
+        boot, "this machine", directory_id(directory), "c", "a", QuorumCompatibilityKey(1, "f", 10_000)
     )
 
 

@@ -10,12 +10,12 @@ import pytest
 
 from leader import clock
 from leader.agent.election_driver import ElectionDriver
-from leader.agent.eligibility import ElectionEligibility
+from leader.agent.eligibility import EligibilityTracker
 from leader.agent.shutdown import HandoverBlockingJobs
 from leader.agent.watchdog import INHERITED, TOO_LATE, WatchdogContext, WatchdogController, configured_device
 from leader.agent.watchdog_device import WatchdogDevice, WatchdogDeviceError
 from leader.config.model import WatchdogConfig, WatchdogMode
-from leader.protocol.calls import LeaseHolder, QuorumConfiguration
+from leader.protocol.calls import LeaseHolder, QuorumCompatibilityKey
 from leader.protocol.events import (
     ElectorEvent,
     EligibilityChanged,
@@ -89,7 +89,7 @@ class Election:
                 stage,
                 now,
                 JointQuorum((("x",),)),
-                QuorumConfiguration(1, "f", LEASE_MS),
+                QuorumCompatibilityKey(1, "f", LEASE_MS),
                 reserve_ns=RESERVE_MS * 1_000_000,
             )
         self.tenure.enter(stage, now)
@@ -116,7 +116,7 @@ class World:
         self.electors = {"x": self.x, "y": self.y}
         guarded = WatchdogContext(
             cast(ElectionDriver, self),
-            ElectionEligibility(self.feed_all),
+            EligibilityTracker(self.feed_all),
             LEASE_MS * 1_000_000,
             started_at=self.now,
         )

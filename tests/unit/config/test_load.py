@@ -13,7 +13,7 @@ from leader.config.load import from_document, load
 from leader.config.model import Config, JobsConfig
 from leader.config.show import render
 from leader.errors import ConfigurationError
-from leader.protocol.calls import QuorumConfiguration
+from leader.protocol.calls import QuorumCompatibilityKey
 from leader.protocol.quorum import JointQuorum
 from tests.support.certificates import Authority
 
@@ -124,7 +124,7 @@ class TestWhatIsRead:
     def test_agents_compare_generation_fingerprint_and_lease(self) -> None:
         """What rule R10 needs comes out of the file."""
         config = read(lease="1m", generation=7)
-        assert config.configuration() == QuorumConfiguration(7, config.quorum.fingerprint, 60_000, "")
+        assert config.configuration() == QuorumCompatibilityKey(7, config.quorum.fingerprint, 60_000, "")
 
     def test_while_the_quorum_changes_the_list_before_votes_too(self) -> None:
         """A server of both lists is one instance, whatever it is called before; what is left out, stays."""
@@ -132,7 +132,7 @@ class TestWhatIsRead:
         grown = read(generation=2, instances=five, lease="20s", previous={"instances": THREE, "lease": "10s"})
         names = tuple(instance.name for instance in grown.quorum.all_instances)
         assert grown.quorum.voters() == JointQuorum((names, names[:3]))
-        assert grown.configuration() == QuorumConfiguration(
+        assert grown.configuration() == QuorumCompatibilityKey(
             2, grown.quorum.fingerprint, 20_000, read().quorum.fingerprint, 10_000
         )
         assert grown.configuration().follows(read().configuration())

@@ -13,7 +13,7 @@ from leader.doctor.instances import (
 from leader.instances.error_replies import RedisProblemKind
 from leader.instances.probe import RedisClockOffset, RedisProbeResult
 from leader.instances.problems import RedisProblem
-from leader.protocol.calls import QuorumConfiguration
+from leader.protocol.calls import QuorumCompatibilityKey
 from leader.protocol.events import NS_PER_MS
 from leader.protocol.quorum import JointQuorum
 
@@ -41,7 +41,7 @@ def found(*examined: RedisProbeResult) -> list[DoctorFinding]:
 def quorum_of(*examined: RedisProbeResult) -> QuorumProbeResults:
     """A quorum that lists these."""
     voters = JointQuorum((tuple(one.name for one in examined),))
-    return QuorumProbeResults(examined, QuorumConfiguration(1, "f", LEASE_MS), voters)
+    return QuorumProbeResults(examined, QuorumCompatibilityKey(1, "f", LEASE_MS), voters)
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,7 @@ from leader.doctor.nodes import (
     find_misspelt_hosts,
 )
 from leader.instances.node_entry import NodeRegistryEntry
-from leader.protocol.calls import QuorumConfiguration
+from leader.protocol.calls import QuorumCompatibilityKey
 from tests.unit.doctor.test_instance_rules import NOW_MS, quorum_of, sound
 
 ENTRY = NodeRegistryEntry(
@@ -63,7 +63,7 @@ def test_clocks_of_nodes_that_are_far_apart_are_told() -> None:
 
 def test_instances_that_keep_the_list_without_the_mistake_are_no_further_findings() -> None:
     """Another lease there is one all the same."""
-    kept = QuorumConfiguration(1, "other", 10_000)
+    kept = QuorumCompatibilityKey(1, "other", 10_000)
     found = [
         examine_instances(replace(quorum_of(sound("r1", configuration=one)), is_misspelt=True), NOW_MS)
         for one in (kept, replace(kept, lease_ms=5000))

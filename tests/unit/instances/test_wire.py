@@ -26,14 +26,14 @@ from leader.protocol.calls import (
     LeaseVerdict,
     ObserveLease,
     PublishedLeaseRecord,
-    QuorumConfiguration,
+    QuorumCompatibilityKey,
     ReleaseLease,
     RenewLease,
     ResumeLease,
     TakeLease,
 )
 
-CALLER = ClusterRedisKeyspace("prod", "n1", 3, QuorumConfiguration(2, "f" * 16, 10_000, "e" * 16, 5000))
+CALLER = ClusterRedisKeyspace("prod", "n1", 3, QuorumCompatibilityKey(2, "f" * 16, 10_000, "e" * 16, 5000))
 HOLDER = LeaseHolder("n1", "abc", 7)
 RECORD = ["1", "run:repl", "4", "x1", "held", "9", "n1:abc:7", "10000", ""]
 
@@ -115,7 +115,7 @@ def test_a_reply_is_read_back_whole() -> None:
     )
     outcome = decode(raw, [call(ObserveLease())])
     assert isinstance(outcome, AcceptedRedisHeartbeatReply)
-    assert outcome.reply.configuration == QuorumConfiguration(2, "f" * 16, 10_000)
+    assert outcome.reply.configuration == QuorumCompatibilityKey(2, "f" * 16, 10_000)
     assert outcome.reply.configured_by == "n2"
     assert outcome.reply.results[0].verdict is LeaseVerdict.OBSERVED
     assert outcome.reply.results[0].record == LeaseRecord(

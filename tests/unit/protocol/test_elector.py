@@ -13,7 +13,7 @@ from leader.protocol.calls import (
     LeaseState,
     LeaseVerdict,
     ObserveLease,
-    QuorumConfiguration,
+    QuorumCompatibilityKey,
     ResumeLease,
 )
 from leader.protocol.elector import Elector, ElectorSettings
@@ -45,7 +45,7 @@ from leader.protocol.tenure import TenureStage
 
 LEASE_MS = 1000
 NAMES = ("x", "y", "z")
-OWN = QuorumConfiguration(1, "list", LEASE_MS)
+OWN = QuorumCompatibilityKey(1, "list", LEASE_MS)
 WALL_MS = 1_790_000_000_000
 STEPS = 300
 
@@ -142,7 +142,7 @@ class Chaos:
         good = LeaseVerdict.OBSERVED if isinstance(operation, ObserveLease) else LeaseVerdict.GRANTED
         verdict = good if self.random.random() < 0.8 else self.random.choice(list(LeaseVerdict))
         record = self.record(sent.instance, named, granted=verdict is LeaseVerdict.GRANTED)
-        configuration = None if self.random.random() < 0.98 else QuorumConfiguration(2, "other", LEASE_MS)
+        configuration = None if self.random.random() < 0.98 else QuorumCompatibilityKey(2, "other", LEASE_MS)
         answer = LeaseOperationResult(verdict, record)
         return LeaseReplyReceived(
             sent.instance, sent.call.nonce, record.process, WALL_MS, WALL_MS, configuration, "b", answer

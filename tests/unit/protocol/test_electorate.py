@@ -11,7 +11,7 @@ from leader.protocol.calls import (
     LeaseState,
     LeaseVerdict,
     ObserveLease,
-    QuorumConfiguration,
+    QuorumCompatibilityKey,
 )
 from leader.protocol.electorate import TEN_YEARS_MS, ElectionStateTracker
 from leader.protocol.events import NS_PER_MS, CandidateNode, LeaseReplyReceived
@@ -20,7 +20,7 @@ from leader.protocol.quorum import JointQuorum
 LEASE_MS = 1000
 LEASE_NS = LEASE_MS * NS_PER_MS
 WALL_MS = 1_790_000_000_000
-CONFIGURATION = QuorumConfiguration(1, "list", LEASE_MS)
+CONFIGURATION = QuorumCompatibilityKey(1, "list", LEASE_MS)
 HOLDER = LeaseHolder("b", "b-1", 7)
 
 

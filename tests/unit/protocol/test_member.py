@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field
 from typing import cast
 
-from leader.protocol.calls import LeaseHolder, QuorumConfiguration
+from leader.protocol.calls import LeaseHolder, QuorumCompatibilityKey
 from leader.protocol.elector import Elector
 from leader.protocol.events import (
     ElectorEffect,
@@ -25,7 +25,7 @@ GAINED, LOST = RunLeadershipHooks("gained", 7), RunLeadershipHooks("lost", 7, "a
 def tenure(term: int, stage: TenureStage) -> LeaseTenure:
     """A leadership that has come so far, and stands in the file of holders."""
     made = LeaseTenure(
-        LeaseHolder("a", "a-1", term), stage, 0, JointQuorum((("x",),)), QuorumConfiguration(1, "x", 1)
+        LeaseHolder("a", "a-1", term), stage, 0, JointQuorum((("x",),)), QuorumCompatibilityKey(1, "x", 1)
     )
     made.persisted = True
     return made

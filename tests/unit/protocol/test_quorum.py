@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from leader.protocol.calls import QuorumConfiguration
+from leader.protocol.calls import QuorumCompatibilityKey
 from leader.protocol.events import NS_PER_MS
 from leader.protocol.quorum import (
     JointQuorum,
@@ -175,9 +175,9 @@ def test_what_can_be_spared_is_the_largest_number_that_may_fail_whichever_they_a
         assert not all(survives(failed) for failed in losses if len(failed) == spare + 1)
 
 
-SETTLED = QuorumConfiguration(1, "old", 10_000)
-BEGUN = QuorumConfiguration(2, "new", 5_000, "old", 10_000)
-ENDED = QuorumConfiguration(3, "new", 5_000)
+SETTLED = QuorumCompatibilityKey(1, "old", 10_000)
+BEGUN = QuorumCompatibilityKey(2, "new", 5_000, "old", 10_000)
+ENDED = QuorumCompatibilityKey(3, "new", 5_000)
 
 
 @pytest.mark.parametrize(
@@ -187,18 +187,18 @@ ENDED = QuorumConfiguration(3, "new", 5_000)
         (BEGUN, ENDED, True),
         (SETTLED, ENDED, False),
         (SETTLED, SETTLED, False),
-        (QuorumConfiguration(1, "other", 10_000), BEGUN, False),
-        (QuorumConfiguration(1, "old", 9_000), BEGUN, False),
-        (QuorumConfiguration(3, "other", 5_000), BEGUN, False),
-        (QuorumConfiguration(3, "new", 10_000), BEGUN, False),
-        (QuorumConfiguration(3, "old", 10_000), BEGUN, False),
-        (QuorumConfiguration(2, "new", 5_000), SETTLED, False),
-        (QuorumConfiguration(3, "newer", 5_000, "new", 5_000), BEGUN, False),
+        (QuorumCompatibilityKey(1, "other", 10_000), BEGUN, False),
+        (QuorumCompatibilityKey(1, "old", 9_000), BEGUN, False),
+        (QuorumCompatibilityKey(3, "other", 5_000), BEGUN, False),
+        (QuorumCompatibilityKey(3, "new", 10_000), BEGUN, False),
+        (QuorumCompatibilityKey(3, "old", 10_000), BEGUN, False),
+        (QuorumCompatibilityKey(2, "new", 5_000), SETTLED, False),
+        (QuorumCompatibilityKey(3, "newer", 5_000, "new", 5_000), BEGUN, False),
     ],
 )
 def test_only_neighbouring_steps_of_one_change_may_share_a_quorum(
-    one: QuorumConfiguration,
-    other: QuorumConfiguration,
+    one: QuorumCompatibilityKey,
+    other: QuorumCompatibilityKey,
     beside: bool,  # noqa: FBT001  # as pytest passes it
 ) -> None:
     """In either order: generation, list and lease must follow each other."""
@@ -208,6 +208,6 @@ def test_only_neighbouring_steps_of_one_change_may_share_a_quorum(
 def test_while_the_lease_changes_the_shorter_one_is_held_and_the_longer_one_watched() -> None:
     """Whether it grows or shrinks."""
     assert (BEGUN.held_lease_ms, BEGUN.watched_lease_ms) == (5_000, 10_000)
-    grows = QuorumConfiguration(2, "new", 20_000, "old", 10_000)
+    grows = QuorumCompatibilityKey(2, "new", 20_000, "old", 10_000)
     assert (grows.held_lease_ms, grows.watched_lease_ms) == (10_000, 20_000)
     assert (ENDED.held_lease_ms, ENDED.watched_lease_ms) == (5_000, 5_000)

@@ -5,10 +5,10 @@ from dataclasses import replace
 
 import pytest
 
-from leader.protocol.calls import LeaseHolder, QuorumConfiguration
+from leader.protocol.calls import LeaseHolder, QuorumCompatibilityKey
 from leader.protocol.resume import LeaseResumeScope, encode_holder_file, read_hook_terms, resumable_holders
 
-HERE = LeaseResumeScope("boot", "machine", "8:1", "prod", "a", QuorumConfiguration(1, "list", 1000))
+HERE = LeaseResumeScope("boot", "machine", "8:1", "prod", "a", QuorumCompatibilityKey(1, "list", 1000))
 OLD, NEW = LeaseHolder("a", "a-0", 7), LeaseHolder("a", "a-1", 7)
 
 
@@ -64,7 +64,7 @@ def test_nothing_is_resumed_where_the_boot_is_not_known() -> None:
 def test_what_hooks_have_set_up_is_known_after_a_restart() -> None:
     """Under another configuration, too; and only for the elections that have hooks now."""
     text = encode_holder_file(HERE, {"default": (NEW,)}, {"default": 7, "mail": 0})
-    moved = replace(HERE, configuration=QuorumConfiguration(2, "other list", 1000))
+    moved = replace(HERE, configuration=QuorumCompatibilityKey(2, "other list", 1000))
     assert read_hook_terms(text, moved, ("default", "mail")) == {"default": 7, "mail": 0}
     assert read_hook_terms(text, moved, ("mail",)) == {"mail": 0}
 

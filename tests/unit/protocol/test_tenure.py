@@ -7,7 +7,7 @@ from leader.protocol.calls import (
     LeaseOperation,
     LeaseRecordVersion,
     ObserveLease,
-    QuorumConfiguration,
+    QuorumCompatibilityKey,
     ReleaseLease,
     RenewLease,
     ResumeLease,
@@ -18,7 +18,7 @@ from leader.protocol.quorum import JointQuorum
 from leader.protocol.tenure import COLLECTING, LeaseTenure, TenureStage
 
 LEASE_MS = 1000
-VOTERS, CONFIGURATION = JointQuorum((("x", "y", "z"),)), QuorumConfiguration(1, "list", LEASE_MS)
+VOTERS, CONFIGURATION = JointQuorum((("x", "y", "z"),)), QuorumCompatibilityKey(1, "list", LEASE_MS)
 OLD, HOLDER = LeaseHolder("a", "a-0", 7), LeaseHolder("a", "a-1", 7)
 TAKE = TakeLease(LeaseRecordVersion(1, "n"), HOLDER, LEASE_MS)
 RENEW = RenewLease(HOLDER, LEASE_MS)

@@ -2,15 +2,15 @@
 
 from dataclasses import replace
 
-from leader.protocol.calls import QuorumConfiguration
+from leader.protocol.calls import QuorumCompatibilityKey
 from leader.protocol.quorum import JointQuorum
 from leader.reconfigure.cluster_state import change_blockers
 from tests.unit.agent.test_membership_registry import ENTRY
 
 WALL_MS = 1_790_000_100_000
 BEFORE, LIST = ("x", "y", "z"), ("x", "v", "w")
-FIRST = QuorumConfiguration(1, "before", 10_000)
-STEP = QuorumConfiguration(2, "list", 10_000, "before", 10_000)
+FIRST = QuorumCompatibilityKey(1, "before", 10_000)
+STEP = QuorumCompatibilityKey(2, "list", 10_000, "before", 10_000)
 VOTERS = JointQuorum((LIST, BEFORE))
 RUNNING = replace(ENTRY, generation=2, started_ms=WALL_MS - 60_000)
 

@@ -4,16 +4,16 @@ from dataclasses import replace
 
 import pytest
 
-from leader.protocol.calls import QuorumConfiguration
+from leader.protocol.calls import QuorumCompatibilityKey
 from leader.protocol.reload_policy import ActiveQuorumConfig, reload_refusal
 
-OLD = QuorumConfiguration(1, "old", 5000)
-JOINT = QuorumConfiguration(2, "new", 5000, "old", 5000)
-NEW = QuorumConfiguration(3, "new", 5000)
+OLD = QuorumCompatibilityKey(1, "old", 5000)
+JOINT = QuorumCompatibilityKey(2, "new", 5000, "old", 5000)
+NEW = QuorumCompatibilityKey(3, "new", 5000)
 EDITS = [replace(OLD, lease_ms=15_000), replace(OLD, fingerprint="new"), replace(OLD, generation=2), NEW]
 
 
-def running(configuration: QuorumConfiguration, **generations: int) -> ActiveQuorumConfig:
+def running(configuration: QuorumCompatibilityKey, **generations: int) -> ActiveQuorumConfig:
     """Describe a healthy agent, and the other live nodes."""
     return ActiveQuorumConfig("prod", "/etc/leader/leader.toml", configuration, True, generations)
 
@@ -21,13 +21,13 @@ def running(configuration: QuorumConfiguration, **generations: int) -> ActiveQuo
 @pytest.mark.parametrize(
     ("current", "new"), [(OLD, OLD), (OLD, JOINT), (JOINT, OLD), (JOINT, NEW), (NEW, JOINT)]
 )
-def test_adjacent_steps_are_accepted(current: QuorumConfiguration, new: QuorumConfiguration) -> None:
+def test_adjacent_steps_are_accepted(current: QuorumCompatibilityKey, new: QuorumCompatibilityKey) -> None:
     """In both directions."""
     assert not reload_refusal(running(current, b=current.generation), "prod", new)
 
 
 @pytest.mark.parametrize("edited", EDITS)
-def test_other_edits_are_refused_only_on_a_working_member(edited: QuorumConfiguration) -> None:
+def test_other_edits_are_refused_only_on_a_working_member(edited: QuorumCompatibilityKey) -> None:
     """A broken node can be corrected, and a node can move to another cluster."""
     assert "leader quorum --" in reload_refusal(running(OLD), "prod", edited)
     assert not reload_refusal(replace(running(OLD), usable=False), "prod", edited)
