@@ -210,8 +210,7 @@ class JobRunTracker:
 
     def running(self, election: str) -> dict[str, str]:
         """Return the names of the election's jobs that are running on this node, by run ID."""
-        cached = (known.run for known in self.cache.all())
-        runs = [run for run in cached if (run.node, run.state) == (self._quorum.node, RunState.RUNNING)]
+        runs = [known.run for known in self.cache.running(self._quorum.node)]
         runs += [local.run for local in self._local_runs.values()]
         return {run.nonce: run.job for run in runs if run.election == election}
 

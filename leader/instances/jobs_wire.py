@@ -119,6 +119,10 @@ def decode_run(values: object) -> RunRecord:
     )
 
 
+_shared_name = lru_cache(maxsize=2 * MAX_JOBS)(require_name)
+"""Thousands of cached runs share one copy of each name."""
+
+
 @lru_cache(maxsize=128)
 def _decode_start(fields: tuple[str, ...]) -> tuple[str, str, RunState, str, str, int, int]:
     """Parse the leading fields of a job run's record in Redis.
@@ -128,11 +132,11 @@ def _decode_start(fields: tuple[str, ...]) -> tuple[str, str, RunState, str, str
     """
     job, nonce, state, node, election, term, tick_ms = fields
     return (
-        require_name(job),
+        _shared_name(job),
         require_name(nonce),
         RunState(state),
-        require_name(node),
-        require_name(election),
+        _shared_name(node),
+        _shared_name(election),
         parse_unsigned(term),
         parse_timestamp_ms(tick_ms),
     )

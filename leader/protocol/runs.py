@@ -196,6 +196,8 @@ class RunCache:
 
     def __init__(self) -> None:
         self._jobs: dict[JobKey, dict[str, CachedRun]] = {}
+        self._active_jobs: set[JobKey] = set()
+        """The jobs that may have an unfinished run, so that periodic checks can skip all others."""
 
     # Updates.
 
@@ -221,6 +223,8 @@ class RunCache:
         job = run.job, run.election
         runs = self._jobs.setdefault(job, {})
         known = runs.get(run.nonce)
+        if run.state is RunState.RUNNING:
+            self._active_jobs.add(job)
         if known is None:
             known = runs[run.nonce] = CachedRun(run, now - max(0, run.age_ms) * NS_PER_MS, now)
             self._evict(job)
@@ -238,7 +242,9 @@ class RunCache:
         if len(runs) > MAX_CACHED_RUNS:
             del runs[min(runs, key=lambda nonce: (runs[nonce].run.state.is_start, runs[nonce].since))]
         if len(self._jobs) > MAX_JOBS:
-            del self._jobs[min(self._jobs, key=lambda job: max(r.since for r in self._jobs[job].values()))]
+            oldest = min(self._jobs, key=lambda job: max(r.since for r in self._jobs[job].values()))
+            del self._jobs[oldest]
+            self._active_jobs.discard(oldest)
 
     def forget_missed(self, stored: Iterable[str], only: str = "") -> None:
         """Drop the cached "missed" runs whose IDs are not among those still `stored` in Redis.
@@ -269,6 +275,13 @@ class RunCache:
         """Iterate over the known runs of all jobs."""
         return (known for runs in tuple(self._jobs.values()) for known in tuple(runs.values()))
 
+    def running(self, node: str) -> list[CachedRun]:
+        """Return the runs on `node` that have not ended."""
+        runs = (known for job in sorted(self._active_jobs) for known in self._jobs.get(job, {}).values())
+        running = [known for known in runs if known.run.state is RunState.RUNNING]
+        self._active_jobs = {(known.run.job, known.run.election) for known in running}
+        return [known for known in running if known.run.node == node]
+
     def find(self, run: RunRecord) -> CachedRun | None:
         """Return the cache entry for a run, if any."""
         return self._jobs.get((run.job, run.election), {}).get(run.nonce)
@@ -278,8 +291,7 @@ class RunCache:
 
         `held` has the IDs of runs whose process is still connected. Only runs older than `before` count.
         """
-        ours = (known for known in self.all() if known.run.node == node and known.run.nonce not in held)
-        return [known for known in ours if known.run.state is RunState.RUNNING and known.since < before]
+        return [known for known in self.running(node) if known.run.nonce not in held and known.since < before]
 
     def runs_to_rewrite(self, node: str, stored: Iterable[RunRecord]) -> list[CachedRun]:
         """Return the runs of `node` that must be written again to a Redis server that has lost data.

@@ -1,6 +1,6 @@
 """Memory and CPU of idle agents and their servers.
 
-    python -m tests.benchmarks.footprint [--quick] [--instances 3] [--elections 1] [--lines 0]
+    python -m tests.benchmarks.footprint [--quick] [--instances 3] [--elections 1] [--lines 0 [--runs 0]]
 
 Three agents run at a 10 s lease, and one leads all elections. With the default sizes, an agent is compared
 with `etcdctl lock`, and a Redis server with an etcd server. Budget for an agent with one election: 45 MB
@@ -23,6 +23,7 @@ from tests.benchmarks.rows import OWN, Figure, exit_code, report_row
 from tests.support.agents import Cluster, Node, Settings, quorum_of
 from tests.support.cron_cluster import cron_cluster
 from tests.support.inventories import CrontabTree, inventory_of
+from tests.support.job_api import run_job
 from tests.support.polling import until
 
 LEASE_S = 10
@@ -40,6 +41,7 @@ def main() -> int:
     parser.add_argument("--instances", type=int, default=etcd.NODES)
     parser.add_argument("--elections", type=int, default=1)
     parser.add_argument("--lines", type=int, default=0)
+    parser.add_argument("--runs", type=int, default=0, help="earlier runs of each line's job")
     options = parser.parse_args()
     seconds = LEASE_S if options.quick else 4 * LEASE_S
     single = options.elections == 1
@@ -47,7 +49,8 @@ def main() -> int:
     with ExitStack() as stack:
         if options.lines:
             case, budget = f"{options.lines} guarded lines", BUDGET_WITH_LINES
-            agents, servers = start_agents_with_cron(stack, options.lines), []
+            case += f", {options.runs} runs each" if options.runs else ""
+            agents, servers = start_agents_with_cron(stack, options.lines, options.runs), []
         else:
             budget = MAX_RSS_MB, MAX_CPU_PERCENT
             agents, servers = start_agents(stack, options.elections, options.instances)
@@ -72,6 +75,8 @@ def main() -> int:
                 Figure("CPU", max(usage[pid].cpu for pid in pids), "%", most=max_cpu),
                 Figure("wakeups", max(usage[pid].wakeups for pid in pids), "/s"),
             ]
+            if options.runs:  # all runs are refetched every 15 minutes, which this window cannot average
+                figures = [figure for figure in figures if figure.unit == "MB"]
             report_row(name, system, figures, f"maximum of {len(pids)} processes over {seconds} s")
     return exit_code()
 
@@ -104,7 +109,7 @@ def start_agents(stack: ExitStack, elections: int, instances: int) -> tuple[list
     return [node.pid for node in cluster.nodes.values()], [quorum.pid(index) for index in range(instances)]
 
 
-def start_agents_with_cron(stack: ExitStack, count: int) -> list[int]:
+def start_agents_with_cron(stack: ExitStack, count: int, runs: int) -> list[int]:
     """Start nodes with daily jobs on distinct schedules, none of them due soon; return the agents' pids."""
     cluster = stack.enter_context(cron_cluster(names=NODES, lease=f"{LEASE_S}s"))
     hour = time.localtime().tm_hour + 2
@@ -116,8 +121,10 @@ def start_agents_with_cron(stack: ExitStack, count: int) -> list[int]:
             node.write_crontab(f"SHELL=/usr/bin/leader-once\n{text}", f"jobs-{first}")
         node.start_cron()
         node.start()
-    until(cluster.leader, "a node leads", 60)
+    leader = until(cluster.leader, "a node leads", 60)
     assert all(len(inventory_of(node)["lines"]) == count for node in nodes)
+    for line in inventory_of(leader)["lines"] * runs:
+        assert run_job(leader, line["job"]) == "yours"
     return [node.pid for node in nodes]
 
 

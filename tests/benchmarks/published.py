@@ -31,6 +31,12 @@ COMPARISONS = (
     PublishedRow(
         "Memory and CPU of an idle agent, 500 lines", "footprint-500-lines", "500 guarded lines", RESOURCES
     ),
+    PublishedRow(
+        "Memory after 10 runs of each line",
+        "footprint-full-history",
+        "500 guarded lines, 10 runs each",
+        ("RSS",),
+    ),
     PublishedRow("Memory and CPU of one server", "footprint-3-instances", "one of 3 servers", RESOURCES),
 )
 OTHERS = (

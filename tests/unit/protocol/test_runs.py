@@ -139,3 +139,15 @@ def test_a_job_whose_only_tick_was_forgotten_is_forgotten_too() -> None:
     memory.on_reply("1", [run("m", RunState.MISSED, job="once-missed")], 0)
     memory.forget_missed(())
     assert memory.jobs() == []
+
+
+def test_a_job_is_found_running_again_after_an_idle_time():
+    """The index of active jobs drops a job when its run ends, but not when another node is asked for."""
+    cache = RunCache()
+    for nonce in ("first", "second"):
+        record = RunRecord("job", nonce, RunState.RUNNING, "a", "default", 1, 0)
+        cache.on_published(record, 0)
+        assert cache.running("b") == []
+        assert [known.run for known in cache.running("a")] == [record]
+        cache.on_published(RunRecord("job", nonce, RunState.DONE, "a", "default", 1, 0), 0)
+        assert cache.running("a") == []
