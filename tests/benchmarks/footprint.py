@@ -43,7 +43,7 @@ def main() -> int:
     parser.add_argument("--lines", type=int, default=0)
     parser.add_argument("--runs", type=int, default=0, help="earlier runs of each line's job")
     options = parser.parse_args()
-    seconds = LEASE_S if options.quick else 4 * LEASE_S
+    seconds = LEASE_S if options.quick else 60  # includes the work that is done once a minute exactly once
     single = options.elections == 1
     case = f"{options.elections} election{'' if single else 's'}, {options.instances} instances"
     with ExitStack() as stack:

@@ -63,7 +63,7 @@ def hand_over(candidates: int, minutes: float, *quick: str) -> Step:
 
 def footprint(label: str, *arguments: str) -> Step:
     """Return the step that measures idle agents in a cluster of one size."""
-    return Step("footprint", label, arguments, (*arguments, "--quick"), 1.2, 0.5)
+    return Step("footprint", label, arguments, (*arguments, "--quick"), 1.5, 0.5)
 
 
 def stress_step(label: str, word: str) -> Step:
