@@ -11,6 +11,7 @@ and the parsers' `_reader` and `_sock`.
 
 import asyncio
 import contextlib
+import os
 import re
 import socket
 from collections.abc import Iterator, Sequence
@@ -76,6 +77,29 @@ class _SizeLimitedReplyStream(asyncio.StreamReader):
         self.reply_bytes += len(data)
         self._tail = window[-_MAX_HEADER_BYTES:]
         return data
+
+
+class _LastReplyKeepingProtocol(asyncio.StreamReaderProtocol):
+    """A protocol that keeps a Redis server's last error reply, which asyncio drops after a failed write."""
+
+    def __init__(self, stream: _SizeLimitedReplyStream) -> None:
+        super().__init__(stream)
+        self._replies = stream
+        self._plain_socket: socket.socket | None = None
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        """Remember the socket, unless its data is encrypted."""
+        if transport.get_extra_info("ssl_object") is None:
+            self._plain_socket = transport.get_extra_info("socket")
+        super().connection_made(transport)
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        """Copy unread data to the stream's `prefix`, before asyncio closes the socket."""
+        if exc is not None and self._plain_socket is not None:
+            room = _PREFIX_BYTES - len(self._replies.prefix)
+            with contextlib.suppress(OSError):
+                self._replies.prefix += os.read(self._plain_socket.fileno(), room)
+        super().connection_lost(exc)
 
 
 class _StrictReplyParser(DefaultParser):  # type: ignore[misc,valid-type]
@@ -245,8 +269,6 @@ class RedisConnection(Connection):
         self._reader = self._stream
         self._writer = asyncio.StreamWriter(transport, transport.get_protocol(), self._stream, loop)
         self.phase = "answering"
-        if path:
-            await asyncio.sleep(0)  # receive an immediate rejection: nothing is read after a failed write
         self._raise_if_aborted()
 
     def _raise_if_aborted(self) -> None:
@@ -260,7 +282,7 @@ class RedisConnection(Connection):
         Each attempt gets a new stream, because a failed TLS handshake may have closed the previous stream.
         """
         self._stream = _SizeLimitedReplyStream(self._stream.max_bytes)
-        return asyncio.StreamReaderProtocol(self._stream)
+        return _LastReplyKeepingProtocol(self._stream)
 
     async def _connect_by_name(self) -> asyncio.Transport:
         self.phase = "resolving"

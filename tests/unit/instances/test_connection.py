@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import gc
+import socket
 import ssl
 import time
 from collections.abc import AsyncIterator
@@ -16,6 +17,7 @@ from redis.exceptions import InvalidResponse, RedisError, ResponseError
 from leader.instances.connection import MAX_REPLY_BYTES, RedisConnection, execute_blocking
 from leader.instances.endpoint import RedisCredentials, RedisEndpoint
 from leader.instances.resolver import CachingDnsResolver
+from tests.support.agents import short_directory
 from tests.support.certificates import self_signed_certificate
 from tests.support.polling import eventually
 
@@ -165,3 +167,17 @@ async def test_blocking_command_returns_the_raw_reply() -> None:
     async with serve(b"-LOADING\r\n") as server:
         assert await asyncio.to_thread(execute_blocking, (HOST, server.port), ["PING"], 5) == b"-LOADING\r\n"
         assert server.received == b"*1\r\n$4\r\nPING\r\n"
+
+
+async def test_a_rejection_is_reported_even_if_the_first_write_fails() -> None:
+    """The server sends its error and disconnects after the connect, before the event loop reads again."""
+    with short_directory() as directory, socket.socket(socket.AF_UNIX) as listener:
+        listener.bind(str(directory / "socket"))
+        listener.listen()
+        endpoint = RedisEndpoint.from_url(f"unix://{directory}/socket", RedisCredentials())
+        connection = RedisConnection(endpoint, CachingDnsResolver("", 0), 1)
+        await connection.open()
+        with listener.accept()[0] as accepted:
+            accepted.sendall(b"-ERR max number of clients reached\r\n")
+        with pytest.raises(ResponseError, match="max number of clients"):
+            await connection.execute("PING")
