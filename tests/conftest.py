@@ -28,7 +28,9 @@ COMPUTING = {"simulation", "scenarios", "rules", "fuzz"}
 """Directories of CPU-bound tests."""
 
 # No deadlines: in a fresh clone, Hypothesis first builds its character tables.
-settings.register_profile("leader", deadline=None, suppress_health_check=[HealthCheck.too_slow])
+settings.register_profile(
+    "leader", derandomize=True, deadline=None, suppress_health_check=[HealthCheck.too_slow]
+)
 settings.load_profile("leader")
 
 

@@ -10,7 +10,6 @@ from typing import TypeVar
 
 from leader.config.address import hide_password
 from leader.config.keys import SECTIONS
-from leader.sanitize import printable
 
 T = TypeVar("T")
 
@@ -38,19 +37,21 @@ class ConfigDiagnostics:
 
     def add_error(self, key: str, rule: str) -> None:
         """Record an error about a key or an environment variable."""
-        self.problems.append(printable(f"{self._source_of(key)}: {key}: {rule}"))
+        self.problems.append(_escape_invisible(f"{self._source_of(key)}: {key}: {rule}"))
 
     def add_value_error(self, key: str, value: object, rule: str) -> None:
         """Record an error that quotes the invalid value."""
-        self.problems.append(printable(f"{self._source_of(key)}: {key} = {format_value(value)}: {rule}"))
+        self.problems.append(
+            _escape_invisible(f"{self._source_of(key)}: {key} = {format_value(value)}: {rule}")
+        )
 
     def warn(self, key: str, text: str) -> None:
         """Record a warning about a setting that works but is unsafe."""
-        self.warnings.append(printable(f"{self._source_of(key)}: {key}: {text}"))
+        self.warnings.append(_escape_invisible(f"{self._source_of(key)}: {key}: {text}"))
 
     def note(self, key: str, text: str) -> None:
         """Record advice about a valid setting."""
-        self.notes.append(printable(f"{self._source_of(key)}: {key}: {text}"))
+        self.notes.append(_escape_invisible(f"{self._source_of(key)}: {key}: {text}"))
 
     def _source_of(self, key: str) -> str:
         return "environment" if key.startswith(_VARIABLE_PREFIXES) else self.source
@@ -89,6 +90,11 @@ def format_value(value: object) -> str:
     else:
         text = str(value).lower() if isinstance(value, bool) else str(value)
     return text if len(text) <= _MAX_VALUE_CHARS else text[:_MAX_VALUE_CHARS] + "…"
+
+
+def _escape_invisible(text: str) -> str:
+    """Write invisible characters as TOML escapes. One, such as a pasted no-break space, may be the error."""
+    return "".join(char if char.isprintable() else ascii(char)[1:-1].replace("x", "u00") for char in text)
 
 
 class TomlTableReader:

@@ -70,3 +70,12 @@ def test_any_bytes_are_a_configuration_or_one_sentence(file: str, data: bytes) -
         written.write(data)
     with pytest.raises(ConfigurationError):
         load(file, {})
+
+
+@pytest.mark.parametrize(("char", "escape"), [("\xa0", r"\u00a0"), ("\u200d", r"\u200d"), ("\r", r"\r")])
+def test_an_error_shows_the_invisible_character_that_caused_it(tmp_path, char, escape):
+    """Otherwise a name that was pasted from a web page would look correct."""
+    (path := tmp_path / "leader.toml").touch()
+    with pytest.raises(ConfigurationError) as caught:
+        load(str(path), {"LEADER_CLUSTER": f"my{char}shop"})
+    assert f'"my{escape}shop"' in caught.value.problems[0]
