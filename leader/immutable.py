@@ -25,6 +25,8 @@ def immutable(cls: type[ValueT]) -> type[ValueT]:
     values = attrgetter(*compared) if compared else lambda _: ()
 
     def equals(self: object, other: object) -> object:
+        if self is other:
+            return True
         return values(self) == values(other) if type(other) is type(self) else NotImplemented
 
     result.__eq__ = equals

@@ -4,8 +4,8 @@ While an agent re-executes itself, signals stay pending for the new program. One
 would be lost.
 """
 
+import _signal as signal  # type: ignore[import-not-found] # `signal` slowly turns each number into an enum
 import errno
-import signal
 import threading
 
 

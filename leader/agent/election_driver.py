@@ -118,7 +118,8 @@ class ElectionDriver:
         try:
             while self._events:
                 election, event = self._events.popleft()
-                self._execute(election, self.member.handle(election, event, clock.now_ns()))
+                if effects := self.member.handle(election, event, clock.now_ns()):
+                    self._execute(election, effects)
                 updated.add(election)
         finally:
             self._processing = False

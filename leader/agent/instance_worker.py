@@ -120,6 +120,7 @@ class RedisElectionWorker:
 
     def __init__(self, instance: RedisServerClient, context: RedisElectionWorkerContext) -> None:
         self.instance = instance
+        self.name = instance.name
         self.process = ""
         self.problem: RedisProblem | None = None
         self.replied_at: Instant | None = None
@@ -137,11 +138,6 @@ class RedisElectionWorker:
         self._failing_since: Instant | None = None
         self._registry_error = ""
         """The error of the last registry read, or empty if it succeeded."""
-
-    @property
-    def name(self) -> str:
-        """The Redis server's name."""
-        return self.instance.name
 
     def is_responding(self, now: Instant) -> bool:
         """Return whether the server answered an election request within a lease period and has no error."""

@@ -61,14 +61,21 @@ class LeaseNotificationBatcher:
 
         Most messages are delivered in batches. One that lets this node take over a released lease is
         delivered at once. Lease renewals also skip the delay, because handling them is cheaper than waking
-        up for a timer. Messages about unknown elections are ignored.
+        up for a timer. Unknown elections are ignored, and so are this node's own renewals: the replies to its
+        requests contain the same records.
         """
-        if notification.election not in self._electors:
+        elector, record = self._electors.get(notification.election), notification.record
+        if elector is None:
+            return
+        holder = record.holder if record.state is LeaseState.HELD else None
+        is_renewal = holder is not None and elector.quorum_tracker.trackers[instance].is_held_by(holder)
+        if is_renewal and elector.tenure is not None and elector.tenure.holder == holder:
             return
         self._pending.append((instance, notification))
-        if self._is_urgent(notification.record) or len(self._pending) >= MAX_PENDING:
+        batch_size = len(self._electors) if is_renewal else MAX_PENDING
+        if len(self._pending) >= batch_size or self._is_urgent(record):
             self._timer.flush()
-        elif self._is_renewal(instance, notification):
+        elif is_renewal:
             self._timer.schedule(0)
         else:
             self._timer.schedule(BATCH_DELAY_S)
@@ -106,13 +113,6 @@ class LeaseNotificationBatcher:
         return record.state is LeaseState.RELEASED and (
             not record.successor or record.successor == self._node
         )
-
-    def _is_renewal(self, instance: str, notification: PublishedLeaseRecord) -> bool:
-        """Return whether the notification is a renewal: the lease holder on that server is unchanged."""
-        record, elector = notification.record, self._electors[notification.election]
-        if record.state is not LeaseState.HELD or record.holder is None:
-            return False
-        return elector.quorum_tracker.trackers[instance].is_held_by(record.holder)
 
     def _flush(self) -> None:
         pending, self._pending = self._pending, []

@@ -171,6 +171,9 @@ class SharedRecordStore:
     def _records(self) -> Iterator[SharedRecord]:
         return (record for table in self._tables.values() for record in table.records.values())
 
+    def _stamps(self) -> dict[str, str]:
+        return {path: stamp for table in self._tables.values() for path, stamp, _ in table.records.values()}
+
     def _on_change(self, record: SharedRecord, is_local: bool) -> None:  # noqa: FBT001 - a callback
         if not self._is_loading:
             self._file.add(record)
@@ -211,7 +214,7 @@ class SharedRecordStore:
             stamps = await replica.instance.read_record_stamps(self._timeout_ns)
             replica.is_syncing = False
             # Sorting puts the few disabled jobs, which claims need, before histories and output.
-            for path in sorted(stamps.keys() | {record.path for record in self._records()}):
+            for path in sorted({path for path, _ in stamps.items() ^ self._stamps().items()}):
                 if self._table_of(path) is not None:  # other tables belong to a newer release
                     self._reconcile(replica, path, stamps.get(path, ""))
 

@@ -187,10 +187,11 @@ def with_current_roles(nodes: Iterable[NodeView], elections: Iterable[ElectionVi
             else registered
         )
 
-    return tuple(
-        replace(node, roles={e: role_now(node.name, e, role) for e, role in node.roles.items()})
-        for node in nodes
-    )
+    def updated(node: NodeView) -> NodeView:
+        roles = {election: role_now(node.name, election, role) for election, role in node.roles.items()}
+        return node if roles == node.roles else replace(node, roles=roles)
+
+    return tuple(map(updated, nodes))
 
 
 def _milliseconds(nanoseconds: int | None) -> float | None:

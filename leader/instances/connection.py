@@ -14,7 +14,7 @@ import contextlib
 import os
 import re
 import socket
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from typing import Any, NoReturn
 
 import hiredis
@@ -38,6 +38,8 @@ _PREFIX_BYTES = 4096
 _MAX_HEADER_BYTES = 24
 _HUGE_ARRAY = re.compile(rb"\n[*~%>|]\d{6,}")
 """Header of an array of 100,000 or more elements. No value that we store has such a line."""
+
+_PARSER_AND_CONNECTION_ERRORS = (TypeError, ValueError, OverflowError, AttributeError, redis.ConnectionError)
 
 _NO_HANDSHAKE: dict[str, Any] = {"protocol": 2, "driver_info": None, "health_check_interval": 0}
 """Turn off HELLO, CLIENT SETINFO and the like, which the minimal ACL does not allow, and extra PINGs."""
@@ -177,8 +179,10 @@ class RedisConnection(Connection):
 
     async def open(self) -> None:
         """Connect, authenticate and select the database."""
-        with self._translate_errors():
+        try:
             await self.connect()  # type: ignore[no-untyped-call]
+        except _PARSER_AND_CONNECTION_ERRORS as error:
+            self._reraise(error)
         self._stream.prefix = self._stream.prefix.replace(b"+OK\r\n", b"")  # from AUTH and SELECT
 
     async def is_reusable(self) -> bool:
@@ -194,8 +198,10 @@ class RedisConnection(Connection):
 
     async def execute_pipeline(self, *commands: tuple[str, ...]) -> list[Any]:
         """Pipeline commands and return their replies, including error replies."""
-        with self._translate_errors():
-            await self.send_packed_command(b"".join(map(_encode_command, commands)))
+        try:
+            await self.send_packed_command(b"".join(map(_encode_command, commands)), check_health=False)
+        except _PARSER_AND_CONNECTION_ERRORS as error:
+            self._reraise(error)
         replies = [await self.read_reply() for _ in commands]
         self._stream.prefix = b""
         return replies
@@ -209,13 +215,14 @@ class RedisConnection(Connection):
 
     async def read_reply(self) -> Any:  # noqa: ANN401  any Redis value
         """Return the next reply, which may be a `ResponseError`. Cancellation closes the connection."""
-        with self._translate_errors():
-            try:
-                return await self.read_response()
-            except ResponseError as error:
-                return error
-            finally:
-                self._stream.reply_bytes = 0
+        try:
+            return await self.read_response()
+        except ResponseError as error:
+            return error
+        except _PARSER_AND_CONNECTION_ERRORS as error:
+            self._reraise(error)
+        finally:
+            self._stream.reply_bytes = 0
 
     @property
     def certificate_expiry(self) -> str:
@@ -240,23 +247,19 @@ class RedisConnection(Connection):
         self.abort()
         await super().disconnect(*args, **kwargs)
 
-    @contextlib.contextmanager
-    def _translate_errors(self) -> Iterator[None]:
-        """Convert parsing errors in the `with` block to `RedisError`.
+    def _reraise(self, error: Exception) -> NoReturn:
+        """Raise a parsing or connection error as the `RedisError` that explains it best.
 
         If the server sent an error reply and then disconnected, raise that reply as the error.
         """
-        try:
-            yield
-        except (TypeError, ValueError, OverflowError, AttributeError) as error:
+        if not isinstance(error, redis.ConnectionError):
             raise InvalidResponse(str(error)) from error
-        except redis.ConnectionError as error:
-            line, newline, _ = self._stream.prefix.partition(b"\r\n")
-            if line.startswith(b"-") and newline:
-                raise ResponseError(line[1:].decode(errors="replace")) from None
-            if self.phase != "answering":  # the stream may belong to an earlier address
-                raise
-            raise error from self._stream.exception() or error.__cause__
+        line, newline, _ = self._stream.prefix.partition(b"\r\n")
+        if line.startswith(b"-") and newline:
+            raise ResponseError(line[1:].decode(errors="replace")) from None
+        if self.phase != "answering":  # the stream may belong to an earlier address
+            raise error
+        raise error from self._stream.exception() or error.__cause__
 
     async def _connect(self) -> None:
         self._raise_if_aborted()  # redis-py reconnects when it is asked to send

@@ -3,7 +3,7 @@
 import json
 import math
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import asdict, field
+from dataclasses import field, fields
 from itertools import accumulate
 from typing import Any
 
@@ -112,10 +112,14 @@ def encode(entry: NodeRegistryEntry) -> str:
 
     The node name is omitted, because Redis stores the JSON under that name.
     """
-    values = asdict(entry)
+    values = _shallow_dict(entry)
     del values["node"]
     values["readiness"] = encode_readiness(entry.readiness)
-    return json.dumps(values, separators=(",", ":"))
+    return json.dumps(values, separators=(",", ":"), default=_shallow_dict)
+
+
+def _shallow_dict(value: Any) -> dict[str, object]:  # noqa: ANN401 - any dataclass
+    return {each.name: getattr(value, each.name) for each in fields(value)}
 
 
 def decode(node: str, text: str) -> NodeRegistryEntry | None:

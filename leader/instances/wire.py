@@ -6,8 +6,8 @@ so the server does not vote and its data goes no further.
 
 import hashlib
 from collections.abc import Iterable, Sequence
-from functools import lru_cache
-from typing import assert_never, cast
+from functools import cached_property, lru_cache
+from typing import assert_never
 
 from leader.clock import MAX_WALL_MS
 from leader.immutable import immutable
@@ -37,6 +37,7 @@ REMOVE_REGISTRATION = "-"
 """The registration value that removes this node's entry. An empty value keeps the entry."""
 
 _MAX_GENERATION = 2**31 - 1
+_FIRST_RECORD_KEY = 4
 _RECORD_FIELDS = 8
 _REPLY_PARTS = 6
 _DIGEST_BYTES = 6
@@ -76,6 +77,13 @@ class ClusterRedisKeyspace:
         """
         return f"leader:{self.cluster}:{self.database}"
 
+    @cached_property
+    def heartbeat_header(self) -> tuple[str, ...]:
+        """The leading arguments of every heartbeat."""
+        own = self.configuration
+        settings = str(own.generation), own.fingerprint, _encode_previous(own), str(own.lease_ms)
+        return str(RECORD_FORMAT), self.channel, *settings, self.node
+
     def keys(self, elections: Iterable[str]) -> list[str]:
         """Return the Redis keys that a heartbeat uses.
 
@@ -85,19 +93,19 @@ class ClusterRedisKeyspace:
             f"leader:{self.cluster}:configuration",
             self.nodes_key,
             self.about_key,
-            *(self.record_key(e) for e in elections),
+            *map(self.record_key, elections),
         ]
 
     def all_keys(self, elections: Iterable[str]) -> list[str]:
         """Return every Redis key that the cluster uses, starting with those of a heartbeat."""
         return [*self.keys(elections), self.jobs_key, *self.shared_record_keys, *inventory_keys(self.cluster)]
 
-    @property
+    @cached_property
     def nodes_key(self) -> str:
         """The Redis key that lists each node with its latest registration time and a digest of its status."""
         return f"leader:{self.cluster}:nodes"
 
-    @property
+    @cached_property
     def about_key(self) -> str:
         """The key of the Redis hash in which each node publishes its status as JSON."""
         return f"leader:{self.cluster}:about"
@@ -160,25 +168,16 @@ def encode(
 
     `registration` is the node status to publish. Pass "" to keep the stored status, or "-" to remove it.
     """
-    elections = list(dict.fromkeys(call.election for call in calls))
-    index = {election: position for position, election in enumerate(elections, start=4)}
-    own = caller.configuration
-    arguments = [
-        str(RECORD_FORMAT),
-        caller.channel,
-        str(own.generation),
-        own.fingerprint,
-        _encode_previous(own),
-        str(own.lease_ms),
-        caller.node,
-        registration,
-        registration_digest(registration),
-    ]
+    positions: dict[str, int] = {}
+    arguments = [*caller.heartbeat_header, registration, registration_digest(registration)]
     for call in calls:
-        arguments += _encode_call(call, index[call.election])
-    return caller.keys(elections), arguments
+        arguments += _encode_call(
+            call, positions.setdefault(call.election, _FIRST_RECORD_KEY + len(positions))
+        )
+    return caller.keys(positions), arguments
 
 
+@lru_cache(maxsize=2)
 def registration_digest(registration: str) -> str:
     """Hash a node's registry entry, so that other nodes can tell whether their cached copy is current.
 
@@ -277,15 +276,15 @@ def _decode_answers(values: list[object], calls: Sequence[LeaseRequest]) -> tupl
     """
     if len(values) != len(calls):
         raise ValueError(f"{len(values)} answers to {len(calls)} calls")
-    answers = tuple(_decode_answer(require_strings(value)) for value in values)
+    answers = tuple(map(_decode_answer, values))
     for answer, call in zip(answers, calls, strict=True):
         if answer.verdict is LeaseVerdict.GRANTED and answer.record.version.nonce != call.nonce:
             raise ValueError("an answer to another call")
     return answers
 
 
-def _decode_answer(fields: list[str]) -> LeaseOperationResult:
-    verdict, _format, *record = fields
+def _decode_answer(fields: object) -> LeaseOperationResult:
+    verdict, _format, *record = require_strings(fields)
     return LeaseOperationResult(LeaseVerdict(verdict), _decode_record(*record))
 
 
@@ -346,10 +345,9 @@ def require_string(value: object) -> str:
 
 def require_strings(value: object) -> list[str]:
     """Return the value if it is a list of strings, or raise ValueError."""
-    items = require_list(value)
-    if set(map(type, items)) <= {str}:
-        return cast("list[str]", items)
-    return [require_string(item) for item in items]
+    if isinstance(value, list) and set(map(type, value)) <= {str}:
+        return value
+    return [require_string(item) for item in require_list(value)]
 
 
 def parse_unsigned(value: str, maximum: int = MAX_TERM) -> int:

@@ -50,6 +50,7 @@ class CronHandoverPolicy:
         """The first fault since the node was last ready. The unknown state of a rescan does not reset it."""
         self._candidates: tuple[CandidateNode, ...] = ()
         self._ready: list[CandidateNode] = []
+        self._others_have_lines = False
         self._chosen_at: Instant | None = None
         self._own_silent_term = 0
 
@@ -78,6 +79,7 @@ class CronHandoverPolicy:
         """
         self._candidates = candidates
         self._ready = [c for c in candidates if c.cron and c.cron.state is CronReadiness.READY]
+        self._others_have_lines = any(c.cron and c.cron.state.has_lines for c in candidates)
         self.successors.update_candidates(self._ready, now)
         for other in candidates:
             if other.cron and other.cron.silent_term > self.memory.silent_term:
@@ -130,8 +132,7 @@ class CronHandoverPolicy:
         return report.state if report and report.state.is_fault and self._has_cron_jobs() else None
 
     def _has_cron_jobs(self) -> bool:
-        state = self._observed.state
-        return state.has_lines or any(other.cron and other.cron.state.has_lines for other in self._candidates)
+        return self._others_have_lines or self._observed.state.has_lines
 
     # Rules 2 and 3.
 

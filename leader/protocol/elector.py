@@ -488,13 +488,15 @@ class Elector:
         return self.allowed and self.settings.priority > 0 and self.quorum_tracker.claim_block(now) is None
 
     def _next_claim(self, now: Instant) -> Instant | None:
-        """Return the earliest time at which this node may try to acquire the lease, or None if it cannot.
+        """Return the earliest time at which this node may try to acquire the lease.
 
-        Once the lease is free, the result includes the delay that lets better candidates go first. The
-        caller must have refreshed `_block_reason`.
+        None means not before the next heartbeat. Once the lease is free, the result includes the delay that
+        lets better candidates go first. The caller must have refreshed `_block_reason`.
         """
         is_able = self.allowed and self.settings.priority > 0 and self._block_reason is None
-        opens = self.quorum_tracker.opens_at() if is_able else None
+        if not is_able or not self.quorum_tracker.may_open_by(now + self.heartbeat_ns):
+            return None
+        opens = self.quorum_tracker.opens_at()
         if opens is None or opens > now:
             return opens
         settings = self.settings

@@ -107,7 +107,9 @@ class ElectionStateTracker:
         because it may simply have restarted.
         """
         tracker = self.trackers.get(name)
-        return tracker is not None and not tracker.unresponsive and tracker.server != run_id_of(process)
+        if tracker is None or tracker.unresponsive or tracker.process == process:
+            return False
+        return tracker.server != run_id_of(process)
 
     # The state of the election.
 
@@ -194,6 +196,8 @@ class ElectionStateTracker:
 
     def claim_block(self, now: Instant) -> LeaseClaimsBlocked | None:
         """Return the misconfiguration that bars this node from running for leader, if any."""
+        if not self._refusing and not self.conflicts:
+            return None
         if not self.accepts_configuration(now):
             refusing = self.trackers[self._refusing[0]]
             return LeaseClaimsBlocked(
@@ -209,6 +213,14 @@ class ElectionStateTracker:
             for tracker in self.trackers.values()
             if not tracker.unresponsive and tracker.is_takeable(self.watch_ms, now)
         ]
+
+    def may_open_by(self, moment: Instant) -> bool:
+        """Return whether the lease is free on any Redis server by `moment`; cheaper than `opens_at`."""
+        for tracker in self.trackers.values():
+            takeable_at = tracker.takeable_at(self.watch_ms)
+            if takeable_at is not None and takeable_at <= moment:
+                return True
+        return False
 
     def opens_at(self) -> Instant | None:
         """Return when the lease becomes free on a majority of Redis servers, or None if too few respond."""

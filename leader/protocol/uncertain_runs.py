@@ -135,7 +135,7 @@ class LeaderlessPeriodTracker:
                 self._unconfirmed_ms = at_ms
             if at_ms - self._unconfirmed_ms < self._lease_ms // 4:
                 return
-        self._advance(replace(last, until_ms=at_ms))
+        self._advance(LastKnownLeader(term, last.node, at_ms))
 
     def on_end(self, term: int, at_ms: int) -> None:
         """Record that the leadership of `term` has ended, which starts a leaderless period.
