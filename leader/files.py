@@ -12,6 +12,7 @@ import errno
 import fcntl
 import os
 import stat
+from collections.abc import Iterable
 from pathlib import Path
 
 from leader.errors import AgentAlreadyRunningError, ConfigurationError, Refused
@@ -55,7 +56,7 @@ def open_regular_file(path: Path, flags: int, mode: int = MODE) -> int:
     raise OSError(errno.ELOOP, "it is a link, or not a regular file", str(path))
 
 
-def replace(path: Path, text: str, *, durably: bool, mode: int = MODE) -> None:
+def replace(path: Path, text: str | Iterable[str], *, durably: bool, mode: int = MODE) -> None:
     """Replace a file's content atomically, syncing it to disk if `durably` is set.
 
     Raises:
@@ -66,7 +67,7 @@ def replace(path: Path, text: str, *, durably: bool, mode: int = MODE) -> None:
         new.unlink()  # left by a killed process
     descriptor = open_regular_file(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode)
     with os.fdopen(descriptor, "w", encoding="utf-8") as file:
-        file.write(text)
+        file.writelines([text] if isinstance(text, str) else text)
         file.flush()
         if durably:
             os.fsync(file.fileno())

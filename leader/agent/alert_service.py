@@ -150,13 +150,12 @@ class AlertService:
 
     def _state(self) -> ClusterState:
         context, history = self._context, self._context.jobs.history
-        jobs = {key: history.get(key) for key in history.jobs()}
         disables = ((name.partition(":"), disable) for name, disable in history.disables.items())
         return ClusterState(
             view=context.view(),
             now_ms=clock.wall_ms(),
             alive=context.alive(),
-            jobs=jobs,
+            jobs=history.jobs(),
             incidents=context.history.incidents(),
             leaderships=cache(partial(context.history.leaderships, clock.now_ns())),
             inventories=context.inventories(),

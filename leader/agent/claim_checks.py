@@ -8,7 +8,8 @@ from dataclasses import replace
 
 from leader.agent.job_history import JobHistoryStore
 from leader.protocol.events import Instant
-from leader.protocol.runs import RunCache, RunRecord, RunState
+from leader.protocol.run_cache import RunCache
+from leader.protocol.runs import RunRecord, RunState
 from leader.protocol.tick_claim import JobClaimClusterState, JobClaimDecision, ScheduledRunClaimer
 
 

@@ -103,6 +103,8 @@ class LeadershipHistory:
         self._cluster = cluster
         self._has_cluster_header = False
         """Whether the file's last cluster header names this cluster."""
+        self._own_ends: tuple[PublishedLeadershipEndCause, ...] | None = None
+        """The cached result of `own_ends`, which every heartbeat needs."""
         self._entries: dict[tuple[str, int], LeadershipHistoryEntry] = {}
         self._ongoing: dict[str, LeadershipHistoryEntry] = {}
         """The ongoing leadership of each election."""
@@ -146,6 +148,7 @@ class LeadershipHistory:
             self._has_cluster_header = True
             self._history_file.add(self._cluster_line())
         self._history_file.add(line)
+        self._own_ends = None
         if self._history_file.length > 2 * (len(self._entries) + len(self._incidents)) + COMPACTION_SLACK:
             self._history_file.compact(self._lines)
 
@@ -292,12 +295,14 @@ class LeadershipHistory:
 
     def own_ends(self) -> tuple[PublishedLeadershipEndCause, ...]:
         """Return why this node's recent leaderships ended, for publishing to the other nodes."""
-        own = [entry for entry in self._all() if entry.node == self._node and entry.cause]
-        fresh_ms = clock.wall_ms() - RECENT_END_MS
-        recent = [entry for entry in own[:-MIN_PUBLISHED_ENDS] if (entry.ended_ms or 0) > fresh_ms] + own[
-            -MIN_PUBLISHED_ENDS:
-        ]
-        return trim_ends([PublishedLeadershipEndCause(k.election, k.term, k.cause, k.reason) for k in recent])
+        if self._own_ends is None or len(self._own_ends) > MIN_PUBLISHED_ENDS:  # the extra ones expire
+            own = [entry for entry in self._all() if entry.node == self._node and entry.cause]
+            fresh_ms = clock.wall_ms() - RECENT_END_MS
+            recent = [entry for entry in own[:-MIN_PUBLISHED_ENDS] if (entry.ended_ms or 0) > fresh_ms]
+            recent += own[-MIN_PUBLISHED_ENDS:]
+            ends = [PublishedLeadershipEndCause(e.election, e.term, e.cause, e.reason) for e in recent]
+            self._own_ends = trim_ends(ends)
+        return self._own_ends
 
     def leaderships(self, now: Instant) -> tuple[LeadershipPeriodView, ...]:
         """Return all leaderships, newest first."""

@@ -6,7 +6,7 @@ once, but write it only if it is still missing after a while: its node may be de
 
 import asyncio
 from collections import deque
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import replace
 from itertools import groupby
 
@@ -44,6 +44,7 @@ class JobHistoryStore:
         self._records = records
         self._unwritten: dict[str, tuple[JobHistory, Instant]] = {}
         """Histories that are ahead of the table, and when to write them."""
+        self._snapshot: Mapping[JobKey, JobHistory] | None = None
         self._unmerged: dict[JobKey, list[JobHistoryEntry]] = {}
         """This node's reports. They are merged by the next read or write, so that no response waits."""
         self._follower_skips: deque[tuple[Instant, JobKey, JobHistoryEntry]] = deque(
@@ -84,11 +85,13 @@ class JobHistoryStore:
             return self._unwritten[name][0]
         return self._table.get(name) or JobHistory(key)
 
-    def jobs(self) -> set[JobKey]:
-        """Return the jobs that have a history."""
+    def jobs(self) -> Mapping[JobKey, JobHistory]:
+        """Return a snapshot of all histories."""
         self._merge_reports()
-        unwritten = {history.key for history, _ in self._unwritten.values()}
-        return unwritten | {history.key for history in self._table.values()}
+        if self._snapshot is None:
+            unwritten = (history for history, _ in self._unwritten.values())
+            self._snapshot = {history.key: history for history in (*self._table.values(), *unwritten)}
+        return self._snapshot
 
     def running(self) -> list[tuple[JobKey, JobHistoryEntry]]:
         """Return the runs on all nodes that have not ended."""
@@ -203,6 +206,7 @@ class JobHistoryStore:
             if everything or due_at <= now:
                 self._unwritten.pop(name, None)
                 self._table.put(name, history)
+                self._snapshot = None
                 if name not in self._table:  # it is full of protected jobs
                     self._last_starts.pop(name, None)
 
@@ -243,7 +247,7 @@ class JobHistoryStore:
             self._update_indexes(history.key)
 
     def _on_record(self, name: str) -> None:
-        stored = self._table.get(name)
+        stored, self._snapshot = self._table.get(name), None
         if stored is None:
             self._last_starts.pop(name, None)
             return
@@ -254,5 +258,6 @@ class JobHistoryStore:
         self._update_indexes(stored.key)
 
     def _update_indexes(self, key: JobKey) -> None:
+        self._snapshot = None
         self._running.add(key)
         self._track_last_start(self.get(key))

@@ -6,6 +6,7 @@ Each is a JSON array under the key `job:election`. Decoders get untrusted data.
 import sys
 from base64 import b64decode, b64encode
 from dataclasses import astuple
+from functools import lru_cache
 from typing import Any
 
 from leader import clock
@@ -51,18 +52,22 @@ def _number(value: object, maximum: int = _MAX_NUMBER, minimum: int = 0) -> int:
     return value
 
 
+_shared_number = lru_cache(maxsize=64, typed=True)(_number)
+
+
 def _decode_run(values: list[Any]) -> JobHistoryEntry:
+    """Validate a history entry. Equal values share one object, because there are thousands of entries."""
     run = JobHistoryEntry(*values)
     return JobHistoryEntry(
         require_name(run.nonce),
         _STATES[run.state],
         sys.intern(require_name(run.node)),
-        _number(run.term),
+        _shared_number(run.term),
         _number(run.tick_ms, clock.MAX_WALL_MS),
-        _number(run.order_ms),
+        run.tick_ms if _number(run.order_ms) == run.tick_ms else run.order_ms,
         _number(run.duration_ms),
         _number(run.code, _MAX_EXIT_CODE),
-        _number(run.gap_ms, MAX_GAP_MS, -1),
+        _shared_number(run.gap_ms, MAX_GAP_MS, -1),
         bool(run.in_crontab),
         _number(run.streak),
     )

@@ -85,7 +85,7 @@ class JobManagementService:
         If `only` is given, return just the jobs with that name, and include their runs.
         """
         now_ms, alive = clock.wall_ms(), self._context.alive()
-        keys = self.history.jobs() | self._current_lines().keys()
+        keys = self.history.jobs().keys() | self._current_lines().keys()
         all_known = all(node.is_known for node in self._context.inventories().values())
         jobs = []
         for key in sorted(key for key in keys if only in ("", key[0])):
@@ -122,10 +122,10 @@ class JobManagementService:
 
     def limit_warning(self) -> str:
         """Return a warning if the job history is close to its maximum number of jobs, or an empty string."""
-        keys = self.history.jobs()
-        if len(keys) < JOB_COUNT_WARNING:
+        histories = self.history.jobs().values()
+        if len(histories) < JOB_COUNT_WARNING:
             return ""
-        count = sum(self.history.is_protected(self.history.get(key)) for key in keys)
+        count = sum(map(self.history.is_protected, histories))
         if count < JOB_COUNT_WARNING:
             return ""
         return (

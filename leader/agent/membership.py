@@ -208,6 +208,13 @@ ENTRY_CACHE_NS = 20 * NS_PER_MS
 """How long an encoded entry is reused: a heartbeat goes to all servers at once."""
 
 MIN_VITALS_INTERVAL_S = 60
+CLOCK_JITTER_MS = 100
+
+
+def stable_seconds(offset_ms: int, previous_s: int | None) -> int:
+    """Truncate a clock offset to seconds, ignoring jitter: every node must fetch each changed entry."""
+    low, high = int((offset_ms - CLOCK_JITTER_MS) / 1000), int((offset_ms + CLOCK_JITTER_MS) / 1000)
+    return previous_s if previous_s is not None and low <= previous_s <= high else int(offset_ms / 1000)
 
 
 def vitals_interval_ns(nodes: int) -> int:
@@ -287,10 +294,11 @@ class NodeRegistryEntryBuilder:
     def _ahead_s(self) -> int | None:
         """Return how many seconds the local clock is ahead of the Redis servers' median clock.
 
-        Fractions of a second are dropped to hide jitter. Return None if no server's time is known.
+        Return None if no server's time is known.
         """
         clocks = [wall_ms for worker in self.workers.values() if (wall_ms := worker.instance.wall_ms())]
-        return int((clock.wall_ms() - lower_median(clocks)) / 1000) if clocks else None
+        previous_s = self._last_entry.ahead_s if self._last_entry else None
+        return stable_seconds(clock.wall_ms() - lower_median(clocks), previous_s) if clocks else None
 
     def _recent_vitals(self, now: Instant) -> HostResourceUsage | None:
         if self._vitals is None or now - self._vitals_at > vitals_interval_ns(len(self.registry.nodes())):

@@ -7,7 +7,7 @@ outdated, and after any failure. Only the agent's user may read it, because it c
 import asyncio
 import contextlib
 import os
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from pathlib import Path
 
@@ -108,19 +108,19 @@ class ReplicatedRecordDiskCopy:
                 self._attempted.set()
 
     async def _write(self) -> None:
-        text, self._pending = _encode(self._pending.values()), {}
-        self._spare_bytes -= len(text)
+        records, self._pending = list(self._pending.values()), {}
+        self._spare_bytes -= sum(map(len, _lines(records)))
         if self._spare_bytes > 0:
             with contextlib.suppress(FileNotFoundError):
-                await run_in_thread(partial(self._append, text))
+                await run_in_thread(partial(self._append, records))
                 return
-        text = _encode(self._snapshot())
-        await run_in_thread(partial(replace, self._path, text, durably=True, mode=FILE_MODE))
-        self._spare_bytes = max(len(text), MIN_COMPACTION_BYTES)
+        records = list(self._snapshot())
+        await run_in_thread(partial(replace, self._path, _lines(records), durably=True, mode=FILE_MODE))
+        self._spare_bytes = max(sum(map(len, _lines(records))), MIN_COMPACTION_BYTES)
 
-    def _append(self, text: str) -> None:
+    def _append(self, records: Iterable[SharedRecord]) -> None:
         with os.fdopen(open_regular_file(self._path, os.O_WRONLY | os.O_APPEND), "ab") as file:
-            file.write(text.encode())
+            file.writelines(map(str.encode, _lines(records)))
             file.flush()
             os.fsync(file.fileno())
 
@@ -135,5 +135,5 @@ class ReplicatedRecordDiskCopy:
         self._changed.set()
 
 
-def _encode(records: Iterable[SharedRecord]) -> str:
-    return "".join(f"{' '.join(record)}\n" for record in records)
+def _lines(records: Iterable[SharedRecord]) -> Iterator[str]:
+    return (f"{' '.join(record)}\n" for record in records)

@@ -8,19 +8,38 @@ from leader import clock
 from leader.agent.job_history import JobHistoryStore
 from leader.agent.view import job_view
 from leader.protocol.events import NS_PER_MS, Instant
-from leader.protocol.runs import (
-    MAX_JOBS,
-    MAX_STORED_RUNS,
-    CachedRun,
-    JobKey,
-    RunCache,
-    RunRecord,
-    RunState,
-)
+from leader.protocol.run_cache import CachedRun, RunCache
+from leader.protocol.runs import MAX_JOBS, MAX_STORED_RUNS, JobKey, RunRecord, RunState
 from leader.protocol.snapshot import JobView
 
-MAX_COUNTED_RUNS = 2 * MAX_JOBS * MAX_STORED_RUNS
 COUNTED_STATES = tuple(state for state in RunState if state not in (RunState.RUNNING, RunState.TAKEN))
+
+
+class CountedRanks:
+    """The highest state rank of about the last 16,000 runs, in a tenth of a dictionary's memory.
+
+    An entry is a hash of the run's ID followed by the rank. Each bucket drops its least recently used entry.
+    """
+
+    BUCKETS, HASH_BYTES, BUCKET_BYTES = 64, 8, 9 * 250
+
+    def __init__(self) -> None:
+        self._buckets = [bytearray() for _ in range(self.BUCKETS)]
+
+    def update(self, nonce: str, rank: int) -> int | None:
+        """Record a run's rank, and return its highest earlier one, or None if the run is unknown."""
+        bucket, key = (
+            self._buckets[hash(nonce) % self.BUCKETS],
+            hash(nonce).to_bytes(self.HASH_BYTES, signed=True),
+        )
+        previous = None
+        if (start := bucket.rfind(key, 0, -1)) >= 0:
+            previous = bucket[start + self.HASH_BYTES]
+            del bucket[start : start + self.HASH_BYTES + 1]
+        bucket += key
+        bucket.append(max(previous or 0, rank))
+        del bucket[: -self.BUCKET_BYTES]
+        return previous
 
 
 class RecentJobRunStats:
@@ -30,8 +49,8 @@ class RecentJobRunStats:
         self._history = history or JobHistoryStore()
         self._run_cache = run_cache
         self._started_at = clock.now_ns()
-        self._counted_ranks: dict[str, int] = {}
-        """The highest state rank counted per run nonce: a server may return runs evicted here."""
+        self._counted_ranks = CountedRanks()
+        """Separate from the cache, because a server may return runs that the cache has evicted."""
         self.counts: dict[str, Counter[RunState]] = {}
         """Outcomes since startup, by job. The oldest jobs are evicted if there are too many."""
 
@@ -42,19 +61,16 @@ class RecentJobRunStats:
                 self.counts[run.job] = Counter(dict.fromkeys(COUNTED_STATES, 0))
             if len(self.counts) > MAX_JOBS:
                 del self.counts[next(iter(self.counts))]
-            counted_rank = self._counted_ranks.pop(run.nonce, None)
+            counted_rank = self._counted_ranks.update(run.nonce, run.state.rank)
             is_new = counted_rank is None or counted_rank < run.state.rank
             is_recent = counted_rank is not None or now - run.age_ms * NS_PER_MS >= self._started_at
-            self._counted_ranks[run.nonce] = max(counted_rank or 0, run.state.rank)
-            if len(self._counted_ranks) > MAX_COUNTED_RUNS:
-                del self._counted_ranks[next(iter(self._counted_ranks))]
             if run.state in COUNTED_STATES and is_new and is_recent:
                 self.counts[run.job][run.state] += 1
 
     def jobs(self) -> list[JobKey]:
         """Return all known jobs, sorted by name."""
         now_ms = clock.wall_ms()
-        saved = (job for job in self._history.jobs() if not self._history.get(job).is_expired(now_ms))
+        saved = (job for job, history in self._history.jobs().items() if not history.is_expired(now_ms))
         return sorted({*self._run_cache.jobs(), *saved})
 
     def views(

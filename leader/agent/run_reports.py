@@ -54,6 +54,13 @@ class RedisJobRequestWorker:
         self._wakeup.set()
         return await future
 
+    async def read_digests(self) -> Mapping[str, str] | None:
+        """Return a digest of each job's runs on the Redis server, by job name, or None on failure."""
+        try:
+            return await self._instance.read_run_digests(self._timeout_ns)
+        except (RedisNoReplyError, RedisRefusalError):
+            return None
+
     async def run(self) -> None:
         """Send queued requests until cancelled."""
         while True:

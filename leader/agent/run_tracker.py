@@ -1,7 +1,7 @@
 """The runs of `leader once` after their claim: caching them, reporting results and detecting dead clients."""
 
 import asyncio
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, replace
 from typing import Protocol
 
@@ -12,31 +12,20 @@ from leader.agent.job_history import JobHistoryStore
 from leader.agent.job_history_maintenance import JobHistoryMaintainer, JobRunLivenessEvidence
 from leader.agent.record_store import SharedRecordStore
 from leader.agent.run_ledger import RecentJobRunStats
-from leader.agent.run_refresh import RunCacheRefreshSchedule
-from leader.agent.run_reports import RedisJobReply, RedisJobRequestWorker, RedisRunReportWriter
+from leader.agent.run_refresh import ChangedRunFetcher, RunCacheRefreshSchedule, RunsByServer
+from leader.agent.run_reports import RedisJobRequestWorker, RedisRunReportWriter
 from leader.agent.scheduling import RedisHeartbeatSchedule
 from leader.immutable import immutable
 from leader.protocol.events import NS_PER_MS, Instant
 from leader.protocol.gap import MANUAL_NONCE_PREFIX
 from leader.protocol.job_history import END_STATES
 from leader.protocol.quorum import JointQuorum
-from leader.protocol.runs import (
-    MAX_STORED_RUNS,
-    JobRunsRedisRequest,
-    ReadRuns,
-    ReportRunOutcome,
-    RunCache,
-    RunOperationResult,
-    RunRecord,
-    RunState,
-)
+from leader.protocol.run_cache import RunCache
+from leader.protocol.runs import MAX_STORED_RUNS, ReportRunOutcome, RunRecord, RunState
 from leader.protocol.snapshot import JobView
 
 RECONNECT_TIMEOUT_NS = 5_000_000_000
 """How long a run's `once` client may take to reconnect before the run counts as interrupted."""
-
-FETCH_TIMEOUT_S = 3.0
-"""The timeout for fetching runs. It is independent of the lease because users wait for it."""
 
 Unregister = Callable[[], None]
 
@@ -93,6 +82,7 @@ class JobRunTracker:
         self._event_bus = event_bus
         self._heartbeats = heartbeats
         self._reports = RedisRunReportWriter(heartbeats.interval_ns, quorum.voters)
+        self._fetcher = ChangedRunFetcher(quorum.workers, self.cache, self._merge_stored_runs)
         self._local_runs: dict[str, LocalJobRun] = {}
         self._started_at = clock.now_ns()
 
@@ -168,12 +158,9 @@ class JobRunTracker:
         schedule = RunCacheRefreshSchedule(self._quorum.voters)
         while True:
             now, recreated = clock.now_ns(), self._cluster.recreated_records()
-            due = schedule.poll(now, self._cluster.responding(), recreated)
-            if due.records:
+            if schedule.is_due(now, recreated):
                 self.history.request_sync()
-            if due.runs:
-                replied = await self.refresh()
-                schedule.on_refreshed(now, replied, recreated, sum(1 for _ in self.cache.all()))
+                schedule.on_refreshed(now, await self.refresh(), recreated)
             for local in tuple(self._local_runs.values()):
                 if not local.connected and now - local.disconnected_at > RECONNECT_TIMEOUT_NS:
                     del self._local_runs[local.run.nonce]
@@ -221,32 +208,23 @@ class JobRunTracker:
 
     async def refresh(self, job: str = "") -> Collection[str]:
         """Fetch the runs of one job or all jobs from every server; return the servers that replied."""
-        workers = self._quorum.workers
-        response = await asyncio.gather(*(_fetch_runs(worker, job) for worker in workers.values()))
-        results = {name: a.result for name, a in zip(workers, response, strict=True) if a is not None}
-        for name, result in results.items():
-            self.record_runs(name, result.runs)
-        if self._quorum.voters.spare_votes(results) >= 0:
-            self.cache.forget_missed((run.nonce for a in results.values() for run in a.runs), job)
-        if not job:
-            self._restore_lost_runs(results.values())
-        return results.keys()
+        return await (self._fetcher.fetch_job(job) if job else self._fetcher.fetch_changed())
 
-    def _restore_lost_runs(self, results: Iterable[RunOperationResult]) -> None:
-        """Resend this node's job runs if a Redis server lost them, so that no other node repeats a run."""
-        for result in results:
-            for known in self.cache.runs_to_rewrite(self._quorum.node, result.runs):
-                self._reports.put(ReportRunOutcome(known.run), known.since)
+    def _merge_stored_runs(self, job: str, stored: RunsByServer) -> bool:
+        """Record a job's runs, and return false if a server has lost a run of this node.
+
+        Such a run is sent again, so that no other node repeats it.
+        """
+        for server, runs in stored.items():
+            self.record_runs(server, runs)
+        if self._quorum.voters.spare_votes(stored) >= 0:
+            self.cache.forget_missed((run.nonce for runs in stored.values() for run in runs), job)
+        node = self._quorum.node
+        lost = [known for runs in stored.values() for known in self.cache.runs_to_rewrite(node, runs, job)]
+        for known in lost:
+            self._reports.put(ReportRunOutcome(known.run), known.since)
+        return not lost
 
     def views(self, only: str = "", limit: int = MAX_STORED_RUNS) -> tuple[JobView, ...]:
         """Return the jobs for display, each with up to `limit` recent runs."""
         return self.ledger.views(self._cluster.alive(), clock.now_ns(), only, limit)
-
-
-async def _fetch_runs(worker: RedisJobRequestWorker, job: str) -> RedisJobReply | None:
-    """Fetch the runs of one job or all jobs from a server; return None on failure or timeout."""
-    try:
-        async with asyncio.timeout(FETCH_TIMEOUT_S):
-            return await worker.request(JobRunsRedisRequest(job, ReadRuns()))
-    except TimeoutError:
-        return None

@@ -100,6 +100,7 @@ class JobCoordinator:
                     if (run.job, run.election) == tick.request.job_key:
                         tick.on_published(run, now)
                 event.set()
+        self.runs.cache.compress_idle({tick.request.job_key for tick in self._claims})
 
     def _is_recorded_locally(self, run: RunRecord) -> bool:
         """Return whether a job run reported by Redis is this agent's own, and so need not be recorded again.
@@ -128,6 +129,7 @@ class JobCoordinator:
         if self._cluster.leads(request.election):
             await self.history.wait_synced()
         now = clock.now_ns()
+        self.runs.cache.load(request.job_key)
         tick = ScheduledRunClaimer(request, self._quorum.voters, self._quorum.lease_ms, now, self.runs.cache)
         event = self._claims[tick] = asyncio.Event()
         unregister: Unregister | None = None

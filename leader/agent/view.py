@@ -11,7 +11,8 @@ from leader.protocol.electorate import ElectionStateTracker
 from leader.protocol.events import NS_PER_MS, Instant, LeaseClaimBlockReason, LeaseClaimsBlocked
 from leader.protocol.instance_tracker import ServerLeaseTracker
 from leader.protocol.job_history import FAILURE_STATES, JOB_EXPIRY_MS
-from leader.protocol.runs import CachedRun, JobKey, RunState
+from leader.protocol.run_cache import CachedRun
+from leader.protocol.runs import JobKey, RunState
 from leader.protocol.snapshot import (
     NO_LEADER_YET,
     NO_MAJORITY_SEEN,

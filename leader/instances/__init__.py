@@ -1,7 +1,8 @@
 """All code that talks to Redis. An instance is one Redis server of the quorum.
 
     beat.lua          the heartbeat script: all election records in one round trip
-    jobs.lua          the script for job runs; common.lua is prepended to both
+    jobs.lua          the script for job runs; run_digests.lua finds the jobs that have changed
+    records.lua       the script for shared records; common.lua is prepended to every script
     wire.py           arguments and replies of beat.lua; jobs_wire.py does the same for jobs.lua
     endpoint.py       a server's address and credentials
     resolver.py       DNS lookups, isolated per server

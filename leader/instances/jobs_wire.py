@@ -105,6 +105,14 @@ def _decode_answer(parts: list[object]) -> RunOperationResult:
     )
 
 
+def decode_digests(reply: object) -> dict[str, str]:
+    """Decode the reply of `run_digests.lua`, or raise ValueError."""
+    fields = require_strings(reply)
+    if len(fields) > 2 * MAX_JOBS:
+        raise ValueError(f"{len(fields) // 2} jobs")
+    return dict(zip(map(_shared_name, fields[::2]), fields[1::2], strict=True))
+
+
 def decode_run(values: object) -> RunRecord:
     """Decode a run from a reply or a Pub/Sub message, or raise ValueError."""
     fields = require_strings(values)

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 from leader.protocol.cron_readiness import CronReadiness
 from leader.protocol.events import NS_PER_MS, Instant
-from leader.protocol.inventory import CronGuardCommand, NodeCronSnapshot
+from leader.protocol.inventory import NodeCronSnapshot
 from leader.protocol.schedule import HOUR_MS, MINUTE_MS
 
 CALL_TIMEOUT_MS = 15_000
@@ -121,8 +121,7 @@ class CronReadinessDetector:
         was_running = self._running_at is not None and due_at - self._running_at < MAX_OBSERVATION_GAP_NS
         if any(
             minute_ms in self._node.surely_due_times(line, minute_ms - 1, minute_ms, is_running=was_running)
-            for line in self._node.lines(self._election)
-            if line.guard is not CronGuardCommand.IS_LEADER  # it reads a file instead of calling the agent
+            for line in self._node.possibly_due_lines(self._election, minute_ms - 1, minute_ms)
         ):
             self.evidence.silent_at = now
 

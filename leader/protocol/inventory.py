@@ -136,6 +136,15 @@ class CrontabInventory:
         return frozenset(line.election for line in self.lines if line.may_claim)
 
     @cached_property
+    def once_lines(self) -> Mapping[TimeZone, list[GuardedCrontabLine]]:
+        """The authorized lines that call the agent, by time zone. `is-leader` only reads a file."""
+        by_zone: dict[TimeZone, list[GuardedCrontabLine]] = {}
+        for line in self.lines:
+            if line.may_claim and line.guard != CronGuardCommand.IS_LEADER:
+                by_zone.setdefault(line.zone, []).append(line)
+        return by_zone
+
+    @cached_property
     def uses_is_leader(self) -> bool:
         """Whether any crontab line is guarded by `leader is-leader`."""
         return any(line.guard == CronGuardCommand.IS_LEADER for line in self.lines)
@@ -180,6 +189,18 @@ class NodeCronSnapshot:
         """Return the crontab lines of users authorized to run cluster jobs, for one election or for all."""
         lines = self.inventory.lines if self.inventory else ()
         return [line for line in lines if line.may_claim and election in (None, line.election)]
+
+    def possibly_due_lines(self, election: str, after_ms: int, until_ms: int) -> Iterator[GuardedCrontabLine]:
+        """Yield the election's `once` lines whose minute and hour occur in (`after_ms`, `until_ms`]."""
+        for zone, lines in self.inventory.once_lines.items() if self.inventory else ():
+            minutes, hours = zone.field_masks(after_ms, until_ms)
+            for line in lines:
+                if (
+                    line.schedule.hours & hours
+                    and line.schedule.minutes & minutes
+                    and line.election == election
+                ):
+                    yield line
 
     def has_lines(self, election: str) -> bool | None:
         """Return whether the node has a crontab line for an election, or None if that is unknown."""

@@ -12,7 +12,6 @@ from leader.protocol.cluster_state import ClusterState
 from leader.protocol.gap import DEFAULT_GAP_MS
 from leader.protocol.inventory import (
     CLOCK_CHANGE_MARGIN_MS,
-    CronGuardCommand,
     GuardedCrontabLine,
     NodeCronSnapshot,
 )
@@ -99,7 +98,7 @@ def _surely_due(
     due_lines: dict[int, list[tuple[GuardedCrontabLine, int]]] = {}
     for node in nodes:
         if id(node.inventory) not in due_lines:
-            lines = (line for line in node.lines(election) if line.guard != CronGuardCommand.IS_LEADER)
+            lines = node.possibly_due_lines(election, after_ms, until_ms)
             starts = ((line, search_start(line.schedule, line.zone)) for line in lines)
             due_lines[id(node.inventory)] = [(line, start) for line, start in starts if start is not None]
         for line, start_ms in due_lines[id(node.inventory)]:

@@ -37,6 +37,18 @@ class TimeZone:
         changes = [at for at, _ in (*self.changes, *other.changes) if now_ms < at < now_ms + YEAR_MS]
         return all(self.offset_at(at) == other.offset_at(at) for at in (now_ms, *changes))
 
+    def field_masks(self, after_ms: int, until_ms: int) -> tuple[int, int]:
+        """Return bit masks of the local minutes and hours in (`after_ms`, `until_ms`].
+
+        A schedule that is due then matches both. If the clocks change in that period, all bits are set.
+        """
+        if any(after_ms < at <= until_ms for at, _ in self.changes):
+            return EVERY_MINUTE.minutes, EVERY_MINUTE.hours
+        offset_ms = self.offset_at(after_ms)
+        first, last = (after_ms + offset_ms) // MINUTE_MS + 1, (until_ms + offset_ms) // MINUTE_MS
+        minutes, hours = range(first, last + 1)[:60], range(first // 60, last // 60 + 1)[:24]
+        return sum(1 << minute % 60 for minute in minutes), sum(1 << hour % 24 for hour in hours)
+
 
 UTC = TimeZone()
 

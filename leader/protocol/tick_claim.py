@@ -19,14 +19,13 @@ from leader.immutable import immutable
 from leader.protocol.calls import LeaseHolder, run_id_of
 from leader.protocol.events import NS_PER_MS, Instant
 from leader.protocol.quorum import JointQuorum
+from leader.protocol.run_cache import CachedRun, RunCache
 from leader.protocol.runs import (
     FOREVER,
-    CachedRun,
     ClaimScheduledRun,
     JobKey,
     ReadRuns,
     ReportRunOutcome,
-    RunCache,
     RunOperationResult,
     RunOperationVerdict,
     RunRecord,

@@ -14,7 +14,8 @@ from leader.instances.fanout import REQUEST_TIMEOUT_NS, request_all
 from leader.instances.instance import RedisServerClient
 from leader.instances.problems import RedisProblem
 from leader.protocol.gap import DEFAULT_GAP_MS
-from leader.protocol.runs import JobRunsRedisRequest, ReadRuns, ReportRunOutcome, RunCache
+from leader.protocol.run_cache import RunCache
+from leader.protocol.runs import JobRunsRedisRequest, ReadRuns, ReportRunOutcome
 
 
 def copy_jobs(old: Config, new: Config) -> None:

@@ -61,7 +61,7 @@ def main() -> int:
                 groups[case, "`etcdctl lock`"], groups[SERVER_CASE, etcd.version()] = start_etcd(stack)
             else:
                 report_row(case, "etcd", (), etcd.ABSENT)
-        time.sleep(seconds / 4)  # exclude the work that follows start-up
+        time.sleep(seconds * (2 if options.runs else 0.25))  # exclude the work that follows start-up or runs
         with ExitStack() as meters:
             usage = {
                 pid: meters.enter_context(measure_usage(pid)) for pids in groups.values() for pid in pids
@@ -75,8 +75,6 @@ def main() -> int:
                 Figure("CPU", max(usage[pid].cpu for pid in pids), "%", most=max_cpu),
                 Figure("wakeups", max(usage[pid].wakeups for pid in pids), "/s"),
             ]
-            if options.runs:  # all runs are refetched every 15 minutes, which this window cannot average
-                figures = [figure for figure in figures if figure.unit == "MB"]
             report_row(name, system, figures, f"maximum of {len(pids)} processes over {seconds} s")
     return exit_code()
 

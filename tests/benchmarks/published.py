@@ -32,10 +32,10 @@ COMPARISONS = (
         "Memory and CPU of an idle agent, 500 lines", "footprint-500-lines", "500 guarded lines", RESOURCES
     ),
     PublishedRow(
-        "Memory after 10 runs of each line",
+        "The same after 20 runs of each line",
         "footprint-full-history",
-        "500 guarded lines, 10 runs each",
-        ("RSS",),
+        "500 guarded lines, 20 runs each",
+        RESOURCES,
     ),
     PublishedRow("Memory and CPU of one server", "footprint-3-instances", "one of 3 servers", RESOURCES),
 )

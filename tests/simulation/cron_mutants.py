@@ -78,7 +78,5 @@ CRON_MUTANTS = (
     _mutant("cron ignores older agents", "mixed versions", POLICY, "other.cron is None"),
     _mutant("cron overrides the operator", "operator", ELECTOR, "self.cron_policy.on_chosen(now)", "pass"),
     _mutant("no alert for cron", "hooks", POLICY, "term and self._is_due(led_since, now)"),
-    _mutant(
-        "cron ranks without cron jobs", "no cron jobs", POLICY, "state.has_lines or any(", "True or any("
-    ),
+    _mutant("cron ranks without cron jobs", "no cron jobs", POLICY, "self._others_have_lines or", "True or"),
 )

@@ -9,11 +9,11 @@ from functools import partial
 
 from leader.protocol.calls import LeaseHolder, LeaseRecordVersion, LeaseState, PublishedLeaseRecord
 from leader.protocol.events import NS_PER_MS
+from leader.protocol.run_cache import RunCache
 from leader.protocol.runs import (
     JobRunsRedisRequest,
     ReadRuns,
     ReportRunOutcome,
-    RunCache,
     RunOperationResult,
     RunOperationVerdict,
     RunRecord,

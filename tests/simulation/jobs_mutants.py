@@ -6,7 +6,7 @@ from tests.simulation.mutants import Mutant
 
 TICKS = "leader/protocol/tick_claim.py"
 RUN_STORE = "tests/simulation/jobs_instance.py"
-MEMORY = "leader/protocol/runs.py"
+MEMORY = "leader/protocol/run_cache.py"
 AGENT = "tests/simulation/jobs_agent.py"
 ONCE = "tests/simulation/jobs_once.py"
 

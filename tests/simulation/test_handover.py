@@ -31,7 +31,7 @@ MUTANTS = (
     HandoverMutant("needless_waits", HANDOVER, " if line.guard == CronGuardCommand.IS_LEADER", ""),
     HandoverMutant("needless_waits", HANDOVER, "if due_ms in line.due_times(due_ms - 1, due_ms)", ""),
     HandoverMutant("crash", UNCERTAIN, "since_ms - MAX_CALL_DELAY_MS", "since_ms"),
-    HandoverMutant("crash", UNCERTAIN, "self._advance(replace(last, until_ms=at_ms))", "pass"),
+    HandoverMutant("crash", UNCERTAIN, "self._advance(LastKnownLeader(term, last.node, at_ms))", "pass"),
     HandoverMutant("outage", UNCERTAIN, " or at_ms - last.until_ms > self._lease_ms", ""),
     HandoverMutant("outage", UNCERTAIN, "min(at_ms, last.until_ms", "max(at_ms, last.until_ms"),
     HandoverMutant("outage", UNCERTAIN, "node.surely_due_times(line, ", "line.due_times("),

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from leader.agent.membership import NodeRegistry
+from leader.agent.membership import NodeRegistry, stable_seconds
 from leader.instances.node_entry import NodeRegistryEntry, decode, encode
 from leader.protocol.calls import RawNodeRegistryEntry
 from leader.protocol.events import NS_PER_MS
@@ -109,3 +109,12 @@ def test_what_no_instance_shows_any_more_is_forgotten() -> None:
     finally:
         tracemalloc.stop()
     assert kept_bytes < MEGABYTE
+
+
+@pytest.mark.parametrize(
+    ("offset_ms", "previous_s", "expected"),
+    [(1999, None, 1), (1999, 2, 2), (2001, 1, 1), (-1999, -2, -2), (1800, 2, 1), (-999, 0, 0), (5000, 0, 5)],
+)
+def test_jitter_does_not_change_the_published_clock_offset(offset_ms, previous_s, expected):
+    """A clock that is set to the wrong time zone is off by whole seconds."""
+    assert stable_seconds(offset_ms, previous_s) == expected

@@ -123,3 +123,15 @@ async def test_what_is_published_of_an_unknown_election_leaves_nothing_behind() 
     taken.put(1, LeaseState.RELEASED)
     assert taken.times == [[1]]
     assert taken.passed_on == []
+
+
+async def test_another_nodes_renewal_is_delivered_at_once_and_an_own_one_not_at_all():
+    """A follower counts the lease from the renewal. The leader gets the same record in its reply."""
+    follower, leader = Taken(), Taken()
+    follower.nodes["default"].answer("x", held(1, LeaseHolder("a", "1", 7)))
+    follower.put(2, LeaseState.HELD)
+    assert follower.times == [[2]]
+    holder = leader.nodes["default"].lead()
+    leader.notices.put("x", PublishedLeaseRecord("default", held(50, holder)))
+    leader.notices.put("x", PublishedLeaseRecord("default", released(51, holder)))
+    assert leader.times == [[51]]

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from leader.agent import run_tracker
+from leader.agent import run_refresh, run_tracker
 from leader.agent.cluster_callbacks import ClusterStateCallbacks
 from leader.agent.event_bus import AgentEventBus
 from leader.agent.run_reports import RedisJobReply, RedisJobRequestWorker
@@ -44,6 +44,10 @@ class HandmadeLane(RedisJobRequestWorker):
     async def run(self) -> None:
         """Nothing waits here."""
 
+    async def read_digests(self) -> dict[str, str]:
+        """Report one stored job."""
+        return {"report": ""}
+
     async def request(self, call: JobRunsRedisRequest) -> RedisJobReply | None:
         """Grant, or take note."""
         match call.operation:
@@ -66,7 +70,7 @@ class HangingLane(HandmadeLane):
 
 async def test_an_instance_that_hangs_does_not_hold_up_whoever_looks(monkeypatch: pytest.MonkeyPatch) -> None:
     """With a long lease its answer is waited for longer than anybody waits for the list of jobs."""
-    monkeypatch.setattr(run_tracker, "FETCH_TIMEOUT_S", 0.01)
+    monkeypatch.setattr(run_refresh, "FETCH_TIMEOUT_S", 0.01)
     lanes = {name: HangingLane(name, answers=False) for name in NAMES}
     sight = ClusterStateCallbacks(
         lambda _: None, lambda: frozenset(NAMES), frozenset, *2 * (lambda: frozenset("a"),)

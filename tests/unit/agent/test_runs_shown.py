@@ -2,10 +2,11 @@
 
 from collections.abc import Iterable
 
-from leader.agent.run_ledger import COUNTED_STATES, RecentJobRunStats
+from leader.agent.run_ledger import COUNTED_STATES, CountedRanks, RecentJobRunStats
 from leader.clock import now_ns
 from leader.protocol.events import NS_PER_MS
-from leader.protocol.runs import MAX_JOBS, MAX_STORED_RUNS, RunCache, RunRecord, RunState
+from leader.protocol.run_cache import MAX_CACHED_RUNS, RunCache
+from leader.protocol.runs import MAX_JOBS, MAX_STORED_RUNS, RunRecord, RunState
 
 ALIVE = {"a"}
 
@@ -106,3 +107,14 @@ def test_a_call_whose_tick_another_run_has_taken_is_not_shown() -> None:
     (view,) = ledger.views(ALIVE, 0)
     assert [seen.state for seen in view.runs] == ["done"]
     assert (view.missed, view.interrupted) == (0, 0)
+
+
+def test_the_ranks_of_all_cached_runs_are_remembered_and_old_ones_dropped():
+    """The memory for them is bounded."""
+    ranks, total = CountedRanks(), 40_000
+    assert all(ranks.update(str(number), number % 4) is None for number in range(total))
+    recent = range(total - MAX_JOBS * MAX_CACHED_RUNS, total)
+    assert all(
+        ranks.update(str(number), 0) == ranks.update(str(number), 3) == number % 4 for number in recent
+    )
+    assert ranks.update("0", 0) is None

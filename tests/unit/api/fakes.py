@@ -21,7 +21,8 @@ from leader.protocol.job_status import JobStatusReport
 from leader.protocol.problem_rules import report_from_status
 from leader.protocol.problems import ProblemReport
 from leader.protocol.quorum import JointQuorum
-from leader.protocol.runs import RunCache, RunRecord
+from leader.protocol.run_cache import RunCache
+from leader.protocol.runs import RunRecord
 from leader.protocol.snapshot import (
     ClusterStatusView,
     ElectionRole,

@@ -1,6 +1,7 @@
 """Due times, the conditions for "surely due", and the validation of published inventories."""
 
 import json
+import random
 import re
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -104,3 +105,22 @@ def test_a_damaged_inventory_is_rejected_or_harmless(value: str) -> None:
             assert rb"\u" not in body
             check(json.loads(body), "inventory")
     assert read_cron_status({"digest": value}) is None
+
+
+def test_the_quick_filter_keeps_every_due_line():
+    """Random periods around a clock change, in zones with whole and fractional hours."""
+    rng, due_count, kept_count = random.Random(1), 0, 0
+    for _ in range(500):
+        offset_ms, shift_ms = rng.randrange(-48, 48) * 15 * MINUTE_MS, rng.choice((-HOUR_MS, HOUR_MS))
+        zone = TimeZone("", offset_ms, ((3 * DAY_MS, offset_ms + shift_ms),))
+        schedules = (Schedule("", rng.getrandbits(60), 1 << hour, adjusts_for_dst=True) for hour in range(24))
+        lines = tuple(GuardedCrontabLine("job", schedule=schedule, zone=zone) for schedule in schedules)
+        after_ms = 3 * DAY_MS + rng.randrange(-9, 9) * 15 * MINUTE_MS - rng.randrange(2)
+        period = after_ms, after_ms + rng.choice((-HOUR_MS, 1, MINUTE_MS, 50 * MINUTE_MS, 2 * DAY_MS))
+        kept = set(
+            NodeCronSnapshot("a", inventory=CrontabInventory(lines)).possibly_due_lines("default", *period)
+        )
+        due = {line for line in lines if any(line.due_times(*period))}
+        assert due <= kept
+        due_count, kept_count = due_count + len(due), kept_count + len(kept)
+    assert kept_count < 2 * due_count

@@ -9,11 +9,10 @@ from leader.protocol.calls import LeaseHolder
 from leader.protocol.events import NS_PER_MS
 from leader.protocol.gap import default_wait_ms
 from leader.protocol.quorum import JointQuorum
+from leader.protocol.run_cache import MAX_CACHED_RUNS, RunCache
 from leader.protocol.runs import (
-    MAX_CACHED_RUNS,
     ClaimScheduledRun,
     ReadRuns,
-    RunCache,
     RunOperationResult,
     RunOperationVerdict,
     RunRecord,

@@ -1,9 +1,14 @@
 """When was a run called, and which of them does an agent remember?"""
 
+import random
 from dataclasses import replace
 
+import pytest
+
+from leader.protocol import run_cache
 from leader.protocol.events import NS_PER_MS
-from leader.protocol.runs import MAX_CACHED_RUNS, MAX_JOBS, RunCache, RunRecord, RunState
+from leader.protocol.run_cache import MAX_CACHED_RUNS, RunCache
+from leader.protocol.runs import MAX_JOBS, MAX_STORED_RUNS, RunRecord, RunState
 
 HOUR_MS = 3_600_000
 
@@ -126,8 +131,6 @@ def test_the_memory_is_bounded() -> None:
     memory = RunCache()
     memory.on_reply("1", [run(str(n), age_ms=n) for n in range(MAX_CACHED_RUNS + 5)], 0)
     assert {known.run.nonce for known in memory.all()} == {str(n) for n in range(MAX_CACHED_RUNS)}
-    memory.on_reply("1", [run("missed", RunState.MISSED)], 0)
-    assert "missed" not in {known.run.nonce for known in memory.all()}
     memory.on_reply("1", [run("x", age_ms=100 + n, job=f"j{n}") for n in range(MAX_JOBS + 5)], 0)
     assert len(memory.jobs()) == MAX_JOBS
     assert memory.runs_of("j", "default")
@@ -151,3 +154,42 @@ def test_a_job_is_found_running_again_after_an_idle_time():
         assert [known.run for known in cache.running("a")] == [record]
         cache.on_published(RunRecord("job", nonce, RunState.DONE, "a", "default", 1, 0), 0)
         assert cache.running("a") == []
+
+
+def test_missed_runs_and_starts_do_not_displace_each_other():
+    """A job's missed run must show up in the status however often it has run before."""
+    cache = RunCache()
+    for state in (RunState.DONE, RunState.MISSED):
+        cache.on_reply("1", [run(f"{state}-{n}", state, age_ms=n) for n in range(2 * MAX_CACHED_RUNS)], 0)
+    expected = {f"done-{n}" for n in range(MAX_CACHED_RUNS)} | {f"missed-{n}" for n in range(MAX_STORED_RUNS)}
+    assert {known.run.nonce for known in cache.all()} == expected
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_compression_changes_no_result(seed, monkeypatch):
+    """Two caches get the same random operations, and one compresses after each."""
+    monkeypatch.setattr(run_cache, "UNCOMPRESSED_JOBS", 1)
+    monkeypatch.setattr(run_cache, "MAX_JOBS", 4)
+    rng, plain, compressing, compressed = random.Random(seed), RunCache(), RunCache(), 0
+    for now in range(0, 600 * NS_PER_MS, NS_PER_MS):
+        (job,) = rng.choices("jklmn", (30, 30, 30, 1, 1))
+        (state,) = rng.choices(list(RunState), [1 if each is RunState.RUNNING else 9 for each in RunState])
+        record = RunRecord(
+            job, str(rng.randrange(30)), state, rng.choice("ab"), "e", *rng.sample(range(9), 5)
+        )
+        operations = [
+            ("on_reply", rng.choice("123"), [record], now),
+            ("on_published", record, now),
+            ("add_own", record, now),
+            ("forget_missed", (), job),
+            ("runs_to_rewrite", "a", [record], job),
+            ("find", record),
+            ("runs_of", job, "e"),
+        ]
+        method, *arguments = rng.choice(operations)
+        assert getattr(compressing, method)(*arguments) == getattr(plain, method)(*arguments)
+        compressing.compress_idle(())
+        compressed += len(compressing._compressed)
+        assert list(compressing.all()) == list(plain.all())
+        assert (compressing.running("a"), compressing.revisions()) == (plain.running("a"), plain.revisions())
+    assert compressed > 100
