@@ -77,9 +77,9 @@ PLAN: tuple[Group, ...] = (
     (failover(10, 1.6, "--times", "5"),),
     (hand_over(3, 4.0, "--times", "4"),),
     (hand_over(20, 4.5),),
+    (footprint("3 instances"),),
+    (footprint("500 lines", "--lines", "500"),),
     (
-        footprint("3 instances"),
-        footprint("500 lines", "--lines", "500"),
         footprint("7 instances", "--instances", "7"),
         footprint("100 elections", "--elections", "100"),
     ),
