@@ -13,6 +13,7 @@ import fcntl
 import os
 import stat
 from collections.abc import Iterable
+from functools import cached_property
 from pathlib import Path
 
 from leader.errors import AgentAlreadyRunningError, ConfigurationError, Refused
@@ -165,13 +166,17 @@ class FileLock:
         os.set_inheritable(descriptor, False)
         return lock
 
+    @cached_property
+    def _status(self) -> os.stat_result:
+        return os.fstat(self.descriptor)
+
     def is_intact(self) -> bool:
         """Return whether the lock file has been neither deleted nor replaced.
 
         Otherwise the lock is ineffective, because another agent could lock a new file at the same path.
         """
         try:
-            return os.path.samestat(self.path.stat(), os.fstat(self.descriptor))
+            return os.path.samestat(self.path.stat(), self._status)
         except OSError:
             return False
 

@@ -19,7 +19,7 @@ def is_valid_name(value: object) -> bool:
     return (
         isinstance(value, str)
         and 1 <= len(value) <= MAX_NAME_LENGTH
-        and set(value) <= NAME_CHARACTERS
+        and NAME_CHARACTERS.issuperset(value)
         and value not in (".", "..")
     )
 

@@ -73,9 +73,8 @@ class CronReadinessMonitor:
         """Check whether cron can start jobs, periodically and after crontab changes, until cancelled."""
         self._context.inventory.subscribe(self._timer.flush)
         try:
-            while True:
-                self._timer.flush()
-                await self._context.heartbeats.sleep(MAX_INTERVAL_NS)
+            self._timer.flush()
+            await self._context.heartbeats.poll(MAX_INTERVAL_NS, self._timer.flush)
         finally:
             self._timer.cancel()
             self._memory_file.save(self._memories)

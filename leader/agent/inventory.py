@@ -94,17 +94,17 @@ class LocalCrontabInventory:
         if self._root is None:
             return
         async with asyncio.TaskGroup() as group:
-            refresh = group.create_task(self._refresh(self._root))
             while True:
-                await self._heartbeats.sleep(self._interval_ns)
-                self._check_clock()
-                self.check_cron()
-                if not refresh.done():
-                    self._mark_stale()
-                elif self._needs_refresh():
-                    refresh = group.create_task(self._refresh(self._root))
+                refresh = group.create_task(self._refresh(self._root))
+                await self._heartbeats.poll(self._interval_ns, partial(self._check, refresh))
 
-    def _needs_refresh(self) -> bool:
+    def _check(self, refresh: asyncio.Task[None]) -> bool:
+        """Check the clock and cron, and return whether another refresh should follow the given one."""
+        self._check_clock()
+        self.check_cron()
+        if not refresh.done():
+            self._mark_stale()
+            return False
         snapshot, is_due = self._snapshot, clock.now_ns() >= self._rescan_at
         return is_due or (snapshot is not None and (snapshot.may_block or not snapshot.is_current()))
 

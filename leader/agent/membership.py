@@ -334,7 +334,7 @@ class ClusterNameTypoDetector:
         Checks are one lease period apart, which gives other nodes time to register.
         """
         while True:
-            await self._heartbeats.sleep(self._lease_ns)
+            await self._heartbeats.poll(self._lease_ns, lambda: bool(self.names) or len(self._alive()) == 1)
             names = await self._fetch_names() if len(self._alive()) == 1 else ()
             if names and names != self.names:
                 log.warning(

@@ -12,6 +12,8 @@ from leader.protocol.events import Instant
 from leader.threads import start_with_signals_blocked
 
 ResultT = TypeVar("ResultT")
+_Sleeper = tuple[asyncio.Future[None], Callable[[], bool | None]]
+"""The future that a task waits for, and the condition for waking it."""
 
 
 def run_in_thread(function: Callable[[], ResultT]) -> asyncio.Future[ResultT]:
@@ -54,7 +56,7 @@ class RedisHeartbeatSchedule:
     def __init__(self, started_at: Instant, interval_ns: int) -> None:
         self.started_at = started_at
         self.interval_ns = interval_ns
-        self._wakeups: dict[tuple[int, int], asyncio.Event] = {}
+        self._wakeups: dict[tuple[int, int], list[_Sleeper]] = {}
         """The pending wakeups, by period and cycle. Tasks with the same period share one timer."""
 
     async def sleep(self, max_interval_ns: int) -> int:
@@ -62,16 +64,45 @@ class RedisHeartbeatSchedule:
 
         The wakeup is aligned with the Redis heartbeats, so that periodic tasks wake together and save CPU.
         """
-        period_ns = max_interval_ns - max_interval_ns % self.interval_ns or self.interval_ns // -(
-            -self.interval_ns // max_interval_ns
-        )
+        future = asyncio.get_running_loop().create_future()
+        sleep_ns = self._schedule(self._period_ns(max_interval_ns), [(future, lambda: True)])
+        await future
+        return sleep_ns
+
+    async def poll(self, max_interval_ns: int, check: Callable[[], bool | None]) -> None:
+        """Call `check` after each interval until it returns true. Cheaper than a loop with `sleep`."""
+        future = asyncio.get_running_loop().create_future()
+        self._schedule(self._period_ns(max_interval_ns), [(future, check)])
+        await future
+
+    def _period_ns(self, max_interval_ns: int) -> int:
+        """Return the largest multiple or fraction of the heartbeat interval that fits into the given one."""
+        multiple_ns = max_interval_ns - max_interval_ns % self.interval_ns
+        return multiple_ns or self.interval_ns // -(-self.interval_ns // max_interval_ns)
+
+    def _schedule(self, period_ns: int, sleepers: list[_Sleeper]) -> int:
         cycle, elapsed_ns = divmod(clock.now_ns() - self.started_at, period_ns)
         key, sleep_ns = (period_ns, cycle), period_ns - elapsed_ns
         if key not in self._wakeups:
-            self._wakeups[key] = asyncio.Event()
-            asyncio.get_running_loop().call_later(sleep_ns / 1e9, lambda: self._wakeups.pop(key).set())
-        await self._wakeups[key].wait()
+            self._wakeups[key] = []
+            asyncio.get_running_loop().call_later(sleep_ns / 1e9, self._wake, *key)
+        self._wakeups[key] += sleepers
         return sleep_ns
+
+    def _wake(self, period_ns: int, cycle: int) -> None:
+        remaining = []
+        for future, check in self._wakeups.pop((period_ns, cycle)):
+            if future.cancelled():
+                continue
+            try:
+                if check():
+                    future.set_result(None)
+                else:
+                    remaining.append((future, check))
+            except Exception as error:  # noqa: BLE001 - raised again by the future
+                future.set_exception(error)
+        if remaining:
+            self._schedule(period_ns, remaining)
 
 
 class CoalescingTimer:

@@ -208,9 +208,7 @@ class AgentProcessRunner:
         restorer = RuntimeFileRestorer(self._paths, resources, self._config.api)
         last_error = ""
         while True:
-            await agent.heartbeats.sleep(FILE_CHECK_INTERVAL_NS)
-            if not restorer.needs_restore():
-                continue
+            await agent.heartbeats.poll(FILE_CHECK_INTERVAL_NS, restorer.needs_restore)
             before = resources.listening
             try:
                 restorer.restore()

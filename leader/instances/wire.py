@@ -6,7 +6,7 @@ so the server does not vote and its data goes no further.
 
 import hashlib
 from collections.abc import Iterable, Sequence
-from functools import cached_property, lru_cache
+from functools import cache, cached_property, lru_cache
 from typing import assert_never
 
 from leader.clock import MAX_WALL_MS
@@ -45,6 +45,8 @@ _DIGEST_BYTES = 6
 _MAX_STRING_CHARS = 256
 """Length limit for strings such as process identities and fingerprints."""
 _MAX_DIGITS = len(str(MAX_TERM))
+
+_parse_state, _parse_verdict = cache(LeaseState), cache(LeaseVerdict)
 
 
 def inventory_keys(cluster: str) -> tuple[str, str]:
@@ -285,7 +287,7 @@ def _decode_answers(values: list[object], calls: Sequence[LeaseRequest]) -> tupl
 
 def _decode_answer(fields: object) -> LeaseOperationResult:
     verdict, _format, *record = require_strings(fields)
-    return LeaseOperationResult(LeaseVerdict(verdict), _decode_record(*record))
+    return LeaseOperationResult(_parse_verdict(verdict), _decode_record(*record))
 
 
 @lru_cache(maxsize=32)  # each version arrives twice: by Pub/Sub, and in a heartbeat reply
@@ -296,10 +298,10 @@ def _decode_record(*fields: str) -> LeaseRecord:
     return LeaseRecord(
         process=require_printable(process),
         version=LeaseRecordVersion(parse_unsigned(sequence), require_name(nonce)),
-        state=LeaseState(state),
-        term=parse_unsigned(term),
+        state=_parse_state(state),
+        term=_parse_repeated(term),
         holder=_decode_holder(holder) if holder else None,
-        lease_ms=parse_unsigned(lease_ms),
+        lease_ms=_parse_repeated(lease_ms),
         successor=require_name(successor) if successor else None,
     )
 
@@ -357,6 +359,9 @@ def parse_unsigned(value: str, maximum: int = MAX_TERM) -> int:
     return int(value)
 
 
+_parse_repeated = lru_cache(maxsize=256)(parse_unsigned)
+
+
 def parse_signed(value: str) -> int:
     """Parse a bounded, possibly negative integer, or raise ValueError."""
     return -parse_unsigned(value[1:]) if value.startswith("-") else parse_unsigned(value)
@@ -374,6 +379,7 @@ def require_name(value: str) -> str:
     return value
 
 
+@lru_cache(maxsize=64)
 def require_printable(value: str) -> str:
     """Return the string if it is short and has no control characters, or raise ValueError."""
     if len(value) > _MAX_STRING_CHARS or not value.isprintable():
@@ -381,6 +387,7 @@ def require_printable(value: str) -> str:
     return value
 
 
+@lru_cache(maxsize=32)
 def require_process_id(value: str) -> str:
     """Return the string if it is a well-formed ID of a Redis server process, or raise ValueError.
 

@@ -29,3 +29,16 @@ async def test_cancelling_one_task_leaves_the_shared_timer_running():
     await asyncio.sleep(0)
     first.cancel()
     assert await second > 0
+
+
+async def test_a_poll_ends_on_success_failure_or_cancellation_without_affecting_the_others():
+    """A failure must reach the task, so that the agent exits instead of silently ending a check."""
+    heartbeats, results, calls = RedisHeartbeatSchedule(clock.now_ns(), MS), [True, False, None, False], []
+    cancelled = asyncio.create_task(heartbeats.poll(MS, lambda: calls.append(1)))
+    with pytest.raises(IndexError):
+        await heartbeats.poll(MS, [False, False].pop)
+    cancelled.cancel()
+    count = len(calls)
+    await heartbeats.poll(MS, results.pop)
+    assert (results, len(calls)) == ([], count)
+    assert count
