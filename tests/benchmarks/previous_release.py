@@ -62,7 +62,7 @@ def main() -> int:
         for node in leaders * MAX_STORED_RUNS:
             run_job(node, "repeated")
         compare("`leader once`, job with a full history", measure_repeated_run, leaders, rounds)
-        compare("reload", measure_reload, followers, rounds // 15, max_ratio=None)
+        compare("reload", measure_reload, followers, rounds // 3, max_ratio=None)
     return exit_code()
 
 
