@@ -29,7 +29,8 @@ medians, memory is resident size, and CPU is a share of one core at a 10 s lease
 - `is-leader` is a shell script that reads local files on the leader, and starts Python on a follower. The
   other commands query a server.
 - An agent is compared with `etcdctl lock`, and a Redis server with an etcd server. Each figure is the
-  highest of the three processes.
+  highest of the three processes. On a busy virtualization host, all idle CPU figures can be several times
+  as high, so compare them within a row.
 
 ## Reliability, scale and response times
 
