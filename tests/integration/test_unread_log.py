@@ -43,6 +43,8 @@ def test_an_agent_whose_log_nobody_reads_leads_answers_and_hands_over(
     with standalone_node(Settings(shared_tcp.urls, elections={"unread": 100})) as node:
         start_logging_to(full, node)
         until(lambda: node.run("is-leader", "unread").code == 0, "it leads")
+        # The first server need not be in the majority that elected it.
+        until(lambda: record_of(shared_tcp, 0, "unread").get("state") == "held", "that server votes for it")
         before = record_of(shared_tcp, 0, "unread")
         until(lambda: record_of(shared_tcp, 0, "unread") != before, "it renews what it holds")
         assert node.run("is-leader", "unread").code == 0
