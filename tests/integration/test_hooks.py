@@ -256,6 +256,10 @@ def test_an_election_that_is_taken_out_of_the_file_is_handed_over(
     with hooked(quorum, [diary.hook()], [diary.hook(tell_mask)], names="a") as cluster:
         node = cluster.nodes["a"]
         until(lambda: diary.events() == ["gained a"], "on_gained has run")
+        until(
+            lambda: all(record_of(quorum, i, ELECTION).get("state") == "held" for i in range(3)),
+            "all servers vote for it",
+        )
         node.configure(replace(cluster.settings, elections={"other": 100}, more=""))
         node.reload()
         assert diary.events() == ["gained a", "lost a"]
