@@ -154,8 +154,8 @@ class DemoChapterRunner:
         """Collect the current state of the cluster for one frame of the display."""
         cluster = self._cluster
         statuses = {name: node.status() for name, node in cluster.nodes.items()}
+        finished = cluster.crontab.finished  # first, so that the tally has the runs of all these ticks
         tally = cluster.crontab.tally()
-        finished = cluster.crontab.finished
         count = tally.count(range(finished))
         return DemoDisplayFrame(
             headline=_headline(statuses),
