@@ -41,7 +41,11 @@ class CrontabChangeDetector:
 
         Directories are checked first, to avoid following a new symlink into a hung file system.
         """
-        return all(_version(path) == version for path, version in self.versions.items())
+        for path, version in self.versions.items():
+            is_still_missing = version is None and not os.access(path, os.F_OK)  # saves an exception
+            if not is_still_missing and _version(path) != version:
+                return False
+        return True
 
 
 def _version(path: str) -> tuple[int, ...] | None:

@@ -115,6 +115,8 @@ class HealthChecker:
 
     async def _check(self) -> list[str]:
         """Run the check command and the resource checks concurrently; return a message per failure."""
+        if not self._limits.command:
+            return await self._read_vitals()
         command_problems, vitals_problems = await asyncio.gather(self._run_command(), self._read_vitals())
         return command_problems + vitals_problems
 
@@ -124,8 +126,6 @@ class HealthChecker:
         If the previous command could not be killed, for example on a hung disk, wait for that one instead.
         """
         command = self._limits.command
-        if not command:
-            return []
         if self._command_task is None:
             self._command_task = asyncio.create_task(
                 subprocesses.run(command, self._timeout_s, self._environment, contained=True)

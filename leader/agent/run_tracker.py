@@ -156,20 +156,29 @@ class JobRunTracker:
     async def _maintain(self) -> None:
         """Periodically reread job runs from Redis; mark those whose process is gone as interrupted."""
         schedule = RunCacheRefreshSchedule(self._quorum.voters)
+
+        def check() -> bool:
+            is_due = schedule.is_due(clock.now_ns(), self._cluster.recreated_records())
+            if not is_due:
+                self._check_runs(clock.now_ns())
+            return is_due
+
         while True:
             now, recreated = clock.now_ns(), self._cluster.recreated_records()
-            if schedule.is_due(now, recreated):
-                self.history.request_sync()
-                schedule.on_refreshed(now, await self.refresh(), recreated)
-            for local in tuple(self._local_runs.values()):
-                if not local.connected and now - local.disconnected_at > RECONNECT_TIMEOUT_NS:
-                    del self._local_runs[local.run.nonce]
-                    self._interrupt(local.run, local.since, local.disconnected_at)
-            if now - self._started_at > RECONNECT_TIMEOUT_NS:
-                self._interrupt_orphans(now)
-            connected = [local.run for local in self._local_runs.values() if local.connected]
-            self._maintainer.maintain(connected, self._liveness)
-            await self._heartbeats.sleep(min(RECONNECT_TIMEOUT_NS, self._heartbeats.interval_ns))
+            self.history.request_sync()
+            schedule.on_refreshed(now, await self.refresh(), recreated)
+            self._check_runs(now)
+            await self._heartbeats.poll(min(RECONNECT_TIMEOUT_NS, self._heartbeats.interval_ns), check)
+
+    def _check_runs(self, now: Instant) -> None:
+        for local in tuple(self._local_runs.values()):
+            if not local.connected and now - local.disconnected_at > RECONNECT_TIMEOUT_NS:
+                del self._local_runs[local.run.nonce]
+                self._interrupt(local.run, local.since, local.disconnected_at)
+        if now - self._started_at > RECONNECT_TIMEOUT_NS:
+            self._interrupt_orphans(now)
+        connected = [local.run for local in self._local_runs.values() if local.connected]
+        self._maintainer.maintain(connected, self._liveness)
 
     def _interrupt_orphans(self, now: Instant) -> None:
         """Mark job runs as interrupted if their processes did not reconnect after an agent restart.
