@@ -135,7 +135,7 @@ class AlertService:
                 ProblemKind.UNCERTAIN_RUNS,
                 str(event["reason"]),
                 election=str(event["election"]),
-                subject=str(event["term"]),
+                subject=f"{event['term']} {event['until']}",
                 command="leader history",
             )
             self._engine.raise_alert(problem, clock.wall_ms())

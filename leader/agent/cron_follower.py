@@ -25,7 +25,9 @@ from leader.protocol.cron_readiness import CronReadiness, NodeCronReadinessFault
 from leader.protocol.events import NS_PER_MS, CronReadinessObserved, Instant, OperatorChoseThisNode
 from leader.protocol.tick_claim import JobClaimRequest
 
-MAX_INTERVAL_NS = 4 * clock.SECOND_NS
+FAULT_INTERVAL_NS = 4 * clock.SECOND_NS
+IDLE_INTERVAL_NS = 7 * clock.SECOND_NS
+"""Faults arrive as events, so until then polling only shows the detector that the agent has not stalled."""
 
 
 @immutable
@@ -74,10 +76,16 @@ class CronReadinessMonitor:
         self._context.inventory.subscribe(self._timer.flush)
         try:
             self._timer.flush()
-            await self._context.heartbeats.poll(MAX_INTERVAL_NS, self._timer.flush)
+            while True:
+                await self._context.heartbeats.poll(IDLE_INTERVAL_NS, self._check_for_fault)
+                await self._context.heartbeats.poll(FAULT_INTERVAL_NS, lambda: not self._check_for_fault())
         finally:
             self._timer.cancel()
             self._memory_file.save(self._memories)
+
+    def _check_for_fault(self) -> bool:
+        self._timer.flush()
+        return any(self._electors[election].cron_policy.has_fault() for election in self._detectors)
 
     def faults(self) -> list[NodeCronReadinessFault]:
         """Return the problems that keep cron from starting jobs on live nodes, this node's first."""
@@ -106,8 +114,9 @@ class CronReadinessMonitor:
         Send the result to each election's state machine if it changed or a leadership handover is pending.
         """
         now, wall_ms = clock.now_ns(), clock.wall_ms()
-        if self._cron_pid != self._context.inventory.cron_pid:
-            self._cron_pid = self._context.inventory.cron_pid
+        daemon = self._context.inventory.cron_daemon
+        if daemon is not None and daemon.pid != self._cron_pid:
+            self._cron_pid = daemon.pid
             for detector in self._detectors.values():
                 detector.on_cron_restarted(now)
         deadlines = []

@@ -11,29 +11,38 @@ from itertools import pairwise
 
 import psutil
 
+from leader import clock
 from leader.paths import CRON_SPOOLS
+from leader.protocol.cron_interruptions import CronDaemonObservation
 
 CRON_NAMES = frozenset({"cron", "crond"})
 OTHER_SCHEDULERS = frozenset({"supercronic", "fcron", "go-crond", "yacron", "mcron", "bcron-sched"})
 MAX_PROC_BYTES = 65_536
+TICK_NS = clock.SECOND_NS // os.sysconf("SC_CLK_TCK")
+"""The unit of process start times, which count from the boot. Source: proc(5)."""
 
 
 class CronDaemonMonitor:
     """Monitor of whether the cron daemon is running. It caches the daemon's PID to keep checks cheap."""
 
     def __init__(self) -> None:
-        self.pid = 0
+        self.daemon: CronDaemonObservation | None = None
+        """The daemon that the last check found."""
         self._start_time = b""
 
     def is_running(self) -> bool | None:
         """Return whether a cron daemon runs now, or None if /proc hides other users' processes."""
-        if self._start_time and _start_time(self.pid) == self._start_time:
-            return True
-        self.pid = next((process.pid for process, _ in _cron_daemons()), 0)
-        self._start_time = _start_time(self.pid)
-        if self._start_time:
-            return True
-        return False if _read_proc(1, "comm") else None
+        pid = self.daemon.pid if self.daemon else 0
+        if not pid or _start_time(pid) != self._start_time:
+            pid = next((process.pid for process, _ in _cron_daemons()), 0)
+            self._start_time = _start_time(pid)
+        if not self._start_time:
+            self.daemon = None
+            return False if _read_proc(1, "comm") else None
+        age_ms = max(0, clock.now_ns() - int(self._start_time) * TICK_NS) // clock.MILLISECOND_NS
+        now_ms = clock.wall_ms()
+        self.daemon = CronDaemonObservation(pid, now_ms - age_ms, now_ms)
+        return True
 
 
 def has_unknown_scheduler() -> bool:

@@ -19,6 +19,7 @@ from leader.config.model import Config, JobsConfig
 from leader.errors import ConfigurationError
 from leader.instances.inventory_wire import digest_of, encode_inventory
 from leader.paths import CRON_ROOT_VARIABLE, NO_CRON_ROOT
+from leader.protocol.cron_interruptions import CRONTAB_POLL_MS, CronDaemonObservation
 from leader.protocol.inventory import (
     CrontabInventory,
     CrontabIssue,
@@ -28,7 +29,7 @@ from leader.protocol.inventory import (
     NodeCronStatus,
 )
 
-POLL_INTERVAL_NS = 4 * SECOND_NS
+POLL_INTERVAL_NS = CRONTAB_POLL_MS * MILLISECOND_NS
 RESCAN_INTERVAL_NS = 60 * MINUTE_NS
 """Covers changes that `stat` cannot see, such as groups in a directory service."""
 RETRY_INTERVAL_NS = 2 * MINUTE_NS
@@ -69,9 +70,9 @@ class LocalCrontabInventory:
         self._clock_offset_ns = clock.wall_ns() - clock.monotonic_ns()
 
     @property
-    def cron_pid(self) -> int | None:
-        """The cron daemon's process ID at the last check, or None. A new ID means that cron restarted."""
-        return self._cron.pid or None
+    def cron_daemon(self) -> CronDaemonObservation | None:
+        """The cron daemon at the last check, or None. A new process ID means that cron restarted."""
+        return self._cron.daemon
 
     def subscribe(self, callback: Callable[[], None]) -> None:
         """Call `callback` whenever this node's crontab lines or cron status change."""

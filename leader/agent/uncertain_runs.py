@@ -1,13 +1,13 @@
 """Record the `is-leader` lines that were due while no node led. `protocol/uncertain_runs.py` finds them.
 
 Every node that observed the period keeps a report for `leader history`. Only the new leader publishes the
-event, so that the cluster sends one notification.
+event, so that the cluster sends one notification. A leader also reports interruptions of its own cron.
 """
 
+import asyncio
 import json
 import logging
 from collections import deque
-from collections.abc import Sequence
 from dataclasses import asdict
 from functools import partial
 from pathlib import Path
@@ -17,13 +17,15 @@ from leader import clock
 from leader.agent.election_driver import ElectionDriver
 from leader.agent.event_bus import AgentEvent, AgentEventBus
 from leader.agent.history_recorder import last_renewal, sees_majority
-from leader.agent.inventory import LocalCrontabInventory
+from leader.agent.inventory import POLL_INTERVAL_NS, LocalCrontabInventory
 from leader.agent.logs import log
 from leader.agent.membership import NodeRegistry
 from leader.agent.scheduling import RedisHeartbeatSchedule, run_in_thread
+from leader.agent.uncertain_run_reports import build_report, describe_change, describe_interruption
 from leader.config.model import Config
 from leader.files import MAX_STATE_FILE_BYTES, read_limited, replace
 from leader.protocol.calls import LeaseHolder, LeaseRecord, LeaseState
+from leader.protocol.cron_interruptions import CronInterruptionDetector
 from leader.protocol.cron_readiness import CronReadiness
 from leader.protocol.elector import Elector
 from leader.protocol.events import NS_PER_MS, LeadershipEndCause
@@ -36,15 +38,12 @@ from leader.protocol.uncertain_runs import (
     LeaderCronOutageTracker,
     LeaderlessPeriod,
     LeaderlessPeriodTracker,
-    PossiblyMissedRun,
     PossiblyMissedRunsReport,
     find_uncertain_runs,
 )
 
 FILE = "uncertain-runs.json"
 MAX_REPORTS = 100
-MAX_LISTED_JOBS = 20
-MAX_DESCRIBED_JOBS = 3
 
 
 class PossiblyMissedRunRecorder:
@@ -77,6 +76,7 @@ class PossiblyMissedRunRecorder:
         self._cron_outages = {
             name: LeaderCronOutageTracker(name, config.quorum.held_lease_ms) for name in driver.electors
         }
+        self._interruptions = {name: CronInterruptionDetector(name) for name in driver.electors}
         self._pending: deque[tuple[str, LeaderlessPeriod]] = deque(maxlen=MAX_REPORTS)
         self._reported_until_ms: dict[str, int] = {}
         self._checked: dict[str, LastKnownLeader] = {}
@@ -96,19 +96,24 @@ class PossiblyMissedRunRecorder:
         """
         self._is_reloaded = is_reloaded
         await self._observe_earlier_releases()
-        saving = None
-        is_dirty = False
+        saving, is_dirty, inventory_changed = None, False, asyncio.Event()
+        self._inventory.subscribe(inventory_changed.set)
         while True:
             node = self._inventory.current
-            if node.inventory is None or node.inventory.uses_is_leader or not node.is_known:
+            is_needed = node.inventory is None or node.inventory.uses_is_leader or not node.is_known
+            if is_needed:
                 for election in self._trackers:
                     self._observe(election)
                     self._observe_cron(election)
             if node.is_known:
-                is_dirty |= self._report_pending() | self._is_file_outdated()
+                is_dirty |= self._report_pending() | self._report_interruptions() | self._is_file_outdated()
             if is_dirty and (saving is None or saving.done()):  # a slow disk must not pause the observation
                 saving, is_dirty = run_in_thread(partial(self._save, self._encode())), False
-            await heartbeats.sleep(heartbeats.interval_ns)
+            if is_needed or is_dirty:
+                await heartbeats.sleep(min(heartbeats.interval_ns, POLL_INTERVAL_NS))
+            else:
+                inventory_changed.clear()
+                await inventory_changed.wait()
 
     def close(self) -> None:
         """Save the reports and last known leaders to disk, if a local cron job uses `leader is-leader`."""
@@ -195,20 +200,36 @@ class PossiblyMissedRunRecorder:
     # Reports.
 
     def _report_pending(self) -> bool:
-        """Report the jobs scheduled during the queued leaderless periods; return whether there were any.
-
-        No scheduled run is reported twice.
-        """
-        has_reported = False
+        """Report the jobs scheduled during the queued leaderless periods; return whether there were any."""
+        node, has_reported = self._inventory.current, False
         while self._pending:
             election, period = self._pending.popleft()
-            since_ms = max(period.since_ms, self._reported_until_ms.get(election, 0) + MAX_CALL_DELAY_MS)
-            if runs := find_uncertain_runs(self._inventory.current, election, since_ms, period.until_ms):
-                self._reported_until_ms[election], has_reported = period.until_ms, True
-                self._report(_build_report(election, period, runs), period.term)
+            has_reported |= self._report(node, election, period, describe_change(election, period))
         return has_reported
 
-    def _report(self, report: PossiblyMissedRunsReport, term: int) -> None:
+    def _report_interruptions(self) -> bool:
+        """Report the jobs due while this leader's cron was interrupted; return whether there were any."""
+        has_reported = False
+        for election, detector in self._interruptions.items():
+            found = detector.observe(self._inventory.current, self._inventory.cron_daemon)
+            elector, now = self._driver.electors[election], clock.now_ns()
+            if found is None or elector.tenure is None or not elector.leads(now):
+                continue
+            since_ms = max(found.since_ms, clock.wall_ms() - (now - elector.role_since) // NS_PER_MS)
+            term = elector.tenure.holder.term
+            period = LeaderlessPeriod(since_ms, found.until_ms, self._node, self._node, term, found.cause)
+            if since_ms < found.until_ms:
+                has_reported |= self._report(found.node, election, period, describe_interruption(period))
+        return has_reported
+
+    def _report(self, node: NodeCronSnapshot, election: str, period: LeaderlessPeriod, cause: str) -> bool:
+        """Report the period's runs that have not been reported yet; return whether there were any."""
+        since_ms = max(period.since_ms, self._reported_until_ms.get(election, 0) + MAX_CALL_DELAY_MS)
+        runs = find_uncertain_runs(node, election, since_ms, period.until_ms)
+        if not runs:
+            return False
+        self._reported_until_ms[election] = period.until_ms
+        report = build_report(election, period, runs, cause)
         self._reports.append(report)
         if report.successor == self._node:
             self._event_bus.publish(
@@ -216,13 +237,14 @@ class PossiblyMissedRunRecorder:
                 "scheduled jobs may not have run",
                 level=logging.WARNING,
                 election=report.election,
-                term=term,
+                term=period.term,
                 since=report.since,
                 until=report.until,
                 previous=report.previous,
                 jobs=",".join(report.jobs),
                 reason=report.message,
             )
+        return True
 
     # The state file.
 
@@ -277,21 +299,6 @@ def _progress(leader: LastKnownLeader) -> tuple[int, int]:
 def _released_holders(elector: Elector) -> list[LeaseHolder]:
     records = (tracker.record for tracker in elector.quorum_tracker.trackers.values())
     return [r.holder for r in records if r is not None and r.holder and r.state is LeaseState.RELEASED]
-
-
-def _build_report(
-    election: str, period: LeaderlessPeriod, runs: Sequence[PossiblyMissedRun]
-) -> PossiblyMissedRunsReport:
-    since, until = clock.utc_iso(period.since_ms), clock.utc_iso(period.until_ms)
-    lines = ", ".join(f"{run.job} ({run.location})" for run in runs[:MAX_DESCRIBED_JOBS])
-    if len(runs) > MAX_DESCRIBED_JOBS:
-        lines += f" and {len(runs) - MAX_DESCRIBED_JOBS} more"
-    cause = f"{period.previous} was last seen leading {election} at {since}"
-    if period.cron_fault is not None:
-        cause = f"{period.cron_fault.describe(period.previous, election)}, possibly since {since}"
-    message = f"{lines} may not have run: {cause}, and {period.successor} led from {until}"
-    jobs = tuple(run.job for run in runs[:MAX_LISTED_JOBS])
-    return PossiblyMissedRunsReport(election, since, until, period.previous, period.successor, jobs, message)
 
 
 def _load(path: Path, cluster: str) -> tuple[dict[str, LastKnownLeader], list[PossiblyMissedRunsReport]]:

@@ -104,7 +104,7 @@ class CronHandoverPolicy:
 
     def _update_rank(self, now: Instant) -> None:
         hold_ns = max(RANK_HOLD_NS, self._lease_ns)
-        if self.ranks_last(now + hold_ns) or not self._has_fault():
+        if self.ranks_last(now + hold_ns) or not self.has_fault():
             return
         if any(is_live(c, now, self._lease_ns) and self._is_better(c.cron) for c in self._candidates):
             self.memory.ranks_last_until = now + 2 * hold_ns  # renewed halfway, as each change is saved
@@ -119,7 +119,7 @@ class CronHandoverPolicy:
             return True
         return other.state is CronReadiness.SILENT and self._observed.state is not CronReadiness.SILENT
 
-    def _has_fault(self) -> bool:
+    def has_fault(self) -> bool:
         """Return whether the election has cron jobs and this node's cron cannot start them."""
         return self._observed.state.is_fault and self._has_cron_jobs()
 
@@ -143,7 +143,7 @@ class CronHandoverPolicy:
         News that cancels the step-down may still arrive: an operator may have chosen this node on purpose,
         or the previous leader's cron may also have missed a run.
         """
-        if self._fault_since is None or not self._has_fault():
+        if self._fault_since is None or not self.has_fault():
             return None
         if self._observed.state is CronReadiness.SILENT:
             return led_since + max(GRACE_NS, self._lease_ns)

@@ -133,6 +133,37 @@ def test_a_run_while_all_agents_were_down_is_reported(
     leader.tells(EVENT)
 
 
+@pytest.mark.parametrize(
+    ("fault", "since_s", "until_s", "cause"),
+    [
+        pytest.param(CronNode.stop_cron, -0.3, 0.2, "was not running", id="restart across the minute"),
+        pytest.param(CronNode.remove_crontab, -2, 4, "had no crontab", id="reinstalled crontab"),
+        pytest.param(CronNode.stop_cron, -6, -4, "", id="restart in time"),
+    ],
+)
+def test_a_run_lost_to_a_brief_interruption_is_reported(cluster, fault, since_s, until_s, cause):
+    """It hits both nodes. The leader stays, and only its interruption matters."""
+    leader, minute = start(cluster, -6)
+    cluster.sleep_until(minute, since_s)
+    for node in cluster.nodes.values():
+        fault(node)
+    cluster.sleep_until(minute, until_s)
+    for node in cluster.nodes.values():
+        if node.cron_runs:
+            node.write_crontab(CRONTAB)
+        else:
+            node.start_cron()
+    cluster.sleep_until(minute, 12)
+    if cause:
+        (report,) = until(lambda: reports(leader), "the leader reports the run")
+        assert (
+            f"(/etc/cron.d/jobs:1) may not have run: cron on the leader {leader} {cause}" in report["message"]
+        )
+    runs = [run for run in cluster.runs("job") if run.minute == minute]
+    assert (len(runs), cluster.logs().count(EVENT)) == ((0, 1) if cause else (1, 0))
+    assert leader.leads()
+
+
 def test_a_run_during_a_redis_outage_is_reported(cluster: CronCluster) -> None:
     """Whichever node leads afterwards."""
     _, minute = start(cluster, -6)

@@ -262,3 +262,19 @@ def test_a_line_that_may_not_have_run_is_one_event(crons: CronCluster, pager: Re
     leader.power_off()
     expect(pager, "may not have run")
     assert "may not have run" not in crons.leader().run("health").output
+
+
+@pytest.mark.slow
+@needs_cron_cluster
+def test_each_cron_restart_that_loses_a_run_is_an_event(crons: CronCluster, pager: Receiver) -> None:
+    """Both happen within one term."""
+    minute = crons.skip_to_minute(30)
+    for node in crons.nodes.values():
+        node.write_crontab("* * * * * root leader is-leader && true\n")
+    leader = start(crons)
+    for due in (minute, minute + 1):
+        crons.sleep_until(due, -0.5)
+        leader.stop_cron()
+        crons.sleep_until(due, 0.2)
+        leader.start_cron()
+        expect(pager, f"may not have run: cron on the leader {leader} was not running")
