@@ -7,9 +7,8 @@ shared configuration requires. Faults are defined elsewhere.
 
 import threading
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from dataclasses import dataclass, replace
-from functools import partial
 from itertools import cycle, islice
 from pathlib import Path
 from random import Random
@@ -208,24 +207,13 @@ class Lab:
 
     def sizes(self) -> UsageByNode:
         """Measure each agent, taking the lowest of several descriptor counts since requests add to them."""
-        return {name: self._size(node) for name, node in self.nodes.items()}
-
-    def _size(self, node: LabNode) -> tuple[int, int, int]:
-        """Measure the agent when fully connected, if possible: a connection lost to overload is no leak."""
-        with suppress(AssertionError):
-            return until(partial(self._whole_size, node), f"{node} has all its connections")
-        return self._look_at(node)
-
-    def _whole_size(self, node: LabNode) -> tuple[int, int, int] | None:
-        was_whole = node.misses_nothing()
-        size = self._look_at(node)
-        return size if was_whole and node.misses_nothing() else None
+        return {name: self._measure(node) for name, node in self.nodes.items()}
 
     @staticmethod
-    def _look_at(node: LabNode) -> tuple[int, int, int]:
+    def _measure(node: LabNode) -> tuple[int, int, int]:
         pause = threading.Event()
-        looks = [node.descriptors for _ in range(SAMPLE_COUNT) if not pause.wait(SAMPLE_INTERVAL_S)]
-        return node.pid, min(looks), node.resident
+        counts = [node.descriptors for _ in range(SAMPLE_COUNT) if not pause.wait(SAMPLE_INTERVAL_S)]
+        return node.pid, min(counts), node.resident
 
     def tracebacks(self) -> list[str]:
         """Return a message for each agent that logged a traceback."""

@@ -13,9 +13,9 @@ import threading
 from collections.abc import Sequence
 from pathlib import Path
 
-from leader.errors import AgentUnreachable
 from leader.instances.embedded import KillOnExitProcessGroup
 from tests.chaos.clocks import WallClock
+from tests.chaos.descriptors import count_descriptors
 from tests.chaos.disk import fill
 from tests.chaos.history import NS_PER_S, Release, read_json_lines
 from tests.chaos.trial import LEADER
@@ -26,6 +26,8 @@ from tests.support.polling import until
 
 DISK_MEGABYTES = 2
 SAMPLES = 20
+CONNECTIONS_PER_SERVER = 2
+"""One for requests and one for Pub/Sub."""
 
 
 class LabNode(Node):
@@ -42,6 +44,7 @@ class LabNode(Node):
     ) -> None:
         """Create a node whose boot clock is `boot_s` ahead of the host's."""
         super().__init__(name, directory, Settings(urls(len(servers)), f"{lease_ms}ms"), group)
+        self._server_count = len(servers)
         self.boot_s = boot_s
         self.on_trial = LEADER.program
         """The agent's module and extra arguments."""
@@ -143,13 +146,6 @@ class LabNode(Node):
             return super().command(*arguments)
         return [*self.entrance, sys.executable, "-m", *self.on_trial, *arguments]
 
-    def misses_nothing(self) -> bool:
-        """Return whether the agent reports no server or connection problems."""
-        try:
-            return not any(self.problems().values())
-        except AgentUnreachable:
-            return False
-
     @property
     def jumps_told(self) -> int:
         """Count the wall clock jumps that the agent logged."""
@@ -157,8 +153,11 @@ class LabNode(Node):
 
     @property
     def descriptors(self) -> int:
-        """Count the agent's open file descriptors."""
-        return sum(1 for _ in Path(f"/proc/{self.pid}/fd").iterdir())
+        """Count the agent's open file descriptors, as if it had all its connections to the servers.
+
+        An agent may be reconnecting at any moment on a busy machine, which must not change the count.
+        """
+        return count_descriptors(self.pid, CONNECTIONS_PER_SERVER * self._server_count)
 
     @property
     def resident(self) -> int:

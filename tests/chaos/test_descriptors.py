@@ -1,0 +1,21 @@
+"""The descriptor count behind the leak check."""
+
+import os
+import socket
+
+from tests.chaos.descriptors import count_descriptors
+
+
+def test_a_reconnect_keeps_the_count_and_a_leak_raises_it() -> None:
+    """Connections count only beyond the expected number; files and unconnected sockets always count."""
+    pid = os.getpid()
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        expected = 1000
+        count = count_descriptors(pid, expected)
+        with socket.create_connection(server.getsockname()):
+            assert count_descriptors(pid, expected) == count
+            connected = count_descriptors(pid, 1)
+            with socket.create_connection(server.getsockname()):
+                assert count_descriptors(pid, 1) == connected + 1
+        with socket.socket():
+            assert count_descriptors(pid, expected) == count + 1
