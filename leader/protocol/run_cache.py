@@ -239,8 +239,9 @@ class RunCache:
         """Return the runs of `node` that must be written again to a Redis server that has lost data.
 
         `stored` lists the runs that the server still has. A run is returned if its stored state is outdated,
-        or if it is a job's latest run and is missing. Unconfirmed reservations are left out, since copying
-        one could give it a majority of votes that it never won. `only` limits this to one job name.
+        or if it is a job's latest run and is missing, unless later runs have displaced it. Unconfirmed
+        reservations are left out, since copying one could give it a majority of votes that it never won.
+        `only` limits this to one job name.
         """
         ranks = {run.nonce: run.state.rank for run in stored}
         jobs = self._jobs_named(only)
@@ -250,9 +251,18 @@ class RunCache:
         return [
             known
             for known in confirmed
-            if (known.run.nonce in newest and known.run.nonce not in ranks)
+            if (known.run.nonce in newest and known.run.nonce not in ranks and self._fits(known, ranks))
             or known.run.state.rank > ranks.get(known.run.nonce, known.run.state.rank)
         ]
+
+    def _fits(self, known: CachedRun, stored: Container[str]) -> bool:
+        """Return whether a server that has the runs with the `stored` IDs would keep this run as well.
+
+        A stored run counts as later only if both the servers' and the callers' clocks say so.
+        """
+        others = self.load((known.run.job, known.run.election)).values()
+        later = (k for k in others if k.since > known.since and k.run.tick_ms > known.run.tick_ms)
+        return sum(other.run.nonce in stored for other in later) < MAX_STORED_RUNS
 
     def _newest_starts(self, job: JobKey) -> list[CachedRun]:
         """Return all recorded attempts to start the job's most recent scheduled run.

@@ -107,6 +107,30 @@ def test_a_node_writes_the_end_of_a_run_where_it_is_held_to_go_on() -> None:
     assert [known.run.state for known in memory.runs_to_rewrite("a", [older])] == [RunState.DONE]
 
 
+@pytest.mark.parametrize("later_state", [RunState.DONE, RunState.MISSED])
+def test_a_run_that_later_runs_displaced_is_not_written_again(later_state: RunState) -> None:
+    """The server would drop it at once, and the agent would repeat the write at every refresh."""
+    memory = RunCache()
+    runs = [
+        replace(run(str(n), later_state if n else RunState.DONE), tick_ms=n * 1000)
+        for n in range(MAX_STORED_RUNS + 1)
+    ]
+    for record in runs:
+        memory.add_own(record, record.tick_ms * NS_PER_MS)
+    assert memory.runs_to_rewrite("a", runs[1:]) == []
+    assert runs[0] in [known.run for known in memory.runs_to_rewrite("a", runs[2:])]
+
+
+@pytest.mark.parametrize(("own_tick_ms", "own_since_ms"), [(1000, 3000), (3000, 1000)])
+def test_one_wrong_clock_does_not_prevent_a_rewrite(own_tick_ms: int, own_since_ms: int) -> None:
+    """The stored runs look later by either the callers' clocks or the servers' clocks."""
+    memory = RunCache()
+    stored = [replace(run(str(n), RunState.DONE), tick_ms=2000) for n in range(MAX_STORED_RUNS)]
+    memory.on_reply("1", stored, 2000 * NS_PER_MS)
+    memory.add_own(replace(run("own", RunState.DONE), tick_ms=own_tick_ms), own_since_ms * NS_PER_MS)
+    assert [known.run.nonce for known in memory.runs_to_rewrite("a", stored)] == ["own"]
+
+
 def test_a_missed_tick_that_no_instance_keeps_any_more_is_forgotten() -> None:
     """It was started in the end."""
     memory = RunCache()
