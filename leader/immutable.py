@@ -1,15 +1,14 @@
-"""A cheaper equivalent of `@dataclass(frozen=True, slots=True)` for internal value classes.
+"""A cheaper equivalent of `@dataclass(frozen=True)` for internal value classes.
 
 A frozen dataclass compiles six methods when it is defined. With two hundred classes, that would be the
 largest part of an agent's startup, and a reloading leader must start within its lease. Its constructor is
 also slow, because it has to bypass its own `__setattr__`.
 
-`@immutable` compiles only `__init__`, and leaves it to mypy to reject assignments. Objects that the library
-returns to its callers remain frozen dataclasses.
+`@immutable` compiles only `__init__`, and leaves it to mypy to reject assignments. It adds no slots, because
+that builds each class twice. Objects that the library returns to its callers remain frozen dataclasses.
 """
 
 from dataclasses import dataclass, field, fields
-from functools import cached_property
 from operator import attrgetter
 from typing import Any, TypeVar, dataclass_transform
 
@@ -19,8 +18,7 @@ ValueT = TypeVar("ValueT")
 @dataclass_transform(frozen_default=True, field_specifiers=(field,))
 def immutable(cls: type[ValueT]) -> type[ValueT]:
     """Turn a class into a dataclass that is compared and hashed by value, and read-only for type checkers."""
-    needs_dict = any(isinstance(member, cached_property) for member in vars(cls).values())
-    result: Any = dataclass(cls, eq=False, repr=False, slots=not needs_dict)
+    result: Any = dataclass(cls, eq=False, repr=False)
     compared = [each.name for each in fields(result) if each.compare]
     values = attrgetter(*compared) if compared else lambda _: ()
 

@@ -6,7 +6,6 @@ leaderships (rule R5).
 """
 
 import asyncio
-import gc
 import logging
 import os
 import signal
@@ -20,6 +19,7 @@ from leader import __version__
 from leader.agent import runtime_files
 from leader.agent.agent import Agent
 from leader.agent.descriptors import connection_limits, open_file_limit, raise_limit, restore_limit
+from leader.agent.interpreter import full_garbage_collections, tune_interpreter
 from leader.agent.logs import log
 from leader.agent.reload_check import check_reload
 from leader.agent.runtime_files import AgentPaths, RuntimeFileRestorer, SocketsAndLocks
@@ -41,7 +41,6 @@ INHERITED_TCP = "LEADER_INHERITED_TCP"
 """Holds the TCP socket inherited at a reload, if any, and its address."""
 
 MAX_DNS_TIMEOUT_S = 5.0
-THREAD_SWITCH_INTERVAL_S = 0.0001
 DEFAULT_NOTIFY_INTERVAL_S = 5.0
 """How often to notify systemd during shutdown if its watchdog is disabled."""
 TIMEOUT_EXTENSION_US = 30_000_000
@@ -177,7 +176,8 @@ class AgentProcessRunner:
             for work in (self._ping_systemd(agent), self._restore_files(agent, resources, server))
         ]
         try:
-            await agent.run(server.drain, is_reloaded=resources.is_inherited)
+            with full_garbage_collections():
+                await agent.run(server.drain, is_reloaded=resources.is_inherited)
         finally:
             for task in background:
                 task.cancel()
@@ -347,16 +347,6 @@ def _reject_reload(agent: Agent, error: ConfigurationError) -> None:
 def _can_resume(new: Config, old: Config) -> bool:
     """Return whether leaderships can be resumed across this configuration change (rule R5 in DESIGN.md)."""
     return (new.cluster, new.node, new.configuration()) == (old.cluster, old.node, old.configuration())
-
-
-def tune_interpreter() -> None:
-    """Tune the interpreter so that it does not delay a handover.
-
-    Exclude existing objects from garbage collection, and switch threads fifty times sooner than by default.
-    """
-    gc.freeze()
-    gc.enable()
-    sys.setswitchinterval(THREAD_SWITCH_INTERVAL_S)
 
 
 def _user_facing_error(group: BaseExceptionGroup[BaseException]) -> BaseException:

@@ -71,7 +71,9 @@ class _CompressedRuns(NamedTuple):
     @classmethod
     def compress(cls, runs: dict[str, CachedRun]) -> "_CompressedRuns":
         rows = [(_run_fields(known.run), _cache_fields(known)) for known in runs.values()]
-        return cls(bytearray(zlib.compress(marshal.dumps(rows), level=1)), _newest(runs))
+        compressor = zlib.compressobj(level=1, wbits=11, memLevel=3)  # the defaults need 256 kB
+        data = bytearray(compressor.compress(marshal.dumps(rows)) + compressor.flush())
+        return cls(data, _newest(runs))
 
     def decompress(self, job: str, election: str) -> dict[str, CachedRun]:
         rows = marshal.loads(zlib.decompress(self.data))  # noqa: S302 - it never leaves this process

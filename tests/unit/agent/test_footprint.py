@@ -12,6 +12,23 @@ from leader.cli.main import main
 AgentProcessRunner.run = lambda self: 0
 print(json.dumps([main(["agent", "--config", sys.argv[1]]), sorted(sys.modules)]))
 """
+DEFERRED = """
+import json, sys
+from leader.__main__ import main
+from leader.cli import main as command_line
+
+def create_connection():
+    from leader.cli import agent
+    from leader.instances.connection import RedisConnection
+    from leader.instances.endpoint import RedisCredentials, RedisEndpoint
+    RedisConnection(RedisEndpoint.from_url("redis://127.0.0.1:1", RedisCredentials()), None, 1)
+    modules = sorted(sys.modules)
+    from importlib.metadata import version
+    print(json.dumps([modules, version("redis") == sys.modules["redis"].utils.get_lib_version()]))
+
+command_line.main = create_connection
+main()
+"""
 MINIMAL = """cluster = "test"
 [quorum]
 instances = ["redis://127.0.0.1:1"]
@@ -29,3 +46,11 @@ def test_an_agent_loads_neither_the_command_line_nor_what_renders_metrics(tmp_pa
     assert code == 0
     assert "leader.agent.agent" in modules
     assert not {"typer", "click", "pydantic", "rich", "textual", "prometheus_client"} & set(modules)
+
+
+def test_an_agent_loads_package_metadata_only_when_it_is_used() -> None:
+    """It brings the mail and ZIP modules with it."""
+    done = subprocess.run([sys.executable, "-c", DEFERRED, "agent"], stdout=subprocess.PIPE, check=True)
+    modules, is_usable = json.loads(done.stdout)
+    assert not {"email", "zipfile"} & set(modules)
+    assert is_usable
