@@ -10,6 +10,7 @@ from leader.agent.alert_records import open_alert_tables
 from leader.agent.event_bus import AgentEvent, AgentEventBus
 from leader.agent.history import LeadershipHistory
 from leader.agent.job_service import JobManagementService
+from leader.agent.lazy_mapping import LazyMapping
 from leader.agent.membership import NodeRegistry
 from leader.agent.notifications import AlertCommandRunner
 from leader.agent.record_store import SharedRecordStore
@@ -155,7 +156,8 @@ class AlertService:
             view=context.view(),
             now_ms=clock.wall_ms(),
             alive=context.alive(),
-            jobs=history.jobs(),
+            jobs=LazyMapping(history.jobs(), history.get),
+            possibly_active=history.active_jobs(),
             incidents=context.history.incidents(),
             leaderships=cache(partial(context.history.leaderships, clock.now_ns())),
             inventories=context.inventories(),

@@ -6,7 +6,7 @@ once, but write it only if it is still missing after a while: its node may be de
 
 import asyncio
 from collections import deque
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, KeysView
 from dataclasses import replace
 from itertools import groupby
 
@@ -44,19 +44,18 @@ class JobHistoryStore:
         self._records = records
         self._unwritten: dict[str, tuple[JobHistory, Instant]] = {}
         """Histories that are ahead of the table, and when to write them."""
-        self._snapshot: Mapping[JobKey, JobHistory] | None = None
         self._unmerged: dict[JobKey, list[JobHistoryEntry]] = {}
         """This node's reports. They are merged by the next read or write, so that no response waits."""
         self._follower_skips: deque[tuple[Instant, JobKey, JobHistoryEntry]] = deque(
             maxlen=MAX_UNWRITTEN_JOBS
         )
-        self._running = {history.key for history in self._table.values() if history.running}
+        self._running: set[JobKey] = set()
+        self._last_starts: dict[JobKey, tuple[str, Instant]] = {}
+        """For every job, the nonce of its last start, if any, and when this agent first saw it."""
+        for name in self._table:
+            self._on_record(name)
         self._opened_at = clock.now_ns()
         self._restored_nonces = {run.nonce for _, run in self.running()}
-        self._last_starts: dict[str, tuple[str, Instant]] = {}
-        """By record key, the nonce of a job's last start and when this agent first saw it."""
-        for history in self._table.values():
-            self._track_last_start(history)
         self._timer = CoalescingTimer(self.write_due)
 
     # Queries.
@@ -85,13 +84,20 @@ class JobHistoryStore:
             return self._unwritten[name][0]
         return self._table.get(name) or JobHistory(key)
 
-    def jobs(self) -> Mapping[JobKey, JobHistory]:
-        """Return a snapshot of all histories."""
+    def jobs(self) -> KeysView[JobKey]:
+        """Return the jobs that have a history."""
         self._merge_reports()
-        if self._snapshot is None:
-            unwritten = (history for history, _ in self._unwritten.values())
-            self._snapshot = {history.key: history for history in (*self._table.values(), *unwritten)}
-        return self._snapshot
+        return self._last_starts.keys()
+
+    def active_jobs(self) -> set[JobKey]:
+        """Return the jobs that may have a running or failed run. The other histories are costly to read."""
+        self._merge_reports()
+        unwritten = (history for history, _ in self._unwritten.values())
+        return {history.key for history in (*self._table.active.values(), *unwritten)} & self.jobs()
+
+    def protected_count(self) -> int:
+        """Return the number of stored histories that are marked as protected from eviction."""
+        return sum(record.is_pinned for record in self._table.records.values())
 
     def running(self) -> list[tuple[JobKey, JobHistoryEntry]]:
         """Return the runs on all nodes that have not ended."""
@@ -128,7 +134,7 @@ class JobHistoryStore:
         start = self.get(request.job_key).last_start
         if start is None or abs(request.tick_ms - start.tick_ms) >= request.gap_ms:
             return None
-        _, seen_at = self._last_starts.get(record_key(request.job_key), ("", called_at))
+        _, seen_at = self._last_starts.get(request.job_key, ("", called_at))
         return start if called_at - seen_at < request.gap_ms * clock.MILLISECOND_NS else None
 
     def may_be_stale(self, run: JobHistoryEntry, now: Instant) -> bool:
@@ -206,9 +212,8 @@ class JobHistoryStore:
             if everything or due_at <= now:
                 self._unwritten.pop(name, None)
                 self._table.put(name, history)
-                self._snapshot = None
                 if name not in self._table:  # it is full of protected jobs
-                    self._last_starts.pop(name, None)
+                    self._last_starts.pop(history.key, None)
 
     def write_now(self) -> asyncio.Event:
         """Write this node's buffered history changes without the usual delay.
@@ -227,11 +232,6 @@ class JobHistoryStore:
         for key in tuple(self._unmerged):
             self.get(key)
 
-    def _track_last_start(self, history: JobHistory) -> None:
-        name, start = record_key(history.key), history.last_start
-        if start is not None and self._last_starts.get(name, ("", 0))[0] != start.nonce:
-            self._last_starts[name] = start.nonce, clock.now_ns()
-
     def _new_run(self, run: RunRecord, gap_ms: int) -> JobHistoryEntry:
         key = run.job, run.election
         order_ms = self.get(key).next_order_ms(run.tick_ms, max(run.tick_ms, clock.wall_ms()))
@@ -247,17 +247,23 @@ class JobHistoryStore:
             self._update_indexes(history.key)
 
     def _on_record(self, name: str) -> None:
-        stored, self._snapshot = self._table.get(name), None
+        stored = self._table.get(name)
         if stored is None:
-            self._last_starts.pop(name, None)
+            if name not in self._unwritten:
+                job, _, election = name.partition(":")
+                self._last_starts.pop((job, election), None)
             return
         if name in self._unwritten:
             history, due_at = self._unwritten.pop(name)
             if (merged := stored.merge(history)) != stored:
                 self._unwritten[name] = merged, due_at
-        self._update_indexes(stored.key)
+        if name == record_key(stored.key):  # a server can store anything
+            self._update_indexes(stored.key)
 
     def _update_indexes(self, key: JobKey) -> None:
-        self._snapshot = None
-        self._running.add(key)
-        self._track_last_start(self.get(key))
+        history = self.get(key)
+        if history.running:
+            self._running.add(key)
+        nonce = start.nonce if (start := history.last_start) else ""
+        if key not in self._last_starts or self._last_starts[key][0] != nonce:
+            self._last_starts[key] = nonce, clock.now_ns()

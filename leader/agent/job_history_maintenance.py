@@ -59,7 +59,7 @@ class JobHistoryMaintainer:
         self._history.write_due()
         if self._history.has_synced and now - self._protected_at > PROTECTION_INTERVAL_NS:
             self._protected_at = now
-            for key in self._history.jobs():
+            for key in tuple(self._history.jobs()):
                 if self._leads(key[1]):
                     self._history.update_protection(key)
 

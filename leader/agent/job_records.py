@@ -107,7 +107,13 @@ def _decode_output(values: list[Any]) -> FailedRunOutput:
 
 
 HISTORY_SCHEMA = ReplicatedTableSchema(
-    "history", MAX_JOB_HISTORIES, 40_000, _encode_history, _decode_history, merge=JobHistory.merge
+    "history",
+    MAX_JOB_HISTORIES,
+    40_000,
+    _encode_history,
+    _decode_history,
+    merge=JobHistory.merge,
+    is_idle=lambda history: history.is_idle,
 )
 DISABLE_SCHEMA: ReplicatedTableSchema[JobDisableRecord | None] = ReplicatedTableSchema(
     "disabled",
@@ -124,4 +130,5 @@ OUTPUT_SCHEMA: ReplicatedTableSchema[FailedRunOutput] = ReplicatedTableSchema(
     2 * MAX_OUTPUT_BYTES,
     lambda output: (output.run, output.user, output.truncated, b64encode(output.data).decode()),
     _decode_output,
+    is_idle=lambda _output: True,
 )

@@ -61,12 +61,13 @@ class JobManagementService:
         self._records = context.records
         self._outputs = context.records.table(OUTPUT_SCHEMA)
         self._lines: dict[JobKey, tuple[JobCrontabLineView, ...]] = {}
+        self._crontab_jobs: frozenset[JobKey] | None = None
         self._lines_minute: int | None = None
         """The minute for which the next runs in `_lines` were computed; None after a crontab changed."""
 
     def on_inventory_change(self) -> None:
         """Invalidate the cached crontab lines."""
-        self._lines_minute = None
+        self._lines_minute = self._crontab_jobs = None
 
     async def close(self) -> None:
         """Save the latest runs before the agent exits."""
@@ -85,7 +86,7 @@ class JobManagementService:
         If `only` is given, return just the jobs with that name, and include their runs.
         """
         now_ms, alive = clock.wall_ms(), self._context.alive()
-        keys = self.history.jobs().keys() | self._current_lines().keys()
+        keys = self.history.jobs() | self._current_lines().keys()
         all_known = all(node.is_known for node in self._context.inventories().values())
         jobs = []
         for key in sorted(key for key in keys if only in ("", key[0])):
@@ -114,7 +115,13 @@ class JobManagementService:
 
     def _is_in_crontab(self, key: JobKey) -> bool:
         """Return whether the job is in any node's crontab. A cache keeps this from delaying job starts."""
-        return key in (self._current_lines() if self._lines_minute is None else self._lines)
+        if self._crontab_jobs is None:
+            inventories = {
+                id(node.inventory): node.inventory for node in self._context.inventories().values()
+            }
+            lines = (line for inventory in inventories.values() if inventory for line in inventory.lines)
+            self._crontab_jobs = frozenset((line.job, line.election) for line in lines)
+        return key in self._crontab_jobs
 
     def _outdated_nodes(self) -> tuple[str, ...]:
         alive, nodes = self._context.alive() - {self._node}, self._context.registry.nodes()
@@ -122,10 +129,9 @@ class JobManagementService:
 
     def limit_warning(self) -> str:
         """Return a warning if the job history is close to its maximum number of jobs, or an empty string."""
-        histories = self.history.jobs().values()
-        if len(histories) < JOB_COUNT_WARNING:
+        if len(self.history.jobs()) < JOB_COUNT_WARNING:
             return ""
-        count = sum(map(self.history.is_protected, histories))
+        count = self.history.protected_count()
         if count < JOB_COUNT_WARNING:
             return ""
         return (

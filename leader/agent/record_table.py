@@ -2,9 +2,12 @@
 
 import json
 from collections.abc import Callable, Iterator, Mapping
+from functools import lru_cache
 
 from leader import clock
 from leader.protocol.records import ReplicatedTableSchema, SharedRecord, Value
+
+DECODE_CACHE_SIZE = 16
 
 
 class ReplicatedRecordTable(Mapping[str, Value]):
@@ -20,20 +23,26 @@ class ReplicatedRecordTable(Mapping[str, Value]):
         self.records: dict[str, SharedRecord] = {}
         self.listeners: list[Callable[[str], None]] = []
         """Callbacks that get the key after each change or eviction."""
-        self._values: dict[str, Value] = {}
+        self.active: dict[str, Value] = {}
+        """The values that are kept decoded: all but the idle ones."""
+        self._decode = lru_cache(DECODE_CACHE_SIZE)(self._decode_uncached)
         self._on_change = on_change
 
     def __getitem__(self, key: str) -> Value:
         """Return a record's value."""
-        return self._values[key]
+        return self.active[key] if key in self.active else self._decode(self.records[key])
+
+    def __contains__(self, key: object) -> bool:
+        """Return whether a record exists, without decoding it."""
+        return key in self.records
 
     def __iter__(self) -> Iterator[str]:
         """Iterate over the keys."""
-        return iter(self._values)
+        return iter(self.records)
 
     def __len__(self) -> int:
         """Return the number of records."""
-        return len(self._values)
+        return len(self.records)
 
     def put(self, key: str, value: Value) -> None:
         """Set a key's value, then save and replicate it in the background if the record has changed.
@@ -42,7 +51,7 @@ class ReplicatedRecordTable(Mapping[str, Value]):
             ValueError: the value is too large, or the key is not printable ASCII without spaces.
         """
         old = self.records.get(key)
-        if old is None or self._values[key] != value or old.is_pinned != self._is_pinned(value):
+        if old is None or self[key] != value or old.is_pinned != self._is_pinned(value):
             record = self._encode(key, value, max(clock.wall_ms(), old.version + 1 if old else 0))
             self._store(key, record, value, is_local=True)
 
@@ -56,11 +65,11 @@ class ReplicatedRecordTable(Mapping[str, Value]):
         old = self.records.get(key)
         if record == old:
             return
-        value = self._decode(record)
+        value = self._decode(self._validate(record))
         is_newer = old is None or record.stamp > old.stamp
         if old is not None and self.schema.merge is not None:
-            merged = self.schema.merge(self._values[key], value)
-            if merged != (value if is_newer else self._values[key]):
+            merged = self.schema.merge(self[key], value)
+            if merged != (value if is_newer else self[key]):
                 # No clock is used, so all agents that merge these two versions produce the same record.
                 version = max(old.version, record.version) + 1
                 self._store(key, self._encode(key, merged, version), merged, is_local=True)
@@ -71,14 +80,21 @@ class ReplicatedRecordTable(Mapping[str, Value]):
     def _is_pinned(self, value: Value) -> bool:
         return self.schema.is_pinned is not None and self.schema.is_pinned(value)
 
+    def _is_idle(self, record: SharedRecord, value: Value) -> bool:
+        """Return whether the value is idle, and reading its record is sure to restore it."""
+        try:
+            return bool(self.schema.is_idle and self.schema.is_idle(value)) and self._decode(record) == value
+        except ValueError:
+            return False
+
     def _encode(self, key: str, value: Value, version: int) -> SharedRecord:
         text = json.dumps(self.schema.encode(value), separators=(",", ":"))
         path = f"{self.schema.name}/{key}"
         return self._validate(SharedRecord.create(path, version, text, pinned=self._is_pinned(value)))
 
-    def _decode(self, record: SharedRecord) -> Value:
+    def _decode_uncached(self, record: SharedRecord) -> Value:
         try:
-            return self.schema.decode(json.loads(self._validate(record).text))
+            return self.schema.decode(json.loads(record.text))
         except (TypeError, LookupError, AttributeError, OverflowError, RecursionError) as error:
             raise ValueError("invalid record") from error
 
@@ -88,11 +104,14 @@ class ReplicatedRecordTable(Mapping[str, Value]):
         return record
 
     def _store(self, key: str, record: SharedRecord, value: Value, *, is_local: bool) -> None:
-        self.records[key], self._values[key] = record, value
+        self.records[key], self.active[key] = record, value
+        if self._is_idle(record, value):
+            del self.active[key]
         changed = [key]
         if len(self.records) > self.schema.max_records:
             *_, evicted = min((other.is_pinned, other.stamp, name) for name, other in self.records.items())
-            del self.records[evicted], self._values[evicted]
+            del self.records[evicted]
+            self.active.pop(evicted, None)
             if evicted == key:
                 return
             changed.append(evicted)

@@ -69,9 +69,11 @@ class RecentJobRunStats:
 
     def jobs(self) -> list[JobKey]:
         """Return all known jobs, sorted by name."""
-        now_ms = clock.wall_ms()
-        saved = (job for job, history in self._history.jobs().items() if not history.is_expired(now_ms))
-        return sorted({*self._run_cache.jobs(), *saved})
+        now_ms, cached = clock.wall_ms(), self._run_cache.jobs()
+        saved = (
+            job for job in self._history.jobs() - cached if not self._history.get(job).is_expired(now_ms)
+        )
+        return sorted([*cached, *saved])
 
     def views(
         self, alive: Collection[str], now: Instant, only: str = "", limit: int = MAX_STORED_RUNS

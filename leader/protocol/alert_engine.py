@@ -230,9 +230,10 @@ class AlertEngine:
         baseline = self._tables.baseline.get(BASELINE_KEY)
         if baseline is None:
             return
-        for (name, election), job in state.jobs.items():
+        for job in state.active_jobs:
             if not job.failures or job.failure is not None:
                 continue
+            name, election = job.key
             run = max(job.failures, key=lambda run: run.ended_ms)
             identity = Problem(run.state, "", election=election, job=name, run=run.nonce)
             alert = self._tables.alerts.get(alert_key(identity))

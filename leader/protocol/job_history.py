@@ -5,7 +5,7 @@ manual runs. It always keeps the running runs, the last success and the last fai
 milliseconds.
 """
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from dataclasses import replace
 from functools import cached_property
 from typing import NamedTuple
@@ -144,6 +144,11 @@ class JobHistory:
         return max(unresolved, key=_end_order, default=None)
 
     @property
+    def is_idle(self) -> bool:
+        """Whether the job has no running or failed run, so that no problem rule applies to it."""
+        return not (self.running or self.failures)
+
+    @property
     def skips_in_a_row(self) -> int:
         """The number of consecutive recent runs that were skipped because the job was still running."""
         ignored = RunState.MISSED, DISABLED
@@ -176,6 +181,11 @@ class JobHistory:
     def with_runs(self, runs: Iterable[JobHistoryEntry]) -> "JobHistory":
         """Return the history with these runs added or updated."""
         return self.merge(JobHistory(self.key, tuple(runs)))
+
+    def with_lost_runs_interrupted(self, alive: Collection[str]) -> "JobHistory":
+        """Return the history with the running runs of nodes that are not `alive` marked as interrupted."""
+        lost = [run._replace(state=RunState.INTERRUPTED) for run in self.running if run.node not in alive]
+        return self.with_runs(lost) if lost else self
 
     def with_skip(self, run: JobHistoryEntry) -> "JobHistory":
         """Return a copy of the job's history with a skipped run added.

@@ -16,12 +16,10 @@ STUCK_SKIPS = 3
 
 def job_problems(state: ClusterState) -> Iterator[Problem]:
     """Yield the problems of all jobs, sorted by job name. A run on a dead node counts as interrupted."""
-    for key in sorted(key for key, job in state.jobs.items() if job.running or job.failures):
-        job = state.jobs[key]
-        if state.is_removed(job):
+    for stored in state.active_jobs:
+        if state.is_removed(stored):
             continue
-        if lost := [run for run in job.running if run.node not in state.alive]:
-            job = job.with_runs(run._replace(state=RunState.INTERRUPTED) for run in lost)
+        job = stored.with_lost_runs_interrupted(state.alive)
         if job.failure is not None:
             yield failure_problem(state, job, job.failure)
         else:

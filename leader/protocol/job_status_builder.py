@@ -26,8 +26,7 @@ def job_status(history: JobHistory, alive: Collection[str], *, with_runs: bool) 
     An unfinished run is shown as interrupted if its node is not in `alive`. `with_runs` adds the full list of
     runs.
     """
-    if lost := [run for run in history.running if run.node not in alive]:
-        history = history.with_runs(run._replace(state=RunState.INTERRUPTED) for run in lost)
+    history = history.with_lost_runs_interrupted(alive)
     runs = [run for run in history.runs if run.state != RunState.TAKEN]
     result = next((run for run in runs if run.state in END_STATES), None)
     success = history.last_success

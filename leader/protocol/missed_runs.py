@@ -175,10 +175,10 @@ def _has_other_version_run(state: ClusterState, run: DueRun, sources: Sources) -
     name, line = next(iter(sources.items()))
     others = {node for node in state.inventories if node not in sources and state.inventories[node].is_known}
     shared_jobs = {other.job for other in state.inventories[name].lines(line.election)} - {run.job}
-    for (job, election), history in state.jobs.items():
+    for job, election in state.jobs:
         if election != line.election or job in shared_jobs:
             continue
-        for call in history.runs:
+        for call in state.jobs[job, election].runs:
             if call.state == RunState.MISSED or call.is_manual or not call.in_crontab or call.node in sources:
                 continue
             if job != run.job and _is_call_for(call, line, run.due_ms):

@@ -26,7 +26,8 @@ class ReplicatedTableSchema(Generic[Value]):
 
     `decode` gets untrusted JSON and raises ValueError, TypeError or LookupError if it is invalid. Invalid
     records are deleted, so an incompatible format needs a new table name. With `merge`, concurrent writes are
-    combined instead of lost; it must be commutative and idempotent.
+    combined instead of lost; it must be commutative and idempotent. Values for which `is_idle` is true are
+    kept only as JSON, and decoded when they are read.
     """
 
     name: str
@@ -36,6 +37,7 @@ class ReplicatedTableSchema(Generic[Value]):
     decode: Callable[[Any], Value]
     merge: Callable[[Value, Value], Value] | None = None
     is_pinned: Callable[[Value], bool] | None = None
+    is_idle: Callable[[Value], bool] | None = None
 
 
 class SharedRecord(NamedTuple):
