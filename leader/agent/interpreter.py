@@ -22,7 +22,7 @@ def tune_interpreter() -> None:
 
 @contextlib.contextmanager
 def full_garbage_collections() -> Iterator[None]:
-    """Follow automatic garbage collections with a full one. An idle agent has none.
+    """Follow automatic garbage collections with a full one. They are rare in an idle agent.
 
     Only a full collection empties CPython's free lists, in which a busy agent's tuples would take megabytes.
     CPython starts none itself while the number of live objects is constant.

@@ -1,4 +1,4 @@
-"""A busy agent empties its free lists, and an idle one does no work for that."""
+"""A busy agent empties its free lists, without keeping an idle one busy."""
 
 import asyncio
 import gc
