@@ -2,7 +2,7 @@
 
 import typer
 
-from leader.config.load import load
+from leader.config.load import load_for_redis_server
 from leader.setup.redis_server import exec_server
 
 
@@ -14,4 +14,4 @@ def redis(
     It stores nothing on disk, requires TLS and accepts only this cluster's agents. It listens on this
     machine's listed address, or on all interfaces if no listed address is local.
     """
-    exec_server(load(config or None))
+    exec_server(load_for_redis_server(config or None))

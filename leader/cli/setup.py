@@ -201,13 +201,14 @@ def print_next_steps(config: Config) -> None:
             "(NAT), run: systemctl enable --now leader-redis"
         )
     print("To join from other machines: `leader setup --token` here, `leader setup --join` there.")
+    # Observers send alerts too: one may be the only node left to report a lost majority.
+    if not config.jobs.on_trouble:
+        print(f"This node sends no alerts until on_trouble is set under [jobs] in {config.source}.")
     if config.node.observer:
         print("This node is an observer: it never leads, and needs no crontab.")
         return
     guard = shutil.which("leader-once") or "/usr/bin/leader-once"
     print(f"Install the same crontab on every node, with this line above the jobs: SHELL={guard}")
-    if not config.jobs.on_trouble:
-        print(f"This node sends no alerts until on_trouble is set under [jobs] in {config.source}.")
     if CronDaemonMonitor().is_running() is False and not has_unknown_scheduler():
         print(
             "Warning: no cron is running, so no crontab runs here. Install cron (apt) or cronie (dnf), "

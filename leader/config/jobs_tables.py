@@ -1,7 +1,7 @@
 """Support for a file with several [jobs] tables, which TOML itself forbids.
 
-`leader setup` writes a [jobs] table. Provisioning scripts written for version 0.1, where it did not, append
-their own.
+Only some of the files that `leader setup` writes have a [jobs] table, and it need not come last. So the quick
+start and provisioning scripts append their own.
 """
 
 import re

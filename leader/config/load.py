@@ -111,6 +111,25 @@ def load(
         ConfigurationError: the configuration is invalid; `problems` has one message per error.
     """
     environ = os.environ if environ is None else environ
+    document, source = _read_document(path, environ)
+    return from_document(document, source, environ, node=node)
+
+
+def load_for_redis_server(path: str | None = None) -> Config:
+    """Load only the cluster name and the [quorum] section; all other settings get their defaults.
+
+    A mistake in a setting of the agent must not also cost the cluster this machine's vote.
+
+    Raises:
+        ConfigurationError: the file is not TOML, or one of these two settings is invalid.
+    """
+    document, source = _read_document(path, os.environ)
+    needed = {key: value for key, value in document.items() if key in {"cluster", "quorum"}}
+    return from_document(needed, source, os.environ)
+
+
+def _read_document(path: str | None, environ: Mapping[str, str]) -> tuple[dict[str, object], str]:
+    """Return the parsed configuration file, and its name for error messages."""
     file = configuration_path(path, environ)
     is_explicit = bool(path or environ.get("LEADER_CONFIG"))
     if not is_explicit and not may_exist(file):
@@ -119,8 +138,8 @@ def load(
                 f"{file} is not there: make it with `leader setup`, "
                 "or try `leader agent --dev`, which needs none"
             )
-        return from_document({}, "environment", environ, node=node)
-    return from_document(_read_file(file), file, environ, node=node)
+        return {}, "environment"
+    return _read_file(file), file
 
 
 def from_document(

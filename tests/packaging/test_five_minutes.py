@@ -60,7 +60,10 @@ def run_minutes(nodes: list[Machine]) -> list[str]:
 
 
 def test_quick_start_ends_with_a_recorded_run_and_a_test_alert(deb: Path) -> None:
-    """Real cron starts the job on one machine, and apprise delivers from inside the agent's sandbox."""
+    """Real cron starts the job on one machine, and apprise delivers from inside the agent's sandbox.
+
+    The last machine is an observer, whose configuration file ends with another table than the others'.
+    """
     install, set_up, join, guard, configure_alerts, check = blocks("sh", SECTION)
     assert EXAMPLE_SERVER in configure_alerts
     with bare_machines(deb) as nodes:
@@ -70,8 +73,10 @@ def test_quick_start_ends_with_a_recorded_run_and_a_test_alert(deb: Path) -> Non
         output = nodes[0].do(readme_script(set_up))
         assert "1 of 3 Redis servers" in output
         token = output.splitlines()[-1]
+        observer = nodes[-1]
         for count, node in enumerate(nodes[1:], start=2):
-            output = pasted(node, join, token)
+            output = pasted(node, f"{join.strip()} --observer" if node is observer else join, token)
+            assert "sends no alerts" in output
             assert f"{count} of 3 Redis servers" in output
             assert token not in output
         for node in nodes:
@@ -79,14 +84,19 @@ def test_quick_start_ends_with_a_recorded_run_and_a_test_alert(deb: Path) -> Non
         for node in nodes:
             node.do(readme_script(configure_alerts.replace(EXAMPLE_SERVER, LOCAL_SERVER)))
 
-        last = nodes[-1]
-        last.write("/run/receiver.py", RECEIVER)
-        last.do("systemd-run --unit=receiver python3 -u /run/receiver.py")
-        until(lambda: "listening" in last.log("receiver"), "the receiver listens")
+        # As at the next boot, both services read the edited file from the start.
+        observer.do("systemctl restart leader-redis leader")
+        until(lambda: observer.says("leader health"), "the observer is healthy again")
+        assert observer.shown("leader-redis", "ActiveState") == "active"
+
+        observer.write("/run/receiver.py", RECEIVER)
+        observer.do("systemd-run --unit=receiver python3 -u /run/receiver.py")
+        until(lambda: "listening" in observer.log("receiver"), "the receiver listens")
         until(lambda: run_minutes(nodes), "cron starts the job", RUN_TIMEOUT_S)
-        until(lambda: re.search(r"report .*done", last.run("leader jobs").output), "the run is recorded")
-        assert "report" in last.do(readme_script(check))
-        assert "test" in last.log("receiver").lower()
+        until(lambda: re.search(r"report .*done", observer.run("leader jobs").output), "the run is recorded")
+        assert "report" in observer.do(readme_script(check))
+        assert "test" in observer.log("receiver").lower()
+        assert not run_minutes([observer])
         minutes = run_minutes(nodes)
         assert len(minutes) == len(set(minutes))
-        assert "CRITICAL" not in last.run("leader doctor").output
+        assert "CRITICAL" not in observer.run("leader doctor").output
