@@ -74,11 +74,31 @@ class Cluster:
         self.nodes = {name: Node(name, directory, settings, self.group) for name in names}
 
     def __enter__(self) -> Self:
-        for node in self.nodes.values():
-            node.start(wait=False)
-        for node in self.nodes.values():
-            until(node.answers, f"{node} answers")
+        """Start all agents, and return once they see each other."""
+        try:
+            self._start_stopped_nodes()
+            until(self._nodes_see_each_other, "all nodes see each other", poll_s=SETTLE_POLL_S)
+        except BaseException as error:
+            # A failed __enter__ gets no __exit__, and leaked agents would slow down other tests.
+            error.add_note(self.logs())
+            self.__exit__(type(error))
+            raise
         return self
+
+    def _start_stopped_nodes(self) -> None:
+        stopped = [node for node in self.nodes.values() if not node.runs]
+        for node in stopped:
+            node.start(wait=False)
+        for node in stopped:
+            until(node.answers, f"{node} answers")
+
+    def _nodes_see_each_other(self) -> bool:
+        """Return whether every node lists all other nodes."""
+        for node in self.nodes.values():
+            known = {entry["name"] for entry in node.status()["nodes"]}
+            if any(other.name not in known for other in self.others(node)):
+                return False
+        return True
 
     def __exit__(self, kind: object = None, *_: object) -> None:
         if kind is None:
@@ -145,9 +165,7 @@ class Cluster:
 
     def settle(self, instances: int = 3) -> Node:
         """Start stopped nodes; return the leader once it holds `instances` servers and discovery is done."""
-        for node in self.nodes.values():
-            if not node.runs:
-                node.start()
+        self._start_stopped_nodes()
 
         def settled() -> Node | None:
             leader = self.leader()
@@ -157,7 +175,8 @@ class Cluster:
             if not all(answer and answer.holder == leader.name for answer in known):
                 return None
             ready = {entry["name"] for entry in leader.status()["nodes"] if self._is_ready(entry)}
-            return leader if ready >= self.nodes.keys() and self._all_listen() else None
+            is_discovered = ready >= self.nodes.keys() and self._nodes_see_each_other()
+            return leader if is_discovered and self._all_listen() else None
 
         return until(
             settled, "one node leads with all instances, and all know each other", poll_s=SETTLE_POLL_S
