@@ -15,6 +15,7 @@ from leader.clock import wall_ms
 from tests.e2e.crontabs import MINUTE_MS, STARTUP_MARGIN_MS, Machine, next_minute
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.polling import until
+from tests.support.requirements import skip_for
 
 pytestmark = [
     pytest.mark.cron,
@@ -175,7 +176,7 @@ def busyboxs_cron(cluster: Cluster, site: Site, programs: Path) -> Iterator[int]
     """The same of BusyBox, which takes few variables from a crontab and leaves the others as they are."""
     applets = subprocess.run([BUSYBOX, "--list"], capture_output=True, text=True, check=False).stdout
     if "crond" not in applets.split():
-        pytest.skip("needs a busybox with crond: name one in LEADER_TEST_BUSYBOX")
+        skip_for("busybox")  # Debian's dynamically linked build has no crond
     with ExitStack() as stack:
         for node in cluster.nodes.values():
             spool = node.directory / "spool"

@@ -1,7 +1,6 @@
 """`leader jobs`, `status`, `top` and the page, against a real agent with a crontab."""
 
 import json
-import os
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -17,7 +16,7 @@ from tests.support.example_jobs import install_crontab, record_runs
 from tests.support.job_api import run_job, status_of
 from tests.support.polling import until
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="cron only loads system crontabs that root owns")
+pytestmark = pytest.mark.needs("root")  # cron only loads system crontabs that root owns
 
 
 @pytest.fixture

@@ -8,9 +8,9 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from leader.instances.embedded import KillOnExitProcessGroup
-from tests.conftest import SYSTEM_PROGRAMS
 from tests.support.agents import short_directory
 from tests.support.polling import until
+from tests.support.requirements import SYSTEM_PROGRAMS
 
 USER = "postgres"
 """PostgreSQL refuses to run as root. Its package creates this user."""

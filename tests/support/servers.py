@@ -14,7 +14,7 @@ from typing import NamedTuple
 import pytest
 
 from leader.instances.executable import find_bundled_server
-from tests.conftest import IN_CI, SYSTEM_PROGRAMS
+from tests.support.requirements import IN_CI, SYSTEM_PROGRAMS, skip_for
 
 VARIABLE = "LEADER_TEST_SERVERS"
 DIRECTORY = Path(os.environ.get("LEADER_TEST_SERVER_DIR") or Path(__file__).parents[2] / "build/servers")
@@ -44,7 +44,7 @@ def installed_servers(environ: Mapping[str, str] = os.environ) -> dict[str, Path
 
 def server_program(name: str) -> Path:
     """Return a server's executable, or skip the test if it is not installed."""
-    return installed_servers().get(name) or pytest.skip(f"needs the server {name}")
+    return installed_servers().get(name) or skip_for("redis-server" if name == "redis" else ".ci/servers")
 
 
 def servers_here() -> list[str]:
