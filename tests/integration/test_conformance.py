@@ -27,13 +27,12 @@ from tests.integration.instances_on_servers import (
     TIMEOUT_NS,
     LeaseTestClient,
     admin,
-    back_up,
     lease_client,
-    replication_id,
     servers,
 )
 from tests.integration.sequences import CALLERS, HeartbeatCall, Sequence, ServerFault
-from tests.simulation.instance import EMPTY_SNAPSHOT, InstanceSnapshot, ModelInstance, Request
+from tests.integration.server_and_model import ServerAndModel
+from tests.simulation.instance import Request
 from tests.support.polling import eventually
 
 SEEDS = range(6)
@@ -54,42 +53,17 @@ class Told(NamedTuple):
     registry: list[RawNodeRegistryEntry] | None
 
 
-@dataclass
-class Twins:
+@dataclass(kw_only=True)
+class Twins(ServerAndModel):
     """A model and a real instance to which the same happens."""
 
-    server: LocalRedisServers
     hands: list[LeaseTestClient]
-    model: ModelInstance = field(default_factory=lambda: ModelInstance("model"))
     verdicts: Counter[LeaseVerdict] = field(default_factory=Counter)
-    mishaps: Counter[ServerFault] = field(default_factory=Counter)
     _processes: dict[str, str] = field(default_factory=dict)
-    _saved: InstanceSnapshot = EMPTY_SNAPSHOT
 
-    async def suffer(self, mishap: ServerFault) -> None:
-        """Let it happen to both."""
-        self.mishaps[mishap] += 1
-        if mishap in (ServerFault.SAVE, ServerFault.RESTART_AT_ONCE):
-            self.server.save_now(0)
-            self._saved = self.model.snapshot()
-        match mishap:
-            case ServerFault.FLUSH:
-                self.server.flush(0)
-                self.model.restore(EMPTY_SNAPSHOT)
-            case ServerFault.RESTART_AS_SAVED | ServerFault.RESTART_AT_ONCE:
-                self.server.restart(0, keep_data=True)
-                self.model.restart(self._saved)
-            case ServerFault.RESTART_EMPTY:
-                self.server.restart(0, keep_data=False)
-                self._saved = EMPTY_SNAPSHOT
-                self.model.restart(EMPTY_SNAPSHOT)
-            case ServerFault.BACK_UP:
-                before = replication_id(self.server)
-                back_up(self.server)
-                if replication_id(self.server) != before:
-                    self.model.change_id()
-            case ServerFault.SAVE:
-                pass
+    async def suffer(self, fault: ServerFault) -> None:
+        """Inject the fault, and reconnect the clients."""
+        self.inject(fault)
         await self._reconnect()
 
     async def _reconnect(self) -> None:
@@ -141,7 +115,7 @@ async def twins(server: LocalRedisServers) -> AsyncIterator[Twins]:
             )
             for node, configuration in CALLERS
         ]
-        yield Twins(server, hands)
+        yield Twins(server, hands=hands)
 
 
 async def test_model_and_server_give_the_same_answers(twins: Twins, figures: Callable[[str], None]) -> None:
@@ -157,10 +131,10 @@ async def test_model_and_server_give_the_same_answers(twins: Twins, figures: Cal
             real, model = await twins.beat(action)
             assert real == model, f"seed {seed}, step {step}: {action}"
     counts = {verdict.value: twins.verdicts[verdict] for verdict in LeaseVerdict}
-    mishaps = {mishap.name.lower(): twins.mishaps[mishap] for mishap in ServerFault}
-    figures(f"{twins.hands[0].instance.server}: {counts}, {mishaps}")
+    faults = {fault.name.lower(): twins.faults[fault] for fault in ServerFault}
+    figures(f"{twins.hands[0].instance.server}: {counts}, {faults}")
     assert all(twins.verdicts[verdict] for verdict in LeaseVerdict), twins.verdicts
-    assert all(twins.mishaps[mishap] for mishap in ServerFault), twins.mishaps
+    assert all(twins.faults[fault] for fault in ServerFault), twins.faults
 
 
 async def test_model_and_server_publish_the_same_notices(twins: Twins) -> None:
