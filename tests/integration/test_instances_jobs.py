@@ -1,6 +1,7 @@
 """Claims, reports and looks at real servers: what `jobs.lua` answers, and what it keeps."""
 
 import asyncio
+import json
 from collections.abc import AsyncIterator, Iterator
 from dataclasses import replace
 
@@ -8,6 +9,7 @@ import pytest
 
 from leader.instances.embedded import LocalRedisServers
 from leader.instances.instance import RedisServerClient
+from leader.instances.problems import RedisRefusalError
 from leader.protocol.calls import LeaseHolder, ObserveLease, ReleaseLease, TakeLease
 from leader.protocol.runs import (
     MAX_JOBS,
@@ -38,6 +40,8 @@ from tests.support.polling import eventually
 
 HOLDER = holder(4610)
 GAP_MS = 60_000
+JOBS_KEY = "leader:test:jobs"
+STORED_RUN = ["a", "done", "n1", "default", "4610", "1790000000000", "1790000000000", "0", "0"]
 
 
 @pytest.fixture(scope="module", params=PROGRAMS)
@@ -211,3 +215,50 @@ async def test_whoever_listens_hears_of_a_claim(hand: LeaseTestClient, server: L
         await eventually(lambda: bool(heard))
         task.cancel()
     assert replace(heard[0], age_ms=0) == run("a")
+
+
+@pytest.mark.parametrize(
+    "stored",
+    [
+        pytest.param("[[", id="invalid JSON"),
+        pytest.param("7", id="not a list"),
+        pytest.param(json.dumps(["123456789"]), id="run is not a list"),
+        pytest.param(json.dumps([[*STORED_RUN, "0"]]), id="extra field"),
+        pytest.param(json.dumps([[*STORED_RUN[:-1], 0]]), id="field is not a string"),
+        pytest.param(json.dumps([[*STORED_RUN[:6], "noon", *STORED_RUN[7:]]]), id="invalid timestamp"),
+    ],
+)
+async def test_corrupt_runs_are_refused_and_left_unchanged(
+    hand: LeaseTestClient, server: LocalRedisServers, stored: str
+) -> None:
+    """The error names the key. Overwriting the value could erase a start and allow a duplicate."""
+    admin(server, "HSET", JOBS_KEY, "report", stored)
+    requests = ((claim("b"), "report"), (ReportRunOutcome(run("b")), "report"), (ReadRuns(), ""))
+    for operation, job in requests:
+        with pytest.raises(RedisRefusalError, match="that leader did not write") as refused:
+            await ask(hand.instance, operation, job)
+        assert JOBS_KEY in str(refused.value)
+    assert admin(server, "HGET", JOBS_KEY, "report") == stored
+
+
+async def test_claim_is_granted_when_publish_is_denied(
+    hand: LeaseTestClient, server: LocalRedisServers
+) -> None:
+    """A lost notification only delays the other nodes."""
+    admin(server, "ACL", "SETUSER", "default", "-publish")
+    try:
+        assert (await ask(hand.instance, claim("a"))).verdict is RunOperationVerdict.GRANTED
+    finally:
+        admin(server, "ACL", "SETUSER", "default", "+publish")
+    assert [seen.nonce for seen in (await ask(hand.instance, ReadRuns())).runs] == ["a"]
+
+
+async def test_runs_with_equal_timestamps_are_trimmed_to_the_limit(hand: LeaseTestClient) -> None:
+    """The comparison with the model avoids ties, because any of the tied runs may be evicted."""
+    tied = [run(f"tied{number}", RunState.DONE, age_ms=GAP_MS) for number in range(MAX_STORED_RUNS + 3)]
+    # All requests of one call are dated from the same instant.
+    requests = [JobRunsRedisRequest("report", ReportRunOutcome(each)) for each in (run("newest"), *tied)]
+    reply = await hand.instance.call_jobs(requests, timeout_ns=TIMEOUT_NS)
+    nonces = [seen.nonce for seen in reply.results[-1].runs]
+    assert nonces[0] == "newest"
+    assert len(nonces) == len(set(nonces)) == MAX_STORED_RUNS
