@@ -1,6 +1,8 @@
 """A Python model of `leader/instances/jobs.lua`, which stores job runs on one instance.
 
 The wall clock and the instance's lease records are passed in.
+`tests/integration/test_jobs_conformance.py` compares this model with the script on real servers. They may
+differ in one respect: among runs or jobs equally far from now, the script's order and eviction are arbitrary.
 """
 
 from collections import Counter
@@ -9,17 +11,18 @@ from dataclasses import dataclass, replace
 
 from leader.protocol.calls import LeaseRecord
 from leader.protocol.runs import (
+    MAX_JOBS,
     MAX_STORED_RUNS,
     ClaimScheduledRun,
     JobRunsRedisRequest,
+    ReadRuns,
     ReportRunOutcome,
     RunOperationResult,
     RunOperationVerdict,
     RunRecord,
     RunState,
+    TickOperation,
 )
-
-MAX_MODEL_JOBS = 500
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,7 +44,7 @@ class Kept:
 class ModelRunStore:
     """The latest runs of each job on one instance, and the operations on them."""
 
-    def __init__(self, most_jobs: int = MAX_MODEL_JOBS) -> None:
+    def __init__(self, most_jobs: int = MAX_JOBS) -> None:
         self.jobs: dict[str, tuple[Kept, ...]] = {}
         self.most_jobs = most_jobs
         self.written: set[str] = set()
@@ -69,10 +72,11 @@ class ModelRunStore:
         for call in calls:
             verdict = RunOperationVerdict.SEEN
             written = None
-            if isinstance(call.operation, ClaimScheduledRun):
-                verdict, written = self._claim(call.operation, process, wall_ms, records, as_of_ms)
-            elif isinstance(call.operation, ReportRunOutcome):
-                written = self._report(call.operation, wall_ms, as_of_ms)
+            operation = _effective_operation(call)
+            if isinstance(operation, ClaimScheduledRun):
+                verdict, written = self._claim(operation, process, wall_ms, records, as_of_ms)
+            elif isinstance(operation, ReportRunOutcome):
+                written = self._report(operation, wall_ms, as_of_ms)
             if written is not None:
                 published.append(written.shown(wall_ms))
             answers.append(RunOperationResult(verdict, self.shown(call.job, wall_ms)))
@@ -132,6 +136,16 @@ class ModelRunStore:
         if job not in self.jobs and len(self.jobs) >= self.most_jobs:
             nearest = {name: min(abs(wall_ms - k.at_ms) for k in runs) for name, runs in self.jobs.items()}
             del self.jobs[max(nearest, key=lambda name: nearest[name])]
+
+
+def _effective_operation(call: JobRunsRedisRequest) -> TickOperation:
+    """Return the operation as the script sees it: only the request's job name is sent, not the run's."""
+    operation = call.operation
+    if not call.job:  # an empty job name reads all jobs, whatever the operation
+        return ReadRuns()
+    if isinstance(operation, ReadRuns) or operation.run.job == call.job:
+        return operation
+    return replace(operation, run=replace(operation.run, job=call.job))
 
 
 def _is_superseded(old: Kept, new: Kept, gap_ms: int) -> bool:
